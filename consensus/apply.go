@@ -22,10 +22,10 @@ const proposeTimeout = 10 * time.Second
 // ErrNoEncoding (not proposed, and never will be), or that of ctx if it ended before
 // anything was proposed.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
+	cmd = n.State().Proposal(cmd)
 	if err := n.checkLevel(ctx, cmd); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
-	cmd = n.State().Proposal(cmd)
 	cmd.At = time.Now().UnixMilli()
 	data, err := topology.EncodeCommand(cmd)
 	if err != nil {

@@ -142,7 +142,7 @@ type IntentRemoved struct {
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting"`        // rebalance, reflex_stage, signatures (whether packages must be signed), or keys (whose signatures count)
+	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, signatures (whether packages must be signed), or keys (whose signatures count)
 	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted
 	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted
 	By      string `json:"by,omitempty"`   // who changed it

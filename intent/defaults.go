@@ -72,7 +72,7 @@ func (a App) WithDefaults() App {
 	for i := range a.Checks {
 		a.Checks[i] = a.Checks[i].withDefaults(a.onlyPort())
 	}
-	a.Volumes = normalVolumes(a.Volumes)
+	a.Ports, a.Volumes = normalPorts(a.Ports), normalVolumes(a.Volumes)
 	orElse(&a.Restart.Limit, 5)
 	orElse(&a.Restart.Window, 10*Minute)
 	orElse(&a.Restart.BackoffMax, 60*Second)

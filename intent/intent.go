@@ -19,6 +19,9 @@ type App struct {
 	Schedule  string `json:"schedule,omitempty"`  // cron expression, or @hourly and its like
 	Once      bool   `json:"once,omitempty"`      // runs to completion and is not restarted on success
 
+	After        []string `json:"after,omitempty"`         // apps that must be ready before a copy first starts
+	AfterTimeout Duration `json:"after_timeout,omitempty"` // the copy starts anyway after so long; see AfterLimit
+
 	Run        Run               `json:"run"`
 	Ports      map[string]Port   `json:"ports,omitempty"`
 	Volumes    map[string]Volume `json:"volumes,omitempty"` // data that stays on the host of its copy
@@ -40,11 +43,6 @@ type Run struct {
 	Env      map[string]string `json:"env,omitempty"`
 	User     string            `json:"user,omitempty"` // empty: a private unprivileged user
 	Dir      string            `json:"dir,omitempty"`  // working directory; empty: the package, else the copy's own directory
-}
-
-// Port is a named TCP port of a copy. Static zero asks for a dynamic one.
-type Port struct {
-	Static int `json:"static,omitempty"`
 }
 
 // Resources are the needs of a copy. Zero means unstated.
@@ -127,11 +125,12 @@ type Disconnect struct {
 	Grace  Duration `json:"grace,omitempty"`  // default 5s
 }
 
-// Stop says how a copy is stopped: Signal, Grace, then the whole group is
-// killed.
+// Stop says how a copy is stopped: it leaves the service address, then follow Delay,
+// Signal and Grace, and then the whole group is killed.
 type Stop struct {
 	Signal string   `json:"signal,omitempty"` // default SIGTERM
 	Grace  Duration `json:"grace,omitempty"`  // default 10s
+	Delay  Duration `json:"delay,omitempty"`  // see App.StopDelay
 }
 
 // The modes of a reflex.

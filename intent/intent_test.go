@@ -223,6 +223,7 @@ func TestUnitsReadWhatTheyPrint(t *testing.T) {
 func FuzzPlaceholders(f *testing.F) {
 	f.Add("a ${port.http} ${copy.n}")
 	f.Add("${${}")
+	f.Add("${app.db.pg} ${app.db.pg.host}")
 	f.Fuzz(func(t *testing.T, s string) {
 		if names, err := Placeholders(s); err == nil {
 			for _, n := range names {

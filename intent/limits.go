@@ -22,6 +22,7 @@ const (
 	MaxEnv        = 256       // environment variables
 	MaxEnvName    = 128       // bytes of a variable's name
 	MaxPorts      = 32        // ports of an app
+	MaxAfter      = 32        // apps that an app starts after
 	MaxChecks     = 16        // checks of an app
 	MaxReflexes   = 32        // reflexes bound to one app
 	MaxActions    = 16        // actions of a reflex, and arguments of an action

@@ -19,10 +19,11 @@ type Mesh struct {
 	reflexes []string
 }
 
-// App declares an app.
-func (m *Mesh) App(a App) {
+// App declares an app. Other apps refer to it through the result.
+func (m *Mesh) App(a App) AppRef {
 	m.in.Apps = append(m.in.Apps, a)
 	m.apps = append(m.apps, caller())
+	return AppRef(a.Name)
 }
 
 // Reflex declares a reflex that is bound to no app.

@@ -6,7 +6,7 @@ import (
 )
 
 // The placeholders without a parameter; besides them there is PortPlaceholder
-// followed by the name of a port.
+// followed by the name of a port, and AppPlaceholder.
 const (
 	PlaceholderCopy     = "copy.n"
 	PlaceholderHostName = "host.name"
@@ -16,7 +16,8 @@ const (
 )
 
 // Placeholders returns the names between ${ and } in s, in order: "port.http",
-// "copy.n", "host.name", "host.addr" or "state.dir". Anything else after ${ is an error.
+// "copy.n", "host.name", "host.addr", "state.dir" or "app.db.pg". Anything else after ${
+// is an error.
 func Placeholders(s string) ([]string, error) {
 	var names []string
 	_, err := Expand(s, func(name string) (string, error) {
@@ -61,6 +62,12 @@ func CheckPlaceholder(name string) error {
 	if port, ok := strings.CutPrefix(name, PortPlaceholder); ok && CheckName(port) == nil {
 		return nil
 	}
+	if _, _, ok := ParseReference(name); ok {
+		return nil
+	}
+	if strings.HasPrefix(name, AppPlaceholder) {
+		return fmt.Errorf("unknown placeholder %s: write ${app.NAME.PORT} with the names of an app and of its port, or ${app.NAME.PORT.host} or ${app.NAME.PORT.port}", quote("${"+name+"}"))
+	}
 	if name == "STATE_DIR" {
 		return fmt.Errorf("unknown placeholder %s: write ${state.dir}", quote("${"+name+"}"))
 	}
@@ -69,7 +76,7 @@ func CheckPlaceholder(name string) error {
 
 // placeholderHelp lists the placeholders. It also shows how to expand other variables,
 // because a command has no shell.
-const placeholderHelp = `there are ${port.NAME}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
+const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
 	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]`
 
 // PortEnv is the environment variable that carries the port of that name.

@@ -38,7 +38,8 @@ func (e *ValidationError) Error() string {
 }
 
 // Validate returns all problems of in as a *ValidationError, or nil. It accepts intents
-// with or without defaults. It does not check that the Expressions compile.
+// with or without defaults. It does not check that the Expressions compile, or that apps
+// outside of in exist (see CheckDependencies).
 func (in Intents) Validate() error {
 	var out []Problem
 	for _, p := range in.problems() {
@@ -71,9 +72,16 @@ func (in Intents) problems() []located {
 	if n := max(len(in.Apps), len(in.Reflexes), len(in.Senses)); n > MaxApps {
 		return []located{{Problem{"", fmt.Sprintf("%d apps, reflexes or senses at once; at most %d are allowed", n, MaxApps)}, -1, -1}}
 	}
-	seen := make(map[string]bool)
+	seen, deps := make(map[string]bool), dependencies{declared: make(map[string]App, len(in.Apps))}
+	for _, a := range in.Apps {
+		deps.declared[a.Name] = a
+	}
 	for i, a := range in.Apps {
-		for _, p := range prefixed(appPath(i, a), a.problems()) {
+		problems := a.problems()
+		if len(problems) == 0 {
+			problems = deps.problems(a)
+		}
+		for _, p := range prefixed(appPath(i, a), problems) {
 			out = append(out, located{p, i, -1})
 		}
 		if a.Name != "" && seen[a.Name] {

@@ -1,7 +1,6 @@
 package intent
 
 import (
-	"math"
 	"path"
 	"slices"
 	"strings"
@@ -35,6 +34,7 @@ func (a App) check(f field) {
 		c.check(checks.item(i), a)
 	}
 	a.checkLife(f)
+	a.checkAfter(f)
 	checkReflexes(f.at("reflexes"), a.Reflexes)
 }
 
@@ -151,30 +151,6 @@ func local(p string) bool {
 	return clean != ".." && !strings.HasPrefix(clean, "../")
 }
 
-func checkPorts(f field, ports map[string]Port) {
-	if len(ports) > MaxPorts {
-		f.fail("%d ports; at most %d are allowed", len(ports), MaxPorts)
-		return
-	}
-	owner := make(map[int]string)
-	for _, name := range sortedKeys(ports) {
-		if err := CheckName(name); err != nil {
-			f.key(name).fail("%v", err)
-			continue
-		}
-		p, static := ports[name].Static, f.key(name).at("static")
-		switch {
-		case p == 0:
-		case p < 1 || p > math.MaxUint16:
-			static.fail("%d is not a port from 1 to 65535", p)
-		case owner[p] != "":
-			static.fail("%d is the port %s already", p, quote(owner[p]))
-		default:
-			owner[p] = name
-		}
-	}
-}
-
 func (r Resources) check(f field) {
 	if !(r.CPU >= 0 && r.CPU <= 4096) { // also refuses NaN
 		f.at("cpu").fail("%v is not a number of cores from 0 to 4096", r.CPU)
@@ -232,4 +208,5 @@ func (a App) checkLife(f field) {
 	f.at("disconnect.grace").span(a.Disconnect.Grace)
 	f.at("stop.signal").word(a.Stop.Signal, signals...)
 	f.at("stop.grace").span(a.Stop.Grace)
+	f.at("stop.delay").span(a.Stop.Delay)
 }

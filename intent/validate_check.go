@@ -53,6 +53,8 @@ func (c Check) checkSubject(f field, a App) {
 		port.fail("the app has %d ports; name the one to check", len(a.Ports))
 	case !known:
 		port.fail("%s is not a port of the app: %s", quote(c.Port), oneOf(c.Port, sortedKeys(a.Ports)))
+	case !a.Ports[c.Port].TCP():
+		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", quote(c.Port), c.Type)
 	}
 	if runs {
 		checkCommand(f.at("command"), c.Command, a.Run.Artifact != "", a.Ports)

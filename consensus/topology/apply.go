@@ -83,6 +83,9 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.dispatch(c); r != nil {
 		return refuse(r)
 	}
+	if r := editors.services.follow(s); r != nil {
+		return refuse(r)
+	}
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
 		facts.record(c)
@@ -106,6 +109,7 @@ type editors struct {
 
 	settings   *settingsEditor
 	signing    *signingEditor
+	services   *serviceEditor
 	leases     *leaseEditor
 	homes      *homeEditor
 	jobs       *jobEditor
@@ -125,6 +129,7 @@ func newEditors(t *txn) *editors {
 	ed := &editors{state: t.state, tx: t}
 	ed.settings = &settingsEditor{t.state, t}
 	ed.signing = &signingEditor{t.state, t}
+	ed.services = &serviceEditor{t.state, t}
 	ed.leases = &leaseEditor{t.state, t}
 	ed.homes = &homeEditor{t.state, t}
 	ed.jobs = &jobEditor{t.state, t}
@@ -217,6 +222,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.RecordData != nil:
 		ed.homes.recordData(*c.RecordData)
 		return nil
+	case c.ServiceRange != nil:
+		return ed.services.setRange(*c.ServiceRange)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

@@ -86,8 +86,8 @@ func (a App) reverted(index uint64, reason string) App {
 // version.
 func (a App) withVersion(version string, index uint64) App {
 	made := a.Versions[version]
-	a.Spec = a.Spec.WithVolumesOf(made)
-	a.Spec.Run, a.Spec.Ports, a.Spec.Resources, a.Spec.Checks = made.Run, made.Ports, made.Resources, made.Checks
+	a.Spec = a.Spec.WithVolumesOf(made).WithPortsOf(made)
+	a.Spec.Run, a.Spec.Resources, a.Spec.Checks = made.Run, made.Resources, made.Checks
 	a.Version, a.Modified = version, index
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[version] = a.Spec

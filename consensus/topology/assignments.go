@@ -166,8 +166,8 @@ func (a App) assignment(p Placement) Assignment {
 // because a host must know that it has the only copy.
 func (a App) assigned(version string) intent.App {
 	made := a.Versions[version]
-	spec := a.Spec.WithVolumesOf(made)
-	spec.Run, spec.Ports, spec.Resources, spec.Checks = made.Run, made.Ports, made.Resources, made.Checks
+	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
+	spec.Run, spec.Resources, spec.Checks = made.Run, made.Resources, made.Checks
 	spec.Place = intent.Place{}
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil

@@ -5,43 +5,44 @@ import "github.com/ganglion-mesh/ganglion/intent"
 // Command is one change of the topology: exactly one pointer is set. The leader proposes it
 // and every voter applies it.
 type Command struct {
-	Found        *Found          `json:"found,omitempty"`
-	PutIntents   *PutIntents     `json:"put_intents,omitempty"`
-	DeleteApp    *DeleteApp      `json:"delete_app,omitempty"`
-	DeleteReflex *DeleteReflex   `json:"delete_reflex,omitempty"`
-	DeleteSense  *DeleteSense    `json:"delete_sense,omitempty"`
-	SetRunning   *SetRunning     `json:"set_running,omitempty"`
-	RestartApp   *RestartApp     `json:"restart_app,omitempty"`
-	EnrolHost    *EnrolHost      `json:"enrol_host,omitempty"`
-	RemoveHost   *RemoveHost     `json:"remove_host,omitempty"`
-	SetDrain     *SetDrain       `json:"set_drain,omitempty"`
-	PutToken     *PutToken       `json:"put_token,omitempty"`
-	DropToken    *DropToken      `json:"drop_token,omitempty"`
-	Place        *Place          `json:"place,omitempty"`
-	SetRollout   *SetRollout     `json:"set_rollout,omitempty"`
-	Rollback     *Rollback       `json:"rollback,omitempty"`
-	RenewLeases  *RenewLeases    `json:"renew_leases,omitempty"`
-	EndLease     *EndLease       `json:"end_lease,omitempty"`
-	GrantAddress *Grant          `json:"grant_address,omitempty"`
-	RecordRuns   *RecordRuns     `json:"record_runs,omitempty"`
-	Restore      *Restore        `json:"restore,omitempty"`
-	Rebalance    *SetRebalance   `json:"set_rebalance,omitempty"`
-	SetSigning   *SetSigning     `json:"set_signing,omitempty"`
-	PutSignature *PutSignature   `json:"put_signature,omitempty"`
-	Told         *Told           `json:"told,omitempty"`
-	Sweep        *Sweep          `json:"sweep,omitempty"`
-	Thaw         *Thaw           `json:"thaw,omitempty"`
-	Lend         *Lend           `json:"lend,omitempty"`
-	SettleLoan   *SettleLoan     `json:"settle_loan,omitempty"`
-	Evict        *Evict          `json:"evict,omitempty"`
-	ReflexStage  *SetReflexStage `json:"set_reflex_stage,omitempty"`
-	SetStage     *SetStage       `json:"set_stage,omitempty"`
-	NoteAct      *NoteAct        `json:"note_act,omitempty"`
-	SetLevel     *SetLevel       `json:"set_level,omitempty"`
-	MoveCopy     *MoveCopy       `json:"move_copy,omitempty"`
-	SetTransfer  *SetTransfer    `json:"set_transfer,omitempty"`
-	RecordData   *RecordData     `json:"record_data,omitempty"`
-	Heartbeat    *Heartbeat      `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
+	Found        *Found           `json:"found,omitempty"`
+	PutIntents   *PutIntents      `json:"put_intents,omitempty"`
+	DeleteApp    *DeleteApp       `json:"delete_app,omitempty"`
+	DeleteReflex *DeleteReflex    `json:"delete_reflex,omitempty"`
+	DeleteSense  *DeleteSense     `json:"delete_sense,omitempty"`
+	SetRunning   *SetRunning      `json:"set_running,omitempty"`
+	RestartApp   *RestartApp      `json:"restart_app,omitempty"`
+	EnrolHost    *EnrolHost       `json:"enrol_host,omitempty"`
+	RemoveHost   *RemoveHost      `json:"remove_host,omitempty"`
+	SetDrain     *SetDrain        `json:"set_drain,omitempty"`
+	PutToken     *PutToken        `json:"put_token,omitempty"`
+	DropToken    *DropToken       `json:"drop_token,omitempty"`
+	Place        *Place           `json:"place,omitempty"`
+	SetRollout   *SetRollout      `json:"set_rollout,omitempty"`
+	Rollback     *Rollback        `json:"rollback,omitempty"`
+	RenewLeases  *RenewLeases     `json:"renew_leases,omitempty"`
+	EndLease     *EndLease        `json:"end_lease,omitempty"`
+	GrantAddress *Grant           `json:"grant_address,omitempty"`
+	RecordRuns   *RecordRuns      `json:"record_runs,omitempty"`
+	Restore      *Restore         `json:"restore,omitempty"`
+	Rebalance    *SetRebalance    `json:"set_rebalance,omitempty"`
+	SetSigning   *SetSigning      `json:"set_signing,omitempty"`
+	PutSignature *PutSignature    `json:"put_signature,omitempty"`
+	Told         *Told            `json:"told,omitempty"`
+	Sweep        *Sweep           `json:"sweep,omitempty"`
+	Thaw         *Thaw            `json:"thaw,omitempty"`
+	Lend         *Lend            `json:"lend,omitempty"`
+	SettleLoan   *SettleLoan      `json:"settle_loan,omitempty"`
+	Evict        *Evict           `json:"evict,omitempty"`
+	ReflexStage  *SetReflexStage  `json:"set_reflex_stage,omitempty"`
+	SetStage     *SetStage        `json:"set_stage,omitempty"`
+	NoteAct      *NoteAct         `json:"note_act,omitempty"`
+	SetLevel     *SetLevel        `json:"set_level,omitempty"`
+	MoveCopy     *MoveCopy        `json:"move_copy,omitempty"`
+	SetTransfer  *SetTransfer     `json:"set_transfer,omitempty"`
+	RecordData   *RecordData      `json:"record_data,omitempty"`
+	ServiceRange *SetServiceRange `json:"set_service_range,omitempty"`
+	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys
@@ -81,6 +82,9 @@ type PutIntents struct {
 	Differs Differs  `json:"differs,omitempty"`
 	// Versions names the version of each app, see Proposal.
 	Versions map[string]string `json:"versions,omitempty"`
+	// Refers is set if an app has a reference to another, see Proposal. References are text,
+	// so this field makes the command need the level of service addresses.
+	Refers bool `json:"refers,omitempty"`
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

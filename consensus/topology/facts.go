@@ -6,7 +6,8 @@ const (
 	SettingSignatures = "signatures" // whether packages must be signed
 	SettingKeys       = "keys"       // the trusted signing keys
 
-	SettingReflexStage = "reflex_stage"
+	SettingReflexStage  = "reflex_stage"
+	SettingServiceRange = "service_range"
 )
 
 const (

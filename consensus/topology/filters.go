@@ -94,6 +94,13 @@ var capacityFilters = []filter{
 			return "unable to run copies as user " + strconv.Quote(n.spec.Run.User)
 		},
 	}, {
+		check: func(n *need, h *hostPlan) bool {
+			return !h.obs.NoServices || len(n.app.Spec.After)+len(n.spec.References()) == 0
+		},
+		explain: func(*need, *hostPlan) string {
+			return `without service addresses (an agent of an earlier release, or services = "off")`
+		},
+	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },
 	}, {

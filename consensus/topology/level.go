@@ -10,7 +10,7 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // ThisRelease.
-const Level = 1
+const Level = 2
 
 // Release describes the log entries that a release understands.
 type Release struct {
@@ -34,6 +34,16 @@ func ThisRelease() Release {
 		"topology.App.Placed":          1,
 		"topology.Host.MayStop":        1,
 		"topology.SetDrain.MayStop":    1,
+
+		"intent.App.After":              serviceLevel,
+		"intent.App.AfterTimeout":       serviceLevel,
+		"intent.Port.Service":           serviceLevel,
+		"intent.Port.Protocol":          serviceLevel,
+		"intent.Stop.Delay":             serviceLevel,
+		"topology.PutIntents.Refers":    serviceLevel,
+		"topology.Command.ServiceRange": serviceLevel,
+		"topology.image.Services":       serviceLevel,
+		"topology.image.ServiceRange":   serviceLevel,
 	}}
 }
 
@@ -42,6 +52,13 @@ var featureNames = map[string]string{
 	"intent.App.Volumes":        "a volume of an app",
 	"topology.Command.MoveCopy": "to move a copy",
 	"topology.SetDrain.MayStop": "a drain that stops copies",
+
+	"intent.App.After":              "after",
+	"intent.Port.Service":           "the service number of a port",
+	"intent.Port.Protocol":          "the protocol of a port",
+	"intent.Stop.Delay":             "stop.delay",
+	"topology.PutIntents.Refers":    "a reference to another app",
+	"topology.Command.ServiceRange": "service_range",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -64,6 +64,9 @@ type HostObs struct {
 	// NoVolumes says that its agent is of an earlier release, which would run a copy without
 	// its volumes.
 	NoVolumes bool `json:"-"`
+	// NoServices says that its agent is of an earlier release or has services = "off". It can
+	// fill no references, and does not wait for the apps in after.
+	NoServices bool `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

@@ -126,6 +126,9 @@ const (
 func Plan(s *State, obs Observations, w WhatIf) Preview {
 	preview := Preview{Changes: []intent.Change{}}
 	if w.Put != nil {
+		if preview.Err = s.CheckDependencies(*w.Put); preview.Err != nil {
+			return preview
+		}
 		preview.Changes = append(preview.Changes, Changes(s, *w.Put)...)
 		preview.Refused = refusals(s, *w.Put)
 		preview.Staged = wouldStage(s, *w.Put)

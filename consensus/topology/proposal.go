@@ -17,6 +17,7 @@ func (s *State) Proposal(c Command) Command {
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
+		put.Refers = put.Refers || len(spec.References()) > 0
 	}
 	c.PutIntents = &put
 	return c

@@ -148,16 +148,22 @@ func (h *hostPlan) freePort(key CopyKey, name string, others map[string]int) int
 	if first > last {
 		return 0
 	}
-	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(key.App + "/" + strconv.Itoa(key.N) + "/" + name)) // never fails
 	width := last - first + 1
-	start := int(hash.Sum32() % uint32(width))
+	start := portHash(key, name, width)
 	for i := range width {
 		if port := first + (start+i)%width; h.available(key, port, others) {
 			return port
 		}
 	}
 	return 0
+}
+
+// portHash returns the offset of a port's first choice in a range of width ports. Apply uses it
+// too, so it must never change.
+func portHash(key CopyKey, name string, width int) int {
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(key.App + "/" + strconv.Itoa(key.N) + "/" + name)) // never fails
+	return int(hash.Sum32() % uint32(width))
 }
 
 func (h *hostPlan) available(key CopyKey, port int, others map[string]int) bool {

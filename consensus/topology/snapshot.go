@@ -52,6 +52,9 @@ type image struct {
 
 	ReflexStage ReflexStage `json:"reflex_stage,omitzero"`
 	Stages      []Stage     `json:"stages,omitempty"`
+
+	ServiceRange string    `json:"service_range,omitempty"`
+	Services     []Service `json:"services,omitempty"`
 }
 
 type hostImage struct {
@@ -102,7 +105,7 @@ func (s *State) image() image {
 		Reflexes: s.Reflexes(), Senses: s.Senses(),
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
-		ReflexStage: s.reflexStage, Stages: s.Stages(),
+		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -203,6 +206,10 @@ func (im image) state() (*State, error) {
 	s.reflexStage = im.ReflexStage
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
+	}
+	s.serviceRange = im.ServiceRange
+	for _, x := range im.Services {
+		s.services = insert(s.services, x.App, &x)
 	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {

@@ -66,7 +66,7 @@ func (im image) check(s *State) error {
 			return fmt.Errorf("loan %d is invalid", l.ID)
 		}
 	}
-	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s))
+	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s), im.checkServices(s))
 }
 
 func checkStored(s *State, p Placement) error {
@@ -144,6 +144,22 @@ func checkStages(s *State) error {
 		if _, ok := s.rule(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
 			return fmt.Errorf("stage of reflex %s is invalid", st.Rule)
 		}
+	}
+	return nil
+}
+
+// checkServices verifies that the slots of the services are 1, 2, … within the range.
+func (im image) checkServices(s *State) error {
+	prefix, err := ParseServiceRange(cmp.Or(im.ServiceRange, DefaultServiceRange))
+	if err != nil || prefix != s.ServiceRange() || s.services.Len() != len(im.Services) || len(im.Services) > slotsIn(prefix) {
+		return errors.New("the service range is invalid, or its services are duplicated or too many")
+	}
+	taken := make([]bool, len(im.Services)+1)
+	for _, x := range im.Services {
+		if x.Slot < 1 || x.Slot >= len(taken) || taken[x.Slot] {
+			return fmt.Errorf("service of app %s: its slot %d is invalid", x.App, x.Slot)
+		}
+		taken[x.Slot] = true
 	}
 	return nil
 }

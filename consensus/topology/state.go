@@ -29,6 +29,9 @@ type State struct {
 
 	loans ledger
 
+	serviceRange string                 // empty: DefaultServiceRange
+	services     *iradix.Tree[*Service] // by app
+
 	apps      *iradix.Tree[*appEntry]
 	hosts     *iradix.Tree[*hostEntry]
 	copies    *iradix.Tree[*Placement] // by copyKey
@@ -84,6 +87,7 @@ func New() *State {
 		reflexes:  iradix.New[*Reflex](),
 		senses:    iradix.New[*Sense](),
 		stages:    iradix.New[*Stage](),
+		services:  iradix.New[*Service](),
 		keyring:   keyring{signatures: iradix.New[*Signature]()},
 		requests:  iradix.New[remembered](),
 		replay:    iradix.New[string](),

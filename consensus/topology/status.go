@@ -33,12 +33,25 @@ type AppStatus struct {
 	Rollout Rollout      `json:"rollout,omitzero"` // under way, or how the last one ended
 	Frozen  bool         `json:"frozen,omitempty"`
 
+	// Service is the app's fixed address; nil for an app without ports.
+	Service *ServiceStatus `json:"service,omitempty"`
+	// Notes name the limits on how the app reaches others, or is reached.
+	Notes []string `json:"notes,omitempty"`
+
 	Next time.Time  `json:"next,omitzero"`  // when the next run of a schedule is due
 	Last *RunStatus `json:"last,omitempty"` // how the last run of a job ended
 
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
 	// Undeclared lists large data of an app without volumes, which a move leaves behind.
 	Undeclared []AppData `json:"undeclared,omitempty"`
+}
+
+// ServiceStatus is the service address of an app.
+type ServiceStatus struct {
+	Name  string         `json:"name"`  // web.main.internal
+	Addr  string         `json:"addr"`  // on hosts that advertise an IPv4 address
+	Addr6 string         `json:"addr6"` // on hosts that advertise an IPv6 address
+	Ports map[string]int `json:"ports"`
 }
 
 // CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and
@@ -96,7 +109,9 @@ func Status(s *State, obs Observations) []AppStatus {
 		} else {
 			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
 		}
-		sb.addData(a, &list[len(list)-1])
+		st := &list[len(list)-1]
+		sb.addData(a, st)
+		st.Service, st.Notes = s.serviceStatus(a.Spec), s.Dangling(a.Spec)
 	}
 	return list
 }
@@ -196,7 +211,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) CopyStatus {
 	case c.Relief != nil:
 		cs.Role = RoleSurge
 		cs.Why = orText(cs.Why, fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", c.App, c.Relief.N, c.Relief.From, c.Relief.Why))
-	case c.Surge && a.blueGreen():
+	case a.Standby(c.Placement):
 		cs.Role = RoleStandby
 	case c.Surge:
 		cs.Role = RoleSurge

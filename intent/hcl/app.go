@@ -9,7 +9,7 @@ import (
 // decodeApp reads an app block.
 func decodeApp(b top) intent.App {
 	b.read(b.body,
-		[]string{"count", "per_host", "singleton", "schedule", "once"},
+		[]string{"count", "per_host", "singleton", "schedule", "once", "after", "after_timeout"},
 		[]string{"run", "port", "volume", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex"},
 		"port", "volume", "check", "reflex")
 	a := intent.App{Name: b.name}
@@ -21,6 +21,8 @@ func decodeApp(b top) intent.App {
 	b.boolean("singleton", &a.Singleton)
 	b.str("schedule", &a.Schedule)
 	b.boolean("once", &a.Once)
+	b.strings("after", &a.After)
+	b.span("after_timeout", &a.AfterTimeout)
 	decodeRunning(b.block, &a)
 	decodeKeeping(b.block, &a)
 	b.listed("check", "checks", func(c *block, body hcl.Body) {
@@ -44,9 +46,11 @@ func decodeRunning(b *block, a *intent.App) {
 		c.str("dir", &a.Run.Dir)
 	})
 	b.keyed("port", "ports", func(c *block, body hcl.Body) {
-		c.read(body, []string{"static"}, nil)
+		c.read(body, []string{"static", "service", "protocol"}, nil)
 		var p intent.Port
 		c.whole("static", &p.Static, true)
+		c.whole("service", &p.Service, true)
+		c.str("protocol", &p.Protocol)
 		if a.Ports == nil {
 			a.Ports = make(map[string]intent.Port)
 		}
@@ -98,9 +102,10 @@ func decodeKeeping(b *block, a *intent.App) {
 		c.span("grace", &a.Disconnect.Grace)
 	})
 	b.one("stop", func(c *block, body hcl.Body) {
-		c.read(body, []string{"signal", "grace"}, nil)
+		c.read(body, []string{"signal", "grace", "delay"}, nil)
 		c.str("signal", &a.Stop.Signal)
 		c.span("grace", &a.Stop.Grace)
+		c.span("delay", &a.Stop.Delay)
 	})
 }
 

@@ -34,7 +34,7 @@ var foreign = map[string]func(written string) string{
 
 	"healthcheck":  says(checks),
 	"health_check": says(checks),
-	"depends_on":   says("apps start in no order: a copy that fails until another app is there is restarted until it works"),
+	"depends_on":   says("write after = [\"db\"] in the app; ${app.db.PORT} is the address of db"),
 	"restart":      restarts,
 	"ports":        ports,
 	"port":         ports,
@@ -61,7 +61,7 @@ var foreignTop = map[string]func(written string) string{
 
 const checks = "write check \"http\" { path = \"/healthz\" }, or check \"exec\" { command = [\"/usr/bin/PROGRAM\"] }"
 
-const services = "write port \"http\" {} and check \"http\" { path = \"/healthz\" } in the app; ganglion endpoints APP lists its ready copies"
+const services = "write port \"http\" {} and check \"http\" { path = \"/healthz\" } in the app; other apps reach it at ${app.NAME.http}"
 
 const oneProgram = "an app runs one program: run { command = [\"/usr/bin/PROGRAM\"] }; declare an app for each"
 

@@ -17,7 +17,7 @@ func TestNamesOfOtherTools(t *testing.T) {
 		`replicas = 7`:                            `replicas is not known: write count = 7`,
 		`volumes = ["./data:/srv/db"]`:            `volumes is not known: write volume "data" { path = "/srv/db" }`,
 		`healthcheck { test = "true" }`:           `healthcheck is not known: write check "http" { path = "/healthz" }`,
-		`depends_on = ["db"]`:                     `depends_on is not known: apps start in no order`,
+		`depends_on = ["db"]`:                     `depends_on is not known: write after = ["db"] in the app`,
 		`restart = "always"`:                      `restart is not known: a copy that ends is always restarted`,
 		`restart = "no"`:                          `once = true`,
 		`ports = ["80:80"]`:                       `ports is not known: write port "http" { static = 80 }`,

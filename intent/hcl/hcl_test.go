@@ -293,7 +293,9 @@ func TestManyProblemsAreCut(t *testing.T) {
 func TestVocabulary(t *testing.T) {
 	in, err := Parse("all.hcl", []byte(`
 app "all" {
-  per_host = true
+  per_host      = true
+  after         = ["db"]
+  after_timeout = "10s"
   run {
     command  = ["server", "$HOME", <<-EOT
       two
@@ -339,6 +341,7 @@ app "all" {
   stop {
     signal = "SIGINT"
     grace  = "3s"
+    delay  = "2s"
   }
   reflex "bound" {
     when      = "app.mem_ratio > 0.95"

@@ -146,7 +146,7 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 }
 
 // placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|port\.[a-z0-9-]+)\}`)
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|port\.[a-z0-9-]+|app(\.[a-z][a-z0-9-]*){2,3})\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
 // escaped, which Parse reads as the same text.

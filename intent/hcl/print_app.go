@@ -19,6 +19,8 @@ func (s section) app(a intent.App) {
 	s.flag("singleton", a.Singleton)
 	s.text("schedule", a.Schedule)
 	s.flag("once", a.Once)
+	s.list("after", a.After)
+	s.span("after_timeout", a.AfterTimeout)
 	s.block("run", func(s section) {
 		s.list("command", a.Run.Command)
 		s.text("artifact", a.Run.Artifact)
@@ -28,7 +30,11 @@ func (s section) app(a intent.App) {
 		s.text("dir", a.Run.Dir)
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
-		s.labelled("port", name, func(s section) { s.whole("static", a.Ports[name].Static) })
+		s.labelled("port", name, func(s section) {
+			s.whole("static", a.Ports[name].Static)
+			s.whole("service", a.Ports[name].Service)
+			s.text("protocol", a.Ports[name].Protocol)
+		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
 		s.labelled("volume", name, func(s section) {
@@ -80,6 +86,7 @@ func (s section) keeping(a intent.App) {
 	s.block("stop", func(s section) {
 		s.text("signal", a.Stop.Signal)
 		s.span("grace", a.Stop.Grace)
+		s.span("delay", a.Stop.Delay)
 	})
 }
 

@@ -16,9 +16,11 @@ import (
 
 // all declares something in every field there is.
 const all = `app "web" {
-  count = 3
+  count         = 3
+  after         = ["db"]
+  after_timeout = "30s"
   run {
-    command  = ["./web", "-listen", ":${port.http}"]
+    command  = ["./web", "-listen", ":${port.http}", "${app.cache.main}", "${app.cache.main.host}"]
     artifact = "https://example.org/web.tar.gz"
     digest   = "sha256:0123456789012345678901234567890123456789012345678901234567890123"
     env = {
@@ -29,6 +31,10 @@ const all = `app "web" {
     dir  = "share"
   }
   port "admin" {}
+  port "dns" {
+    service  = 53
+    protocol = "udp"
+  }
   port "http" {
     static = 8080
   }
@@ -76,6 +82,7 @@ const all = `app "web" {
   stop {
     signal = "SIGINT"
     grace  = "30s"
+    delay  = "5s"
   }
   reflex "slow" {
     when      = "copy.cpu > 0.9"

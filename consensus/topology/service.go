@@ -1,0 +1,221 @@
+package topology
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// serviceLevel is the level of the mesh from which apps have service addresses.
+const serviceLevel = 2
+
+// Service is the fixed address of an app with ports. It outlives the app, so that an app that
+// is deleted and declared again has the address that running copies of other apps know.
+type Service struct {
+	App  string `json:"app"`
+	Slot int    `json:"slot"` // offset of the address in the service range, from 1
+	// Ports has one entry for each declared port, followed by former names and numbers.
+	// Running copies of other apps may still use those.
+	Ports []ServicePort `json:"ports"`
+}
+
+// ServicePort maps a number at the service address to the port Name of the copies.
+type ServicePort struct {
+	Name     string `json:"name"`
+	Number   int    `json:"number"`
+	Protocol string `json:"protocol,omitempty"` // as in intent.Port
+	Former   bool   `json:"former,omitempty"`   // the app no longer declares this name at this number
+}
+
+// Port returns the declaration that p stands for.
+func (p ServicePort) Port() intent.Port { return intent.Port{Service: p.Number, Protocol: p.Protocol} }
+
+func (p ServicePort) collides(o ServicePort) bool {
+	return p.Number == o.Number && p.Port().SharesProtocol(o.Port())
+}
+
+// Service returns the service of an app, which may have been deleted since.
+func (s *State) Service(app string) (Service, bool) { return found(s.services, app) }
+
+// serviceEditor gives apps their service addresses.
+type serviceEditor struct {
+	state *State
+	tx    *txn
+}
+
+// follow updates the services of the apps that the command has changed, or of all apps if it
+// has raised the mesh to serviceLevel.
+func (ed *serviceEditor) follow(before *State) *Rejected {
+	if ed.state.level < serviceLevel {
+		return nil
+	}
+	names := slices.Sorted(maps.Keys(ed.tx.dirty))
+	if before.level < serviceLevel {
+		names = nil
+		for e := range values(ed.state.apps) {
+			names = append(names, e.Spec.Name)
+		}
+	}
+	for _, name := range names {
+		if e, ok := ed.state.apps.Get([]byte(name)); ok {
+			if r := ed.update(e.Spec); r != nil {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+func (ed *serviceEditor) update(spec intent.App) *Rejected {
+	old, ok := ed.state.Service(spec.Name)
+	if !ok && len(spec.Ports) == 0 {
+		return nil
+	}
+	next := Service{App: spec.Name, Slot: old.Slot, Ports: servicePorts(spec, old.Ports)}
+	if ok && slices.Equal(next.Ports, old.Ports) {
+		return nil
+	}
+	if !ok {
+		if next.Slot = ed.takeSlot(); next.Slot == 0 {
+			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", spec.Name, ed.state.ServiceRange())
+		}
+	}
+	ed.state.services = insert(ed.state.services, spec.Name, &next)
+	return nil
+}
+
+// takeSlot returns an unused slot. If the range is full, it takes the slot of a deleted app
+// to which no app refers. It returns 0 if there is none.
+func (ed *serviceEditor) takeSlot() int {
+	if n := ed.state.services.Len(); n < slotsIn(ed.state.ServiceRange()) {
+		return n + 1 // slots have no gaps
+	}
+	needed := ed.neededServices()
+	for x := range values(ed.state.services) {
+		if !needed[x.App] {
+			ed.state.services = remove(ed.state.services, x.App)
+			return x.Slot
+		}
+	}
+	return 0
+}
+
+// neededServices returns the names of the declared apps and of the apps that they refer to.
+func (ed *serviceEditor) neededServices() map[string]bool {
+	needed := map[string]bool{}
+	for e := range values(ed.state.apps) {
+		needed[e.Spec.Name] = true
+		for _, ref := range e.Spec.References() {
+			needed[ref.App] = true
+		}
+	}
+	return needed
+}
+
+// setRange changes the range. Services keep their slots if all fit. Otherwise the services of
+// deleted apps are dropped, and the others are numbered anew.
+func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
+	prefix, err := ParseServiceRange(c.Range)
+	if err != nil {
+		return reject(RejectInvalid, "%v", err)
+	}
+	old := ed.state.ServiceRange()
+	if prefix == old {
+		return nil
+	}
+	if users := ed.state.runningReferrers(); len(users) > 0 {
+		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", clip(strings.Join(users, ", ")), old)
+	}
+	if ed.state.services.Len() > slotsIn(prefix) {
+		needed := ed.neededServices()
+		kept := slices.DeleteFunc(listed(ed.state.services), func(x Service) bool { return !needed[x.App] })
+		if len(kept) > slotsIn(prefix) {
+			return reject(RejectLimit, "set service_range: %s has %d addresses, and the apps need %d; choose a larger range", prefix, slotsIn(prefix), len(kept))
+		}
+		ed.state.services = New().services
+		for i, x := range kept {
+			x.Slot = i + 1
+			ed.state.services = insert(ed.state.services, x.App, &x)
+		}
+	}
+	ed.tx.noteSetting(SettingServiceRange, old.String(), prefix.String())
+	ed.state.serviceRange, ed.tx.changed = prefix.String(), true
+	return nil
+}
+
+// The range of the numbers that the mesh chooses for service ports.
+const (
+	firstServicePort = 20000
+	servicePortCount = 10000
+)
+
+// wellKnownPorts is constant.
+var wellKnownPorts = map[string]int{"http": 80, "https": 443}
+
+// servicePorts returns the ports of an app's service, given the previous ones. The rules are
+// tried in order over all ports, so a stronger claim to a number wins: the declared service
+// number, the static port, 80 or 443 by name, the previous number, and last the dynamic port
+// that copy 0 gets on a host with the default range.
+func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
+	var out []ServicePort
+	placed := map[string]bool{}
+	try := func(name string, number int) {
+		p := ServicePort{Name: name, Number: number, Protocol: spec.Ports[name].Protocol}
+		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, p.collides) {
+			out, placed[name] = append(out, p), true
+		}
+	}
+	names := sortedKeys(spec.Ports)
+	for _, rule := range []func(name string) int{
+		func(name string) int { return spec.Ports[name].Service },
+		func(name string) int { return spec.Ports[name].Static },
+		func(name string) int { return wellKnownPorts[name] },
+		func(name string) int { return numberOf(previous, name) },
+	} {
+		for _, name := range names {
+			try(name, rule(name))
+		}
+	}
+	for _, name := range names {
+		start := portHash(CopyKey{App: spec.Name}, name, servicePortCount)
+		for i := 0; !placed[name] && i < servicePortCount; i++ {
+			try(name, firstServicePort+(start+i)%servicePortCount)
+		}
+	}
+	slices.SortFunc(out, func(a, b ServicePort) int { return cmp.Compare(a.Name, b.Name) })
+	for _, p := range previous {
+		if p.Former = true; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// numberOf returns the latest number of a port, or 0.
+func numberOf(ports []ServicePort, name string) int {
+	if i := slices.IndexFunc(ports, func(p ServicePort) bool { return p.Name == name }); i >= 0 {
+		return ports[i].Number
+	}
+	return 0
+}
+
+// ServiceZone returns the DNS zone of a mesh, without the final dot.
+func ServiceZone(mesh string) string { return mesh + ".internal" }
+
+func (s *State) serviceStatus(spec intent.App) *ServiceStatus {
+	x, ok := s.Service(spec.Name)
+	if !ok || len(spec.Ports) == 0 {
+		return nil
+	}
+	st := &ServiceStatus{
+		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{},
+		Addr: ServiceAddr(s.ServiceRange(), x.Slot).String(), Addr6: ServiceAddr(s.ServiceRange6(), x.Slot).String(),
+	}
+	for name := range spec.Ports {
+		st.Ports[name] = numberOf(x.Ports, name)
+	}
+	return st
+}

@@ -1,0 +1,70 @@
+package topology
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
+// would not be declared. The proposer calls it; Apply does not.
+func (s *State) CheckDependencies(put PutIntents) *Rejected {
+	if !slices.ContainsFunc(put.Intents.Apps, dependsOnOthers) {
+		return nil
+	}
+	declared := map[string]intent.App{}
+	for e := range values(s.apps) {
+		if !put.Prune || e.Set != put.Set {
+			declared[e.Spec.Name] = e.Spec
+		}
+	}
+	for _, spec := range put.Intents.Apps {
+		declared[spec.Name] = spec
+	}
+	if err := intent.CheckDependencies(put.Intents.Apps, declared); err != nil {
+		return reject(RejectInvalid, "%v", err)
+	}
+	return nil
+}
+
+// dependsOnOthers reports whether the copies of an app need a host with a names table.
+func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(spec.References()) > 0 }
+
+// Dangling returns a sentence for each dependency of an app on an app or a port that has been
+// removed since.
+func (s *State) Dangling(spec intent.App) (out []string) {
+	for _, ref := range spec.References() {
+		other, _ := s.App(ref.App)
+		if _, ok := other.Spec.Ports[ref.Port]; !ok {
+			out = append(out, fmt.Sprintf("%s refers to %v, which is no longer declared; connections to it are refused", spec.Name, ref))
+		}
+	}
+	for _, name := range spec.After {
+		if _, ok := s.App(name); !ok {
+			out = append(out, fmt.Sprintf("%s starts after %s, which is no longer declared; new copies wait %v for it", spec.Name, name, spec.AfterLimit()))
+		}
+	}
+	return out
+}
+
+// runningReferrers returns the apps that are not stopped and have a version with references.
+func (s *State) runningReferrers() []string {
+	refers := map[string]bool{}
+	for e := range values(s.apps) {
+		if !e.Stopped && len(e.Spec.References()) > 0 {
+			refers[e.Spec.Name] = true
+		}
+	}
+	for p := range values(s.copies) {
+		if e, _ := s.apps.Get([]byte(p.App)); !p.Stopped && p.Version != e.Version && len(e.Versions[p.Version].References()) > 0 {
+			refers[p.App] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(refers))
+}
+
+// Standby reports whether a copy belongs to the idle set of a blue-green update, which gets no
+// requests.
+func (a App) Standby(p Placement) bool { return p.Surge && p.Relief == nil && a.blueGreen() }

@@ -1,0 +1,193 @@
+package topology
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func serviceWorld(t testing.TB) *world {
+	w := newWorld(t)
+	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel}})
+	return w
+}
+
+func declaring(ports map[string]intent.Port) func(*intent.App) {
+	return func(a *intent.App) { a.Ports = ports }
+}
+
+func referring(ref string) func(*intent.App) {
+	return func(a *intent.App) { a.Run.Env = map[string]string{"TO": ref} }
+}
+
+func (w *world) service(app string) ServiceStatus {
+	w.t.Helper()
+	st := w.state.serviceStatus(w.app(app).Spec)
+	if st == nil {
+		w.t.Fatalf("app %s has no service", app)
+	}
+	return *st
+}
+
+func TestServicePortNumbers(t *testing.T) {
+	w := serviceWorld(t)
+	w.put(app("web", 1, declaring(map[string]intent.Port{
+		"admin": {Static: 9000}, "api": {Static: 9001, Service: 443}, "http": {}, "https": {}, "other": {},
+		"dns": {Service: 9000, Protocol: intent.ProtocolUDP},
+	})))
+	own := func(name string) int { return firstServicePort + portHash(CopyKey{App: "web"}, name, servicePortCount) }
+	want := map[string]int{"admin": 9000, "api": 443, "http": 80, "https": own("https"), "other": own("other"), "dns": 9000}
+	if got := w.service("web"); !maps.Equal(got.Ports, want) || got.Addr != "198.19.0.1" || got.Name != "web.main.internal" || !strings.HasPrefix(got.Addr6, "fd") {
+		t.Errorf("got %+v, want ports %v", got, want)
+	}
+}
+
+// Apps of an upgraded mesh get their addresses when its level rises. Before that, the state has
+// nothing that a voter of the earlier release could not read.
+func TestServicesBeginWithTheirLevel(t *testing.T) {
+	w := newWorld(t)
+	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel - 1}})
+	w.put(app("web", 1, declaring(map[string]intent.Port{"http": {}})), app("idle", 1))
+	if err := ThisRelease().fits(reflect.ValueOf(w.state.image().Apps), serviceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
+		t.Fatalf("the snapshot is above its level: %v", err)
+	}
+	refers := w.state.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("shop", 1, referring("${app.web.http}"))}}}})
+	if err := ThisRelease().Fits(refers, serviceLevel-1); !errors.As(err, new(*AboveLevelError)) {
+		t.Errorf("a reference at the level before: %v", err)
+	}
+	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel}})
+	if _, has := w.state.Service("idle"); has || w.service("web").Addr != "198.19.0.1" {
+		t.Errorf("services: %+v", listed(w.state.services))
+	}
+}
+
+// In any history, an app keeps its address, and a number keeps leading to its port until another
+// port declares that number.
+func TestServiceAddressesNeverChange(t *testing.T) {
+	rapid.Check(t, func(r *rapid.T) {
+		w, slots := serviceWorld(t), map[string]int{}
+		for range 30 {
+			name := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(r, "app")
+			before, _ := w.state.Service(name)
+			if rapid.IntRange(0, 3).Draw(r, "op") == 0 {
+				w.apply(Command{DeleteApp: &DeleteApp{Name: name}})
+			} else {
+				w.put(app(name, 1, declaring(rapid.MapOfN(rapid.SampledFrom([]string{"http", "x", "y"}), rapid.Custom(func(r *rapid.T) intent.Port {
+					return intent.Port{Service: rapid.SampledFrom([]int{0, 0, 80, 81}).Draw(r, "service")}
+				}), 0, 3).Draw(r, "ports"))))
+			}
+			now, _ := w.state.Service(name)
+			if slot := slots[name]; slot != 0 && slot != now.Slot {
+				r.Fatalf("%s went from slot %d to %d", name, slot, now.Slot)
+			}
+			slots[name] = now.Slot
+			for _, p := range before.Ports {
+				if !slices.ContainsFunc(now.Ports, func(q ServicePort) bool { return q.Number == p.Number && (q.Name == p.Name || !q.Former) }) {
+					r.Fatalf("%+v is lost in %+v", p, now.Ports)
+				}
+			}
+			for i, p := range now.Ports {
+				if slices.ContainsFunc(now.Ports[:i], p.collides) {
+					r.Fatalf("%+v collides in %+v", p, now.Ports)
+				}
+			}
+		}
+		back, err := Read(bytes.NewReader(snapshot(t, w.state)))
+		if err != nil || !reflect.DeepEqual(listed(back.services), listed(w.state.services)) {
+			r.Fatalf("after a snapshot: %v", err)
+		}
+	})
+}
+
+func TestRollbackKeepsTheServiceNumber(t *testing.T) {
+	w := serviceWorld(t)
+	w.put(app("db", 0, declaring(map[string]intent.Port{"pg": {Service: 5432}})))
+	w.must(w.ends("db", OutcomeDone))
+	w.put(app("db", 0, declaring(map[string]intent.Port{"pg": {Service: 6432}}), referring("new")))
+	w.must(Command{Rollback: &Rollback{App: "db"}})
+	if got := w.service("db").Ports["pg"]; got != 6432 || w.app("db").Spec.Run.Env != nil {
+		t.Errorf("number %d of %+v", got, w.app("db").Spec)
+	}
+}
+
+func TestServiceRange(t *testing.T) {
+	w, http := serviceWorld(t), declaring(map[string]intent.Port{"http": {}})
+	set := func(to string) Command { return Command{ServiceRange: &SetServiceRange{Range: to}} }
+	for i := range 255 {
+		w.put(app(fmt.Sprintf("a%03d", i), 0, http))
+	}
+	w.put(app("shop", 0, referring("${app.a000.http}")))
+	if why := w.refuse(RejectConflict, set("10.9.0.0/16")); !strings.Contains(why, "copies of shop") {
+		t.Error(why)
+	}
+	w.must(Command{SetRunning: &SetRunning{App: "shop", Stopped: true}})
+	w.refuse(RejectLimit, set("10.9.8.0/24"))
+	for _, name := range []string{"a000", "a001", "a002"} { // shop still refers to the first
+		w.must(Command{DeleteApp: &DeleteApp{Name: name}})
+	}
+	w.must(set("10.9.8.0/24"))
+	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.state.ServiceRange()).String() != "10.9.8.254" {
+		t.Errorf("the last address is %s", got)
+	}
+	w.refuse(RejectLimit, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("more", 0, http)}}}})
+	freed := w.service("a100").Addr
+	w.must(Command{DeleteApp: &DeleteApp{Name: "a100"}})
+	if w.put(app("more", 0, http)); w.service("more").Addr != freed {
+		t.Errorf("got %s, and %s is free", w.service("more").Addr, freed)
+	}
+	if back, err := Read(bytes.NewReader(snapshot(t, w.state))); err != nil || back.ServiceRange() != w.state.ServiceRange() {
+		t.Errorf("after a snapshot: %v", err)
+	}
+	for _, bad := range []string{"", "10.0.0.0", "10.0.0.0/8", "10.0.0.0/25", "10.0.0.1/24", "127.0.0.0/16", "224.0.0.0/16", "0.1.0.0/16", "fd00::/16"} {
+		w.refuse(RejectInvalid, set(bad))
+	}
+}
+
+func TestPlanRefusesUndeclaredDependencies(t *testing.T) {
+	w := serviceWorld(t)
+	shop := app("shop", 1, referring("${app.db.pg}"))
+	put := PutIntents{Intents: intent.Intents{Apps: []intent.App{shop}}, Set: "s"}
+	plan := func() error {
+		if err := Plan(w.state, Observations{}, WhatIf{Put: &put}).Err; err != nil {
+			return err
+		}
+		return nil
+	}
+	if err := plan(); err == nil || !strings.Contains(err.Error(), `app "db" is not declared`) {
+		t.Errorf("without db: %v", err)
+	}
+	w.must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, declaring(map[string]intent.Port{"pg": {}}))}}, Set: "s"}})
+	if err := plan(); err != nil || w.state.Dangling(shop) != nil {
+		t.Errorf("with db: %v, %q", err, w.state.Dangling(shop))
+	}
+	if put.Prune = true; plan() == nil {
+		t.Error("the apply may prune db")
+	}
+	if w.must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(w.state.Dangling(shop)) != 1 {
+		t.Errorf("after the delete: %q", w.state.Dangling(shop))
+	}
+}
+
+func TestHostsWithoutServicesGetNoReferences(t *testing.T) {
+	w := newHomeWorld(t, app("db", 1, declaring(map[string]intent.Port{"pg": {}})))
+	able := w.other(w.hostOf("db"))
+	for name, o := range w.obs.Hosts {
+		o.NoServices = name != able
+		w.obs.Hosts[name] = o
+	}
+	w.put(app("shop", 2, referring("${app.db.pg}")), app("late", 2, func(a *intent.App) { a.After = []string{"db"} }))
+	w.settle()
+	placed := slices.Concat(w.state.PlacementsOf("shop"), w.state.PlacementsOf("late"))
+	if len(placed) != 4 || slices.ContainsFunc(placed, func(p Placement) bool { return p.Host != able }) {
+		t.Errorf("want four copies on %s: %+v", able, placed)
+	}
+}

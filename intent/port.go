@@ -1,0 +1,104 @@
+package intent
+
+import (
+	"maps"
+	"math"
+)
+
+// Port is a named port of a copy.
+type Port struct {
+	Static   int    `json:"static,omitempty"`   // the number that the copy listens on; 0: any free one
+	Service  int    `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
+	Protocol string `json:"protocol,omitempty"` // default tcp
+}
+
+// The protocols of a port.
+const (
+	ProtocolTCP  = "tcp"
+	ProtocolUDP  = "udp"
+	ProtocolBoth = "tcp+udp"
+)
+
+// TCP reports whether the port takes TCP connections.
+func (p Port) TCP() bool { return p.Protocol != ProtocolUDP }
+
+// UDP reports whether the port takes UDP datagrams.
+func (p Port) UDP() bool { return p.Protocol == ProtocolUDP || p.Protocol == ProtocolBoth }
+
+// SharesProtocol reports whether two ports would collide at the same number.
+func (p Port) SharesProtocol(o Port) bool { return p.TCP() && o.TCP() || p.UDP() && o.UDP() }
+
+// mapPorts returns a copy of ports in which change was applied to each port.
+func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[string]Port {
+	ports = maps.Clone(ports)
+	for name, p := range ports {
+		change(name, &p)
+		ports[name] = p
+	}
+	return ports
+}
+
+// normalPorts clears the protocol tcp. Releases that know no protocols can then read the ports.
+func normalPorts(ports map[string]Port) map[string]Port {
+	return mapPorts(ports, func(_ string, p *Port) { unless(&p.Protocol, ProtocolTCP) })
+}
+
+// WithPortsOf returns a with the ports of the version made. Service numbers belong to no
+// version, so they stay as a has them.
+func (a App) WithPortsOf(made App) App {
+	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
+		if now, ok := a.Ports[name]; ok {
+			p.Service = now.Service
+		}
+	})
+	return a
+}
+
+// StopDelay returns how long a ready copy keeps running after it has left the service address,
+// before it gets Stop.Signal. The default is 1s for an app with ports.
+func (a App) StopDelay() Duration {
+	if a.Stop.Delay == 0 && len(a.Ports) > 0 {
+		return Second
+	}
+	return a.Stop.Delay
+}
+
+func checkPorts(f field, ports map[string]Port) {
+	if len(ports) > MaxPorts {
+		f.fail("%d ports; at most %d are allowed", len(ports), MaxPorts)
+		return
+	}
+	names := sortedKeys(ports)
+	for i, name := range names {
+		if err := CheckName(name); err != nil {
+			f.key(name).fail("%v", err)
+			continue
+		}
+		p, at := ports[name], f.key(name)
+		at.at("static").port(p.Static)
+		at.at("service").port(p.Service)
+		if p.Protocol != "" {
+			at.at("protocol").word(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
+		}
+		for _, other := range names[:i] {
+			switch o := ports[other]; {
+			case p.Static > 0 && p.Static == o.Static && !p.SharesProtocol(o):
+				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, quote(other), ProtocolBoth)
+			case p.Static > 0 && p.Static == o.Static:
+				at.at("static").fail("%d is the port %s already", p.Static, quote(other))
+			case p.Service > 0 && p.Service == o.Service && p.SharesProtocol(o):
+				at.at("service").fail("%d is the service number of port %s already", p.Service, quote(other))
+			default:
+				continue
+			}
+			break
+		}
+	}
+}
+
+// port validates an optional port number.
+func (f field) port(n int) {
+	if n < 0 || n > math.MaxUint16 {
+		f.fail("%d is not a port from 1 to 65535", n)
+	}
+}

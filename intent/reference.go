@@ -1,0 +1,211 @@
+package intent
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// AppPlaceholder begins a reference: ${app.NAME.PORT} is the service address of another app's
+// port as HOST:PORT. ${app.NAME.PORT.host} and ${app.NAME.PORT.port} are its two parts.
+const AppPlaceholder = "app."
+
+// The parts of a service address that a reference can select.
+const (
+	PartHost = "host"
+	PartPort = "port"
+)
+
+// AppRef names an app in the declarations of other apps. Mesh.App returns one. For an app
+// that another program declares, convert its name: intent.AppRef("db").
+type AppRef string
+
+// Name returns the name of the app, for App.After.
+func (r AppRef) Name() string { return string(r) }
+
+// Addr returns the placeholder for the service address of a port, as HOST:PORT.
+func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
+
+// Host returns the placeholder for the IP address in Addr.
+func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
+
+// Port returns the placeholder for the port number in Addr.
+func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
+
+// Reference names a port of an app.
+type Reference struct {
+	App  string `json:"app"`
+	Port string `json:"port"`
+}
+
+// String returns the placeholder: ${app.db.pg}.
+func (r Reference) String() string { return "${" + AppPlaceholder + r.App + "." + r.Port + "}" }
+
+// Compare orders references by app, then by port.
+func (r Reference) Compare(o Reference) int {
+	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port))
+}
+
+// ParseReference reads the name of a placeholder, such as "app.db.pg.host". part is PartHost,
+// PartPort or empty. ok is false for any other placeholder.
+func ParseReference(name string) (ref Reference, part string, ok bool) {
+	rest, ok := strings.CutPrefix(name, AppPlaceholder)
+	if !ok {
+		return Reference{}, "", false
+	}
+	app, rest, _ := strings.Cut(rest, ".")
+	port, part, parted := strings.Cut(rest, ".")
+	if CheckName(app) != nil || CheckName(port) != nil || parted && part != PartHost && part != PartPort {
+		return Reference{}, "", false
+	}
+	return Reference{app, port}, part, true
+}
+
+// References returns the references in the command, environment and checks of a, sorted and
+// without duplicates.
+func (a App) References() []Reference {
+	var refs []Reference
+	a.eachReference(func(_ field, ref Reference) { refs = append(refs, ref) }, field{})
+	slices.SortFunc(refs, Reference.Compare)
+	return slices.Compact(refs)
+}
+
+// eachReference calls found for each reference in a, with its place below f.
+func (a App) eachReference(found func(field, Reference), f field) {
+	scan := func(s string, at func() field) {
+		if !strings.Contains(s, "${"+AppPlaceholder) {
+			return
+		}
+		names, _ := Placeholders(s) // Validate reports the error
+		for _, name := range names {
+			if ref, _, ok := ParseReference(name); ok {
+				found(at(), ref)
+			}
+		}
+	}
+	for i, word := range a.Run.Command {
+		scan(word, func() field { return f.at("run.command").item(i) })
+	}
+	for _, name := range sortedKeys(a.Run.Env) {
+		scan(a.Run.Env[name], func() field { return f.at("run.env").key(name) })
+	}
+	for i, c := range a.Checks {
+		scan(c.Path, func() field { return f.at("checks").item(i).at("path") })
+		for j, word := range c.Command {
+			scan(word, func() field { return f.at("checks").item(i).at("command").item(j) })
+		}
+	}
+}
+
+// CheckDependencies returns the problems of the references and the After lists in apps as a
+// *ValidationError, or nil. declared holds every app of the mesh by name, apps included.
+func CheckDependencies(apps []App, declared map[string]App) error {
+	var out []Problem
+	deps := dependencies{declared: declared, whole: true}
+	for i, a := range apps {
+		out = append(out, prefixed(appPath(i, a), deps.problems(a))...)
+	}
+	return asError(out)
+}
+
+// dependencies checks apps against the apps that they name.
+type dependencies struct {
+	declared map[string]App
+	whole    bool            // an app that is missing from declared does not exist
+	acyclic  map[string]bool // apps from which no chain of After leads into a cycle
+	hints    int             // searches for a similar name so far
+}
+
+// maxHints bounds the searches for a similar name, each of which reads all names.
+const maxHints = 10
+
+func (d *dependencies) problems(a App) []Problem {
+	var s scope
+	a.eachReference(func(f field, ref Reference) {
+		other, known := d.declared[ref.App]
+		_, has := other.Ports[ref.Port]
+		switch {
+		case has:
+		case !known && d.whole:
+			f.fail("%v: %s", ref, d.undeclared(ref.App))
+		case !known:
+		case len(other.Ports) == 0:
+			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, ref.Port)
+		default:
+			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(ref.Port), oneOf(ref.Port, sortedKeys(other.Ports)))
+		}
+	}, s.root())
+	for i, name := range a.After {
+		f := s.root().at("after").item(i)
+		switch other, known := d.declared[name]; {
+		case !known && d.whole:
+			f.fail("%s", d.undeclared(name))
+		case other.Schedule != "":
+			f.fail("app %s runs on a schedule and is never ready; remove it from after", name)
+		}
+	}
+	if cycle := d.cycle([]string{a.Name}); cycle != nil {
+		s.root().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))
+	}
+	return s.problems
+}
+
+func (d *dependencies) undeclared(name string) string {
+	if d.hints++; d.hints <= maxHints {
+		if near := Nearest(name, sortedKeys(d.declared)); near != "" {
+			return fmt.Sprintf("app %s is not declared; did you mean %q?", quote(name), near)
+		}
+	}
+	return fmt.Sprintf("app %s is not declared; apply it first, or in the same apply", quote(name))
+}
+
+// cycle extends a chain of After by depth-first search, and returns the first cycle that it
+// meets, or nil. It visits each app once, so each cycle is reported once.
+func (d *dependencies) cycle(chain []string) []string {
+	last := chain[len(chain)-1]
+	if d.acyclic[last] {
+		return nil
+	}
+	if i := slices.Index(chain, last); i < len(chain)-1 {
+		return chain[i:]
+	}
+	if d.acyclic == nil {
+		d.acyclic = map[string]bool{}
+	}
+	defer func() { d.acyclic[last] = true }()
+	for _, next := range d.declared[last].After {
+		if cycle := d.cycle(append(chain, next)); cycle != nil {
+			return cycle
+		}
+	}
+	return nil
+}
+
+// defaultAfterTimeout is how long a copy waits for the apps in After at most.
+const defaultAfterTimeout = Minute
+
+// AfterLimit returns how long a copy waits for the apps in After. The default leaves the copy
+// at least half of Update.Deadline to become ready.
+func (a App) AfterLimit() Duration {
+	return cmp.Or(a.AfterTimeout, min(defaultAfterTimeout, a.WithDefaults().Update.Deadline/2))
+}
+
+func (a App) checkAfter(f field) {
+	after, timeout := f.at("after"), f.at("after_timeout")
+	if len(a.After) > MaxAfter {
+		after.fail("%d apps; at most %d are allowed", len(a.After), MaxAfter)
+		return
+	}
+	for i, name := range a.After {
+		after.item(i).failIf(CheckName(name))
+	}
+	timeout.span(a.AfterTimeout)
+	switch {
+	case a.AfterTimeout == 0:
+	case len(a.After) == 0:
+		timeout.fail("the app waits for no other; add after = [\"APP\"]")
+	case a.AfterTimeout >= a.Update.Deadline:
+		timeout.fail("%v leaves no time to become ready within update.deadline (%v); make update.deadline longer", a.AfterTimeout, a.Update.Deadline)
+	}
+}
