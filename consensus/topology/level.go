@@ -35,15 +35,15 @@ func ThisRelease() Release {
 		"topology.Host.MayStop":        1,
 		"topology.SetDrain.MayStop":    1,
 
-		"intent.App.After":              serviceLevel,
-		"intent.App.AfterTimeout":       serviceLevel,
-		"intent.Port.Service":           serviceLevel,
-		"intent.Port.Protocol":          serviceLevel,
-		"intent.Stop.Delay":             serviceLevel,
-		"topology.PutIntents.Refers":    serviceLevel,
-		"topology.Command.ServiceRange": serviceLevel,
-		"topology.image.Services":       serviceLevel,
-		"topology.image.ServiceRange":   serviceLevel,
+		"intent.App.After":              ServiceLevel,
+		"intent.App.AfterTimeout":       ServiceLevel,
+		"intent.Port.Service":           ServiceLevel,
+		"intent.Port.Protocol":          ServiceLevel,
+		"intent.Stop.Delay":             ServiceLevel,
+		"topology.PutIntents.Refers":    ServiceLevel,
+		"topology.Command.ServiceRange": ServiceLevel,
+		"topology.image.Services":       ServiceLevel,
+		"topology.image.ServiceRange":   ServiceLevel,
 	}}
 }
 

@@ -126,7 +126,7 @@ const (
 func Plan(s *State, obs Observations, w WhatIf) Preview {
 	preview := Preview{Changes: []intent.Change{}}
 	if w.Put != nil {
-		if preview.Err = s.CheckDependencies(*w.Put); preview.Err != nil {
+		if preview.Err = CheckDependencies(s, *w.Put); preview.Err != nil {
 			return preview
 		}
 		preview.Changes = append(preview.Changes, Changes(s, *w.Put)...)

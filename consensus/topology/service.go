@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// serviceLevel is the level of the mesh from which apps have service addresses.
-const serviceLevel = 2
+// ServiceLevel is the level of the mesh from which apps have service addresses.
+const ServiceLevel = 2
 
 // Service is the fixed address of an app with ports. It outlives the app, so that an app that
 // is deleted and declared again has the address that running copies of other apps know.
@@ -37,8 +39,21 @@ func (p ServicePort) collides(o ServicePort) bool {
 	return p.Number == o.Number && p.Port().SharesProtocol(o.Port())
 }
 
-// Service returns the service of an app, which may have been deleted since.
-func (s *State) Service(app string) (Service, bool) { return found(s.services, app) }
+// Services is the part of a State that holds the service addresses.
+type Services struct {
+	byApp  *iradix.Tree[*Service]
+	ranged string // the setting service_range; empty: DefaultServiceRange
+	meshID string
+}
+
+// Services returns the service addresses.
+func (s *State) Services() Services { return Services{s.services, s.serviceRange, s.meshID} }
+
+// Of returns the service of an app, which may have been deleted since.
+func (s Services) Of(app string) (Service, bool) { return found(s.byApp, app) }
+
+// Len returns the number of services, those of deleted apps included.
+func (s Services) Len() int { return s.byApp.Len() }
 
 // serviceEditor gives apps their service addresses.
 type serviceEditor struct {
@@ -47,13 +62,13 @@ type serviceEditor struct {
 }
 
 // follow updates the services of the apps that the command has changed, or of all apps if it
-// has raised the mesh to serviceLevel.
+// has raised the mesh to ServiceLevel.
 func (ed *serviceEditor) follow(before *State) *Rejected {
-	if ed.state.level < serviceLevel {
+	if ed.state.level < ServiceLevel {
 		return nil
 	}
 	names := slices.Sorted(maps.Keys(ed.tx.dirty))
-	if before.level < serviceLevel {
+	if before.level < ServiceLevel {
 		names = nil
 		for e := range values(ed.state.apps) {
 			names = append(names, e.Spec.Name)
@@ -70,7 +85,7 @@ func (ed *serviceEditor) follow(before *State) *Rejected {
 }
 
 func (ed *serviceEditor) update(spec intent.App) *Rejected {
-	old, ok := ed.state.Service(spec.Name)
+	old, ok := ed.state.Services().Of(spec.Name)
 	if !ok && len(spec.Ports) == 0 {
 		return nil
 	}
@@ -80,7 +95,7 @@ func (ed *serviceEditor) update(spec intent.App) *Rejected {
 	}
 	if !ok {
 		if next.Slot = ed.takeSlot(); next.Slot == 0 {
-			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", spec.Name, ed.state.ServiceRange())
+			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", spec.Name, ed.state.Services().Range())
 		}
 	}
 	ed.state.services = insert(ed.state.services, spec.Name, &next)
@@ -90,7 +105,7 @@ func (ed *serviceEditor) update(spec intent.App) *Rejected {
 // takeSlot returns an unused slot. If the range is full, it takes the slot of a deleted app
 // to which no app refers. It returns 0 if there is none.
 func (ed *serviceEditor) takeSlot() int {
-	if n := ed.state.services.Len(); n < slotsIn(ed.state.ServiceRange()) {
+	if n := ed.state.services.Len(); n < slotsIn(ed.state.Services().Range()) {
 		return n + 1 // slots have no gaps
 	}
 	needed := ed.neededServices()
@@ -122,11 +137,11 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 	if err != nil {
 		return reject(RejectInvalid, "%v", err)
 	}
-	old := ed.state.ServiceRange()
+	old := ed.state.Services().Range()
 	if prefix == old {
 		return nil
 	}
-	if users := ed.state.runningReferrers(); len(users) > 0 {
+	if users := runningReferrers(ed.state); len(users) > 0 {
 		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", clip(strings.Join(users, ", ")), old)
 	}
 	if ed.state.services.Len() > slotsIn(prefix) {
@@ -205,14 +220,14 @@ func numberOf(ports []ServicePort, name string) int {
 // ServiceZone returns the DNS zone of a mesh, without the final dot.
 func ServiceZone(mesh string) string { return mesh + ".internal" }
 
-func (s *State) serviceStatus(spec intent.App) *ServiceStatus {
-	x, ok := s.Service(spec.Name)
+func serviceStatus(s *State, spec intent.App) *ServiceStatus {
+	x, ok := s.Services().Of(spec.Name)
 	if !ok || len(spec.Ports) == 0 {
 		return nil
 	}
 	st := &ServiceStatus{
 		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{},
-		Addr: ServiceAddr(s.ServiceRange(), x.Slot).String(), Addr6: ServiceAddr(s.ServiceRange6(), x.Slot).String(),
+		Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
 	}
 	for name := range spec.Ports {
 		st.Ports[name] = numberOf(x.Ports, name)

@@ -24,15 +24,15 @@ type SetServiceRange struct {
 	Range string `json:"range"`
 }
 
-// ServiceRange returns the IPv4 network of the service addresses.
-func (s *State) ServiceRange() netip.Prefix {
-	prefix, _ := netip.ParsePrefix(cmp.Or(s.serviceRange, DefaultServiceRange)) // checked when it was stored
+// Range returns the IPv4 network of the service addresses.
+func (s Services) Range() netip.Prefix {
+	prefix, _ := netip.ParsePrefix(cmp.Or(s.ranged, DefaultServiceRange)) // checked when it was stored
 	return prefix
 }
 
-// ServiceRange6 returns the IPv6 network of the service addresses: a unique local /64 that
+// Range6 returns the IPv6 network of the service addresses: a unique local /64 that
 // follows from the mesh's id.
-func (s *State) ServiceRange6() netip.Prefix {
+func (s Services) Range6() netip.Prefix {
 	sum := sha256.Sum256([]byte(s.meshID))
 	addr := [16]byte{0xfd}
 	copy(addr[1:6], sum[:])

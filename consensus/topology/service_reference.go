@@ -10,7 +10,7 @@ import (
 
 // CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
 // would not be declared. The proposer calls it; Apply does not.
-func (s *State) CheckDependencies(put PutIntents) *Rejected {
+func CheckDependencies(s *State, put PutIntents) *Rejected {
 	if !slices.ContainsFunc(put.Intents.Apps, dependsOnOthers) {
 		return nil
 	}
@@ -34,7 +34,7 @@ func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(s
 
 // Dangling returns a sentence for each dependency of an app on an app or a port that has been
 // removed since.
-func (s *State) Dangling(spec intent.App) (out []string) {
+func Dangling(s *State, spec intent.App) (out []string) {
 	for _, ref := range spec.References() {
 		other, _ := s.App(ref.App)
 		if _, ok := other.Spec.Ports[ref.Port]; !ok {
@@ -50,7 +50,7 @@ func (s *State) Dangling(spec intent.App) (out []string) {
 }
 
 // runningReferrers returns the apps that are not stopped and have a version with references.
-func (s *State) runningReferrers() []string {
+func runningReferrers(s *State) []string {
 	refers := map[string]bool{}
 	for e := range values(s.apps) {
 		if !e.Stopped && len(e.Spec.References()) > 0 {

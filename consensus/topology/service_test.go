@@ -17,7 +17,7 @@ import (
 
 func serviceWorld(t testing.TB) *world {
 	w := newWorld(t)
-	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel}})
+	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
 	return w
 }
 
@@ -31,7 +31,7 @@ func referring(ref string) func(*intent.App) {
 
 func (w *world) service(app string) ServiceStatus {
 	w.t.Helper()
-	st := w.state.serviceStatus(w.app(app).Spec)
+	st := serviceStatus(w.state, w.app(app).Spec)
 	if st == nil {
 		w.t.Fatalf("app %s has no service", app)
 	}
@@ -55,17 +55,17 @@ func TestServicePortNumbers(t *testing.T) {
 // nothing that a voter of the earlier release could not read.
 func TestServicesBeginWithTheirLevel(t *testing.T) {
 	w := newWorld(t)
-	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel - 1}})
+	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel - 1}})
 	w.put(app("web", 1, declaring(map[string]intent.Port{"http": {}})), app("idle", 1))
-	if err := ThisRelease().fits(reflect.ValueOf(w.state.image().Apps), serviceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
+	if err := ThisRelease().fits(reflect.ValueOf(w.state.image().Apps), ServiceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
 		t.Fatalf("the snapshot is above its level: %v", err)
 	}
 	refers := w.state.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("shop", 1, referring("${app.web.http}"))}}}})
-	if err := ThisRelease().Fits(refers, serviceLevel-1); !errors.As(err, new(*AboveLevelError)) {
+	if err := ThisRelease().Fits(refers, ServiceLevel-1); !errors.As(err, new(*AboveLevelError)) {
 		t.Errorf("a reference at the level before: %v", err)
 	}
-	w.must(Command{SetLevel: &SetLevel{Level: serviceLevel}})
-	if _, has := w.state.Service("idle"); has || w.service("web").Addr != "198.19.0.1" {
+	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
+	if _, has := w.state.Services().Of("idle"); has || w.service("web").Addr != "198.19.0.1" {
 		t.Errorf("services: %+v", listed(w.state.services))
 	}
 }
@@ -77,7 +77,7 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 		w, slots := serviceWorld(t), map[string]int{}
 		for range 30 {
 			name := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(r, "app")
-			before, _ := w.state.Service(name)
+			before, _ := w.state.Services().Of(name)
 			if rapid.IntRange(0, 3).Draw(r, "op") == 0 {
 				w.apply(Command{DeleteApp: &DeleteApp{Name: name}})
 			} else {
@@ -85,7 +85,7 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 					return intent.Port{Service: rapid.SampledFrom([]int{0, 0, 80, 81}).Draw(r, "service")}
 				}), 0, 3).Draw(r, "ports"))))
 			}
-			now, _ := w.state.Service(name)
+			now, _ := w.state.Services().Of(name)
 			if slot := slots[name]; slot != 0 && slot != now.Slot {
 				r.Fatalf("%s went from slot %d to %d", name, slot, now.Slot)
 			}
@@ -135,7 +135,7 @@ func TestServiceRange(t *testing.T) {
 		w.must(Command{DeleteApp: &DeleteApp{Name: name}})
 	}
 	w.must(set("10.9.8.0/24"))
-	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.state.ServiceRange()).String() != "10.9.8.254" {
+	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.state.Services().Range()).String() != "10.9.8.254" {
 		t.Errorf("the last address is %s", got)
 	}
 	w.refuse(RejectLimit, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("more", 0, http)}}}})
@@ -144,7 +144,7 @@ func TestServiceRange(t *testing.T) {
 	if w.put(app("more", 0, http)); w.service("more").Addr != freed {
 		t.Errorf("got %s, and %s is free", w.service("more").Addr, freed)
 	}
-	if back, err := Read(bytes.NewReader(snapshot(t, w.state))); err != nil || back.ServiceRange() != w.state.ServiceRange() {
+	if back, err := Read(bytes.NewReader(snapshot(t, w.state))); err != nil || back.Services().Range() != w.state.Services().Range() {
 		t.Errorf("after a snapshot: %v", err)
 	}
 	for _, bad := range []string{"", "10.0.0.0", "10.0.0.0/8", "10.0.0.0/25", "10.0.0.1/24", "127.0.0.0/16", "224.0.0.0/16", "0.1.0.0/16", "fd00::/16"} {
@@ -166,14 +166,14 @@ func TestPlanRefusesUndeclaredDependencies(t *testing.T) {
 		t.Errorf("without db: %v", err)
 	}
 	w.must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, declaring(map[string]intent.Port{"pg": {}}))}}, Set: "s"}})
-	if err := plan(); err != nil || w.state.Dangling(shop) != nil {
-		t.Errorf("with db: %v, %q", err, w.state.Dangling(shop))
+	if err := plan(); err != nil || Dangling(w.state, shop) != nil {
+		t.Errorf("with db: %v, %q", err, Dangling(w.state, shop))
 	}
 	if put.Prune = true; plan() == nil {
 		t.Error("the apply may prune db")
 	}
-	if w.must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(w.state.Dangling(shop)) != 1 {
-		t.Errorf("after the delete: %q", w.state.Dangling(shop))
+	if w.must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(Dangling(w.state, shop)) != 1 {
+		t.Errorf("after the delete: %q", Dangling(w.state, shop))
 	}
 }
 

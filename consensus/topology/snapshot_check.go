@@ -151,7 +151,7 @@ func checkStages(s *State) error {
 // checkServices verifies that the slots of the services are 1, 2, … within the range.
 func (im image) checkServices(s *State) error {
 	prefix, err := ParseServiceRange(cmp.Or(im.ServiceRange, DefaultServiceRange))
-	if err != nil || prefix != s.ServiceRange() || s.services.Len() != len(im.Services) || len(im.Services) > slotsIn(prefix) {
+	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(im.Services) || len(im.Services) > slotsIn(prefix) {
 		return errors.New("the service range is invalid, or its services are duplicated or too many")
 	}
 	taken := make([]bool, len(im.Services)+1)

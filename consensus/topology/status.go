@@ -111,7 +111,7 @@ func Status(s *State, obs Observations) []AppStatus {
 		}
 		st := &list[len(list)-1]
 		sb.addData(a, st)
-		st.Service, st.Notes = s.serviceStatus(a.Spec), s.Dangling(a.Spec)
+		st.Service, st.Notes = serviceStatus(s, a.Spec), Dangling(s, a.Spec)
 	}
 	return list
 }
