@@ -59,12 +59,13 @@ demo:
 # Singletons under faults for SOAK, with the lease timers that meshes have; and
 # what a freeze and the gate held, until it is held no more. Before that, ten
 # thousand histories of the action budget, the freeze and the failure gate, and a hundred with whole agents.
-# After it, a host whose disk fills up again and again, for SOAK.
+# After it, a host whose disk fills up again and again, for SOAK, and service addresses through a hundred cuts.
 soak: deps
 	GANGLION_SEEDS=10 $(GO) test -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
 	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
+	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.

@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 )
 
 // advertised picks the address that others reach this host by: the bound one if it
@@ -82,7 +84,7 @@ func interfaces() ([]iface, error) {
 	outward := outwardIP()
 	var out []iface
 	for _, dev := range all {
-		if dev.Flags&net.FlagUp == 0 {
+		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName {
 			continue
 		}
 		addrs, err := dev.Addrs()

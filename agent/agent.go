@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -110,6 +111,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.removeSocket()
 	switch {
 	case errors.Is(err, errLeft):
+		if err := services.Remove(a.cfg.servicesHost()); err != nil {
+			a.cfg.Logger.Warn("remove service addresses", "error", err)
+		}
 		err = errors.Join(ErrLeft, a.store.leaveMesh())
 	case errors.Is(err, errGaveWay), errors.Is(err, errRenamed):
 		err = ErrIdentity

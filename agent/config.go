@@ -42,6 +42,9 @@ type Config struct {
 	NATSCA    string   // PEM file of the authorities of an existing NATS; empty: those of the system
 	NATSCreds string   // file with credentials for an existing NATS
 	Driver    string   // auto, process or systemd
+	Services  string   // how service addresses are provided: auto, kernel, forward or off
+	DNS       string   // whether they get names: auto or off
+	HostRoot  string   // the directory below which /etc/hosts is written; default /
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// ReflexUnits are the systemd units on which reflexes may act.
 	ReflexUnits []string
@@ -143,6 +146,14 @@ func (c *Config) validate() error {
 	default:
 		return fmt.Errorf("driver %q: want auto, process or systemd", c.Driver)
 	}
+	switch c.Services {
+	case "auto", "kernel", "forward", "off":
+	default:
+		return fmt.Errorf("services %q: want auto, kernel, forward or off", c.Services)
+	}
+	if c.DNS != "auto" && c.DNS != "off" {
+		return fmt.Errorf("dns %q: want auto or off", c.DNS)
+	}
 	if err := c.checkNATS(); err != nil {
 		return err
 	}
@@ -176,6 +187,8 @@ func (c *Config) defaults() error {
 	setDefault(&c.MeshName, "main")
 	setDefault(&c.Voter, "auto")
 	setDefault(&c.Driver, "auto")
+	setDefault(&c.Services, "auto")
+	setDefault(&c.DNS, "auto")
 	if c.PortRange == [2]int{} {
 		c.PortRange = [2]int{20000, 29999}
 	}

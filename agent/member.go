@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/server"
+	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -72,6 +73,7 @@ type member struct {
 	data         *data.Keeper
 	stored       *data.Meter
 	copies       *copies.Manager
+	services     *services.Keeper
 	leaseHolder  *leaseHolder
 	decommission *decommission
 	guard        *identityGuard
@@ -119,6 +121,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver) (m *mem
 			return nil, err
 		}
 	}
+	opened.add(m.services.Close)
 	m.openAPI()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.upstream()})
 	if err != nil {
@@ -149,10 +152,10 @@ func (m *member) run(ctx context.Context) error {
 	reports := &reporter{
 		self: m.self, links: m.links, router: m.router, cfg: m.cfg, notes: m.notes, prober: m.prober,
 		assignments: m.assignments, freeze: m.freeze, leader: m.leader, reflexes: m.reflexes,
-		copies: m.copies, data: m.data, stored: m.stored, driver: m.driver,
+		copies: m.copies, services: m.services, data: m.data, stored: m.stored, driver: m.driver,
 		decommission: m.decommission, room: m.events.room, reportNow: m.reportNow, log: m.log,
 	}
-	services := []service{
+	parts := []service{
 		{"recorder", m.events.recorder.Run},
 		{"packages", m.cache.packages.Run},
 		{"reflexes", m.reflexes.RunEngine},
@@ -171,6 +174,7 @@ func (m *member) run(ctx context.Context) error {
 		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.ServeMesh(ctx, m.mux.Listener(trust.ALPNNATS)) }},
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
 		{"assignments", watch.run},
+		{"service addresses", m.services.Run},
 		{"decommission", m.decommission.run},
 		{"package cache", m.cache.run},
 		{"reports", reports.run},
@@ -183,18 +187,18 @@ func (m *member) run(ctx context.Context) error {
 		{"leave", m.decommission.awaitLeft},
 	}
 	if !m.cfg.Seams.NoWatch {
-		services = append(services, service{"room on the disk", m.events.room.Run})
+		parts = append(parts, service{"room on the disk", m.events.room.Run})
 	}
 	if !m.cfg.Seams.NoNATS {
-		services = append(services, service{"publisher", m.publisher.Run})
+		parts = append(parts, service{"publisher", m.publisher.Run})
 		if len(m.cfg.NATS) == 0 {
-			services = append(services, service{"nats", m.nats.Run})
+			parts = append(parts, service{"nats", m.nats.Run})
 		}
 	}
 	if len(m.founding) > 0 {
-		services = append(services, service{"founding", m.found})
+		parts = append(parts, service{"founding", m.found})
 	}
-	err := runServices(ctx, m.log, services)
+	err := runServices(ctx, m.log, parts)
 	joins.joins.Wait()
 	m.links.Close()
 	return errors.Join(err, m.events.recorder.Close())
@@ -238,6 +242,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.reflexes.Deploying(now)
 	m.data.Set(now)
 	m.copies.Set(now)
+	m.services.Wake()
 	m.reflexes.Assigned(now)
 	m.decommission.wake()
 	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil {

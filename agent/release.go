@@ -6,11 +6,12 @@ import (
 	"os"
 
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/services"
 )
 
 // ReleaseUnits ends all throttles that reflexes have put on systemd's units of this
-// host. The removal of the package calls it, since no agent would end them later. It
-// fails while an agent uses the data directory.
+// host, and removes its service addresses and their names. The removal of the package
+// calls it, since no agent would do so later. It fails while an agent uses the data directory.
 func ReleaseUnits(ctx context.Context, cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -23,5 +24,5 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 		return err
 	}
 	boot, _ := cfg.bootClock()()
-	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), st.close())
+	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), services.Remove(cfg.servicesHost()), st.close())
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -43,6 +44,7 @@ type reporter struct {
 	leader       *leader.Leader
 	reflexes     *reflexer.Runtime
 	copies       *copies.Manager
+	services     *services.Keeper
 	data         *data.Keeper
 	stored       *data.Meter
 	driver       hostDriver
@@ -133,7 +135,7 @@ func (r *reporter) report() api.Report {
 	if rep.Freeze = r.freeze.Digest(); r.owes {
 		rep.Freezes = r.freeze.Records()
 	}
-	rep.Disk = r.room.Why()
+	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
 	rep.Data = r.data.Checkpoints()
 	rep.Reach = new(r.prober.Result())

@@ -80,6 +80,7 @@ const (
 	fileWatermark   = "watermark.json"
 	filePorts       = "ports.json"
 	filePeers       = "peers.json"
+	fileNames       = "names.json"
 
 	fileFreeze = "freeze.json"
 	askFreeze  = "freeze" // its presence requests a freeze
@@ -128,7 +129,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, filePeers, fileFreeze, dirEvents, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, filePeers, fileFreeze, dirEvents, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/server"
+	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -53,11 +54,17 @@ func (m *member) newNATS() *natsserver.Slot {
 	})
 }
 
-// openWork builds the leader, the copies and the reflexes, and resumes the stored assignments.
-func (m *member) openWork() (err error) {
+// openWork builds the leader, the copies, the reflexes and the service addresses, and resumes
+// the stored assignments.
+func (m *member) openWork() error {
+	table, err := services.OpenReplica(m.store.path(fileNames), m.log)
+	if err != nil {
+		return err
+	}
+	directory := services.NewDirectory()
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
-		Lease: m.cfg.Lease, OnLead: m.cfg.Seams.Lead, Logger: m.log,
+		Lease: m.cfg.Lease, Names: table.Table, OnLead: m.cfg.Seams.Lead, Logger: m.log,
 	})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData)
@@ -65,7 +72,7 @@ func (m *member) openWork() (err error) {
 		return err
 	}
 	recorded := &copyEvents{assignments: m.assignments, driver: m.driver, events: m.events, log: m.log}
-	if m.copies, err = copies.New(m.copiesConfig(recorded)); err != nil {
+	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}
 	m.reflexes, err = reflexer.New(reflexer.Config{
@@ -81,6 +88,7 @@ func (m *member) openWork() (err error) {
 		return err
 	}
 	recorded.reflexes = m.reflexes
+	m.openServices(table, directory)
 	m.leaseHolder = &leaseHolder{
 		self: m.self, links: m.links, router: m.router,
 		leader: m.leader, reflexes: m.reflexes, copies: m.copies,
@@ -113,6 +121,7 @@ func (m *member) openAPI() {
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
+		Names: m.leader.Names(), Services: m.services, Dialer: m.cfg.network(),
 		Copies: m.copies, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
@@ -138,11 +147,11 @@ func (m *member) upstream() events.Upstream {
 // memory or I/O above which a check that timed out says nothing about the copy.
 const starvedAbove = 0.6
 
-func (m *member) copiesConfig(recorded *copyEvents) copies.Config {
+func (m *member) copiesConfig(recorded *copyEvents, directory *services.Directory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock,
-		Emit: recorded.emitCopy, Packages: m.cache.packages, LastOutput: recorded.lastOutput, Frozen: m.frozen,
+		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Clear: func(ctx context.Context, id workload.CopyID, created uint64) error {
 			return m.assignments.clear(ctx, d, id, created)
 		},

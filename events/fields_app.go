@@ -78,6 +78,12 @@ type AppNeedsHuman struct {
 	Restarts int    `json:"restarts,omitempty"` // restarts within the window
 }
 
+// AppAfterTimeout: the copy starts although apps in its after list have not become ready.
+type AppAfterTimeout struct {
+	Apps     []string `json:"apps"`      // the apps that are not ready
+	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
+}
+
 // AppDataRemoved: the copy is gone for good, and its host has set its data aside.
 type AppDataRemoved struct {
 	Path  string `json:"path"`  // where the data is now on the host

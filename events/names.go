@@ -18,19 +18,20 @@ func (HostPaused) EventType() string        { return "host.paused" }
 func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }
 
-func (AppPlaced) EventType() string      { return "app.placed" }
-func (AppUnplaced) EventType() string    { return "app.unplaced" }
-func (AppStarted) EventType() string     { return "app.started" }
-func (AppReady) EventType() string       { return "app.ready" }
-func (AppUnhealthy) EventType() string   { return "app.unhealthy" }
-func (AppExited) EventType() string      { return "app.exited" }
-func (AppRestarted) EventType() string   { return "app.restarted" }
-func (AppStopped) EventType() string     { return "app.stopped" }
-func (AppMoved) EventType() string       { return "app.moved" }
-func (AppFenced) EventType() string      { return "app.fenced" }
-func (AppNeedsHuman) EventType() string  { return "app.needs_human" }
-func (AppDataRemoved) EventType() string { return "app.data_removed" }
-func (AppExec) EventType() string        { return "app.exec" }
+func (AppPlaced) EventType() string       { return "app.placed" }
+func (AppUnplaced) EventType() string     { return "app.unplaced" }
+func (AppStarted) EventType() string      { return "app.started" }
+func (AppReady) EventType() string        { return "app.ready" }
+func (AppUnhealthy) EventType() string    { return "app.unhealthy" }
+func (AppExited) EventType() string       { return "app.exited" }
+func (AppRestarted) EventType() string    { return "app.restarted" }
+func (AppStopped) EventType() string      { return "app.stopped" }
+func (AppMoved) EventType() string        { return "app.moved" }
+func (AppFenced) EventType() string       { return "app.fenced" }
+func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
+func (AppNeedsHuman) EventType() string   { return "app.needs_human" }
+func (AppDataRemoved) EventType() string  { return "app.data_removed" }
+func (AppExec) EventType() string         { return "app.exec" }
 
 func (RolloutStarted) EventType() string    { return "rollout.started" }
 func (RolloutProgressed) EventType() string { return "rollout.progressed" }

@@ -139,6 +139,8 @@ const (
 	NoteRestarted  NoteKind = "restarted"
 	NoteStopped    NoteKind = "stopped"
 	NoteNeedsHuman NoteKind = "needs_human"
+
+	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
 )
 
 // Note is an event. Its kind decides which fields are set.

@@ -47,14 +47,16 @@ type Mesh struct {
 	Rebalance string       `json:"rebalance"`         // the setting: "off", or "10/10m"
 	Balance   string       `json:"balance,omitempty"` // the current activity of rebalancing, or why it waits
 
-	ReflexStage string `json:"reflex_stage"` // the setting: "off", or "2m"
+	ReflexStage  string `json:"reflex_stage"`  // the setting: "off", or "2m"
+	ServiceRange string `json:"service_range"` // the setting: "198.19.0.0/17"
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
 type MeshSettings struct {
 	Rebalance string `json:"rebalance,omitempty"` // "off", "on", or how many copies within how long: "10/10m"
 
-	ReflexStage string `json:"reflex_stage,omitempty"` // "off", "on", or how long each stage has to be calm: "2m"
+	ReflexStage  string `json:"reflex_stage,omitempty"`  // "off", "on", or how long each stage has to be calm: "2m"
+	ServiceRange string `json:"service_range,omitempty"` // an IPv4 network: "198.19.0.0/17"
 }
 
 // MeshSet is the answer of POST /v1/mesh.
@@ -168,6 +170,8 @@ type ApplyResponse struct {
 	Stage  string   `json:"stage,omitempty"`
 	// Data lists the data of the removed apps, as far as hosts reported it.
 	Data []topology.AppData `json:"data,omitempty"`
+	// Dangling describes the dependencies of other apps on apps and ports that were removed.
+	Dangling []string `json:"dangling,omitempty"`
 }
 
 // AppVersion is one line of GET /v1/apps/{app}/history.
@@ -210,6 +214,8 @@ type Endpoint struct {
 	Host  string         `json:"host"`
 	Addr  string         `json:"addr"`
 	Ports map[string]int `json:"ports"`
+	// Reach says, by port, whether the copy answers other hosts; only with ?try=true.
+	Reach map[string]PortReach `json:"reach,omitempty"`
 }
 
 // InitRequest is the body of POST /v1/init.
@@ -328,6 +334,8 @@ type Report struct {
 	Transfers  []TransferReport    `json:"transfers,omitempty"` // of data that is on its way to this host
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
+
+	Services *ServicesReport `json:"services,omitempty"` // null: the agent knows no service addresses
 
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days
 	Reach   *reach.Result `json:"reach,omitempty"`   // ports of other hosts that it cannot reach; null: the agent does not test them

@@ -39,6 +39,7 @@ type checker struct {
 	probes   []probe
 	probedAt string // the host address that the probes were made for
 	results  chan probed
+	held     []int // checks of an adopted copy that wait for the address of a reference
 
 	smoke  smoke
 	smoked chan smoke
@@ -47,6 +48,7 @@ type checker struct {
 // beginLife switches to a new instance. Results for the previous one are discarded.
 func (c *checker) beginLife(ctx context.Context) {
 	c.endLife()
+	c.held = nil
 	c.life, c.endLife = context.WithCancel(ctx)
 }
 
@@ -77,10 +79,13 @@ func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 
 // beginProbe runs one check in the background and sends the result to results.
 func (c *checker) beginProbe(o order, check int) {
+	if c.probes == nil && o.unfilled != "" {
+		c.held = append(c.held, check)
+	}
 	if check >= len(c.probes) {
 		return
 	}
-	if c.cfg.HostAddr() != c.probedAt {
+	if c.cfg.HostAddr() != c.probedAt && o.unfilled == "" {
 		c.makeProbes(o)
 	}
 	life, p := c.life, c.probes[check]
@@ -92,6 +97,14 @@ func (c *checker) beginProbe(o order, check int) {
 		case <-life.Done():
 		}
 	})
+}
+
+// beginHeld runs the checks that were held.
+func (c *checker) beginHeld(o order) {
+	for _, check := range c.held {
+		c.beginProbe(o, check)
+	}
+	c.held = nil
 }
 
 // runProbe probes once. A timeout caused by a starved host or a paused agent has the

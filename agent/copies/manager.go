@@ -31,6 +31,8 @@ type Config struct {
 	Dir      string        // existing directory for state that must survive a restart
 	// Packages provides the directories that copies run from. Nil: there are none.
 	Packages Packages
+	// Services provides the addresses and the readiness of other apps. Nil: none is known.
+	Services Services
 	// Clear removes the files that an earlier app of the same name left to the copy.
 	// created is the index at which the current app was declared. It is called before every
 	// start except an immediate restart. Optional.
@@ -89,6 +91,9 @@ func (c *Config) validate() error {
 	}
 	if c.Packages == nil {
 		c.Packages = noPackages{}
+	}
+	if c.Services == nil {
+		c.Services = noServices{}
 	}
 	if c.Jitter == nil {
 		c.Jitter = rand.Float64

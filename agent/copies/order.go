@@ -1,7 +1,7 @@
 package copies
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,16 +16,16 @@ import (
 // order is one assignment made ready to be carried out: every placeholder is
 // filled, every rule read. It is not changed once made.
 type order struct {
-	id     workload.CopyID
-	target workload.Target
-	spec   workload.Spec // without Package
-	run    intent.Run    // names the package
-	ports  map[string]int
-	static map[string]bool // ports that the user chose
-	checks []intent.Check
-	smokes []intent.Check
-	smoke  uint64 // each new value requests one run of smokes; 0: no request
-	fault  error  // why it cannot be carried out as it is
+	id       workload.CopyID
+	target   workload.Target
+	spec     workload.Spec // without Package
+	app      intent.App    // as assigned, with its placeholders
+	ports    map[string]int
+	checks   []intent.Check
+	smokes   []intent.Check
+	smoke    uint64 // each new value requests one run of smokes; 0: no request
+	fault    error  // why it cannot be carried out as it is
+	unfilled string // why a reference is not filled yet; empty: all are
 
 	data      topology.Data
 	created   uint64 // index at which its app was declared
@@ -37,16 +37,12 @@ type order struct {
 func newOrder(cfg *Config, a topology.Assignment) order {
 	p, app := a.Placement, a.Spec
 	o := order{
-		id:     workload.CopyID{App: p.App, N: p.N},
-		run:    app.Run,
-		ports:  p.Ports,
-		smoke:  a.Smoke,
-		static: map[string]bool{},
+		id:    workload.CopyID{App: p.App, N: p.N},
+		app:   app,
+		ports: p.Ports,
+		smoke: a.Smoke,
 
 		data: a.Data, created: a.Created, singleton: app.Singleton,
-	}
-	for name, port := range app.Ports {
-		o.static[name] = port.Static != 0
 	}
 	policy, err := workload.PolicyOf(app)
 	if err != nil {
@@ -59,26 +55,33 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 	if p.Stopped {
 		o.target.Stopped = "stopped; start it with: ganglion start " + o.id.String()
 	}
-	f := filler{cfg: cfg, o: &o}
 	o.spec = workload.Spec{
 		ID: o.id, Version: p.Version, Generation: p.Generation,
-		Command: f.all(app.Run.Command), Env: f.env(app.Run.Env),
 		User: app.Run.User, Dir: app.Run.Dir, Volumes: volumes(app),
 		CPU: app.Resources.CPU, Memory: int64(app.Resources.Memory),
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
 		Once:     app.Once || app.Schedule != "",
 	}
-	for _, c := range workload.Probes(app) {
+	return o.filled(cfg)
+}
+
+// filled returns o with the placeholders of its app filled. It sets unfilled if this host does
+// not provide the address of a reference yet; the caller then tries again later.
+func (o order) filled(cfg *Config) order {
+	o.unfilled, o.checks, o.smokes = "", nil, nil
+	f := filler{cfg: cfg, o: &o}
+	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
+	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
 		o.checks = append(o.checks, c)
 	}
-	for _, c := range app.Checks {
+	for _, c := range o.app.Checks {
 		if c.Type == intent.CheckSmoke {
 			c.Command = f.all(c.Command)
 			o.smokes = append(o.smokes, c)
 		}
 	}
-	o.fault = errors.Join(o.fault, f.err)
+	o.fault = cmp.Or(o.fault, f.err)
 	return o
 }
 
@@ -141,8 +144,25 @@ func (f *filler) value(name string) (string, error) {
 			return d.StateDir(f.o.id), nil
 		}
 	}
+	if ref, part, ok := intent.ParseReference(name); ok {
+		return f.reference(ref, part), nil
+	}
 	if port, ok := f.o.ports[strings.TrimPrefix(name, intent.PortPlaceholder)]; ok && strings.HasPrefix(name, intent.PortPlaceholder) {
 		return strconv.Itoa(port), nil
 	}
 	return "", fmt.Errorf("this copy has no %s", name)
+}
+
+func (f *filler) reference(ref intent.Reference, part string) string {
+	addr, ok := f.cfg.Services.Addr(ref)
+	switch {
+	case !ok:
+		f.o.unfilled = cmp.Or(f.o.unfilled, fmt.Sprintf("waits for the address of %v (ganglion services on its host)", ref))
+		return ""
+	case part == intent.PartHost:
+		return addr.Addr().String()
+	case part == intent.PartPort:
+		return strconv.Itoa(int(addr.Port()))
+	}
+	return addr.String()
 }

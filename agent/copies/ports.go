@@ -3,6 +3,7 @@ package copies
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -33,14 +35,14 @@ func (r *runner) probePorts(o *order) *workload.StartFailed {
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(o.ports)) {
 		port := o.ports[name]
-		if portFree(port) {
+		if portFree(port, o.app.Ports[name]) {
 			delete(r.taken, port)
 			continue
 		}
 		if other, ok := r.m.portHolder(port, o.id); ok {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: fmt.Sprintf("waits for port %d (%s), which %s is about to leave", port, name, other)}
 		}
-		if o.static[name] {
+		if o.app.Ports[name].Static != 0 {
 			return &workload.StartFailed{Kind: workload.FailedForGood, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; stop that, or choose another static port", port, name)}
 		}
 		r.taken[port] = now
@@ -51,13 +53,15 @@ func (r *runner) probePorts(o *order) *workload.StartFailed {
 
 // portFree reports whether port is unused on all addresses. It ignores errors other than
 // "in use", such as a port that only root may bind: the copy meets those itself.
-func portFree(port int) bool {
-	l, err := net.Listen("tcp", net.JoinHostPort("", strconv.Itoa(port)))
-	if err != nil {
+func portFree(port int, declared intent.Port) bool {
+	free := func(socket io.Closer, err error) bool {
+		if err == nil {
+			socket.Close()
+		}
 		return !errors.Is(err, syscall.EADDRINUSE)
 	}
-	l.Close()
-	return true
+	addr := net.JoinHostPort("", strconv.Itoa(port))
+	return (!declared.TCP() || free(net.Listen("tcp", addr))) && (!declared.UDP() || free(net.ListenPacket("udp", addr)))
 }
 
 // portHolder returns another copy of this host that holds port and is about to release it.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -22,11 +23,13 @@ type CopyReport struct {
 	topology.CopyObs
 
 	ID        workload.CopyID
-	Token     uint64         // of the lease that the process runs under
-	Ports     map[string]int // read-only
-	PortTaken []int          // dynamic ports that another program was recently seen to use
-	Failures  int            // consecutive failures of the check that has failed longest
-	Timeouts  int            // how many of the latest failures were timeouts
+	Token     uint64                 // of the lease that the process runs under
+	Ports     map[string]int         // read-only
+	Declared  map[string]intent.Port // the declarations of Ports; read-only
+	Unchecked bool                   // the process was adopted, and its checks have no result yet
+	PortTaken []int                  // dynamic ports that another program was recently seen to use
+	Failures  int                    // consecutive failures of the check that has failed longest
+	Timeouts  int                    // how many of the latest failures were timeouts
 }
 
 // view is the state that a runner last published.
@@ -36,6 +39,9 @@ type view struct {
 	held    map[string]int // ports of the running instance
 	ports   map[string]int // ports to show
 	taken   []int
+
+	declared  map[string]intent.Port
+	unchecked bool
 
 	awaited *awaited // an order that waits for its package; nil: none
 	older   bool     // an earlier order is in force meanwhile
@@ -110,7 +116,7 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 			Failed: v.st.Failed, Done: v.st.Completed, Why: v.st.Why, Restarts: max(v.st.Starts-1, 0),
 			BestReady: v.best, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
 		},
-		ID: id, Ports: v.ports, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
 	if rep.Failed || workload.Ended(rep.Why) {
@@ -145,7 +151,7 @@ func (v *view) same(o *view) bool {
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(v.held, o.held) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		v.smoke == o.smoke && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts
+		v.smoke == o.smoke && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked
 }
 
 // portsOf reads the ports of a running copy out of its environment, for one
@@ -184,6 +190,8 @@ func (r *runner) publish() {
 		v.older = st.Instance != nil || r.order.target.Stopped == ""
 	}
 	was := r.view.st // no lock: only this goroutine writes it
+	// Until the first order, r.handle is the adopted instance but the supervisor may not know it.
+	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.best, v.last = r.checks.smoke, r.history.bestReady(was, st), r.history.lastOutput(st)
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()

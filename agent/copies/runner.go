@@ -31,9 +31,11 @@ type runner struct {
 	taken   takenPorts
 
 	order    order
-	awaited  *awaited // the next order, whose package is being fetched; nil: none
-	settled  uint64   // ID of the data that the copy's directory is known to hold
-	prepared bool     // order.spec has its package
+	awaited  *awaited // the next order, which cannot start yet; nil: none
+	after    startOrder
+	named    <-chan struct{} // closed when the latest order may get its dependencies; nil: it has them
+	settled  uint64          // ID of the data that the copy's directory is known to hold
+	prepared bool            // order.spec has its package
 
 	handle workload.Handle // nil: the copy does not run
 	exits  <-chan workload.Exit
@@ -65,7 +67,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	if main != nil {
 		inst := main.Instance()
-		r.view = view{version: inst.Spec.Version, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}}
+		r.view = view{version: inst.Spec.Version, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
 }
@@ -108,6 +110,10 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.inbox.bell:
 			wake = r.handleInbox(ctx)
 		case <-r.awaited.changed():
+			wake = r.consider(ctx, r.awaited.order)
+		case <-r.named:
+			wake = r.consider(ctx, r.awaited.orderOr(r.order))
+		case <-r.after.expired:
 			wake = r.consider(ctx, r.awaited.order)
 		case p := <-r.checks.results:
 			if p.life == r.checks.life {

@@ -72,7 +72,10 @@ func (r *runner) prepare() *workload.StartFailed {
 	if o.fault != nil {
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: o.fault.Error()}
 	}
-	st := r.m.cfg.Packages.Get(o.run)
+	if o.unfilled != "" {
+		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: o.unfilled}
+	}
+	st := r.m.cfg.Packages.Get(o.app.Run)
 	switch {
 	case st.Failed:
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: st.Why}

@@ -15,13 +15,18 @@ const exitGrace = time.Second
 // stop stops the copy through the driver and waits for it, when the supervisor asks for
 // that. It blocks only this copy's runner. Manager.Fence kills singletons directly.
 func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
+	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
 	r.outbox.flush()
 	r.publish()
 	r.checks.endLife()
-	begun := time.Now()
 	if r.handle == nil {
 		return workload.StopEnded{}
 	}
+	// The copy is now reported as not ready. Other hosts need a moment to stop sending to it.
+	if delay := r.order.app.StopDelay(); served && delay > 0 && !pause.For(ctx, delay.Std()) {
+		return workload.StopEnded{Err: ctx.Err()}
+	}
+	begun := time.Now()
 	if err := r.handle.Stop(ctx, a.Rule.Signal, a.Rule.Grace); err != nil {
 		r.m.log.Warn("stop", "copy", r.id.String(), "error", err)
 		return workload.StopEnded{Err: err}

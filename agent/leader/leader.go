@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -33,7 +34,8 @@ type Config struct {
 	Freeze *freeze.Keeper
 	Events Events
 	Lease  topology.Timers
-	OnLead func(leads bool) // called when a term of office begins and ends
+	Names  func() names.Table // returns this host's copy of the names table
+	OnLead func(leads bool)   // called when a term of office begins and ends
 	Logger *slog.Logger
 }
 
@@ -52,6 +54,7 @@ type Leader struct {
 
 	reports *HostReports
 	ports   *closedPorts
+	names   *NamesTable
 	lessor  *lessor
 	lender  *lender
 	ages    ageTracker
@@ -79,6 +82,7 @@ func New(cfg Config) *Leader {
 		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
 		asked: map[string]time.Time{}, answers: map[string]askedReach{},
 	}
+	l.names = &NamesTable{reports: l.reports, pool: m.Pool, stored: cfg.Names, changed: make(chan struct{})}
 	l.lessor = newLessor(m.Raft, m.Self.Clock, cfg.Lease)
 	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, reports: l.reports, asked: map[string]time.Time{}}
@@ -151,6 +155,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		return
 	}
 	ctx, over := context.WithCancel(ctx)
+	var naming sync.WaitGroup
+	defer naming.Wait()
 	defer l.voters.calls.Wait()
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
@@ -159,6 +165,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.lessor.takeOffice()
 	l.lender.takeOffice()
 	l.ages.takeOffice()
+	naming.Go(func() { l.names.run(ctx, node) })
 	l.last.Store(nil)
 	l.current.Store(term)
 	defer l.current.Store(0)

@@ -41,6 +41,9 @@ func (l *Leader) updateGate(shut, calm bool, now time.Time) {
 // Reports returns the last report of each host.
 func (l *Leader) Reports() *HostReports { return l.reports }
 
+// Names returns the names table, which is served while this host leads.
+func (l *Leader) Names() *NamesTable { return l.names }
+
 // Report stores the report of a host and returns the answer to it. The two exchange their
 // freeze records if those differ.
 func (l *Leader) Report(rep api.Report) api.ReportAck {

@@ -48,6 +48,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 		return nil, err
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
+	if why := topology.CheckDependencies(state, put); why != nil {
+		return nil, api.Errorf(mesh.RejectionCode(why), "%v", why)
+	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
 	for _, app := range in.Apps {
@@ -77,6 +80,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	resp.Revision, resp.Data = res.Revision, s.view.removedData(state, changes)
 	s.stagedBy(res.Revision, &resp)
+	resp.Dangling = s.danglingSince(state)
 	return resp, nil
 }
 
@@ -92,6 +96,23 @@ func (s *appsAPI) stagedBy(index uint64, resp *api.ApplyResponse) {
 			resp.Staged, resp.Stage = append(resp.Staged, st.Rule), state.ReflexStage().String()
 		}
 	}
+}
+
+// danglingSince describes the dependencies that have lost their app or port since a state.
+func (s *appsAPI) danglingSince(before *topology.State) (out []string) {
+	node := s.raft.Node()
+	if node == nil {
+		return nil
+	}
+	state := node.State()
+	for _, a := range state.Apps() {
+		for _, line := range topology.Dangling(state, a.Spec) {
+			if !slices.Contains(topology.Dangling(before, a.Spec), line) {
+				out = append(out, line)
+			}
+		}
+	}
+	return out
 }
 
 // declaredIn returns the intents of a set, or all intents if set is empty.
@@ -118,15 +139,16 @@ func declaredIn(state *topology.State, set string) (in intent.Intents) {
 func (s *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("app")
 	gone := []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeApp, Name: name}}
-	var data []topology.AppData
+	before := topology.New()
 	if node := s.raft.Node(); node != nil {
-		data = s.view.removedData(node.State(), gone)
+		before = node.State()
 	}
+	data := s.view.removedData(before, gone)
 	res, err := commit(r, s.raft, topology.Command{DeleteApp: &topology.DeleteApp{Name: name}})
 	if err != nil {
 		return nil, err
 	}
-	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data, Dangling: s.danglingSince(before)}, nil
 }
 
 // postAppVerb stops, starts or restarts an app or, with ?copy=N, one copy.

@@ -32,7 +32,7 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	}
 	m := api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
-		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(),
+		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
 	}
 	for _, p := range s.view.quorum() {
 		if p.Leader {
@@ -143,8 +143,15 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		}
 		cmds, set.ReflexStage = append(cmds, topology.Command{ReflexStage: &topology.SetReflexStage{ReflexStage: v}}), v.String()
 	}
+	if req.ServiceRange != "" {
+		v, err := topology.ParseServiceRange(req.ServiceRange)
+		if err != nil {
+			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
+		}
+		cmds, set.ServiceRange = append(cmds, topology.Command{ServiceRange: &topology.SetServiceRange{Range: v.String()}}), v.String()
+	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance and reflex_stage")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage and service_range")
 	}
 	return cmds, set, nil
 }

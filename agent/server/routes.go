@@ -12,7 +12,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", to.atLeader(apps.postAppVerb))
 
-	status := &statusAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view}
+	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view}
 	s.mux.HandleFunc("GET /v1/status", to.atLeader(status.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", to.atLeader(status.getEndpoints))
 
@@ -83,6 +83,14 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/act", to.atLeader(agents.postAct))
 	s.mux.HandleFunc("GET /v1/slice", to.here(agents.getAssignments))
 	s.mux.HandleFunc("POST /v1/voter", to.here(agents.postVoter))
+}
+
+func (s *Server) routeServices(cfg *Config, to *dispatcher) {
+	services := &servicesAPI{pool: cfg.Mesh.Pool, dialer: cfg.Dialer, names: cfg.Names, services: cfg.Services}
+	s.mux.HandleFunc("GET /v1/names", to.atLeader(services.getNames))
+	s.mux.HandleFunc("GET /v1/local/services", to.here(services.getLocalServices))
+	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", to.here(services.getLocalEndpoints))
+	s.mux.HandleFunc("POST /v1/try", to.here(services.postTry))
 }
 
 func (s *Server) routeStreams(cfg *Config, to *dispatcher) {

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -36,6 +37,9 @@ type Config struct {
 	Reports  HostReports
 	Grants   Grants
 	Reflexes Reflexes
+	Names    Names
+	Services Services
+	Dialer   mesh.Dialer // tries the ports of other hosts
 
 	Copies    Copies
 	Outputs   *output.Store // nil: the driver keeps no output
@@ -105,6 +109,19 @@ type Reflexes interface {
 	Reset(context.Context, api.ReflexAbout) error
 }
 
+// Names serves the names table at the leader.
+type Names interface {
+	// After waits for the changes after a cursor. It fails if this host does not lead.
+	After(context.Context, names.Cursor) (names.Update, error)
+}
+
+// Services keeps the service addresses of this host.
+type Services interface {
+	Describe() api.Services
+	// TryCopies has another host try this host's ready copies of an app. The result is by copy and port.
+	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
+}
+
 // Copies runs the copies of this host.
 type Copies interface {
 	Reports() []copies.CopyReport
@@ -131,6 +148,7 @@ func New(cfg Config) *Server {
 	s.routeApps(&cfg, to, view)
 	s.routeMesh(&cfg, to, view)
 	s.routeHost(&cfg, to)
+	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)
 	s.routePackages(&cfg, to)
 	return s

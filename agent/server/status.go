@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // headerCursor names the moment of an answer, for ?after= of the next read.
@@ -27,6 +28,8 @@ type cursored struct {
 // statusAPI answers with the status of apps, at the leader.
 type statusAPI struct {
 	self    *mesh.Self
+	pool    *gossip.Pool
+	links   *mesh.Links
 	raft    *mesh.RaftSlot
 	leader  Leader
 	reports HostReports
@@ -94,6 +97,7 @@ func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) 
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
+		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
 	return append(all, s.leftovers(state, obs)...), nil
 }
@@ -153,7 +157,8 @@ func (s *statusAPI) addAddrs(copies []topology.CopyStatus) {
 	}
 }
 
-// getEndpoints lists where the ready copies of an app are reached.
+// getEndpoints lists where the ready copies of an app are reached. With ?try=true it also
+// tries their ports from other hosts.
 func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 	st, err := s.appStatus(r.Context(), r.PathValue("app"))
 	if err != nil {
@@ -164,6 +169,9 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 		if c.Ready && c.Role != topology.RoleStandby {
 			out = append(out, api.Endpoint{Copy: c.ID, Host: c.Host, Addr: c.Addr, Ports: c.Ports})
 		}
+	}
+	if r.URL.Query().Get("try") == "true" {
+		addReach(r.Context(), s.pool, s.links, st.App, out)
 	}
 	return out, nil
 }

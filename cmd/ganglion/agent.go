@@ -61,7 +61,7 @@ func settingFlags(cmd *cobra.Command, file *string) {
 func releaseCommand(c *cli) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "release-units", Hidden: true, Short: "End the throttles that reflexes have put on systemd's units", Args: args(cobra.NoArgs),
+		Use: "release-units", Hidden: true, Short: "End the throttles of systemd's units, and remove service addresses", Args: args(cobra.NoArgs),
 	}
 	settingFlags(cmd, &file)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -102,6 +102,7 @@ func agentConfig(c *cli, cmd *cobra.Command, file string) (agent.Config, error) 
 	if err == nil {
 		cfg.Lease, err = testLease(c.getenv("GANGLION_TEST_LEASE"))
 	}
+	cfg.HostRoot = c.getenv("GANGLION_HOST_ROOT") // set by the unit, in whose own view /etc is read-only
 	cfg.Version, cfg.Built = buildVersion(), builtAt(debug.ReadBuildInfo())
 	cfg.Logger = slog.New(logHandler(c))
 	return cfg, err
@@ -135,6 +136,7 @@ func (v values) config() (agent.Config, error) {
 		Bind: v["bind"].text, Advertise: v["advertise"].text,
 		Init: v["init"].on, Seeds: v["seeds"].list, TokenFile: v["token_file"].text,
 		Labels: v["labels"].pairs, Voter: v["voter"].text, Driver: v["driver"].text,
+		Services: v["services"].text, DNS: v["dns"].text,
 		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list,
 		ReflexAddresses: v["reflex_addresses"].pairs,
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text,

@@ -96,6 +96,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 		}
 		printChanges(a.cli, resp.Changes)
 		printData(a.cli.out, resp.Data)
+		printNotes(a.cli, resp.Dangling)
 		printStaged(a.cli, resp.Staged, "is", resp.Stage)
 	}
 	if err != nil || a.detach || len(resp.Versions) == 0 {

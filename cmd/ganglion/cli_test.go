@@ -81,6 +81,7 @@ func TestWrongInput(t *testing.T) {
 		{"mesh set rebalance=fast", 2, "10/10m"},
 		{"mesh set rebalance=0/1m", 2, "not within 1 and 1000"},
 		{"mesh set reflex_stage=5m", 1, "is the agent running?"},
+		{"mesh set service_range=10.0.0.1/24", 2, "the network of that address is 10.0.0.0/24"},
 		{"mesh set reflex_stage=fast", 2, "want off, on"},
 		{"mesh set reflex_stage=1ms", 2, "not within 1s and 24h0m0s"},
 		{"mesh set colour=red", 2, "there is rebalance"},

@@ -274,6 +274,7 @@ func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout tim
 	}
 	fmt.Fprintf(c.out, "%s: deleted\n", app)
 	printData(c.out, resp.Data)
+	printNotes(c, resp.Dangling)
 	return nil
 }
 

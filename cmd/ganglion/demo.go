@@ -24,10 +24,10 @@ const (
 func demoCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
 		Use: "demo", Short: "Put a 3-host mesh on this machine to the test, with measured times",
-		Long: `Starts a mesh of three hosts on loopback, each its own process, declares an app,
-kills a copy, the leader and a whole host, ships a bad version, and prints how the
-mesh reacted and how long it took. It exits with 0 only if every step passed, and
-leaves nothing behind.`,
+		Long: `Starts a mesh of three hosts on loopback, each its own process, declares two
+apps that talk to each other, kills a copy, the leader and a whole host, ships a
+bad version, and prints how the mesh reacted and how long it took. It exits with 0
+only if every step passed, and leaves nothing behind.`,
 		Args: args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return (&demo{cli: c, narrator: &narrator{cli: c}}).run(cmd.Context())
@@ -104,7 +104,8 @@ func (d *demo) steps(ctx context.Context) error {
 		run   func(context.Context) error
 	}{
 		{"Three hosts become a mesh", d.joinStep},
-		{"An app is declared: three copies of a small web server", d.applyStep},
+		{"Two apps are declared: web and store, with three copies each", d.applyStep},
+		{"web finds store", demoStore{d}.step},
 		{"A copy is killed", d.reflexStep},
 		{"The leader's agent is killed", d.leaderStep},
 		{"A whole host is lost: its agent and all its copies", d.hostStep},

@@ -23,7 +23,7 @@ const breakVariable = "DEMO_BREAK"
 // copy first.
 func (d *demo) badApp(count int) intent.App {
 	app := d.demoApp(count)
-	app.Run.Env = map[string]string{breakVariable: "the database is not there"}
+	app.Run.Env[breakVariable] = "the database is not there"
 	app.Update.Canary = 1
 	app.Restart.Limit = 1
 	return app

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"strconv"
@@ -19,10 +20,17 @@ import (
 
 // ask asks the process at a copy's port to identify itself.
 func ask(ctx context.Context, cp topology.CopyStatus) (copyReply, error) {
+	return askAt(ctx, cp, "/healthz")
+}
+
+func askAt(ctx context.Context, cp topology.CopyStatus, path string) (copyReply, error) {
+	return askURL(ctx, "http://"+hostPort("127.0.0.1", cp.Ports["http"])+path)
+}
+
+func askURL(ctx context.Context, url string) (copyReply, error) {
 	var r copyReply
 	// Each request has its own connection, so that it reaches the current listener.
 	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	url := "http://" + hostPort("127.0.0.1", cp.Ports["http"]) + "/healthz"
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return r, err
@@ -32,6 +40,10 @@ func ask(ctx context.Context, cp topology.CopyStatus) (copyReply, error) {
 		return r, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		why, _ := io.ReadAll(io.LimitReader(resp.Body, 200))
+		return r, errors.New(strings.TrimSpace(string(why)))
+	}
 	return r, json.NewDecoder(resp.Body).Decode(&r)
 }
 

@@ -23,12 +23,12 @@ import (
 // demoApp is the app that the demo declares: copies of this binary.
 func (d *demo) demoApp(count int) intent.App {
 	return intent.App{
-		Name: "web", Count: &count,
-		Run:    intent.Run{Command: []string{d.mesh.bin, workloadCommand}},
+		Name: "web", Count: &count, After: []string{store.Name()},
+		Run:    intent.Run{Command: []string{d.mesh.bin, workloadCommand}, Env: map[string]string{storeVariable: store.Addr("http")}},
 		Ports:  map[string]intent.Port{"http": {}},
 		Checks: []intent.Check{{Type: intent.CheckHTTP, Path: "/healthz", Every: 500 * intent.Millisecond}},
 		Update: intent.Update{HealthyFor: intent.Second, Parallel: 3},
-		Stop:   intent.Stop{Grace: 2 * intent.Second},
+		Stop:   intent.Stop{Grace: 2 * intent.Second, Delay: 100 * intent.Millisecond},
 	}
 }
 
@@ -53,12 +53,12 @@ func (d *demo) joinStep(ctx context.Context) error {
 	return nil
 }
 
-// declare applies the app through h, and returns how long it took until a leader accepted
-// it.
-func (d *demo) declare(ctx context.Context, h *localHost, app intent.App) (api.ApplyResponse, time.Duration, error) {
+// declare applies apps through h, and returns how long it took until a leader accepted
+// them.
+func (d *demo) declare(ctx context.Context, h *localHost, apps ...intent.App) (api.ApplyResponse, time.Duration, error) {
 	begun := time.Now()
 	key := newKey() // shared by all attempts: they are one change
-	req := api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{app}}}
+	req := api.ApplyRequest{Intents: intent.Intents{Apps: apps}}
 	for {
 		var resp api.ApplyResponse
 		err := h.client.PostOnce(ctx, "/v1/apply", key, req, &resp)
@@ -80,7 +80,7 @@ func (d *demo) settled(ctx context.Context, h *localHost, resp api.ApplyResponse
 		if len(list) > 0 {
 			st = list[0]
 		}
-		return applied(resp.Versions, list)
+		return applied(map[string]string{"web": resp.Versions["web"]}, list)
 	})
 	if err != nil {
 		return st, err
@@ -106,21 +106,21 @@ func (d *demo) remember(st topology.AppStatus) {
 	}
 }
 
-// applyStep declares the app.
+// applyStep declares both apps.
 func (d *demo) applyStep(ctx context.Context) error {
 	begun := time.Now()
-	resp, took, err := d.declare(ctx, d.mesh.hosts[0], d.demoApp(3))
+	resp, took, err := d.declare(ctx, d.mesh.hosts[0], d.demoApp(3), demoStore{d}.app())
 	if err != nil {
 		return err
 	}
-	d.narrator.seen(took, "the leader committed it, as revision %d", resp.Revision)
+	d.narrator.seen(took, "the leader committed them, as revision %d", resp.Revision)
 	st, err := d.settled(ctx, d.mesh.hosts[0], resp)
 	if err != nil {
 		return err
 	}
-	d.narrator.seen(time.Since(begun), "three copies run, have passed their checks for 1 s, and answer")
+	d.narrator.seen(time.Since(begun), "three copies of web have passed their checks for 1 s, and answer")
 	d.narrator.detail(places(st))
-	return nil
+	return demoStore{d}.remember(ctx, d.mesh.hosts[0])
 }
 
 // places lists each copy with its host.
@@ -249,7 +249,7 @@ func (d *demo) comeBack(ctx context.Context, old *localHost, resp api.ApplyRespo
 func (h *localHost) adopted(ctx context.Context, kept processes) error {
 	for {
 		var list []topology.AppStatus
-		err := h.client.Get(ctx, "/v1/local/status", nil, &list)
+		err := h.client.Get(ctx, "/v1/local/status", url.Values{"app": {"web"}}, &list)
 		if err == nil {
 			err = errors.New("the agent reports no app")
 			if len(list) > 0 {
@@ -292,11 +292,13 @@ func (d *demo) hostStep(ctx context.Context) error {
 		}
 		rest = append(rest, on...)
 	}
+	stopCalls := callStore(ctx, rest)
+	defer stopCalls()
 	begun := time.Now()
 	if err := errors.Join(lost.kill(), killProcesses(lost.dir)); err != nil {
 		return lost.blame(err)
 	}
-	d.narrator.say("%s is gone, with %s.", lost.name, strings.Join(sortedKeys(gone), " and "))
+	d.narrator.say("%s is gone, with %s and a copy of store.", lost.name, strings.Join(sortedKeys(gone), ", "))
 	st, err := d.replaced(ctx, other, lost.name, before.Want)
 	if err != nil {
 		return err
@@ -308,7 +310,7 @@ func (d *demo) hostStep(ctx context.Context) error {
 	}
 	d.narrator.seen(0, "the other copies were not touched")
 	d.narrator.detail(rest.lines())
-	return nil
+	return demoStore{d}.judgeCalls(ctx, other, stopCalls())
 }
 
 // busiest is the host with the most copies that does not lead.
@@ -354,18 +356,23 @@ func elsewhere(ctx context.Context, st topology.AppStatus, lost string, want int
 	return nil
 }
 
-// deleteStep removes the app and waits until its copies have ended.
+// deleteStep removes the apps and waits until their copies have ended.
 func (d *demo) deleteStep(ctx context.Context) error {
 	begun := time.Now()
-	i := slices.IndexFunc(d.mesh.hosts, (*localHost).alive)
-	h := d.mesh.hosts[i]
-	if err := h.client.Delete(ctx, "/v1/apps/web", nil); err != nil {
-		return h.blame(fmt.Errorf("delete web: %w", err))
+	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).alive)]
+	if err := (demoStore{d}).remember(ctx, h); err != nil {
+		return err
 	}
-	if _, err := awaitGone(ctx, &cli{env: d.cli.env}, h.client, "web", 10*time.Second); err != nil {
-		return h.blame(fmt.Errorf("delete web: %w", err))
+	for _, app := range []string{"web", store.Name()} {
+		err := h.client.Delete(ctx, "/v1/apps/"+app, nil)
+		if err == nil {
+			_, err = awaitGone(ctx, &cli{env: d.cli.env}, h.client, app, 10*time.Second)
+		}
+		if err != nil {
+			return h.blame(fmt.Errorf("delete %s: %w", app, err))
+		}
 	}
-	d.narrator.seen(time.Since(begun), "web was deleted and its copies have ended")
+	d.narrator.seen(time.Since(begun), "web and store were deleted and their copies have ended")
 	return nil
 }
 

@@ -16,9 +16,12 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
 		os.Exit(runWorkload(os.Stderr))
 	}
-	// The same holds for the keeper of a singleton, which is long-lived and must stay small.
+	// The same holds for the keeper of a singleton and the forwarder, which must stay small.
 	if len(os.Args) == 2 && os.Args[1] == keeperCommand {
 		os.Exit(runKeeper(os.Stderr))
+	}
+	if len(os.Args) == 3 && os.Args[1] == forwarderCommand {
+		os.Exit(runForwarder(os.Args[2]))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	code := newCLI().run(ctx, os.Args[1:])

@@ -200,6 +200,9 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.Rebalance != "off" && m.Rebalance != "" {
 			fmt.Fprintln(c.out, rebalanceLine(m))
 		}
+		if m.ServiceRange != "" && m.ServiceRange != topology.DefaultServiceRange {
+			fmt.Fprintln(c.out, "Service addresses are in "+m.ServiceRange+" (service_range).")
+		}
 		if m.ReflexStage == "off" {
 			fmt.Fprintln(c.out, "Reflexes are in force on all hosts as soon as they are declared (reflex_stage=off).")
 		}

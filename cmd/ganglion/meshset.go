@@ -12,7 +12,7 @@ import (
 
 func meshSetCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage", Args: args(cobra.ExactArgs(1)),
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range", Args: args(cobra.ExactArgs(1)),
 		Long: `Change a setting of the mesh.
 
 rebalance=10/10m   after a host has joined or come back, move healthy copies
@@ -24,7 +24,11 @@ reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its
                    is in force on one host first, then on those of its zone, then on
                    all, each after this long without trouble.
                    off puts it in force on all at once. on is the
-                   default, ` + topology.ReflexStage{}.String() + `.`,
+                   default, ` + topology.ReflexStage{}.String() + `.
+
+service_range=NET  the IPv4 network of the apps' service addresses, from /16 to /24.
+                   No host may use it otherwise. Stop the apps that refer to
+                   others before you change it. The default is ` + topology.DefaultServiceRange + `.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -45,6 +49,9 @@ reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its
 		if set.ReflexStage != "" {
 			fmt.Fprintln(c.out, "reflex_stage="+set.ReflexStage)
 		}
+		if set.ServiceRange != "" {
+			fmt.Fprintln(c.out, "service_range="+set.ServiceRange)
+		}
 		return nil
 	}
 	return cmd
@@ -64,8 +71,11 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "reflex_stage":
 		_, err = topology.ParseReflexStage(value)
 		req.ReflexStage = value
+	case "service_range":
+		_, err = topology.ParseServiceRange(value)
+		req.ServiceRange = value
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, and reflex_stage", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage and service_range", arg, key)
 	}
 	if err != nil {
 		return req, usagef("mesh %w", err)

@@ -19,6 +19,11 @@ const keeperCommand = "keeper"
 
 func runKeeper(io.Writer) int { return exitUsage }
 
+// forwarderCommand does not exist here either.
+const forwarderCommand = "forwarder"
+
+func runForwarder(string) int { return exitUsage }
+
 func agentCommand(c *cli) *cobra.Command { return onLinux("agent", "Run this host's agent") }
 func releaseCommand(c *cli) *cobra.Command {
 	cmd := onLinux("release-units", "End the throttles of systemd's units")

@@ -18,8 +18,8 @@ import (
 )
 
 // processesBelow lists the processes that belong to a directory of a localMesh. It finds
-// copies and their children by STATE_DIR, and agents by their data directory. It skips
-// processes that it cannot inspect.
+// copies and their children by STATE_DIR, and agents and forwarders by their data directory.
+// It skips processes that it cannot inspect.
 func processesBelow(dir string) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -46,6 +46,9 @@ func belongsTo(pid int, dir string) bool {
 		return false
 	}
 	argv := strings.Split(string(cmdline), "\x00")
+	if len(argv) > 2 && argv[1] == forwarderCommand {
+		return strings.HasPrefix(argv[2], dir+"/")
+	}
 	i := slices.Index(argv, "--data-dir")
 	return len(argv) > 1 && argv[1] == "agent" && i > 0 && i+1 < len(argv) && strings.HasPrefix(argv[i+1], dir+"/")
 }

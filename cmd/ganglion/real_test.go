@@ -95,8 +95,8 @@ func TestDemo(t *testing.T) {
 				t.Errorf("it took %s", took)
 			}
 			for _, line := range []string{
-				"h2 and h3 joined", "three copies run", "its agent restarted it by itself", "was elected and committed the change",
-				"adopted it: the same pids", "what it ran runs elsewhere", "no process, no file", "Every step held",
+				"h2 and h3 joined", "three copies of web", "all three copies of store", "its agent restarted it by itself", "was elected and committed the change",
+				"adopted it: the same pids", "what it ran runs elsewhere", "web called store", "no process, no file", "Every step held",
 			} {
 				if !strings.Contains(string(out), line) {
 					t.Errorf("the story lacks %q:\n%s", line, out)

@@ -49,6 +49,8 @@ var settings = []setting{
 	{"artifact_cache", kindText, "disk space for packages, apart from those in use (default 10GiB)"},
 	{"artifact_rate", kindText, "limit on package downloads, per second: 20MiB (default unbounded)"},
 	{"driver", kindText, "auto, systemd or process (default auto)"},
+	{"services", kindText, "how this host provides service addresses: auto, kernel, forward or off (default auto)"},
+	{"dns", kindText, "names of service addresses in /etc/hosts and DNS: auto or off (default auto)"},
 	{"allow_run", kindBool, "let reflexes and senses run commands on this host (default false)"},
 	{"reflex_addresses", kindMap, "networks of which reflexes may take addresses over, with the interface: 10.0.0.0/24=eth0,… (default none)"},
 	{"reflex_units", kindList, "systemd units of this host that reflexes may restart, stop, signal and throttle (default none)"},

@@ -123,6 +123,7 @@ func (v *statusCmd) printApps(list []topology.AppStatus) {
 		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, frozen))
 	}
 	for _, st := range list {
+		printNotes(v.cli, st.Notes)
 		printLeft(v.cli, st.Undeclared)
 	}
 	if v.format.wide() {
@@ -195,12 +196,16 @@ func (v *statusCmd) printApp(st topology.AppStatus) {
 	if len(st.Copies) > 0 {
 		v.cli.printTable(copyTable(st, v.format.wide()))
 	}
+	if st.Service != nil {
+		fmt.Fprintln(v.cli.out, serviceLine(st))
+	}
 	for _, d := range st.Data {
 		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
 	}
 	for _, note := range hostNotes([]topology.AppStatus{st}) {
 		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
 	}
+	printNotes(v.cli, st.Notes)
 	printLeft(v.cli, st.Undeclared)
 }
 
@@ -320,90 +325,4 @@ func (seen changed) forget(gone map[string]bool) (ended []topology.AppStatus) {
 		delete(seen, app)
 	}
 	return ended
-}
-
-func endpointsCommand(c *cli) *cobra.Command {
-	var follow bool
-	cmd := &cobra.Command{Use: "endpoints APP [-f]", Short: "List host:port of the ready copies", Args: args(cobra.ExactArgs(1))}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing each change")
-	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("endpoints", args[0]); err != nil {
-			return err
-		}
-		client, err := c.dial()
-		if err != nil {
-			return err
-		}
-		defer client.CloseIdle()
-		if follow {
-			return followEndpoints(cmd.Context(), c, client, args[0], f)
-		}
-		list, err := readEndpoints(cmd.Context(), client, args[0])
-		if err != nil {
-			return err
-		}
-		if f.json() {
-			return c.printJSON(list)
-		}
-		printEndpoints(c, list)
-		return nil
-	}
-	return cmd
-}
-
-func readEndpoints(ctx context.Context, client *api.Client, app string) ([]api.Endpoint, error) {
-	list := []api.Endpoint{}
-	err := client.Get(ctx, "/v1/endpoints/"+url.PathEscape(app), nil, &list)
-	return list, err
-}
-
-func printEndpoints(c *cli, list []api.Endpoint) {
-	t := newTable("COPY", "HOST", "PORT", "ENDPOINT")
-	for _, e := range list {
-		names := make([]string, 0, len(e.Ports))
-		for name := range e.Ports {
-			names = append(names, name)
-		}
-		slices.Sort(names)
-		for _, name := range names {
-			t.row(e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name]))
-		}
-		if len(names) == 0 {
-			t.row(e.Copy, e.Host, "-", e.Addr)
-		}
-	}
-	c.printTable(t)
-}
-
-// followEndpoints prints the endpoints again whenever they differ.
-func followEndpoints(ctx context.Context, c *cli, client *api.Client, app string, f *format) error {
-	w := &watch{client: client, app: app, retryLimit: readRetryLimit}
-	seen := changed{}
-	for {
-		_, err := w.next(ctx)
-		var list []api.Endpoint
-		if err == nil {
-			list, err = readEndpoints(ctx, client, app)
-		}
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil && !transient(err):
-			return err
-		case err != nil:
-			pause.For(ctx, retryPause)
-			continue
-		}
-		if !seen.note(app, list) {
-			continue
-		}
-		if f.json() {
-			if err := c.printLine(list); err != nil {
-				return err
-			}
-			continue
-		}
-		printEndpoints(c, list)
-	}
 }

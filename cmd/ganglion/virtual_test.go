@@ -159,6 +159,7 @@ func TestDrainWithoutLeave(t *testing.T) {
 		if got.code != 0 || took > 10*time.Second || !strings.Contains(got.errs, why) {
 			t.Errorf("remove: exit %d after %s: %s%s", got.code, took, got.out, got.errs)
 		}
+		m.Host("h3").Stop() // before its agent ends by itself
 		got, took = onMesh(t, m, declared(t, app, "2"), "apply", "-")
 		const none = "2 of 3 updated and ready; web/2 has no place: port 8090"
 		if got.code != 0 || took > 10*time.Second || !strings.Contains(got.out, none) {

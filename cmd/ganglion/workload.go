@@ -24,8 +24,11 @@ type copyReply struct {
 	Pid  int    `json:"pid"`
 }
 
-// runWorkload serves /healthz on the port that the copy was given, until it gets SIGTERM
-// or SIGINT.
+// storePath makes a copy of web pass on the answer of the app store.
+const storePath = "/store"
+
+// runWorkload serves /healthz and storePath on the port that the copy was given, until it
+// gets SIGTERM or SIGINT.
 func runWorkload(errs io.Writer) int {
 	if why := os.Getenv(breakVariable); why != "" {
 		fmt.Fprintln(errs, why)
@@ -48,10 +51,23 @@ func runWorkload(errs io.Writer) int {
 		<-end
 		os.Exit(0)
 	}()
-	err = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	err = http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == storePath {
+			relayStore(w, r)
+			return
+		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Write(reply) //nolint:errcheck // the caller has gone
 	}))
 	fmt.Fprintln(errs, err)
 	return exitFailed
+}
+
+func relayStore(w http.ResponseWriter, r *http.Request) {
+	reply, err := askURL(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	json.NewEncoder(w).Encode(reply) //nolint:errcheck // the caller has gone
 }

@@ -153,7 +153,7 @@ func (h *Host) start() (err error) {
 	}
 	argv := append(h.enterV1(), "systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--kill-signal=SIGRTMIN+3",
 		"--machine="+h.Name, "--hostname="+h.Name, "--uuid="+machineID(), "-D", h.root,
-		"--network-namespace-path=/run/netns/"+h.Netns, "--console=pipe", "-b")
+		"--network-namespace-path=/run/netns/"+h.Netns, "--capability=CAP_NET_ADMIN", "--resolv-conf=off", "--console=pipe", "-b")
 	h.nspawn = exec.Command(argv[0], argv[1:]...)
 	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
 	h.nspawn.Stdout, h.nspawn.Stderr = h.console, h.console

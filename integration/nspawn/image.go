@@ -15,10 +15,15 @@ import (
 )
 
 // imageName must change whenever the content of the image changes.
-const imageName = "bookworm-2"
+const imageName = "bookworm-3"
 
 // include lists the packages beyond a minimal Debian. rpm is needed to test the rpm's scripts.
-const include = "systemd,systemd-sysv,dbus,iproute2,procps,rpm"
+// firewalld needs libpam-systemd, which debootstrap does not find by itself.
+const include = "systemd,systemd-sysv,dbus,iproute2,procps,rpm,libpam-systemd"
+
+// neighbours are packages whose services share the network with ganglion. They are installed and
+// disabled; a test starts the one that it needs.
+const neighbours = "systemd-resolved,firewalld,ufw"
 
 const mirror = "http://deb.debian.org/debian"
 
@@ -83,7 +88,7 @@ func bootstrap(ctx context.Context, dir string) error {
 		}
 		return nil
 	}
-	if err := stage("debootstrap", "--foreign", "--variant=minbase", "--include="+include, "bookworm", dir, mirror); err != nil {
+	if err := stage("debootstrap", "--foreign", "--variant=minbase", "--include="+include+","+neighbours, "bookworm", dir, mirror); err != nil {
 		return err
 	}
 	conf := filepath.Join(dir, "etc/dpkg/dpkg.cfg.d")
@@ -94,6 +99,9 @@ func bootstrap(ctx context.Context, dir string) error {
 		return fmt.Errorf("make image: %w", err)
 	}
 	if err := stage("chroot", dir, "/debootstrap/debootstrap", "--second-stage"); err != nil {
+		return err
+	}
+	if err := stage("chroot", dir, "sh", "-ec", "systemctl disable "+strings.ReplaceAll(neighbours, ",", " ")+"; rm -f /etc/resolv.conf; touch /etc/resolv.conf"); err != nil {
 		return err
 	}
 	// No test needs the packages again.

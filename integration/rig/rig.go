@@ -116,6 +116,9 @@ func (r *Rig) addHost(i int) *Host {
 	if err := os.MkdirAll(h.Dir, 0o755); err != nil {
 		r.t.Fatal(err)
 	}
+	if err := errors.Join(os.MkdirAll(filepath.Dir(h.HostsFile()), 0o755), os.WriteFile(h.HostsFile(), []byte("127.0.0.1 localhost\n"), 0o644)); err != nil {
+		r.t.Fatal(err)
+	}
 	port := fmt.Sprintf("p%d", i)
 	r.ip("netns", "add", h.ns)
 	r.ip("-n", r.sw, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", h.ns)
@@ -270,8 +273,10 @@ func tail(path string, n int) []byte {
 // Host is one host of a rig.
 type Host struct {
 	Name, Addr string
-	Dir        string // its files: data, socket, agent log
-	Binary     string // the ganglion that it runs
+	Dir        string   // its files: data, socket, agent log
+	Binary     string   // the ganglion that it runs
+	Flags      []string // of each of its agents
+	Under      []string // like Rig.Under, for this host alone
 
 	rig  *Rig
 	ns   string
@@ -286,6 +291,9 @@ func (h *Host) Socket() string { return filepath.Join(h.Dir, "agent.sock") }
 
 // DataDir is the agent's data directory.
 func (h *Host) DataDir() string { return filepath.Join(h.Dir, "data") }
+
+// HostsFile is the file that the agent takes for /etc/hosts.
+func (h *Host) HostsFile() string { return filepath.Join(h.Dir, "etc/hosts") }
 
 // inside makes a command that runs on the host. It keeps the machine's mounts, because ip
 // netns exec would hide the cgroups.
@@ -314,9 +322,9 @@ func (h *Host) StartAgent(flags ...string) {
 	defer log.Close()
 	args := []string{"agent", "--name", h.Name, "--data-dir", h.DataDir(), "--socket", h.Socket(),
 		"--advertise", h.Addr, "--driver", "process"}
-	line := append(append(slices.Clone(h.rig.Under), h.Binary), append(args, flags...)...)
+	line := slices.Concat(h.rig.Under, h.Under, []string{h.Binary}, args, h.Flags, flags)
 	h.cmd = h.inside(line[0], line[1:]...)
-	h.cmd.Env = append(os.Environ(), h.rig.Env...)
+	h.cmd.Env = append(append(os.Environ(), "GANGLION_HOST_ROOT="+h.Dir), h.rig.Env...)
 	h.cmd.Stdout, h.cmd.Stderr = log, log
 	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := h.cmd.Start(); err != nil {

@@ -4,9 +4,10 @@
 set -u
 [ -d /run/systemd/system ] || exit 0
 
-# Throttles that reflexes have put on other services would stay until the next boot.
+# Throttles that reflexes have put on other services, and the service addresses, would
+# stay until the next boot; the names in /etc/hosts for ever.
 /usr/bin/ganglion release-units ||
-	echo "ganglion: some services may stay throttled; see systemctl revert" >&2
+	echo "ganglion: some services may stay throttled (systemctl revert), and service addresses in nftables and /etc/hosts" >&2
 
 # Copies of the systemd driver, all at once; PID 1 kills what does not end.
 systemctl stop ganglion.slice 2>/dev/null

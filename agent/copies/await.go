@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -9,21 +10,38 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// awaited is an order that waits for its package. The previous order stays in force until
-// then, so the old version never stops before the new one can start.
+// awaited is an order that waits for its package, for the address of a reference, or for the
+// apps that it starts after. The previous order stays in force until then, so the old version
+// never stops before the new one can start.
 type awaited struct {
 	order   order
 	since   time.Time
-	state   packages.State
+	state   packages.State // Why also gives the reason of the other waits
 	arrival <-chan struct{}
 }
 
-// consider takes an order, or defers it until its package is here. An order that starts
-// nothing needs no package.
+// consider takes an order, or defers it until it can start. An order that starts nothing waits
+// for nothing.
 func (r *runner) consider(ctx context.Context, o order) time.Time {
-	arrival := r.m.cfg.Packages.Changed()
-	st := r.m.cfg.Packages.Get(o.run)
-	if !st.Ready && o.target.Stopped == "" && o.fault == nil && !r.runs(o) {
+	arrival, named := r.m.cfg.Packages.Changed(), r.m.cfg.Services.Changed()
+	if o.unfilled != "" {
+		o = o.filled(&r.m.cfg)
+	}
+	st := r.m.cfg.Packages.Get(o.app.Run)
+	starts, waits := o.target.Stopped == "" && o.fault == nil && !r.runs(o), ""
+	if r.after.expired = nil; starts {
+		// Only a first start waits for other apps: not an update in place, a restart or a finished job.
+		last, generation := r.memory.last, o.target.Generation
+		first := r.handle == nil && last.Generation != generation && last.Completed != generation
+		waits = cmp.Or(r.after.waits(o, first, r.m.cfg.Services, &r.outbox), o.unfilled)
+	}
+	if r.named = nil; waits != "" || o.unfilled != "" {
+		r.named = named
+	}
+	if starts && (!st.Ready || waits != "") {
+		if st.Ready {
+			st.Why = waits
+		}
 		next := &awaited{order: o, since: time.Now(), state: st, arrival: arrival}
 		reported := false
 		if a := r.awaited; a != nil && a.order.target.Generation == o.target.Generation {
@@ -36,7 +54,9 @@ func (r *runner) consider(ctx context.Context, o order) time.Time {
 	}
 	r.awaited = nil
 	r.takeOrder(o, st)
-	r.checks.beginSmoke(ctx, r.order)
+	if o.unfilled == "" {
+		r.checks.beginSmoke(ctx, r.order)
+	}
 	return r.step(ctx, workload.Want{Target: &o.target})
 }
 
@@ -53,6 +73,14 @@ func (a *awaited) changed() <-chan struct{} {
 		return nil
 	}
 	return a.arrival
+}
+
+// orderOr returns the order that waits, or current if a is nil.
+func (a *awaited) orderOr(current order) order {
+	if a == nil {
+		return current
+	}
+	return a.order
 }
 
 // amend adds the waiting order to a report. While an older order is in force, the report
@@ -74,8 +102,13 @@ func (a *awaited) amend(rep *CopyReport, older bool, now time.Time) {
 		return
 	}
 	rep.Version, rep.Ports, rep.Restarts, rep.Age = t.Version, a.order.ports, 0, 0
-	if rep.State = topology.CopyFetching; a.state.Failed {
+	switch {
+	case a.state.Failed:
 		rep.State, rep.Age = topology.CopyFailed, now.Sub(a.since)
+	case a.state.Ready:
+		rep.State = topology.CopyPending
+	default:
+		rep.State = topology.CopyFetching
 	}
 }
 
@@ -83,9 +116,9 @@ func (a *awaited) amend(rep *CopyReport, older bool, now time.Time) {
 // start of a running copy may take the fast path.
 func (r *runner) takeOrder(o order, st packages.State) {
 	o.spec.Package = st.Dir
-	r.order, r.prepared = o, st.Ready && o.fault == nil
-	inst := r.sup.Status().Instance
-	if r.checks.probes == nil && inst != nil && inst.Spec.Generation == o.target.Generation {
+	r.order, r.prepared = o, st.Ready && o.fault == nil && o.unfilled == ""
+	if r.checks.probes == nil && r.runs(o) && o.unfilled == "" {
 		r.checks.makeProbes(r.order)
+		r.checks.beginHeld(r.order)
 	}
 }

@@ -1,0 +1,71 @@
+package api
+
+import (
+	"net/netip"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+)
+
+// The ways in which a host provides service addresses.
+const (
+	ServicesKernel  = "kernel"  // nftables balances the addresses
+	ServicesForward = "forward" // references lead to a forwarding process on loopback
+	ServicesOff     = "off"     // the host gets no copies that depend on other apps
+)
+
+// ServicesReport is the part of a Report that concerns service addresses.
+type ServicesReport struct {
+	Mode  string        `json:"mode"`
+	Why   string        `json:"why,omitempty"` // why the kernel is not used
+	Ready []names.Ready `json:"ready,omitempty"`
+}
+
+// Services is the answer of GET /v1/local/services: the service addresses as one host has them.
+type Services struct {
+	Host string `json:"host"`
+	Mode string `json:"mode"`
+	Why  string `json:"why,omitempty"` // why the kernel is not used
+	Zone string `json:"zone"`          // main.internal
+	// Names lists the places that hold the names of the zone: hosts, dns and resolved.
+	Names []string `json:"names"`
+	// Current is false until a leader has sent the table since the agent started.
+	Current bool `json:"current"`
+	names.View
+}
+
+// The places that hold names.
+const (
+	NamesHosts    = "hosts"    // a block in /etc/hosts
+	NamesDNS      = "dns"      // the agent's DNS server
+	NamesResolved = "resolved" // systemd-resolved asks that server
+)
+
+// MaxTried bounds the ports of one TryRequest.
+const MaxTried = 256
+
+// TryRequest is the body of POST /v1/try. A host asks another to connect to its own TCP ports.
+// The answer is a list with one outcome for each port.
+type TryRequest struct {
+	Ports []int `json:"ports"`
+}
+
+// The outcomes of trying a port from another host.
+const (
+	ReachOpen     = "open"     // the connection was accepted
+	ReachRefused  = "refused"  // nothing listens at the host's address, or a firewall rejects the connection
+	ReachFiltered = "filtered" // a firewall drops the connection, or reports the host as unreachable
+	ReachLoopback = "loopback" // the copy listens on loopback alone
+	ReachUnknown  = "unknown"  // the port was not tried
+)
+
+// PortReach says whether a port of a copy answers other hosts.
+type PortReach struct {
+	Outcome string `json:"outcome"`
+	From    string `json:"from,omitempty"` // the host that tried
+	Why     string `json:"why,omitempty"`  // cause and remedy, unless the port is open
+}
+
+// LoopbackRemedy explains a port that listens on a loopback address alone.
+func LoopbackRemedy(addr netip.Addr) string {
+	return "it listens on " + addr.String() + " alone, so other hosts cannot reach it; make it listen on 0.0.0.0 or ${host.addr}"
+}

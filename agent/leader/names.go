@@ -1,0 +1,139 @@
+package leader
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// NamesTable builds the names table while this host leads, and serves its changes. It has a
+// goroutine of its own, so that no commit of the leader's loop delays a change.
+type NamesTable struct {
+	reports *HostReports
+	pool    *gossip.Pool
+	stored  func() names.Table // this host's own copy of the table
+
+	mu      sync.Mutex
+	leading bool
+	journal *names.Journal // nil: no table was built in this term yet
+	changed chan struct{}  // closed at the next change of the fields above
+}
+
+// run keeps the table for one term of office, until ctx ends. The first table waits for the
+// reports of the live hosts, because this host's own copy may be old.
+func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
+	n.update(func() bool { n.leading = true; return true })
+	defer n.update(func() bool { n.leading, n.journal = false, nil; return true })
+	for !n.reports.observe(node.State().Hosts(), n.pool.Members(), time.Now()).Settled {
+		if !pause.For(ctx, 50*time.Millisecond) {
+			return
+		}
+	}
+	for table := n.stored(); ; {
+		reported, state, begun := n.reports.News(), node.State(), time.Now()
+		table = names.Build(state, n.reports.ready(state), table)
+		n.update(func() bool {
+			if n.journal != nil {
+				return n.journal.Set(table)
+			}
+			n.journal = names.NewJournal(mesh.NewID(), table)
+			return true
+		})
+		pause.For(ctx, 2*time.Since(begun)) // a busy mesh spends at most a third of a core here
+		select {
+		case <-ctx.Done():
+			return
+		case <-reported:
+		case <-node.Changed(state.Revision()):
+		}
+	}
+}
+
+// update runs change under the lock, and wakes the readers if it returns true.
+func (n *NamesTable) update(change func() bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if change() {
+		close(n.changed)
+		n.changed = make(chan struct{})
+	}
+}
+
+// After waits up to mesh.AssignmentsWait for changes after a cursor, and returns them. It fails
+// with a *consensus.NotLeaderError as soon as this host does not lead.
+func (n *NamesTable) After(ctx context.Context, at names.Cursor) (names.Update, error) {
+	timeout := time.NewTimer(mesh.AssignmentsWait)
+	defer timeout.Stop()
+	for late := false; ; {
+		n.mu.Lock()
+		leading, changed := n.leading, n.changed
+		if n.journal != nil && (late || n.journal.Cursor() != at) {
+			defer n.mu.Unlock()
+			return n.journal.Since(at), nil
+		}
+		n.mu.Unlock()
+		if !leading || late {
+			return names.Update{}, &consensus.NotLeaderError{}
+		}
+		select {
+		case <-ctx.Done():
+			return names.Update{}, ctx.Err()
+		case <-timeout.C:
+			late = true
+		case <-changed:
+		}
+	}
+}
+
+// ready returns the ready copies of each host that has reported.
+func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
+	o.mu.Lock()
+	held := make([]api.Report, 0, len(o.byHost))
+	for _, r := range o.byHost {
+		held = append(held, r.Report)
+	}
+	o.mu.Unlock()
+	out := make(map[string]names.Reported, len(held))
+	for _, r := range held {
+		addr, err := netip.ParseAddr(r.Addr)
+		if h, _ := state.Host(r.Host); err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
+			continue // with index 0, a starting agent does not know its copies yet
+		}
+		if r.Services == nil {
+			out[r.Host] = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
+		} else {
+			out[r.Host] = names.NewReported(addr.Unmap(), r.Services.Ready)
+		}
+	}
+	return out
+}
+
+// readyOfEarlierRelease returns the ready copies of an agent that reports no ports.
+func readyOfEarlierRelease(state *topology.State, r api.Report) (ready []names.Ready) {
+	for _, c := range r.Copies {
+		id, _ := workload.ParseCopyID(c.ID)
+		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Ready && c.Generation == p.Generation {
+			ready = append(ready, names.Ready{Copy: p.Key(), Listening: names.Listening{Ports: p.Ports}})
+		}
+	}
+	return ready
+}
+
+// sameServices reports whether two reports say the same about service addresses.
+func sameServices(a, b *api.ServicesReport) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Mode == b.Mode && a.Why == b.Why && slices.EqualFunc(a.Ready, b.Ready, names.Ready.Equal)
+}

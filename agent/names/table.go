@@ -1,0 +1,162 @@
+// Package names holds the names table: for each app its service address, its ports and its
+// copies. The leader builds the table (Build) and serves its changes (Journal). Each host
+// corrects the table by its own observations (View), and balances over the result.
+//
+// The package is pure. Tables and their parts are never modified once they are made.
+package names
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Table is the names table of a mesh. The zero Table is empty.
+type Table struct {
+	Range  netip.Prefix   `json:"range,omitzero"`
+	Range6 netip.Prefix   `json:"range6,omitzero"`
+	Apps   map[string]App `json:"apps,omitempty"` // apps with ports, and apps that others start after
+}
+
+// App is the entry of one app.
+type App struct {
+	Slot   int                    `json:"slot,omitempty"` // see topology.Service; 0: the app has no address
+	Ports  []topology.ServicePort `json:"ports,omitempty"`
+	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
+	Done   bool                   `json:"done,omitempty"`   // a one-shot has succeeded
+}
+
+// Copy is a placed copy. Only a ready copy has Addr and Listening.
+type Copy struct {
+	N     int        `json:"n"`
+	Host  string     `json:"host"`
+	Ready bool       `json:"ready,omitempty"`
+	Addr  netip.Addr `json:"addr,omitzero"`
+	Listening
+}
+
+// Listening describes the ports of a ready copy.
+type Listening struct {
+	Ports map[string]int `json:"ports,omitempty"`
+	// Loopback holds the address of each port that listens on loopback alone. Other hosts
+	// cannot reach such a port.
+	Loopback map[string]netip.Addr `json:"loopback,omitempty"`
+	// Assumed is set if the copy was ready before its agent or the leader changed, and has not
+	// been checked since. It gets requests, but no app starts after it.
+	Assumed bool `json:"assumed,omitempty"`
+}
+
+// Ready is a ready copy as its host reports it.
+type Ready struct {
+	Copy topology.CopyKey `json:"copy"`
+	Listening
+}
+
+// Equal reports whether r and o are the same.
+func (r Ready) Equal(o Ready) bool { return r.Copy == o.Copy && r.equal(o.Listening) }
+
+func (l Listening) equal(o Listening) bool {
+	return l.Assumed == o.Assumed && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
+}
+
+func (a App) equal(o App) bool {
+	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) &&
+		slices.EqualFunc(a.Copies, o.Copies, func(x, y Copy) bool {
+			return x.N == y.N && x.Host == y.Host && x.Ready == y.Ready && x.Addr == y.Addr && x.equal(y.Listening)
+		})
+}
+
+// Copy returns the entry of a copy, if the table has the copy on that host.
+func (t Table) Copy(key topology.CopyKey, host string) (Copy, bool) {
+	copies := t.Apps[key.App].Copies
+	i, ok := slices.BinarySearchFunc(copies, key.N, func(c Copy, n int) int { return c.N - n })
+	if !ok || copies[i].Host != host {
+		return Copy{}, false
+	}
+	return copies[i], true
+}
+
+// Reported holds the ready copies of one host.
+type Reported struct {
+	Addr  netip.Addr
+	Ready map[topology.CopyKey]Listening
+}
+
+// NewReported indexes the ready copies of the host at addr.
+func NewReported(addr netip.Addr, ready []Ready) Reported {
+	r := Reported{Addr: addr, Ready: make(map[topology.CopyKey]Listening, len(ready))}
+	for _, c := range ready {
+		r.Ready[c.Copy] = c.Listening
+	}
+	return r
+}
+
+// Build returns the table for a state and the last report of each host. A copy on a host
+// without a report keeps its entry in previous, so neither an election nor a cut removes it.
+func Build(state *topology.State, reports map[string]Reported, previous Table) Table {
+	apps := state.Apps()
+	awaited := map[string]bool{}
+	for _, a := range apps {
+		for _, name := range a.Spec.After {
+			awaited[name] = true
+		}
+	}
+	t := Table{Range: state.Services().Range(), Range6: state.Services().Range6(), Apps: map[string]App{}}
+	for _, a := range apps {
+		name := a.Spec.Name
+		service, served := state.Services().Of(name)
+		if !served && !awaited[name] {
+			continue
+		}
+		run := a.Job.Run
+		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once && run.Outcome == topology.RunDone && run.Version == a.Version}
+		for _, p := range state.PlacementsOf(name) {
+			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
+				entry.Copies = append(entry.Copies, placed(p, reports, previous))
+			}
+		}
+		t.Apps[name] = entry
+	}
+	addReserved(t, state, apps)
+	return t
+}
+
+func placed(p topology.Placement, reports map[string]Reported, previous Table) Copy {
+	r, reported := reports[p.Host]
+	if l, ok := r.Ready[p.Key()]; ok {
+		return Copy{N: p.N, Host: p.Host, Ready: true, Addr: r.Addr, Listening: l}
+	}
+	if c, ok := previous.Copy(p.Key(), p.Host); ok && c.Ready && !reported {
+		c.Assumed = true
+		return c
+	}
+	return Copy{N: p.N, Host: p.Host}
+}
+
+// addReserved adds the addresses of deleted apps to which some version still refers. Copies of
+// such a version can then start, and their connections are refused.
+func addReserved(t Table, state *topology.State, apps []topology.App) {
+	if state.Services().Len() == countServed(t) {
+		return
+	}
+	for _, a := range apps {
+		for _, version := range a.Versions {
+			for _, ref := range version.References() {
+				if service, ok := state.Services().Of(ref.App); ok && t.Apps[ref.App].Slot == 0 {
+					t.Apps[ref.App] = App{Slot: service.Slot, Ports: service.Ports}
+				}
+			}
+		}
+	}
+}
+
+func countServed(t Table) (n int) {
+	for _, a := range t.Apps {
+		if a.Slot != 0 {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,158 @@
+package names
+
+import (
+	"cmp"
+	"hash/fnv"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// MaxBackends bounds the copies over which one host balances a port: they must fit into one
+// netlink attribute. Each host of a larger app uses another part of its copies.
+const MaxBackends = 1024
+
+// Observer is a host with its own observations, which override the table.
+type Observer struct {
+	Name string
+	Reported
+	// Down reports whether gossip holds another host for failed or gone.
+	Down func(host string) bool
+}
+
+// View is the table as one host uses it, in the address family of that host.
+type View struct {
+	Range    netip.Prefix `json:"range,omitzero"`
+	Services []Service    `json:"services"` // by app
+	// Foreign is a host with ready copies whose address is of the other family, if any.
+	Foreign string `json:"foreign,omitempty"`
+}
+
+// Service is the address of one app.
+type Service struct {
+	App   string     `json:"app"`
+	Addr  netip.Addr `json:"addr"`
+	Ports []Port     `json:"ports"`
+}
+
+// Port is a port of a service, with the copies that get its new connections.
+type Port struct {
+	topology.ServicePort
+	Backends []Backend `json:"backends"`
+}
+
+// Backend is the port of one copy.
+type Backend struct {
+	N    int            `json:"n"`
+	Host string         `json:"host"`
+	Addr netip.AddrPort `json:"addr"`
+}
+
+// View returns the services with their backends. The observer's own copies count as it sees
+// them. Copies on hosts that are down are passed over, unless no other copy is left.
+func (t Table) View(o Observer) View {
+	v := View{Range: t.Range, Services: []Service{}}
+	if o.Addr.Is6() {
+		v.Range = t.Range6
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Apps)) {
+		a := t.Apps[name]
+		if a.Slot == 0 || !v.Range.IsValid() {
+			continue
+		}
+		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
+		ready := o.ready(name, a)
+		for _, p := range a.Ports {
+			s.Ports = append(s.Ports, Port{p, o.backends(p.Name, ready)})
+		}
+		if i := slices.IndexFunc(ready, func(c Copy) bool { return c.Addr.Is4() != o.Addr.Is4() }); i >= 0 {
+			v.Foreign = ready[i].Host
+		}
+		v.Services = append(v.Services, s)
+	}
+	return v
+}
+
+// ready returns the ready copies of an app. An own copy must be in the table too, because only
+// the leader knows whether it is a standby.
+func (o Observer) ready(name string, a App) []Copy {
+	out := make([]Copy, 0, len(a.Copies))
+	for _, c := range a.Copies {
+		if c.Host == o.Name {
+			c.Addr = o.Addr
+			c.Listening, c.Ready = o.Ready[topology.CopyKey{App: name, N: c.N}]
+		}
+		if c.Ready {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+func (o Observer) backends(port string, ready []Copy) []Backend {
+	up, down := make([]Backend, 0, len(ready)), []Backend{}
+	for _, c := range ready {
+		addr, number := c.Addr, c.Ports[port]
+		loopback, confined := c.Loopback[port]
+		if confined {
+			addr = loopback
+		}
+		if number < 1 || number > math.MaxUint16 || confined && c.Host != o.Name || !addr.IsValid() || addr.Is4() != o.Addr.Is4() {
+			continue
+		}
+		b := Backend{c.N, c.Host, netip.AddrPortFrom(addr, uint16(number))}
+		if c.Host != o.Name && o.Down(c.Host) {
+			down = append(down, b)
+		} else {
+			up = append(up, b)
+		}
+	}
+	if len(up) == 0 {
+		up = down
+	}
+	if len(up) <= MaxBackends {
+		return up
+	}
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(o.Name)) // never fails
+	first := int(hash.Sum32() % uint32(len(up)))
+	return slices.Concat(up[first:], up[:first])[:MaxBackends]
+}
+
+// Up reports whether an app has a checked, ready copy on a host that is not down, or is a
+// one-shot that has succeeded. A table that is not current may date from before a power cut, so
+// only the observer's own copies count then.
+func (t Table) Up(app string, o Observer, current bool) bool {
+	a := t.Apps[app]
+	return a.Done || slices.ContainsFunc(o.ready(app, a), func(c Copy) bool {
+		return !c.Assumed && (c.Host == o.Name || current && !o.Down(c.Host))
+	})
+}
+
+// Service returns the service of an app.
+func (v View) Service(app string) (Service, bool) {
+	i, ok := slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
+	if !ok {
+		return Service{}, false
+	}
+	return v.Services[i], true
+}
+
+// Port returns the port of a name, with its latest number.
+func (s Service) Port(name string) (Port, bool) {
+	i := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Name == name })
+	if i < 0 {
+		return Port{}, false
+	}
+	return s.Ports[i], true
+}
+
+// Equal reports whether two services have the same address, ports and backends.
+func (s Service) Equal(o Service) bool {
+	return s.App == o.App && s.Addr == o.Addr && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
+		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends)
+	})
+}

@@ -1,0 +1,156 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+const (
+	// tryHostsAtOnce bounds the hosts that one request has try their copies at a time.
+	tryHostsAtOnce = 64
+	// tryLimit bounds that request. It lets each host ask two others.
+	tryLimit = 8 * time.Second
+)
+
+// servicesAPI serves the names table and the service addresses of this host.
+type servicesAPI struct {
+	pool     *gossip.Pool
+	dialer   mesh.Dialer
+	names    Names
+	services Services
+}
+
+// getNames is the blocking read of the names table's changes, at the leader.
+func (s *servicesAPI) getNames(r *http.Request, _ []byte) (any, error) {
+	q := r.URL.Query()
+	version, _ := strconv.ParseUint(q.Get("version"), 10, 64) // without a cursor, the answer is the whole table
+	return s.names.After(r.Context(), names.Cursor{Journal: q.Get("journal"), Version: version})
+}
+
+func (s *servicesAPI) getLocalServices(*http.Request, []byte) (any, error) {
+	return s.services.Describe(), nil
+}
+
+// getLocalEndpoints answers whether this host's ready copies of an app answer another host.
+func (s *servicesAPI) getLocalEndpoints(r *http.Request, _ []byte) (any, error) {
+	return s.services.TryCopies(r.Context(), r.PathValue("app")), nil
+}
+
+// postTry connects to ports of the asking host, and to no other.
+func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
+	var req api.TryRequest
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	c, err := callerOf(r)
+	if err != nil || !c.isHost(c.peer.Host) {
+		return nil, api.Errorf(api.CodeDenied, "try ports: only an agent may, and only its own")
+	}
+	if len(req.Ports) > api.MaxTried || slices.ContainsFunc(req.Ports, func(p int) bool { return p < 1 || p > math.MaxUint16 }) {
+		return nil, api.Errorf(api.CodeInvalid, "try ports: want at most %d ports from 1 to 65535", api.MaxTried)
+	}
+	asker, known := mesh.ByName(s.pool.Members())[c.peer.Host]
+	if !known {
+		return nil, api.Errorf(api.CodeNotFound, "try ports of host %s: gossip does not know it", c.peer.Host)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), mesh.TryTimeout)
+	defer cancel()
+	outcomes := make([]string, len(req.Ports))
+	var dials sync.WaitGroup
+	for i, port := range req.Ports {
+		dials.Go(func() {
+			switch conn, err := s.dialer.Dial(ctx, net.JoinHostPort(asker.Addr, strconv.Itoa(port))); {
+			case err == nil:
+				conn.Close()
+				outcomes[i] = api.ReachOpen
+			case errors.Is(err, syscall.ECONNREFUSED):
+				outcomes[i] = api.ReachRefused
+			default:
+				outcomes[i] = api.ReachFiltered
+			}
+		})
+	}
+	dials.Wait()
+	return outcomes, nil
+}
+
+// addReach has the host of each endpoint try its ports from another host.
+func addReach(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app string, list []api.Endpoint) {
+	ctx, cancel := context.WithTimeout(ctx, tryLimit)
+	defer cancel()
+	onHost := map[string][]*api.Endpoint{}
+	for i, e := range list {
+		if len(e.Ports) > 0 {
+			onHost[e.Host] = append(onHost[e.Host], &list[i])
+		}
+	}
+	members, turns := mesh.ByName(pool.Members()), make(chan struct{}, tryHostsAtOnce)
+	var asking sync.WaitGroup
+	for host, endpoints := range onHost {
+		turns <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-turns }()
+			var found map[string]map[string]api.PortReach
+			why := "the copy has no service address yet"
+			if err := links.Client(members[host].Tags[mesh.TagMesh]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
+				why = "host " + host + " does not answer, or is of an earlier release"
+			}
+			for _, e := range endpoints {
+				e.Reach = map[string]api.PortReach{}
+				for port := range e.Ports {
+					e.Reach[port] = cmp.Or(found[e.Copy][port], api.PortReach{Outcome: api.ReachUnknown, Why: why})
+				}
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// serviceNotes returns the limits on how an app's copies are reached, and reach other apps. Each
+// limit is named once, with the first copy or host that has it.
+func serviceNotes(state *topology.State, st topology.AppStatus, reports HostReports, alone bool) (notes []string) {
+	app, _ := state.App(st.App)
+	refers, now, seen := len(app.Spec.References()) > 0, time.Now(), map[string]bool{}
+	note := func(key, text string) {
+		if !seen[key] {
+			seen[key], notes = true, append(notes, text)
+		}
+	}
+	for _, c := range st.Copies {
+		r, _, _ := reports.Last(c.Host, now)
+		if r.Services == nil {
+			continue
+		}
+		if why := clip.Text(r.Services.Why); refers && r.Services.Mode == api.ServicesForward {
+			note("why "+why, fmt.Sprintf("%s on %s reaches other apps through a forwarder on loopback, because %s: names do not resolve there, and traffic is slower", st.App, c.Host, why))
+		}
+		for _, ready := range r.Services.Ready {
+			if alone || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {
+				continue
+			}
+			for _, port := range slices.Sorted(maps.Keys(ready.Loopback)) {
+				note("port "+port, fmt.Sprintf("port %s of %s: %s", port, c.ID, api.LoopbackRemedy(ready.Loopback[port])))
+			}
+		}
+	}
+	return notes
+}

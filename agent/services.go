@@ -1,0 +1,53 @@
+package agent
+
+import (
+	"context"
+	"net"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services"
+)
+
+// servicesHost returns the settings for this host's service addresses.
+func (c *Config) servicesHost() services.Host {
+	h := services.Host{
+		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
+		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"),
+	}
+	if c.Seams.Network != nil {
+		h.Mode = services.ModeSimulated
+	}
+	return h
+}
+
+// openServices builds the keeper of service addresses.
+func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
+	m.services = services.New(services.Config{
+		Host: m.cfg.servicesHost(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
+		Replica: replica, Fetch: m.fetchNames, Directory: directory,
+		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
+	})
+}
+
+// fetchNames waits for changes of the names table. A voter forwards the request if this host
+// cannot reach the leader.
+func (m *member) fetchNames(ctx context.Context, at names.Cursor) (u names.Update, err error) {
+	if m.leader.Leading() {
+		return m.leader.Names().After(ctx, at)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer m.raft.WhenElected(cancel)()
+	q := url.Values{"journal": {at.Journal}, "version": {strconv.FormatUint(at.Version, 10)}}
+	err = m.router.InTurn(ctx, mesh.AssignmentsWait+5*time.Second, func(ctx context.Context, addr string) (bool, error) {
+		u = names.Update{}
+		err := m.links.Client(addr).Get(ctx, "/v1/names", q, &u)
+		return err == nil, err
+	})
+	return u, err
+}

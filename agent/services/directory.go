@@ -1,0 +1,73 @@
+package services
+
+import (
+	"net/netip"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// snapshot is the result of one step of the Keeper. It is not modified once it is published.
+type snapshot struct {
+	table    names.Table
+	current  bool
+	observer names.Observer
+	view     names.View
+	hosts    map[string]netip.Addr // of all hosts that gossip knows
+	provided
+}
+
+// Directory answers the questions of copies about other apps. It shows a state only after the
+// kernel or the forwarder has it. It is safe for concurrent use.
+type Directory struct {
+	mu      sync.Mutex
+	now     *snapshot
+	changed chan struct{}
+}
+
+// NewDirectory returns an empty Directory, which a Keeper fills.
+func NewDirectory() *Directory {
+	return &Directory{now: &snapshot{}, changed: make(chan struct{})}
+}
+
+func (d *Directory) publish(s *snapshot) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.now = s
+	close(d.changed)
+	d.changed = make(chan struct{})
+}
+
+// watch returns the current state, and a channel that is closed when the next one comes.
+func (d *Directory) watch() (*snapshot, <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.now, d.changed
+}
+
+// Changed returns a channel that is closed when Addr or Up may answer differently.
+func (d *Directory) Changed() <-chan struct{} {
+	_, changed := d.watch()
+	return changed
+}
+
+// Addr returns the address at which copies of this host reach a port of an app. It returns false
+// while this host does not provide that address.
+func (d *Directory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
+	s, _ := d.watch()
+	if s.mode != api.ServicesKernel {
+		addr, ok := s.forwarded[ref]
+		return addr, ok
+	}
+	service, _ := s.view.Service(ref.App)
+	port, ok := service.Port(ref.Port)
+	return netip.AddrPortFrom(service.Addr, uint16(port.Number)), ok
+}
+
+// Up reports whether other apps may start after an app; see names.Table.Up.
+func (d *Directory) Up(app string) bool {
+	s, _ := d.watch()
+	return s.table.Up(app, s.observer, s.current)
+}

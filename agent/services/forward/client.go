@@ -1,0 +1,163 @@
+package forward
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+)
+
+// patience bounds the start of a forwarder, and its answer.
+const patience = 10 * time.Second
+
+// Client controls the forwarder of one data directory. It is for one goroutine.
+type Client struct {
+	Dir   string
+	Ended func() // called from another goroutine when the forwarder has ended
+
+	conn    net.Conn    // nil: not connected
+	answers chan answer // closed when conn has ended
+	child   *exec.Cmd   // the forwarder, if this process started it
+	sent    []byte      // the routes that the forwarder has
+}
+
+// Running reports whether a forwarder runs, and connects to it.
+func (c *Client) Running() bool {
+	if c.conn != nil {
+		select {
+		case _, open := <-c.answers:
+			if !open {
+				c.drop(true)
+			}
+		default:
+		}
+	}
+	return c.conn != nil || c.dial() == nil
+}
+
+// Apply gives the forwarder its routes, and starts it if need be. It returns once the forwarder
+// listens. Without routes the forwarder ends.
+func (c *Client) Apply(routes []Route) error {
+	if !c.Running() {
+		if len(routes) == 0 {
+			return nil
+		}
+		if err := c.start(); err != nil {
+			return fmt.Errorf("start forwarder: %w", err)
+		}
+	}
+	line, err := json.Marshal(routes)
+	if err != nil || bytes.Equal(line, c.sent) {
+		return err
+	}
+	c.sent = nil
+	a, err := c.exchange(append(line, '\n'))
+	switch {
+	case err != nil:
+		c.drop(true)
+		return fmt.Errorf("send routes to the forwarder: %w", err)
+	case len(routes) == 0:
+		c.drop(true)
+	case a.Error != "":
+		return fmt.Errorf("forwarder: %s", a.Error)
+	default:
+		c.sent = line
+	}
+	return nil
+}
+
+func (c *Client) exchange(line []byte) (answer, error) {
+	_ = c.conn.SetWriteDeadline(time.Now().Add(patience))
+	if _, err := c.conn.Write(line); err != nil {
+		return answer{}, err
+	}
+	select {
+	case a, open := <-c.answers:
+		if !open {
+			return a, io.ErrUnexpectedEOF
+		}
+		return a, nil
+	case <-time.After(patience):
+		return answer{}, os.ErrDeadlineExceeded
+	}
+}
+
+// Close disconnects, and leaves the forwarder running.
+func (c *Client) Close() { c.drop(false) }
+
+// drop disconnects. With kill it also ends and reaps a forwarder that this process started.
+func (c *Client) drop(kill bool) {
+	if c.conn != nil {
+		c.conn.Close()
+		for range c.answers { // until the reader has ended
+		}
+	}
+	if c.child != nil && kill {
+		_ = c.child.Process.Kill()
+		_ = c.child.Wait()
+	}
+	c.conn, c.child, c.sent = nil, nil, nil
+}
+
+func (c *Client) dial() error {
+	dir, err := os.Open(c.Dir)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	conn, err := net.Dial("unix", socketIn(dir))
+	if err != nil {
+		return err
+	}
+	answers := make(chan answer, 1)
+	c.conn, c.answers = conn, answers
+	go func() {
+		lines := json.NewDecoder(conn)
+		for a := (answer{}); lines.Decode(&a) == nil; a = (answer{}) {
+			answers <- a
+		}
+		close(answers)
+		c.Ended()
+	}()
+	return nil
+}
+
+// start runs this binary as a forwarder in its own session. The forwarder closes its output when it
+// listens, or writes the reason why it cannot.
+func (c *Client) start() error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	output, input, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer output.Close()
+	c.child = exec.Command(program, Command, c.Dir)
+	c.child.Dir, c.child.Env, c.child.Stdout = "/", []string{}, input
+	c.child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	err = c.child.Start()
+	input.Close()
+	if err != nil {
+		c.child = nil
+		return err
+	}
+	_ = output.SetReadDeadline(time.Now().Add(patience))
+	why, _ := bufio.NewReader(io.LimitReader(output, 512)).ReadBytes('\n')
+	if err = c.dial(); err == nil {
+		return nil
+	}
+	c.drop(true)
+	if len(why) > 0 {
+		return errors.New(string(bytes.TrimSpace(why)))
+	}
+	return err
+}

@@ -1,0 +1,207 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	dialTimeout = time.Second
+	dialTries   = 5 // backends that one connection tries
+	// keepAlive ends a connection to a host that is gone within about 15 seconds.
+	keepAlive   = 5 * time.Second
+	udpIdle     = 30 * time.Second
+	maxUDPFlows = 4096 // of one relay
+	maxDatagram = 64 << 10
+)
+
+// relay serves one route.
+type relay struct {
+	tcp    *net.TCPListener // nil: not wanted
+	udp    *net.UDPConn     // likewise
+	active *sync.WaitGroup
+	life   context.Context
+	end    context.CancelFunc
+
+	mu       sync.Mutex
+	backends []netip.AddrPort
+	flows    map[netip.AddrPort]*net.UDPConn // to a backend, by client
+}
+
+func openRelay(route Route, active *sync.WaitGroup) (_ *relay, err error) {
+	r := &relay{active: active, backends: route.Backends, flows: map[netip.AddrPort]*net.UDPConn{}}
+	r.life, r.end = context.WithCancel(context.Background())
+	if route.TCP {
+		if r.tcp, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(route.Listen)); err == nil {
+			active.Go(r.acceptTCP)
+		}
+	}
+	if route.UDP && err == nil {
+		if r.udp, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(route.Listen)); err == nil {
+			active.Go(r.readUDP)
+		}
+	}
+	if err != nil {
+		r.close()
+		return nil, err
+	}
+	return r, nil
+}
+
+// close ends the listeners and all connections.
+func (r *relay) close() {
+	r.end()
+	if r.tcp != nil {
+		r.tcp.Close()
+	}
+	if r.udp != nil {
+		r.udp.Close()
+	}
+	r.setBackends(nil)
+}
+
+// setBackends also ends the UDP flows to former backends. TCP connections go on.
+func (r *relay) setBackends(backends []netip.AddrPort) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.backends = backends
+	for client, flow := range r.flows {
+		if !slices.Contains(backends, flow.RemoteAddr().(*net.UDPAddr).AddrPort()) {
+			flow.Close()
+			delete(r.flows, client)
+		}
+	}
+}
+
+// pick returns a random backend that is not in tried. It is called with mu held.
+func (r *relay) pick(tried []netip.AddrPort) (netip.AddrPort, bool) {
+	for _, i := range rand.Perm(len(r.backends)) {
+		if !slices.Contains(tried, r.backends[i]) {
+			return r.backends[i], true
+		}
+	}
+	return netip.AddrPort{}, false
+}
+
+// backOff keeps a loop from spinning on an error that lasts.
+func backOff() { <-time.After(50 * time.Millisecond) }
+
+func (r *relay) acceptTCP() {
+	for {
+		switch client, err := r.tcp.AcceptTCP(); {
+		case err == nil:
+			r.active.Go(func() { r.serveTCP(client) })
+		case errors.Is(err, net.ErrClosed):
+			return
+		default:
+			backOff()
+		}
+	}
+}
+
+func (r *relay) serveTCP(client *net.TCPConn) {
+	backend := r.dialTCP()
+	if backend == nil {
+		reset(client)
+		return
+	}
+	abort := func() { reset(client); reset(backend) }
+	defer context.AfterFunc(r.life, abort)()
+	pipe := func(to, from *net.TCPConn) {
+		if _, err := io.Copy(to, from); err != nil || to.CloseWrite() != nil {
+			abort() // an orderly end would make a broken stream look complete
+		}
+	}
+	var up sync.WaitGroup
+	up.Go(func() { pipe(backend, client) })
+	pipe(client, backend)
+	up.Wait()
+	client.Close()
+	backend.Close()
+}
+
+func reset(c *net.TCPConn) {
+	_ = c.SetLinger(0)
+	c.Close()
+}
+
+// dialTCP connects to one backend after another, and returns nil if none accepts.
+func (r *relay) dialTCP() *net.TCPConn {
+	dialer := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 2}}
+	var tried []netip.AddrPort
+	for range dialTries {
+		r.mu.Lock()
+		backend, ok := r.pick(tried)
+		r.mu.Unlock()
+		if !ok {
+			break
+		}
+		if conn, err := dialer.DialTCP(r.life, "tcp", netip.AddrPort{}, backend); err == nil {
+			return conn
+		}
+		tried = append(tried, backend)
+	}
+	return nil
+}
+
+func (r *relay) readUDP() {
+	buf := make([]byte, maxDatagram)
+	for {
+		n, client, err := r.udp.ReadFromUDPAddrPort(buf)
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil {
+			backOff()
+		} else if flow := r.flowOf(client); flow != nil {
+			_ = flow.SetReadDeadline(time.Now().Add(udpIdle))
+			_, _ = flow.Write(buf[:n]) // a datagram may be lost
+		}
+	}
+}
+
+// flowOf returns the socket through which a client talks to its backend, or nil.
+func (r *relay) flowOf(client netip.AddrPort) *net.UDPConn {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if flow, ok := r.flows[client]; ok {
+		return flow
+	}
+	backend, ok := r.pick(nil)
+	if !ok || len(r.flows) >= maxUDPFlows {
+		return nil
+	}
+	flow, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(backend))
+	if err != nil {
+		return nil
+	}
+	r.flows[client] = flow
+	r.active.Go(func() { r.answerUDP(client, flow) })
+	return flow
+}
+
+// answerUDP passes a backend's datagrams back until the flow is idle, refused or closed.
+func (r *relay) answerUDP(client netip.AddrPort, flow *net.UDPConn) {
+	buf := make([]byte, maxDatagram)
+	for {
+		n, err := flow.Read(buf)
+		if err != nil {
+			break
+		}
+		_ = flow.SetReadDeadline(time.Now().Add(udpIdle))
+		_, _ = r.udp.WriteToUDPAddrPort(buf[:n], client)
+	}
+	flow.Close()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.flows[client] == flow {
+		delete(r.flows, client)
+	}
+}

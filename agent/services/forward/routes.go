@@ -1,0 +1,50 @@
+// Package forward stands in for the kernel's service addresses on a host whose agent cannot use
+// nftables. A forwarder listens on loopback and passes each connection on to a ready copy. It is
+// a process of its own, so its connections outlive the agent.
+//
+// The agent (Client) sends all routes as one line of JSON over a socket in its data directory,
+// and the forwarder (Run) answers with one line. Both sides ignore unknown fields, because a
+// forwarder may be older than its agent.
+package forward
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"os"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Command makes the ganglion binary a forwarder. Its second argument is the data directory.
+const Command = "forwarder"
+
+// port is the port of every route. It needs no privilege, and lies outside of the default range
+// of copies, whose listeners on 0.0.0.0 would collide with it.
+const port = 7948
+
+const socketName = "forwarder.sock"
+
+// Route is one port of one app.
+type Route struct {
+	Listen   netip.AddrPort   `json:"listen"`
+	TCP      bool             `json:"tcp,omitempty"`
+	UDP      bool             `json:"udp,omitempty"`
+	Backends []netip.AddrPort `json:"backends"`
+}
+
+// answer is the forwarder's reply to a list of routes.
+type answer struct {
+	Error string `json:"error,omitempty"`
+}
+
+// Addr returns the loopback address that stands for a reference on the agent with the data
+// directory dir. It never changes, and differs between the agents of one machine.
+func Addr(dir string, ref intent.Reference) netip.AddrPort {
+	sum := sha256.Sum256([]byte(dir + "\x00" + ref.String()))
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), port)
+}
+
+// socketIn returns a path of the socket in an open directory that is short enough for bind and
+// connect, however long the directory's own path is.
+func socketIn(dir *os.File) string { return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketName) }

@@ -1,0 +1,113 @@
+package forward
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"syscall"
+)
+
+// Run is the forwarder of the data directory dir. It closes ready when its socket listens, or
+// writes an error to it. It returns when it gets no routes.
+func Run(dir string, ready io.WriteCloser) error {
+	control, err := listenIn(dir)
+	if err != nil {
+		fmt.Fprintln(ready, err)
+		return err
+	}
+	ready.Close()
+	s := server{relays: map[netip.AddrPort]*relay{}}
+	defer s.set(nil) //nolint:errcheck // no route can fail
+	for {
+		conn, err := control.Accept()
+		if err != nil {
+			backOff() // for example, no descriptor is free
+			continue
+		}
+		if s.obey(conn) {
+			return control.Close()
+		}
+	}
+}
+
+// listenIn replaces the socket in dir. Only its owner may connect, and so redirect traffic.
+func listenIn(dir string) (net.Listener, error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	_ = os.Remove(socketIn(d))
+	defer syscall.Umask(syscall.Umask(0o077))
+	l, err := net.Listen("unix", socketIn(d))
+	if err != nil {
+		d.Close()
+		return nil, fmt.Errorf("open %s in %s: %w", socketName, dir, errors.Unwrap(err))
+	}
+	return heldListener{l, d}, nil
+}
+
+// heldListener keeps the directory open through which its socket is removed.
+type heldListener struct {
+	net.Listener
+	dir *os.File
+}
+
+func (l heldListener) Close() error { return errors.Join(l.Listener.Close(), l.dir.Close()) }
+
+// server holds the relays of a forwarder.
+type server struct {
+	relays map[netip.AddrPort]*relay
+	active sync.WaitGroup // goroutines of all relays
+}
+
+// obey takes routes from one agent until it disconnects. It reports whether the forwarder must end.
+func (s *server) obey(conn net.Conn) bool {
+	defer conn.Close()
+	lines := json.NewDecoder(conn)
+	for {
+		var routes []Route
+		if lines.Decode(&routes) != nil {
+			return false
+		}
+		var a answer
+		if err := s.set(routes); err != nil {
+			a.Error = err.Error()
+		}
+		_ = json.NewEncoder(conn).Encode(a) // a failure ends the next read
+		if len(routes) == 0 {
+			return true
+		}
+	}
+}
+
+// set opens, updates and closes relays. It returns the first error, and goes on with the rest.
+func (s *server) set(routes []Route) (first error) {
+	wanted := map[netip.AddrPort]Route{}
+	for _, route := range routes {
+		wanted[route.Listen] = route
+	}
+	for addr, r := range s.relays {
+		if route, ok := wanted[addr]; !ok || route.TCP != (r.tcp != nil) || route.UDP != (r.udp != nil) {
+			r.close()
+			delete(s.relays, addr)
+		}
+	}
+	for _, route := range routes {
+		if r, ok := s.relays[route.Listen]; ok {
+			r.setBackends(route.Backends)
+		} else if r, err := openRelay(route, &s.active); err == nil {
+			s.relays[route.Listen] = r
+		} else if first == nil {
+			first = err
+		}
+	}
+	if len(routes) == 0 {
+		s.active.Wait()
+	}
+	return first
+}

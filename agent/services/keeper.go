@@ -1,0 +1,219 @@
+// Package services gives the programs of one host the service addresses and names of all apps.
+// It follows the leader's names table, corrects it by what this host observes, and writes the
+// result into the kernel, or into a forwarder. It needs no leader. DESIGN.md has the reasons.
+package services
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+const (
+	// mendEvery is how often routes and names are checked. Changes of the nftables table are
+	// noticed at once.
+	mendEvery = 10 * time.Second
+	// failureRetry is the pause after the kernel or the forwarder has refused a change.
+	failureRetry = time.Second
+)
+
+// The values of the setting services, besides the modes of package api.
+const (
+	ModeAuto = "auto"
+	// ModeSimulated is for hosts without a kernel. They keep the table and touch nothing.
+	ModeSimulated = "simulated"
+)
+
+// Host describes the parts of the host that a Keeper changes.
+type Host struct {
+	Dir       string // the agent's data directory
+	Mode      string // ModeAuto, ModeSimulated, or a mode of package api
+	Loopback  bool   // the agent is bound to loopback, as when one machine runs several
+	DNS       bool   // whether service addresses get names
+	HostsFile string
+}
+
+// Config configures a Keeper. Every field is required.
+type Config struct {
+	Host        Host
+	Mesh        mesh.Membership
+	Assignments mesh.Assignments
+	Copies      *copies.Manager
+	Replica     *Replica
+	Fetch       Fetch
+	Directory   *Directory
+	Notes       *mesh.Notes
+	SparePort   int             // a port in the range of copies, at which usually nothing listens
+	ReportNow   chan<- struct{} // cap 1: a report would say something new
+	Logger      *slog.Logger
+}
+
+// Keeper keeps the service addresses of this host. Its exported methods are safe for concurrent
+// use.
+type Keeper struct {
+	cfg      Config
+	wake     chan struct{} // cap 1
+	own      *ownCopies
+	provider *provider
+	naming   *naming
+	tries    *tries
+}
+
+// New takes the nftables table of this network namespace, if it may. It changes nothing, and
+// starts no goroutine. The caller must call Run or Close.
+func New(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1)}
+	k.own = &ownCopies{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
+	k.provider = newProvider(cfg.Host, k.Wake, cfg.Logger)
+	k.naming = newNaming(cfg.Host, topology.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
+	k.tries = &tries{
+		mesh: cfg.Mesh, own: k.own, directory: cfg.Directory, notes: cfg.Notes, sparePort: cfg.SparePort,
+		rules: make(chan struct{}, 1), outcomes: map[int]api.PortReach{},
+	}
+	cfg.Directory.publish(&snapshot{provided: k.provider.idle()})
+	return k
+}
+
+// Close releases the table and the forwarder, and leaves both in place.
+func (k *Keeper) Close() error {
+	k.provider.close()
+	return nil
+}
+
+// Wake makes the Keeper take a step, as after new assignments. It never blocks.
+func (k *Keeper) Wake() { notify.Send(k.wake) }
+
+// Run keeps the addresses until ctx ends. They stay as they are afterwards.
+func (k *Keeper) Run(ctx context.Context) error {
+	var parts sync.WaitGroup
+	defer k.provider.close()
+	defer parts.Wait()
+	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch) })
+	if k.cfg.Host.Mode != ModeSimulated {
+		parts.Go(func() { k.naming.run(ctx, k.cfg.Directory) })
+		parts.Go(func() { k.tries.run(ctx) })
+	}
+	if b := k.provider.balancer; b != nil {
+		parts.Go(func() { (&sweeper{pool: k.cfg.Mesh.Pool, log: k.cfg.Logger}).run(ctx, k.cfg.Directory) })
+		parts.Go(func() {
+			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules) }); err != nil {
+				k.cfg.Logger.Warn("a flush of the nftables ruleset will not be noticed until the agent restarts", "error", err)
+			}
+		})
+		parts.Go(func() {
+			if err := kernel.WatchAddrs(ctx, k.Wake); err != nil {
+				k.cfg.Logger.Warn("service addresses follow a change of this host's address late", "error", err)
+			}
+		})
+	}
+	for {
+		gossiped, moved, ran := k.cfg.Mesh.Pool.Changed(), k.cfg.Mesh.Self.Moved(), k.cfg.Copies.Changed()
+		var again <-chan time.Time
+		switch s := k.step(); {
+		case s.err != nil:
+			again = time.After(failureRetry)
+		case len(s.table.Apps) > 0:
+			again = time.After(mendEvery)
+		default:
+			gossiped, ran = nil, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-k.cfg.Replica.changed:
+		case <-k.wake:
+		case <-gossiped:
+		case <-moved:
+		case <-ran:
+		case <-again:
+		}
+	}
+}
+
+// step computes the view, provides it, and publishes it.
+func (k *Keeper) step() *snapshot {
+	before, _ := k.cfg.Directory.watch()
+	s := &snapshot{}
+	s.table, s.current = k.cfg.Replica.read()
+	if !s.current && len(s.table.Apps) == 0 {
+		return before // the stored table may be lost, while the kernel's still works
+	}
+	running, index := k.cfg.Copies.Survey()
+	self := ownAddr(k.cfg.Mesh.Self)
+	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.ready(running, index))}
+	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
+	s.view = s.table.View(s.observer)
+	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
+	k.cfg.Directory.publish(s)
+	k.cfg.Notes.Set("services", s.note())
+	if s.mode != before.mode || s.why != before.why {
+		notify.Send(k.cfg.ReportNow)
+	}
+	return s
+}
+
+func (s *snapshot) note() string {
+	switch {
+	case s.err != nil:
+		return "service addresses are out of date: " + s.err.Error()
+	case s.view.Foreign != "":
+		return "service addresses here leave out the copies on host " + s.view.Foreign + ", which advertises an address of the other IP family; set advertise so that all hosts use one"
+	}
+	return ""
+}
+
+func ownAddr(self *mesh.Self) netip.Addr {
+	addr, _ := netip.ParseAddr(self.IP()) // the configuration has checked it
+	return addr.Unmap()
+}
+
+// observeHosts returns the addresses of the hosts, and whether gossip holds one for down. Once
+// this host has joined, a host that gossip does not know is down.
+func observeHosts(pool *gossip.Pool) (map[string]netip.Addr, func(host string) bool) {
+	joined, _ := pool.JoinState()
+	members := pool.Members()
+	addrs, alive := make(map[string]netip.Addr, len(members)), make(map[string]bool, len(members))
+	for _, m := range members {
+		if addr, err := netip.ParseAddr(m.Addr); err == nil {
+			addrs[m.Name] = addr.Unmap()
+		}
+		alive[m.Name] = m.Status == gossip.StatusAlive
+	}
+	return addrs, func(host string) bool {
+		up, known := alive[host]
+		return !up && (known || joined)
+	}
+}
+
+// Report returns this host's part of its report, given the result of copies.Manager.Survey.
+func (k *Keeper) Report(running []copies.CopyReport, index uint64) *api.ServicesReport {
+	s, _ := k.cfg.Directory.watch()
+	return &api.ServicesReport{Mode: s.mode, Why: s.why, Ready: k.own.ready(running, index)}
+}
+
+// Describe returns the service addresses as this host has them.
+func (k *Keeper) Describe() api.Services {
+	s, _ := k.cfg.Directory.watch()
+	out := api.Services{Host: k.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.why, Zone: k.naming.zone, Names: k.naming.list(), Current: s.current, View: s.view}
+	if out.Services == nil {
+		out.Services = []names.Service{}
+	}
+	return out
+}
+
+// TryCopies has another host connect to the ready copies of an app on this host. It returns the
+// outcomes by copy and port.
+func (k *Keeper) TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach {
+	return k.tries.tryApp(ctx, app)
+}

@@ -1,0 +1,392 @@
+package kernel
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const insideVariable = "GANGLION_TEST_OWN_NETWORK"
+
+// TestMain runs the tests in a network namespace of their own, where it may.
+func TestMain(m *testing.M) {
+	if os.Getenv(insideVariable) == "" && os.Getuid() == 0 {
+		cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), insideVariable+"=1"), os.Stdout, os.Stderr
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+		if cmd.Run(); cmd.ProcessState != nil {
+			os.Exit(cmd.ProcessState.ExitCode())
+		}
+	}
+	goleak.VerifyTestMain(m)
+}
+
+// host is the network namespace of the tests, with a Balancer.
+type host struct {
+	testing.TB
+	*Balancer
+	self    netip.Addr
+	prefix  netip.Prefix
+	changed chan struct{}
+}
+
+func (h *host) sh(script string) string {
+	h.Helper()
+	out, err := exec.Command("sh", "-ec", script).CombinedOutput()
+	if err != nil {
+		h.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+func newHost(t testing.TB, self, prefix string) *host {
+	if _, err := exec.LookPath("nft"); err != nil || os.Getenv(insideVariable) == "" {
+		t.Skip("needs root, network namespaces and the nft command")
+	}
+	h := &host{TB: t, self: netip.MustParseAddr(self), prefix: netip.MustParsePrefix(prefix), changed: make(chan struct{}, 1)}
+	h.sh("ip link set lo up; ip link add eth0 type veth peer name eth1; ip link set eth0 up; ip link set eth1 up; ip addr add 10.77.0.1/24 dev eth0; ip addr add fd77::1/64 dev eth0 nodad")
+	var err error
+	if h.Balancer, err = Open(); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if err := h.Watch(ctx, func() {
+			select {
+			case h.changed <- struct{}{}:
+			default:
+			}
+		}); err != nil {
+			t.Error(err)
+		}
+	})
+	t.Cleanup(func() {
+		cancel()
+		watching.Wait()
+		if err := h.Remove(); err != nil {
+			t.Error(err)
+		}
+		h.Close()
+		if left := h.sh("nft list tables; ip route show table all; ip rule; ip -6 rule"); strings.Contains(left, tableName) || strings.Contains(left, fmt.Sprint("proto ", routeProtocol)) {
+			t.Errorf("left after Remove:\n%s", left)
+		}
+		h.sh("ip link del eth0; nft flush ruleset")
+	})
+	return h
+}
+
+func bothFamilies(t *testing.T, f func(t *testing.T, h *host)) {
+	t.Run("IPv4", func(t *testing.T) { f(t, newHost(t, "10.77.0.1", "198.19.0.0/17")) })
+	t.Run("IPv6", func(t *testing.T) { f(t, newHost(t, "fd77::1", "fd19::/64")) })
+}
+
+// copyOf starts a copy that answers each line or datagram with its name.
+func (h *host) copyOf(name string) netip.AddrPort {
+	var tcp net.Listener
+	var udp net.PacketConn
+	for err := errors.ErrUnsupported; err != nil; udp, err = net.ListenPacket("udp", tcp.Addr().String()) {
+		if tcp != nil {
+			tcp.Close()
+		}
+		if tcp, err = net.Listen("tcp", netip.AddrPortFrom(h.self, 0).String()); err != nil {
+			h.Fatal(err)
+		}
+	}
+	h.Cleanup(func() { tcp.Close(); udp.Close() })
+	go func() {
+		for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
+			h.Cleanup(func() { conn.Close() })
+			go func() {
+				for lines := bufio.NewScanner(conn); lines.Scan(); {
+					fmt.Fprint(conn, name)
+				}
+			}()
+		}
+	}()
+	go func() {
+		buf := make([]byte, 16)
+		for _, from, err := udp.ReadFrom(buf); err == nil; _, from, err = udp.ReadFrom(buf) {
+			udp.WriteTo([]byte(name), from)
+		}
+	}()
+	return netip.MustParseAddrPort(tcp.Addr().String())
+}
+
+// service is the app in a slot, with port 80 for TCP and UDP.
+func (h *host) service(slot int, backends ...netip.AddrPort) names.Service {
+	p := names.Port{ServicePort: topology.ServicePort{Name: "http", Number: 80, Protocol: intent.ProtocolBoth}}
+	for _, b := range backends {
+		p.Backends = append(p.Backends, names.Backend{Addr: b})
+	}
+	return names.Service{App: fmt.Sprintf("%05d", slot), Addr: topology.ServiceAddr(h.prefix, slot), Ports: []names.Port{p}}
+}
+
+func (h *host) apply(services ...names.Service) (view names.View, replaced bool) {
+	h.Helper()
+	view = names.View{Range: h.prefix, Services: services}
+	replaced, err := h.Apply(view, h.self)
+	if err != nil {
+		h.Fatal(err)
+	}
+	return view, replaced
+}
+
+func (h *host) dial(network string, slot int) (net.Conn, error) {
+	conn, err := net.DialTimeout(network, netip.AddrPortFrom(topology.ServiceAddr(h.prefix, slot), 80).String(), 20*time.Second)
+	if err == nil {
+		h.Cleanup(func() { conn.Close() })
+		conn.SetDeadline(time.Now().Add(20 * time.Second))
+	}
+	return conn, err
+}
+
+// ask returns the name of the copy that answers, or the error.
+func ask(conn net.Conn, err error) string {
+	buf, n := make([]byte, 16), 0
+	if err == nil {
+		_, err = fmt.Fprintln(conn)
+	}
+	if err == nil {
+		n, err = conn.Read(buf)
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return errno.Error()
+	}
+	return cmp.Or(string(buf[:n]), fmt.Sprint(err))
+}
+
+func TestBalancesAndRefuses(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		a, b := h.copyOf("a"), h.copyOf("b")
+		h.apply(h.service(1, a, b), h.service(2), h.service(3, a))
+		for _, network := range []string{"tcp", "udp"} {
+			seen := map[string]int{}
+			for range 100 {
+				seen[ask(h.dial(network, 1))]++
+			}
+			if len(seen) != 2 || seen["a"] < 20 || seen["b"] < 20 {
+				t.Errorf("%s: %v", network, seen)
+			}
+		}
+		if got := ask(h.dial("tcp", 2)) + ", " + ask(h.dial("udp", 2)); got != "connection refused, operation not permitted" {
+			t.Errorf("without a copy: %s", got)
+		}
+		moved := h.service(3, b) // the slot of a deleted app goes to another
+		moved.App = "other"
+		if _, replaced := h.apply(h.service(2, b), moved); replaced {
+			t.Error("a change has replaced the whole table")
+		}
+		if got := ask(h.dial("tcp", 1)) + ask(h.dial("tcp", 2)) + ask(h.dial("tcp", 3)); got != "connection refusedbb" {
+			t.Errorf("after a change: %s", got)
+		}
+	})
+}
+
+// The table does not change here, as in a mesh without a quorum.
+func TestAConnectionToADeadCopyIsBalancedAgain(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		a := h.copyOf("a")
+		h.apply(h.service(1, append(slices.Repeat([]netip.AddrPort{a}, 9), netip.AddrPortFrom(h.self, 1))...))
+		var clients sync.WaitGroup
+		for range 100 {
+			clients.Go(func() {
+				if got := ask(h.dial("tcp", 1)); got != "a" {
+					t.Error(got)
+				}
+			})
+		}
+		clients.Wait()
+	})
+}
+
+func TestEndFlows(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		a, b := h.copyOf("a"), h.copyOf("b")
+		h.apply(h.service(1, a), h.service(2, a))
+		tcp, _ := h.dial("tcp", 1)
+		udp, _ := h.dial("udp", 1)
+		other, _ := h.dial("tcp", 2)
+		direct, _ := net.Dial("tcp", a.String())
+		defer direct.Close()
+		all := func() string { return ask(tcp, nil) + ask(udp, nil) + ask(other, nil) + ask(direct, nil) }
+		all()
+		view, _ := h.apply(h.service(1, b), h.service(2, a))
+		if got := all(); got != "aaaa" {
+			t.Fatalf("before a sweep: %s", got)
+		}
+		if left, err := EndFlows(view, nil); err != nil || len(left) != 1 || left[0] != h.self || all() != "abaa" {
+			t.Fatalf("the host lives: %s, left %v, %v", all(), left, err)
+		}
+		if _, err := EndFlows(view, []netip.Addr{h.self}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := tcp.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNABORTED) || ask(other, nil)+ask(direct, nil) != "aa" {
+			t.Errorf("the host is dead: a reader gets %v", err)
+		}
+	})
+}
+
+func TestChangesByOthersAreMended(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		services := []names.Service{h.service(1, h.copyOf("a"), h.copyOf("a")), h.service(2)}
+		h.apply(services...)
+		family := map[bool]string{true: "ip", false: "ip6"}[h.self.Is4()]
+		for script, damages := range map[string]bool{
+			"nft add table inet other":                          false,
+			"nft flush ruleset":                                 true,
+			"nft flush chain " + family + " ganglion app-00001": true,
+			// An administrator saves the ruleset, and the host loads it again.
+			`saved=$(nft list ruleset); printf 'flush ruleset\n%s\n' "$saved" | nft -f -`: true,
+		} {
+			h.sh(script)
+			<-h.changed
+			if _, replaced := h.apply(services...); replaced != damages || ask(h.dial("tcp", 1)) != "a" {
+				t.Errorf("after %s: replaced %v, answer %s", script, replaced, ask(h.dial("tcp", 1)))
+			}
+		}
+		h.sh("ip route flush proto 71; ip -6 route flush proto 71")
+		if err := h.Mend(); err != nil || ask(h.dial("tcp", 1)) != "a" {
+			t.Errorf("after the routes were removed: %v", err)
+		}
+	})
+}
+
+func TestRoutesSurviveTheLossOfTheAddress(t *testing.T) {
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	h.self = netip.MustParseAddr("127.0.0.1")
+	a := h.copyOf("a")
+	h.self = netip.MustParseAddr("10.77.0.1")
+	h.apply(h.service(1, a))
+	h.sh("ip route add blackhole 198.18.0.0/15 table 52; ip rule add pref 5270 lookup 52") // a VPN
+	defer h.sh("ip rule del pref 5270; ip route flush table 52")
+	advertised := h.self
+	h.sh("ip addr del 10.77.0.1/24 dev eth0; ip addr add 10.77.0.2/24 dev eth0")
+	if got := ask(h.dial("tcp", 1)); got != "a" || h.Mend() != nil || LocalAddr(advertised).String() != "10.77.0.2" {
+		t.Errorf("with another address: %s, %v, %s", got, h.Mend(), LocalAddr(advertised))
+	}
+	h.sh("ip addr del 10.77.0.2/24 dev eth0")
+	h.self = LocalAddr(advertised)
+	if h.apply(h.service(1, a)); ask(h.dial("tcp", 1)) != "a" {
+		t.Errorf("without an address: %s", h.sh("ip route"))
+	}
+	h.sh("ip addr add 10.77.0.1/24 dev eth0")
+	h.self = LocalAddr(advertised)
+	if h.apply(h.service(1, a)); !routed(h.prefix, advertised) {
+		t.Errorf("with the address again: %s", h.sh("ip route"))
+	}
+}
+
+func TestALargeTableIsWrittenWhole(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		a := h.copyOf("a")
+		var services []names.Service
+		for slot := 1; slot <= 3000; slot++ {
+			services = append(services, h.service(slot))
+		}
+		services[2999] = h.service(3000, slices.Repeat([]netip.AddrPort{a}, names.MaxBackends)...)
+		h.apply(services...)
+		for range 50 {
+			if got := ask(h.dial("tcp", 3000)); got != "a" {
+				t.Fatal(got)
+			}
+		}
+		h.sh("nft add table inet other")
+		<-h.changed
+		if _, replaced := h.apply(services...); replaced {
+			t.Error("the Balancer has taken its own changes for damage")
+		}
+	})
+}
+
+func TestOneAgentOwnsTheTable(t *testing.T) {
+	newHost(t, "10.77.0.1", "198.19.0.0/17")
+	if _, err := Open(); err == nil || !strings.Contains(err.Error(), "another agent") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestCheckFree(t *testing.T) {
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	h.apply(h.service(1))
+	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")
+	for prefix, free := range map[string]bool{"198.19.0.0/17": true, "10.6.0.0/24": true, "10.77.0.0/16": false, "10.5.0.0/16": false, "172.20.0.0/16": false} {
+		p := netip.MustParsePrefix(prefix)
+		if err := CheckFree(p, topology.SpareAddr(p)); (err == nil) != free {
+			t.Errorf("%s: %v", prefix, err)
+		}
+	}
+}
+
+func TestListeners(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		a := h.copyOf("a")
+		for _, tcp := range []bool{true, false} {
+			if all, err := Listeners(tcp); err != nil || !slices.Equal(all[int(a.Port())], []netip.Addr{h.self}) {
+				t.Errorf("tcp %v: %v, %v", tcp, all, err)
+			}
+		}
+	})
+}
+
+// The printed command must open the firewall that it was printed for.
+func TestAllowCommand(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		h.apply(h.service(1, h.copyOf("a")))
+		h.sh("nft add table inet wall; nft 'add chain inet wall gate { type filter hook input priority 0; policy drop; }; add rule inet wall gate ct state established,related accept; add rule inet wall gate meta l4proto tcp reject'")
+		if _, err := net.Dial("tcp", netip.AddrPortFrom(h.self, h.written.Services[0].Ports[0].Backends[0].Addr.Port()).String()); err == nil {
+			t.Fatal("the firewall is open")
+		}
+		h.sh(AllowCommand(netip.PrefixFrom(h.self, h.self.BitLen())))
+		if got := ask(h.dial("tcp", 1)); got != "a" {
+			t.Error(got)
+		}
+	})
+}
+
+// BenchmarkApply writes apps of 10 copies: the whole table, as after a flush, and one change.
+func BenchmarkApply(b *testing.B) {
+	for _, apps := range []int{10, 100, 1000} {
+		b.Run(fmt.Sprintf("%d apps", apps), func(b *testing.B) {
+			h := newHost(b, "10.77.0.1", "198.19.0.0/17")
+			backends := slices.Repeat([]netip.AddrPort{h.copyOf("a")}, 10)
+			var services []names.Service
+			for slot := 1; slot <= apps; slot++ {
+				services = append(services, h.service(slot, backends...))
+				services[slot-1].Ports[0].Protocol = ""
+			}
+			h.apply(services...)
+			h.damaged.Store(true)
+			begun := time.Now()
+			h.apply(services...)
+			whole := time.Since(begun)
+			const changes = 20
+			for i := range changes {
+				services = slices.Clone(services)
+				services[0] = h.service(1, backends[i%2:]...)
+				h.apply(services...)
+			}
+			b.ReportMetric(whole.Seconds()*1000, "ms/table")
+			b.ReportMetric((time.Since(begun)-whole).Seconds()*1000/changes, "ms/change")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}

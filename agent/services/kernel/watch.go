@@ -1,0 +1,87 @@
+package kernel
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// Watch calls changed after each change of the ruleset by another program, until ctx ends. If
+// the change touched the table, the next Apply replaces it.
+//
+// It reads the netlink group itself, because the library's Monitor ends when its buffer overflows.
+func (b *Balancer) Watch(ctx context.Context, changed func()) error {
+	return receive(ctx, b.events, func(messages []netlink.Message, lost bool) {
+		if lost {
+			b.damaged.Store(true)
+			changed()
+		}
+		for _, m := range messages {
+			if m.Header.Type&0xff == unix.NFT_MSG_NEWGEN { // ends each transaction
+				changed()
+			} else if tableOf(m) == tableName {
+				b.damaged.Store(true)
+			}
+		}
+	})
+}
+
+// WatchAddrs calls changed whenever the host gains or loses an IP address, until ctx ends.
+func WatchAddrs(ctx context.Context, changed func()) error {
+	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
+	if err != nil {
+		return fmt.Errorf("watch addresses: %w", err)
+	}
+	defer conn.Close()
+	return receive(ctx, conn, func([]netlink.Message, bool) { changed() })
+}
+
+// receive passes the notifications of conn to handle until ctx ends. lost means that the socket
+// has overflowed.
+func receive(ctx context.Context, conn *netlink.Conn, handle func(messages []netlink.Message, lost bool)) error {
+	defer context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
+	for {
+		messages, err := conn.Receive()
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil && !errors.Is(err, unix.ENOBUFS) {
+			return fmt.Errorf("read the kernel's notifications: %w", err)
+		}
+		handle(messages, err != nil)
+	}
+}
+
+// tableOf returns the table that a message is about. Tables, chains, rules, sets and elements
+// all name it in attribute 1, after a header of 4 bytes.
+func tableOf(m netlink.Message) string {
+	attrs, err := netlink.NewAttributeDecoder(m.Data[min(4, len(m.Data)):])
+	for err == nil && attrs.Next() {
+		if attrs.Type() == unix.NFTA_TABLE_NAME {
+			return attrs.String()
+		}
+	}
+	return ""
+}
+
+// ignoreChangesBy makes the kernel withhold the changes that writer makes from events. A large
+// table would otherwise overflow the socket, and look damaged.
+func ignoreChangesBy(writer, events *netlink.Conn) error {
+	const pidOffset = 12 // in a netlink header; the filter loads big-endian
+	filter, err := bpf.Assemble([]bpf.Instruction{
+		bpf.LoadAbsolute{Off: pidOffset, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(word(writer.PID())), SkipFalse: 1},
+		bpf.RetConstant{Val: 0},
+		bpf.RetConstant{Val: ^uint32(0)},
+	})
+	if err != nil {
+		return err
+	}
+	return events.SetBPF(filter)
+}

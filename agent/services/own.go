@@ -1,0 +1,140 @@
+package services
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+// Bounds of the pause between two inspections of a copy that does not listen for other hosts on
+// all its ports. The pause doubles.
+const (
+	firstInspection = 500 * time.Millisecond
+	lastInspection  = time.Minute
+)
+
+// ownCopies finds the ready copies of this host, and the addresses at which they listen. It is
+// safe for concurrent use.
+type ownCopies struct {
+	self    *mesh.Self
+	replica *Replica
+	inspect bool            // false: the host has no sockets to look at
+	changed chan<- struct{} // cap 1: an inspection has found something new
+
+	mu   sync.Mutex
+	seen map[topology.CopyKey]inspection
+}
+
+// inspection describes the sockets of one process.
+type inspection struct {
+	pid      int
+	open     []string              // ports that listen at the host's address
+	loopback map[string]netip.Addr // ports that listen on loopback alone
+	pause    time.Duration
+	due      time.Time // of the next inspection; zero: all ports are open
+}
+
+// ready returns the copies that may get requests, given the result of copies.Manager.Survey. A
+// starting agent assumes that a copy is still ready until its first check ends. Otherwise each
+// upgrade of an agent would take its copies out of the table.
+func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []names.Ready) {
+	table := o.replica.Table()
+	assume := func(key topology.CopyKey) {
+		if c, ok := table.Copy(key, o.self.Name); ok && c.Ready {
+			c.Assumed = true
+			out = append(out, names.Ready{Copy: key, Listening: c.Listening})
+		}
+	}
+	if index == 0 { // the copies are not adopted yet
+		for _, app := range slices.Sorted(maps.Keys(table.Apps)) {
+			for _, c := range table.Apps[app].Copies {
+				assume(topology.CopyKey{App: app, N: c.N})
+			}
+		}
+		return out
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	before, sockets := o.seen, listeners{}
+	o.seen = map[topology.CopyKey]inspection{}
+	for _, c := range running {
+		key := topology.CopyKey(c.ID)
+		if c.Unchecked {
+			assume(key)
+		} else if c.Ready {
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Loopback: o.look(c, before[key], sockets)}})
+		}
+	}
+	return out
+}
+
+// look inspects a copy if that is due, and returns its ports on loopback. It is called with mu held.
+func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners) map[string]netip.Addr {
+	if !o.inspect || len(c.Ports) == 0 {
+		return nil
+	}
+	next, now := last, time.Now()
+	if last.pid != c.Pid {
+		last = inspection{due: now}
+	}
+	if !last.due.IsZero() && !now.Before(last.due) {
+		next = inspectPorts(c, ownAddr(o.self), sockets)
+		if len(next.open) < len(c.Ports) {
+			next.pause = min(max(2*last.pause, firstInspection), lastInspection)
+			next.due = now.Add(next.pause)
+		}
+		if last.pid == c.Pid && (!slices.Equal(next.open, last.open) || !maps.Equal(next.loopback, last.loopback)) {
+			notify.Send(o.changed)
+		}
+	}
+	o.seen[topology.CopyKey(c.ID)] = next
+	return next.loopback
+}
+
+func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listeners) inspection {
+	found := inspection{pid: c.Pid}
+	for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
+		addrs := sockets.at(c.Ports[name], c.Declared[name].TCP())
+		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.IsUnspecified() || a == self }) {
+			found.open = append(found.open, name)
+			continue
+		}
+		for _, a := range addrs {
+			if _, has := found.loopback[name]; a.IsLoopback() && (!has || a.Is4() == self.Is4()) {
+				if found.loopback == nil {
+					found.loopback = map[string]netip.Addr{}
+				}
+				found.loopback[name] = a
+			}
+		}
+	}
+	return found
+}
+
+// listens reports whether a port of a ready copy listens at the host's address.
+func (o *ownCopies) listens(key topology.CopyKey, port string) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Contains(o.seen[key].open, port)
+}
+
+// listeners caches the results of kernel.Listeners, by its argument.
+type listeners map[bool]map[int][]netip.Addr
+
+// at returns the addresses that listen at a port. If the kernel cannot list its sockets, no port
+// is known to listen, and all count as reachable.
+func (l listeners) at(port int, tcp bool) []netip.Addr {
+	if _, ok := l[tcp]; !ok {
+		l[tcp], _ = kernel.Listeners(tcp)
+	}
+	return l[tcp][port]
+}

@@ -1,0 +1,234 @@
+package services
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/forward"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// installedFile marks a data directory whose agent has changed the host's network. Only that
+// agent removes the changes, so a mesh for play beside it cannot.
+const installedFile = "services.installed"
+
+func isInstalled(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, installedFile))
+	return err == nil
+}
+
+// provided describes how a view reaches the programs of this host.
+type provided struct {
+	mode      string // a mode of package api
+	why       string // why the kernel is not used
+	forwarded map[intent.Reference]netip.AddrPort
+	replaced  int   // counts the replacements of the whole nftables table
+	err       error // the view is not fully provided
+}
+
+// provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's
+// goroutine.
+type provider struct {
+	host Host
+	log  *slog.Logger
+
+	balancer  *kernel.Balancer // nil: the kernel is not used
+	why       string           // why not
+	installed bool             // the kernel may have a table of this agent or an earlier one
+	checked   netip.Prefix     // the last range that was checked for overlaps
+	refusal   string           // why the kernel does not get that range
+	replaced  int
+
+	forwarder *forward.Client
+	inherited bool                      // a forwarder of an earlier agent may run
+	refs      map[intent.Reference]bool // that copies of this host may hold
+}
+
+func newProvider(host Host, wake func(), log *slog.Logger) *provider {
+	p := &provider{
+		host: host, log: log, installed: isInstalled(host.Dir),
+		forwarder: &forward.Client{Dir: host.Dir, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
+	}
+	var err error
+	switch {
+	case host.Mode == ModeSimulated:
+	case host.Mode == api.ServicesOff, host.Mode == api.ServicesForward:
+		p.why = fmt.Sprintf("services = %q", host.Mode)
+	case host.Mode == ModeAuto && host.Loopback:
+		p.why = "the agent is bound to loopback"
+	default:
+		if p.balancer, err = kernel.Open(); err != nil {
+			p.why = err.Error()
+		}
+	}
+	return p
+}
+
+func (p *provider) close() {
+	if p.balancer != nil {
+		p.balancer.Close()
+	}
+	p.forwarder.Close()
+}
+
+// idle returns the mode, without any address.
+func (p *provider) idle() provided {
+	out := provided{mode: api.ServicesKernel, why: p.why + p.refusal, replaced: p.replaced}
+	if p.host.Mode == api.ServicesOff {
+		out.mode = api.ServicesOff
+	} else if out.why != "" {
+		out.mode = api.ServicesForward
+	}
+	return out
+}
+
+// localAddr returns the address at which this host reaches its own copies.
+func (p *provider) localAddr(advertised netip.Addr) netip.Addr {
+	if p.balancer == nil {
+		return advertised
+	}
+	return kernel.LocalAddr(advertised)
+}
+
+// provide makes the view of s take effect.
+func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, running []copies.CopyReport) provided {
+	if p.host.Mode == ModeSimulated {
+		return p.idle()
+	}
+	err := p.balance(s)
+	out := p.idle()
+	// Copies that started with a forwarder keep using it after the host has got its table.
+	if p.inherited = p.inherited && p.forwarder.Running(); out.mode == api.ServicesForward || p.inherited {
+		out.forwarded, out.err = p.forward(s.view, assigned, running)
+	}
+	out.err = errors.Join(err, out.err)
+	return out
+}
+
+// balance writes the view into the kernel. A host without services has no table, which would
+// turn on connection tracking for nothing.
+func (p *provider) balance(s *snapshot) error {
+	if p.balancer != nil && len(s.view.Services) > 0 && s.view.Range != p.checked {
+		p.checked, p.refusal = s.view.Range, ""
+		if err := kernel.CheckFree(s.view.Range, topology.SpareAddr(s.table.Range)); err != nil {
+			p.refusal = err.Error()
+		}
+	}
+	if p.idle().mode != api.ServicesKernel || len(s.view.Services) == 0 {
+		p.uninstall()
+		return nil
+	}
+	first := !p.installed
+	if first {
+		p.installed = true
+		if err := os.WriteFile(filepath.Join(p.host.Dir, installedFile), nil, 0o600); err != nil {
+			p.log.Warn("mark service addresses as installed: a later agent may leave them behind", "error", err)
+		}
+	}
+	replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
+	switch {
+	case err != nil && first: // for example, the kernel lacks NAT
+		p.refusal = err.Error()
+		p.uninstall()
+		return nil
+	case err != nil:
+		return err
+	case replaced:
+		p.replaced++
+	}
+	return p.balancer.Mend()
+}
+
+func (p *provider) uninstall() {
+	if !p.installed {
+		return
+	}
+	p.installed = false
+	if err := removeTable(p.host.Dir, p.balancer); err != nil {
+		p.log.Warn("remove service addresses", "error", err)
+	}
+}
+
+// removeTable removes the table through b, or through a Balancer of its own if b is nil.
+func removeTable(dir string, b *kernel.Balancer) error {
+	if b == nil {
+		var err error
+		if b, err = kernel.Open(); err != nil {
+			return err
+		}
+		defer b.Close()
+	}
+	if err := b.Remove(); err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(dir, installedFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// forward gives the forwarder a route for each reference of this host's copies, and returns the
+// addresses of these routes.
+func (p *provider) forward(view names.View, assigned topology.HostAssignments, running []copies.CopyReport) (map[intent.Reference]netip.AddrPort, error) {
+	p.noteReferences(assigned, running)
+	var routes []forward.Route
+	addrs := map[intent.Reference]netip.AddrPort{}
+	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), intent.Reference.Compare) {
+		service, _ := view.Service(ref.App)
+		port, ok := service.Port(ref.Port)
+		if !ok {
+			continue
+		}
+		route := forward.Route{Listen: forward.Addr(p.host.Dir, ref), TCP: port.Port().TCP(), UDP: port.Port().UDP()}
+		for _, b := range port.Backends {
+			route.Backends = append(route.Backends, b.Addr)
+		}
+		routes, addrs[ref] = append(routes, route), route.Listen
+	}
+	if err := p.forwarder.Apply(routes); err != nil {
+		return nil, err
+	}
+	return addrs, nil
+}
+
+// noteReferences collects the references of the assignments. It keeps the earlier ones while a
+// copy of an earlier assignment still runs.
+func (p *provider) noteReferences(assigned topology.HostAssignments, running []copies.CopyReport) {
+	versions := map[topology.CopyKey]string{}
+	for _, a := range assigned.Assignments {
+		versions[a.Placement.Key()] = a.Placement.Version
+	}
+	if !slices.ContainsFunc(running, func(c copies.CopyReport) bool { return c.Version != versions[topology.CopyKey(c.ID)] }) {
+		clear(p.refs)
+	}
+	for _, a := range assigned.Assignments {
+		for _, ref := range a.Spec.References() {
+			p.refs[ref] = true
+		}
+	}
+}
+
+// Remove removes all that a Keeper has left on the host: the nftables table, the routes, the
+// names and the forwarder. No Keeper may run.
+func Remove(host Host) error {
+	if host.Mode == ModeSimulated {
+		return nil
+	}
+	err := (&forward.Client{Dir: host.Dir, Ended: func() {}}).Apply(nil)
+	if !isInstalled(host.Dir) {
+		return err
+	}
+	return errors.Join(err, newNaming(host, "", nil).remove(), removeTable(host.Dir, nil))
+}

@@ -1,0 +1,157 @@
+package resolver
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+)
+
+// The lines around the block in a hosts file.
+const (
+	blockBegin = "# BEGIN ganglion"
+	blockEnd   = "# END ganglion"
+)
+
+// HostsBlock returns the block that names the service addresses in a hosts file. It is empty
+// without services.
+func (z Zone) HostsBlock() []byte {
+	if len(z.View.Services) == 0 {
+		return nil
+	}
+	block := []byte(blockBegin + ": the agent rewrites these lines; dns = \"off\" in agent.hcl removes them\n")
+	for _, s := range z.View.Services {
+		block = fmt.Appendf(block, "%s %s.%s\n", s.Addr, s.App, z.Name)
+	}
+	return append(block, blockEnd+"\n"...)
+}
+
+// withBlock returns a hosts file with block in place of its former block, or at its end. All
+// other lines stay byte for byte. That includes lines that a person has put into the block, and
+// those after a block whose end was deleted.
+func withBlock(file, block []byte) []byte {
+	out := make([]byte, 0, len(file)+len(block))
+	inside := false
+	for line := range bytes.Lines(file) {
+		switch text := bytes.TrimSpace(line); {
+		case bytes.HasPrefix(text, []byte(blockBegin+":")):
+			out, block, inside = append(out, block...), nil, true
+		case string(text) == blockEnd:
+			inside = false
+		case !inside || !isEntry(text):
+			out = append(out, line...)
+		}
+	}
+	if len(block) > 0 && len(out) > 0 && !bytes.HasSuffix(out, []byte("\n")) {
+		out = append(out, '\n')
+	}
+	return append(out, block...)
+}
+
+// isEntry reports whether a line has the form of the lines in a block.
+func isEntry(line []byte) bool {
+	fields := bytes.Fields(line)
+	return len(fields) == 2 && bytes.HasSuffix(fields[1], []byte(".internal")) && bytes.Count(fields[1], []byte(".")) == 2
+}
+
+// HostsFile keeps the block in one hosts file. It is for one goroutine.
+type HostsFile struct {
+	Path string
+
+	block []byte      // as last written
+	seen  fs.FileInfo // of the file that had it; nil: unknown
+}
+
+// Set makes the file hold block; an empty block removes it. It reads the file only if the block
+// or the file has changed since the last call.
+func (h *HostsFile) Set(block []byte) error {
+	info, err := os.Stat(h.Path)
+	if err == nil && h.seen != nil && bytes.Equal(block, h.block) &&
+		os.SameFile(info, h.seen) && info.ModTime().Equal(h.seen.ModTime()) && info.Size() == h.seen.Size() {
+		return nil
+	}
+	h.seen = nil
+	old, err := os.ReadFile(h.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if len(block) == 0 {
+			return nil
+		}
+		if err = os.WriteFile(h.Path, nil, 0o644); err == nil {
+			err = os.Chmod(h.Path, 0o644) // in spite of the agent's umask
+		}
+	}
+	if next := withBlock(old, block); err == nil && !bytes.Equal(next, old) {
+		info, err = nil, rewrite(h.Path, old, next)
+	}
+	if err != nil {
+		return fmt.Errorf("write names to /etc/hosts: %w", err)
+	}
+	h.block, h.seen = block, info
+	return nil
+}
+
+// rewrite replaces a file atomically. A link, or a file that is mounted as in a container, can
+// only be changed in place.
+func rewrite(path string, old, next []byte) error {
+	info, err := os.Lstat(path)
+	if err != nil {
+		return err
+	}
+	if info.Mode().IsRegular() && replace(path, info, next) == nil {
+		return nil
+	}
+	return overwrite(path, old, next)
+}
+
+// replace renames a new file over path. The new file has the owner, mode and SELinux label of
+// the old one.
+func replace(path string, info fs.FileInfo, content []byte) error {
+	temp := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".ganglion")
+	_ = os.Remove(temp)
+	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp) //nolint:errcheck // gone after the rename
+	label := make([]byte, 256)
+	if n, err := unix.Getxattr(path, "security.selinux", label); err == nil {
+		_ = unix.Setxattr(temp, "security.selinux", label[:n], 0)
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(temp, path); err != nil {
+		return err
+	}
+	_ = durable.SyncDir(filepath.Dir(path)) // either content is whole
+	return nil
+}
+
+// overwrite changes a file in place, from the first byte that differs. It first takes the room
+// that it needs, so a full disk leaves the file as it was.
+func overwrite(path string, old, next []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	if len(next) > len(old) {
+		if _, err := f.WriteAt(bytes.Repeat([]byte("\n"), len(next)-len(old)), int64(len(old))); err != nil {
+			return errors.Join(err, f.Truncate(int64(len(old))), f.Close())
+		}
+	}
+	same := 0
+	for same < min(len(old), len(next)) && old[same] == next[same] {
+		same++
+	}
+	_, err = f.WriteAt(next[same:], int64(same))
+	return errors.Join(err, f.Truncate(int64(len(next))), f.Sync(), f.Close())
+}

@@ -1,0 +1,164 @@
+package resolver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// LinkName is the interface to which systemd-resolved ties the zone. It carries no traffic. A
+// global DNS server would get every query of the host, and resolved accepts none for lo.
+const LinkName = "ganglion0"
+
+const (
+	resolvedName    = "org.freedesktop.resolve1"
+	resolvedPath    = "/org/freedesktop/resolve1"
+	resolvedManager = resolvedName + ".Manager."
+	resolvedSocket  = "/run/systemd/resolve/io.systemd.Resolve" // made anew at each start of resolved
+	resolvedTimeout = 5 * time.Second
+	maxDomains      = 32 // of one link, in older releases of resolved
+)
+
+// Resolved makes systemd-resolved send the queries for a zone to Addr, and no others. It is for
+// one goroutine.
+type Resolved struct {
+	domains []string   // as last set
+	addr    netip.Addr // of the link
+	started time.Time  // of the resolved that was last seen
+	link    int        // index; 0: resolved serves another network namespace
+}
+
+// Set routes the zone and its reverse zones to Addr, and reports whether resolved runs. The
+// link gets the address spare, because resolved ignores a link without one. Set calls resolved
+// only after a change of the zones, of the link or of resolved's process.
+func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs bool, err error) {
+	socket, err := os.Stat(resolvedSocket)
+	if err != nil {
+		return false, nil //nolint:nilerr // the host has no resolved
+	}
+	domains := append([]string{zone.Name}, zone.ReverseZones()...)
+	domains = domains[:min(len(domains), maxDomains)]
+	if socket.ModTime().Equal(r.started) && spare == r.addr && slices.Equal(domains, r.domains) && (r.link == 0 || r.link == linkIndex()) {
+		return r.link != 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, resolvedTimeout)
+	defer cancel()
+	link, err := configure(ctx, domains, spare)
+	if errors.Is(err, errNoResolved) {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("give zone %s to systemd-resolved: %w", zone.Name, err)
+	}
+	*r = Resolved{domains: domains, addr: spare, started: socket.ModTime(), link: link}
+	return link != 0, nil
+}
+
+// Remove deletes the link, also that of an earlier agent. resolved then forgets the zone.
+func (r *Resolved) Remove() error {
+	*r = Resolved{}
+	if index := linkIndex(); index != 0 {
+		if err := netlink.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}); err != nil {
+			return fmt.Errorf("remove interface %s: %w", LinkName, err)
+		}
+	}
+	return nil
+}
+
+func linkIndex() int {
+	if link, err := netlink.LinkByName(LinkName); err == nil {
+		return link.Attrs().Index
+	}
+	return 0
+}
+
+// errNoResolved means that resolved has stopped, or is still starting.
+var errNoResolved = errors.New("systemd-resolved does not run")
+
+// configure returns the index of the link, or 0 if resolved serves another network namespace.
+func configure(ctx context.Context, domains []string, addr netip.Addr) (int, error) {
+	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
+	if err != nil {
+		return 0, err
+	}
+	defer bus.Close()
+	var pid uint32
+	if bus.BusObject().CallWithContext(ctx, "org.freedesktop.DBus.GetConnectionUnixProcessID", 0, resolvedName).Store(&pid) != nil {
+		return 0, errNoResolved
+	}
+	if !sharesNetwork(pid) { // the index of the link would name another interface there
+		return 0, nil
+	}
+	link, err := addLink(addr)
+	if err != nil {
+		return 0, fmt.Errorf("add interface %s: %w", LinkName, err)
+	}
+	type server struct {
+		Family int32
+		IP     []byte
+		Port   uint16
+		Name   string
+	}
+	type domain struct {
+		Name        string
+		RoutingOnly bool
+	}
+	var routed []domain
+	for _, name := range domains {
+		routed = append(routed, domain{name, true})
+	}
+	at := netip.MustParseAddrPort(Addr)
+	for _, call := range []struct {
+		method string
+		value  any
+	}{ // the server comes last, so that it never gets other queries
+		{"SetLinkDomains", routed}, {"SetLinkDefaultRoute", false}, {"SetLinkLLMNR", "no"}, {"SetLinkDNSSEC", "no"}, {"SetLinkDNSOverTLS", "no"},
+		{"SetLinkDNSEx", []server{{unix.AF_INET, at.Addr().AsSlice(), at.Port(), ""}}},
+	} {
+		if err := bus.Object(resolvedName, resolvedPath).CallWithContext(ctx, resolvedManager+call.method, 0, int32(link), call.value).Err; err != nil {
+			return 0, fmt.Errorf("%s: %w", call.method, err)
+		}
+	}
+	return link, nil
+}
+
+// sharesNetwork reports whether a process runs in this network namespace.
+func sharesNetwork(pid uint32) bool {
+	own, ownErr := os.Stat("/proc/self/ns/net")
+	other, otherErr := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid))
+	return ownErr == nil && otherErr == nil && os.SameFile(own, other)
+}
+
+// addLink makes the link with addr as its only IPv4 address. A kernel without dummy links may
+// have ifb, which serves as well.
+func addLink(addr netip.Addr) (int, error) {
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name = LinkName
+	if linkIndex() == 0 {
+		if err := netlink.LinkAdd(&netlink.Dummy{LinkAttrs: attrs}); err != nil && netlink.LinkAdd(&netlink.Ifb{LinkAttrs: attrs}) != nil {
+			return 0, err
+		}
+	}
+	link, err := netlink.LinkByName(LinkName)
+	if err != nil {
+		return 0, err
+	}
+	wanted := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(32, 32)}}
+	old, _ := netlink.AddrList(link, netlink.FAMILY_V4)
+	errs := []error{netlink.LinkSetUp(link), netlink.AddrReplace(link, wanted)}
+	for _, a := range old {
+		if !a.IP.Equal(wanted.IP) {
+			errs = append(errs, netlink.AddrDel(link, &a))
+		}
+	}
+	return link.Attrs().Index, errors.Join(errs...)
+}

@@ -1,0 +1,71 @@
+package resolver
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miekg/dns"
+)
+
+// Addr is where the DNS server of an agent listens. On port 53 it would keep dnsmasq, or an app
+// with that static port, from listening on all addresses.
+const Addr = "127.0.0.77:7953"
+
+// Server answers for one zone over UDP and TCP. It is safe for concurrent use.
+type Server struct {
+	zone    atomic.Pointer[Zone]
+	servers []*dns.Server
+	serving sync.WaitGroup
+}
+
+// Listen starts a server at addr. The caller must call Close.
+func Listen(addr string, zone Zone) (*Server, error) {
+	tcp, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("serve DNS: %w", err)
+	}
+	udp, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("serve DNS: %w", err), tcp.Close())
+	}
+	s := &Server{}
+	s.Set(zone)
+	s.servers = []*dns.Server{{PacketConn: udp, Handler: s}, {Listener: tcp, Handler: s}}
+	for _, server := range s.servers {
+		started := make(chan struct{})
+		server.NotifyStartedFunc = sync.OnceFunc(func() { close(started) })
+		s.serving.Go(func() {
+			defer server.NotifyStartedFunc()
+			_ = server.ActivateAndServe() // ends with Close
+		})
+		<-started // Shutdown fails before that
+	}
+	return s, nil
+}
+
+// Set replaces the zone.
+func (s *Server) Set(zone Zone) { s.zone.Store(&zone) }
+
+// Close stops the server and waits for it.
+func (s *Server) Close() {
+	for _, server := range s.servers {
+		_ = server.Shutdown()
+	}
+	s.serving.Wait()
+}
+
+// ServeDNS implements dns.Handler.
+func (s *Server) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
+	m, size := s.zone.Load().Answer(query), dns.MaxMsgSize
+	if _, udp := w.RemoteAddr().(*net.UDPAddr); udp {
+		size = dns.MinMsgSize
+		if opt := query.IsEdns0(); opt != nil {
+			size = min(int(opt.UDPSize()), udpSize)
+		}
+	}
+	m.Truncate(size) // the asker then repeats the query over TCP
+	_ = w.WriteMsg(m)
+}

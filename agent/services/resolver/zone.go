@@ -1,0 +1,184 @@
+// Package resolver gives service addresses their names on one host: in a block of /etc/hosts,
+// and in a DNS server for the mesh's zone, which it makes known to systemd-resolved.
+package resolver
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+)
+
+const (
+	ttlFixed  = 60 // seconds, of service addresses
+	ttlMoving = 2  // of copies, hosts and absent names
+	udpSize   = 1232
+
+	labelCopies = "copies" // copies.web.main.internal
+	labelHost   = "host"   // h1.host.main.internal
+)
+
+// Zone holds the names of a mesh at one moment. It is not modified once it is made.
+type Zone struct {
+	Name  string // main.internal
+	View  names.View
+	Hosts map[string]netip.Addr
+}
+
+// ReverseZones returns the zones of the reverse names of the service addresses, without the
+// final dot: the IPv6 range, or each IPv4 /24 that is in use.
+func (z Zone) ReverseZones() (zones []string) {
+	for _, s := range z.View.Services {
+		name, _ := dns.ReverseAddr(s.Addr.String())
+		host := 1
+		if s.Addr.Is6() {
+			host = (128 - z.View.Range.Bits()) / 4
+		}
+		zones = append(zones, strings.Join(dns.SplitDomainName(name)[host:], "."))
+	}
+	slices.Sort(zones)
+	return slices.Compact(zones)
+}
+
+// Answer returns the reply to a query. It is never truncated.
+func (z Zone) Answer(query *dns.Msg) *dns.Msg {
+	m := new(dns.Msg)
+	if len(query.Question) != 1 || query.Opcode != dns.OpcodeQuery {
+		return m.SetRcode(query, dns.RcodeNotImplemented)
+	}
+	m.SetReply(query) // keeps the asker's upper and lower case
+	if opt := query.IsEdns0(); opt != nil {
+		if m.SetEdns0(udpSize, false); opt.Version() != 0 {
+			m.Rcode = dns.RcodeBadVers
+			return m
+		}
+	}
+	q := query.Question[0]
+	apex, records, exists := z.lookup(strings.ToLower(q.Name))
+	if apex == "" || q.Qclass != dns.ClassINET {
+		m.Rcode = dns.RcodeRefused
+		return m
+	}
+	m.Authoritative = true
+	for _, rr := range records {
+		if h := rr.Header(); h.Rrtype == q.Qtype || q.Qtype == dns.TypeANY {
+			h.Name = q.Name
+			m.Answer = append(m.Answer, rr)
+		}
+	}
+	// A name that lacks only the type must not be NXDOMAIN: musl would fail the whole lookup.
+	if !exists {
+		m.Rcode = dns.RcodeNameError
+	}
+	if len(m.Answer) == 0 {
+		m.Ns = []dns.RR{z.soa(apex)}
+	}
+	return m
+}
+
+// lookup returns all records of a name, and the apex of its zone. The apex is empty for a name
+// of another zone.
+func (z Zone) lookup(name string) (apex string, records []dns.RR, exists bool) {
+	if apex = z.Name + "."; dns.IsSubDomain(apex, name) {
+		labels := dns.SplitDomainName(name)
+		if labels = labels[:len(labels)-dns.CountLabel(apex)]; len(labels) == 0 {
+			return apex, []dns.RR{z.soa(apex)}, true
+		}
+		records, exists = z.forward(labels)
+		return apex, records, exists
+	}
+	for _, zone := range z.ReverseZones() {
+		if apex = zone + "."; name == apex {
+			return apex, []dns.RR{z.soa(apex)}, true
+		} else if dns.IsSubDomain(apex, name) {
+			records = z.reverse(name)
+			return apex, records, records != nil
+		}
+	}
+	return "", nil, false
+}
+
+// forward returns the records of a name, given its labels within the zone.
+func (z Zone) forward(labels []string) (records []dns.RR, exists bool) {
+	last := labels[len(labels)-1]
+	if addr, ok := z.Hosts[labels[0]]; ok && len(labels) == 2 && last == labelHost {
+		return []dns.RR{address(addr, ttlMoving)}, true
+	}
+	s, ok := z.View.Service(last)
+	switch {
+	case !ok:
+		return nil, len(labels) == 1 && last == labelHost
+	case len(labels) == 1:
+		return []dns.RR{address(s.Addr, ttlFixed)}, true
+	case len(labels) == 2 && labels[0] == labelCopies:
+		return copies(s), true
+	case len(labels) == 2:
+		return nil, labels[0] == "_tcp" || labels[0] == "_udp"
+	case len(labels) == 3:
+		return z.srv(s, labels[0], labels[1])
+	}
+	return nil, false
+}
+
+// copies returns the addresses of the hosts that have ready copies.
+func copies(s names.Service) (records []dns.RR) {
+	seen := map[netip.Addr]bool{}
+	for _, p := range s.Ports {
+		for _, b := range p.Backends {
+			if addr := b.Addr.Addr(); !seen[addr] {
+				seen[addr] = true
+				records = append(records, address(addr, ttlMoving))
+			}
+		}
+	}
+	return records
+}
+
+// srv returns the real ports of the ready copies, for _PORT._PROTOCOL.APP.
+func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exists bool) {
+	name, marked := strings.CutPrefix(port, "_")
+	p, ok := s.Port(name)
+	if !marked || !ok || !(protocol == "_tcp" && p.Port().TCP() || protocol == "_udp" && p.Port().UDP()) {
+		return nil, false
+	}
+	for _, b := range p.Backends {
+		if z.Hosts[b.Host] == b.Addr.Addr() || !b.Addr.Addr().IsLoopback() { // else it does not listen at the host's name
+			records = append(records, &dns.SRV{
+				Hdr: header(dns.TypeSRV, ttlMoving), Weight: 1, Port: b.Addr.Port(), Target: b.Host + "." + labelHost + "." + z.Name + ".",
+			})
+		}
+	}
+	return records, true
+}
+
+func (z Zone) reverse(name string) []dns.RR {
+	for _, s := range z.View.Services {
+		if reverse, _ := dns.ReverseAddr(s.Addr.String()); reverse == name {
+			return []dns.RR{&dns.PTR{Hdr: header(dns.TypePTR, ttlFixed), Ptr: s.App + "." + z.Name + "."}}
+		}
+	}
+	return nil
+}
+
+func (z Zone) soa(apex string) dns.RR {
+	soa := &dns.SOA{
+		Hdr: header(dns.TypeSOA, ttlMoving), Ns: z.Name + ".", Mbox: "root." + z.Name + ".",
+		Serial: 1, Refresh: ttlFixed, Retry: ttlFixed, Expire: ttlFixed, Minttl: ttlMoving,
+	}
+	soa.Hdr.Name = apex
+	return soa
+}
+
+func address(addr netip.Addr, ttl uint32) dns.RR {
+	if addr.Is4() {
+		return &dns.A{Hdr: header(dns.TypeA, ttl), A: addr.AsSlice()}
+	}
+	return &dns.AAAA{Hdr: header(dns.TypeAAAA, ttl), AAAA: addr.AsSlice()}
+}
+
+func header(kind uint16, ttl uint32) dns.RR_Header {
+	return dns.RR_Header{Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
+}

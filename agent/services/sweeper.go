@@ -1,0 +1,134 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// deadAfter is how long the kernel of a failed host has to answer before the connections to its
+// copies are ended.
+const deadAfter = 400 * time.Millisecond
+
+// sweeper ends the flows to copies that have left the view. It has a goroutine of its own,
+// because a sweep reads the whole conntrack table.
+type sweeper struct {
+	pool *gossip.Pool
+	log  *slog.Logger
+
+	// spared lists the failed hosts whose kernels answer, and to which connections are open.
+	spared []gossip.Member
+}
+
+func (w *sweeper) run(ctx context.Context, d *Directory) {
+	for last := (&snapshot{}); ; {
+		s, changed := d.watch()
+		if s.mode == api.ServicesKernel && len(s.view.Services) > 0 && s.err == nil {
+			if needsSweep(last, s) {
+				w.sweep(ctx, s.view)
+			}
+			w.endDead(ctx, s.view)
+			last = s
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// needsSweep reports whether flows may hang after a step. TCP connections to a copy that leaves
+// a live host end by themselves.
+func needsSweep(before, now *snapshot) bool {
+	if before.replaced != now.replaced || before.observer.Down == nil {
+		return true // flows that began without the table are untranslated
+	}
+	for host := range now.hosts {
+		if now.observer.Down(host) && !before.observer.Down(host) {
+			return true
+		}
+	}
+	for _, old := range before.view.Services {
+		service, _ := now.view.Service(old.App)
+		if service.Equal(old) {
+			continue
+		}
+		for _, p := range old.Ports {
+			port, _ := service.Port(p.Name)
+			for _, b := range p.Backends {
+				if (p.Port().UDP() || now.observer.Down(b.Host)) && !slices.Contains(port.Backends, b) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// sweep moves the flows that can move, and notes the failed hosts with open connections.
+func (w *sweeper) sweep(ctx context.Context, view names.View) {
+	left, err := kernel.EndFlows(view, nil)
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn("connections to copies that are gone may hang", "error", err)
+	}
+	w.spared = slices.DeleteFunc(w.pool.Members(), func(m gossip.Member) bool {
+		return m.Status == gossip.StatusAlive || !slices.Contains(left, memberAddr(m))
+	})
+}
+
+// endDead ends the open connections to the spared hosts whose kernels have stopped answering.
+// Copies outlive their agent, so gossip alone does not prove a connection dead.
+func (w *sweeper) endDead(ctx context.Context, view names.View) {
+	if len(w.spared) == 0 {
+		return
+	}
+	now := mesh.ByName(w.pool.Members())
+	w.spared = slices.DeleteFunc(w.spared, func(m gossip.Member) bool { return now[m.Name].Status == gossip.StatusAlive })
+	var dead []netip.Addr
+	var mu sync.Mutex
+	var probes sync.WaitGroup
+	for _, m := range w.spared {
+		probes.Go(func() {
+			if !kernelAnswers(ctx, m.Tags[mesh.TagMesh]) {
+				mu.Lock()
+				defer mu.Unlock()
+				dead = append(dead, memberAddr(m))
+			}
+		})
+	}
+	if probes.Wait(); len(dead) == 0 || ctx.Err() != nil {
+		return
+	}
+	left, err := kernel.EndFlows(view, dead)
+	if err != nil {
+		w.log.Warn("connections to copies that are gone may hang", "error", err)
+	}
+	w.spared = slices.DeleteFunc(w.spared, func(m gossip.Member) bool { return !slices.Contains(left, memberAddr(m)) })
+}
+
+// kernelAnswers reports whether a connection to addr is accepted or refused.
+func kernelAnswers(ctx context.Context, addr string) bool {
+	conn, err := (&net.Dialer{Timeout: deadAfter}).DialContext(ctx, "tcp", addr)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+func memberAddr(m gossip.Member) netip.Addr {
+	addr, _ := netip.ParseAddr(m.Addr)
+	return addr.Unmap()
+}

@@ -1,0 +1,209 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+const (
+	tryGap       = time.Second      // the least time between two rounds
+	retryBlocked = 10 * time.Second // a blocked port is tried again after so long
+	// retrySpare is how often the spare port is tried, for a firewall that nftables does not report.
+	retrySpare = 5 * time.Minute
+	tryPeers   = 2 // hosts that are asked before a round fails
+)
+
+// tries has another host connect to the TCP ports of this host's copies, to find a firewall.
+//
+// A port that has answered is not tried again: some programs log or count each connection that
+// sends nothing. A spare port stands in for it. If the spare port's outcome changes, so has the
+// firewall, and all ports are tried anew.
+type tries struct {
+	mesh      mesh.Membership
+	own       *ownCopies
+	directory *Directory
+	notes     *mesh.Notes
+	sparePort int
+	rules     chan struct{} // cap 1: the host's ruleset has changed
+
+	mu       sync.Mutex
+	outcomes map[int]api.PortReach // the last, by port number
+}
+
+func (t *tries) run(ctx context.Context) {
+	var due time.Time // of the next round, even if no port is new
+	for pause.For(ctx, tryGap) {
+		s, changed := t.directory.watch()
+		ports := t.listening(s)
+		untried, blocked := t.classify(ports)
+		if len(untried) > 0 || len(ports) > 0 && !time.Now().Before(due) {
+			err := t.round(ctx, slices.Concat(untried, blocked))
+			untried, blocked = t.classify(ports)
+			if due = time.Now().Add(retrySpare); len(blocked) > 0 {
+				due = time.Now().Add(retryBlocked)
+			}
+			if err == nil && len(untried) > 0 {
+				continue
+			}
+		}
+		t.notes.Set("firewall", t.note(blocked))
+		select { // the directory changes at least every mendEvery
+		case <-ctx.Done():
+		case <-changed:
+		case <-t.rules:
+			due = time.Time{}
+		}
+	}
+}
+
+// listening returns the TCP ports of this host's backends that listen at the host's address.
+func (t *tries) listening(s *snapshot) (ports []int) {
+	for key, l := range s.observer.Ready {
+		service, _ := s.view.Service(key.App)
+		for name, number := range l.Ports {
+			if p, ok := service.Port(name); ok && p.Port().TCP() && t.own.listens(key, name) {
+				ports = append(ports, number)
+			}
+		}
+	}
+	slices.Sort(ports)
+	return ports
+}
+
+func (t *tries) classify(ports []int) (untried, blocked []int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, port := range ports {
+		if last, ok := t.outcomes[port]; !ok {
+			untried = append(untried, port)
+		} else if last.Outcome != api.ReachOpen {
+			blocked = append(blocked, port)
+		}
+	}
+	return untried, blocked
+}
+
+// round tries the spare port and as many of ports as one request holds.
+func (t *tries) round(ctx context.Context, ports []int) error {
+	found, err := t.ask(ctx, append([]int{t.sparePort}, ports...))
+	if err != nil {
+		return err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if found[t.sparePort].Outcome != t.outcomes[t.sparePort].Outcome {
+		clear(t.outcomes)
+	}
+	maps.Copy(t.outcomes, found)
+	return nil
+}
+
+// ask has the next live host in the order of names try the first api.MaxTried ports.
+func (t *tries) ask(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
+	ports = ports[:min(len(ports), api.MaxTried)]
+	peers := slices.DeleteFunc(t.mesh.Pool.Members(), func(m gossip.Member) bool {
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
+		return m.Name == t.mesh.Self.Name || m.Status != gossip.StatusAlive || level < topology.ServiceLevel
+	})
+	next, _ := slices.BinarySearchFunc(peers, t.mesh.Self.Name, func(m gossip.Member, name string) int { return cmp.Compare(m.Name, name) })
+	err := errors.New("no other host can try it")
+	for i := range min(len(peers), tryPeers) {
+		peer := peers[(next+i)%len(peers)]
+		var outcomes []string
+		one, cancel := context.WithTimeout(ctx, mesh.TryTimeout+time.Second)
+		err = t.mesh.Links.Client(peer.Tags[mesh.TagMesh]).Post(one, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
+		cancel()
+		if err == nil {
+			found := map[int]api.PortReach{}
+			for j, outcome := range outcomes[:min(len(outcomes), len(ports))] {
+				found[ports[j]] = api.PortReach{Outcome: outcome, From: peer.Name}
+			}
+			return found, nil
+		}
+	}
+	return nil, err
+}
+
+// note describes the blocked ports for the host's notes.
+func (t *tries) note(blocked []int) string {
+	if len(blocked) == 0 {
+		return ""
+	}
+	t.mu.Lock()
+	from := t.outcomes[blocked[0]].From
+	t.mu.Unlock()
+	which := fmt.Sprintf("port %d of a copy", blocked[0])
+	if len(blocked) > 1 {
+		which = fmt.Sprintf("port %d and other ports of copies", blocked[0])
+	}
+	return fmt.Sprintf("a firewall keeps host %s from %s; %s", from, which, t.remedy(from))
+}
+
+// remedy returns the command that opens the firewall: for this host's network, if it is private
+// and holds all hosts, or else for the host that tried.
+func (t *tries) remedy(from string) string {
+	s, _ := t.directory.watch()
+	self := ownAddr(t.mesh.Self)
+	networks, _ := net.InterfaceAddrs()
+	for _, n := range networks {
+		prefix, _ := netip.ParsePrefix(n.String())
+		if prefix.Addr() == self && self.IsPrivate() && !slices.ContainsFunc(slices.Collect(maps.Values(s.hosts)), func(a netip.Addr) bool { return !prefix.Contains(a) }) {
+			return "on " + t.mesh.Self.Name + " run: " + kernel.AllowCommand(prefix.Masked())
+		}
+	}
+	peer := s.hosts[from]
+	return "on " + t.mesh.Self.Name + " run this for each other host: " + kernel.AllowCommand(netip.PrefixFrom(peer, peer.BitLen()))
+}
+
+// tryApp tries the ports of an app's ready copies now.
+func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]api.PortReach {
+	s, _ := t.directory.watch()
+	service, _ := s.view.Service(app)
+	copies := maps.Clone(s.observer.Ready)
+	maps.DeleteFunc(copies, func(key topology.CopyKey, _ names.Listening) bool { return key.App != app })
+	var ports []int
+	for _, l := range copies {
+		ports = slices.AppendSeq(ports, maps.Values(l.Ports))
+	}
+	found, err := t.ask(ctx, ports)
+	out := map[string]map[string]api.PortReach{}
+	for key, l := range copies {
+		out[key.String()] = map[string]api.PortReach{}
+		for name, number := range l.Ports {
+			r := found[number]
+			port, _ := service.Port(name)
+			switch addr, confined := l.Loopback[name]; {
+			case r.Outcome == api.ReachOpen && port.Port().TCP():
+			case confined:
+				r = api.PortReach{Outcome: api.ReachLoopback, Why: api.LoopbackRemedy(addr)}
+			case !port.Port().TCP():
+				r = api.PortReach{Outcome: api.ReachUnknown, Why: "UDP is not tried"}
+			case r.Outcome == "":
+				r = api.PortReach{Outcome: api.ReachUnknown, Why: cmp.Or(err, errors.New("the host has too many ports to try")).Error()}
+			case r.Outcome == api.ReachRefused && !t.own.listens(key, name):
+				r.Why = fmt.Sprintf("nothing listens at %s", netip.AddrPortFrom(ownAddr(t.mesh.Self), uint16(number)))
+			default:
+				r.Why = "a firewall blocks it; " + t.remedy(r.From)
+			}
+			out[key.String()][name] = r
+		}
+	}
+	return out
+}

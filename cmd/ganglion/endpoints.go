@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"net/url"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+func endpointsCommand(c *cli) *cobra.Command {
+	var follow bool
+	cmd := &cobra.Command{
+		Use: "endpoints APP [-f]", Short: "List host:port of the ready copies, and whether they answer other hosts", Args: args(cobra.ExactArgs(1)),
+		Long: `Lists the address and the ports of each ready copy. Another host connects to each
+TCP port once, and the column ANSWERS gives the result. With -f no port is tried.`,
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing each change")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("endpoints", args[0]); err != nil {
+			return err
+		}
+		client, err := c.dial()
+		if err != nil {
+			return err
+		}
+		defer client.CloseIdle()
+		if follow {
+			return followEndpoints(cmd.Context(), c, client, args[0], f)
+		}
+		list, err := readEndpoints(cmd.Context(), client, args[0], url.Values{"try": {"true"}})
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		printEndpoints(c, list)
+		return nil
+	}
+	return cmd
+}
+
+func readEndpoints(ctx context.Context, client *api.Client, app string, query url.Values) ([]api.Endpoint, error) {
+	list := []api.Endpoint{}
+	err := client.Get(ctx, "/v1/endpoints/"+url.PathEscape(app), query, &list)
+	return list, err
+}
+
+func printEndpoints(c *cli, list []api.Endpoint) {
+	t := newTable("COPY", "HOST", "PORT", "ENDPOINT")
+	tried := slices.ContainsFunc(list, func(e api.Endpoint) bool { return e.Reach != nil })
+	if tried {
+		t.head, t.whole = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
+	}
+	for _, e := range list {
+		for _, name := range sortedKeys(e.Ports) {
+			cells := []string{e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name])}
+			if tried {
+				cells = append(cells, reachWord(e.Reach[name]), oneLine(e.Reach[name].Why))
+			}
+			t.row(cells...)
+		}
+		if len(e.Ports) == 0 {
+			t.row(e.Copy, e.Host, "-", e.Addr)
+		}
+	}
+	c.printTable(t)
+}
+
+// reachWord says whether a port answers other hosts.
+func reachWord(r api.PortReach) string {
+	switch r.Outcome {
+	case api.ReachOpen:
+		return "yes"
+	case api.ReachUnknown, "":
+		return "-"
+	}
+	return "no"
+}
+
+// followEndpoints prints the endpoints again whenever they differ.
+func followEndpoints(ctx context.Context, c *cli, client *api.Client, app string, f *format) error {
+	w := &watch{client: client, app: app, retryLimit: readRetryLimit}
+	seen := changed{}
+	for {
+		_, err := w.next(ctx)
+		var list []api.Endpoint
+		if err == nil {
+			list, err = readEndpoints(ctx, client, app, nil)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && !transient(err):
+			return err
+		case err != nil:
+			pause.For(ctx, retryPause)
+			continue
+		}
+		if !seen.note(app, list) {
+			continue
+		}
+		if f.json() {
+			if err := c.printLine(list); err != nil {
+				return err
+			}
+			continue
+		}
+		printEndpoints(c, list)
+	}
+}

@@ -1,0 +1,42 @@
+package rig
+
+import (
+	"context"
+	"net"
+	"runtime"
+	"syscall"
+
+	"github.com/vishvananda/netns"
+)
+
+// Dial connects to an IP address and port as a program of the host would.
+func (h *Host) Dial(ctx context.Context, network, addr string) (conn net.Conn, err error) {
+	ns, err := netns.GetFromPath(h.Netns())
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	onSpareThread(func() {
+		if err = netns.Set(ns); err == nil {
+			conn, err = new(net.Dialer).DialContext(ctx, network, addr)
+		}
+	})
+	return conn, err
+}
+
+// onSpareThread runs f on a thread that ends afterwards. It is never the main thread, whose
+// namespace makes a process count as one of a host.
+func onSpareThread(f func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread()
+		if syscall.Gettid() != syscall.Getpid() {
+			f()
+			return
+		}
+		defer runtime.UnlockOSThread()
+		onSpareThread(f)
+	}()
+	<-done
+}
