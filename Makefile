@@ -14,9 +14,9 @@ SOAK     ?= 1h
 
 .PHONY: build check test race lint fuzz bench demo soak mutants package packages deps clean
 
-# Tests are compiled as the binary is, so that they share one build cache with it.
-check test: export CGO_ENABLED := 0
-check test: export GOFLAGS += -trimpath
+# Tests and tools are compiled as the binary is, so that they share one build cache with it.
+check test lint package packages: export CGO_ENABLED := 0
+check test lint package packages: export GOFLAGS += -trimpath
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion

@@ -16,6 +16,7 @@ import (
 // router was replaced. All parts of the mesh use it, without a restart of any agent or
 // copy.
 func TestHostsGetOtherAddresses(t *testing.T) {
+	t.Parallel()
 	r := rig.New(t, 3)
 	r.Start("--advertise", "") // the agents find it
 	first := r.Hosts[0]
