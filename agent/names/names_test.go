@@ -194,7 +194,7 @@ func TestHostsSpreadOverALargeApp(t *testing.T) {
 	}
 }
 
-// Whatever a host has missed, and whoever has led meanwhile, one update gives it the leader's table.
+// One update gives a host the leader's table, after any missed changes and any change of leader.
 func TestUpdatesLeadToTheLeadersTable(t *testing.T) {
 	entry := rapid.Custom(func(r *rapid.T) App {
 		return App{Slot: rapid.IntRange(1, 2).Draw(r, "slot"), Copies: []Copy{{Host: "h1", Ready: rapid.Bool().Draw(r, "ready")}}}
