@@ -140,10 +140,7 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	if same || s == nil {
 		return nil // Run starts with them
 	}
-	if err := s.SetTags(p.fullTags()); err != nil {
-		p.cfg.Logger.Debug("tags are slow to spread", "err", err)
-	}
-	p.refresh()
+	p.publishTags(s)
 	return nil
 }
 

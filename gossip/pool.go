@@ -186,14 +186,20 @@ func (p *Pool) await(ctx context.Context, s *serf.Serf) (to string, err error) {
 func (p *Pool) catchUpTags(s *serf.Serf) {
 	p.tagsMu.Lock()
 	defer p.tagsMu.Unlock()
+	p.publishTags(s)
+}
+
+// publishTags gives serf the current tags. The caller holds tagsMu. memberlist drops the update
+// without an error if a refutation overtakes it, as after a restart, so the result is checked.
+func (p *Pool) publishTags(s *serf.Serf) {
+	const tries = 5
 	tags := p.fullTags()
-	if maps.Equal(s.LocalMember().Tags, tags) {
-		return
+	for i := 0; i < tries && s.State() == serf.SerfAlive && !maps.Equal(s.LocalMember().Tags, tags); i++ {
+		if err := s.SetTags(tags); err != nil {
+			p.cfg.Logger.Debug("tags are slow to spread", "err", err)
+		}
+		p.refresh()
 	}
-	if err := s.SetTags(tags); err != nil {
-		p.cfg.Logger.Debug("tags are slow to spread", "err", err)
-	}
-	p.refresh()
 }
 
 // create starts serf. It runs in Run because serf starts goroutines at once.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -307,6 +308,32 @@ func TestTagsSetWhileStartingAreTold(t *testing.T) {
 		})
 		if h.called < 2 {
 			t.Error("the moment was missed")
+		}
+	})
+}
+
+// A restarted host refutes the record that the others have of it. memberlist drops an update of
+// the host's own tags that such a refutation overtakes.
+func TestTagsSetDuringARefutationAreKept(t *testing.T) {
+	inMesh(t, func(m *mesh) {
+		m.start(m.config(1))
+		for round := range 200 {
+			two := m.start(m.config(2))
+			m.within(time.Second, "h2 runs", func() bool { return two.running() != nil })
+			s := two.running()
+			for i := 0; round == 0 && i < 20000; i++ { // an incarnation that later runs do not reach by themselves
+				_ = s.Memberlist().UpdateNode(0)
+			}
+			var joining sync.WaitGroup
+			joining.Go(func() { _, _ = s.Join([]string{addr(1)}, true) })
+			for i := 0; s.NumNodes() == 1 && i < 10000; i++ {
+				want := strconv.Itoa(i)
+				if err := two.SetTags(map[string]string{"raft": want}); err != nil || s.LocalMember().Tags["raft"] != want {
+					t.Errorf("round %d: set tag %s, and gossip has %v: %v", round, want, s.LocalMember().Tags, err)
+				}
+			}
+			joining.Wait()
+			two.stop()
 		}
 	})
 }
