@@ -185,8 +185,8 @@ func observeHosts(pool *gossip.Pool) (map[string]netip.Addr, func(host string) b
 	members := pool.Members()
 	addrs, alive := make(map[string]netip.Addr, len(members)), make(map[string]bool, len(members))
 	for _, m := range members {
-		if addr, err := netip.ParseAddr(m.Addr); err == nil {
-			addrs[m.Name] = addr.Unmap()
+		if addr := memberAddr(m); addr.IsValid() {
+			addrs[m.Name] = addr
 		}
 		alive[m.Name] = m.Status == gossip.StatusAlive
 	}
