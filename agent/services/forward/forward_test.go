@@ -143,11 +143,20 @@ func TestAKilledForwarderIsReplaced(t *testing.T) {
 	if got := ask(dial(t, "tcp", route)); got != "a" {
 		t.Errorf("got %q", got)
 	}
-	if err := c.Apply(nil); err != nil || c.Running() {
-		t.Errorf("without routes: %v, running %v", err, c.Running())
-	}
-	if left, _ := os.ReadDir(c.Dir); len(left) > 0 {
-		t.Errorf("files are left: %v", left)
+}
+
+// The client kills the forwarder after its last answer. The repeats give that race many chances.
+func TestAForwarderWithoutRoutesLeavesNothing(t *testing.T) {
+	c, route, ended := newClient(t)
+	for range 100 {
+		apply(t, c, route)
+		if err := c.Apply(nil); err != nil || c.Running() {
+			t.Fatalf("without routes: %v, running %v", err, c.Running())
+		}
+		if left, _ := os.ReadDir(c.Dir); len(left) > 0 {
+			t.Fatalf("files are left: %v", left)
+		}
+		<-ended
 	}
 }
 

@@ -29,9 +29,15 @@ func Run(dir string, ready io.WriteCloser) error {
 			backOff() // for example, no descriptor is free
 			continue
 		}
-		if s.obey(conn) {
-			return control.Close()
+		if !s.obey(conn) {
+			conn.Close()
+			continue
 		}
+		// The last answer follows the removal of the socket: the agent may kill this process or
+		// start another as soon as it has the answer.
+		err = control.Close()
+		_ = json.NewEncoder(conn).Encode(answer{})
+		return errors.Join(err, conn.Close())
 	}
 }
 
@@ -65,9 +71,9 @@ type server struct {
 	active sync.WaitGroup // goroutines of all relays
 }
 
-// obey takes routes from one agent until it disconnects. It reports whether the forwarder must end.
+// obey takes routes from one agent until it disconnects or sends none. It reports whether the
+// forwarder must end; the agent then still waits for its answer.
 func (s *server) obey(conn net.Conn) bool {
-	defer conn.Close()
 	lines := json.NewDecoder(conn)
 	for {
 		var routes []Route
@@ -78,10 +84,10 @@ func (s *server) obey(conn net.Conn) bool {
 		if err := s.set(routes); err != nil {
 			a.Error = err.Error()
 		}
-		_ = json.NewEncoder(conn).Encode(a) // a failure ends the next read
 		if len(routes) == 0 {
 			return true
 		}
+		_ = json.NewEncoder(conn).Encode(a) // a failure ends the next read
 	}
 }
 
