@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
@@ -90,6 +91,9 @@ func newHost(t testing.TB, self, prefix string) *host {
 			t.Errorf("left after Remove:\n%s", left)
 		}
 		h.sh("ip link del eth0; nft flush ruleset")
+		if err := netlink.ConntrackTableFlush(netlink.ConntrackTable); err != nil { // the next test has the same namespace
+			t.Error(err)
+		}
 	})
 	return h
 }
