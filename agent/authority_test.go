@@ -165,6 +165,8 @@ var endpoints = []struct {
 	{"GET /v1/nats", "", nil, anyMember},
 	{"POST /v1/leave", "", nil, "local"},
 	{"GET /v1/local/status", "", nil, anyMember},
+	{"GET /v1/usage", "", nil, anyMember},
+	{"GET /v1/local/usage", "", nil, anyMember},
 	{"GET /v1/local/hosts", "", nil, anyMember},
 	{"GET /v1/local/reach", "", nil, anyMember},
 	{"POST /v1/local/apps/{app}/{verb}", "/v1/local/apps/none/stop", nil, "local"},

@@ -73,6 +73,7 @@ type member struct {
 	data         *data.Keeper
 	stored       *data.Meter
 	copies       *copies.Manager
+	usage        usageMeter
 	services     *services.Keeper
 	leaseHolder  *leaseHolder
 	decommission *decommission

@@ -122,7 +122,7 @@ func (m *member) openAPI() {
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
 		Names: m.leader.Names(), Services: m.services, Dialer: m.cfg.network(),
-		Copies: m.copies, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Copies: m.copies, Usage: &m.usage, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 	})

@@ -70,6 +70,10 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/reach", to.here(local.getReach))
 	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", to.here(local.postLocalVerb))
 
+	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage}
+	s.mux.HandleFunc("GET /v1/usage", usage.getUsage)
+	s.mux.HandleFunc("GET /v1/local/usage", to.here(usage.getLocalUsage))
+
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
 		grants: cfg.Grants, data: cfg.Data, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,

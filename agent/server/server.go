@@ -42,6 +42,7 @@ type Config struct {
 	Dialer   mesh.Dialer // tries the ports of other hosts
 
 	Copies    Copies
+	Usage     Usage
 	Outputs   *output.Store // nil: the driver keeps no output
 	Data      *data.Keeper
 	Artifacts *artifact.Store
@@ -130,6 +131,12 @@ type Copies interface {
 	StartLocal(workload.CopyID) error
 	RestartLocal(workload.CopyID) error
 	Attach(context.Context, workload.CopyID, workload.Command) (workload.Exit, error)
+}
+
+// Usage measures the copies of this host.
+type Usage interface {
+	// Measure returns the usage of those copies that run, in the same order.
+	Measure([]copies.CopyReport) []api.CopyUsage
 }
 
 // Server is the API of one host. As an http.Handler it serves the mesh port.

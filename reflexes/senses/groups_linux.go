@@ -65,6 +65,20 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 	return groupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
 }
 
+// findAll returns the groups that each copy has for itself, in the order of list.
+func (f *groupFinder) findAll(list []Copy) []groupDirs {
+	dirs := make([]groupDirs, len(list))
+	all := make([]*groupDirs, len(list))
+	for i, c := range list {
+		all[i] = &dirs[i]
+		if c.PID > 0 {
+			dirs[i], _ = f.find(c.PID) // one that has just ended has none
+		}
+	}
+	unshared(all)
+	return dirs
+}
+
 // within reports whether group is other or below it.
 func within(group, other string) bool {
 	return other == "/" || group == other || strings.HasPrefix(group, other+"/")

@@ -113,13 +113,17 @@ func openUsage(proc string, c Copy, d groupDirs) (*usageFiles, error) {
 		u.fds = -1 // another user's process, and we are not root
 	}
 	u.openMemory(d)
-	if u.cpu, u.cpuKey = openIn(d.v2, "cpu.stat"), "usage_usec"; u.cpu == nil {
-		u.cpu, u.cpuKey = openIn(d.cpuacct, "cpuacct.usage"), ""
-	}
+	u.openCPU(d)
 	if u.pids = openIn(d.v2, "pids.current"); u.pids == nil {
 		u.pids = openIn(d.pids, "pids.current")
 	}
 	return u, nil
+}
+
+func (u *usageFiles) openCPU(d groupDirs) {
+	if u.cpu, u.cpuKey = openIn(d.v2, "cpu.stat"), "usage_usec"; u.cpu == nil {
+		u.cpu, u.cpuKey = openIn(d.cpuacct, "cpuacct.usage"), ""
+	}
 }
 
 func (u *usageFiles) openMemory(d groupDirs) {

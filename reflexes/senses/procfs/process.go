@@ -3,6 +3,7 @@ package procfs
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -13,7 +14,9 @@ const Tick = 10 * time.Millisecond
 type Process struct {
 	State    byte
 	Parent   int
+	Session  int
 	CPU      time.Duration // in user space and kernel, of the process itself
+	Reaped   time.Duration // the same, of the children that it has waited for
 	Threads  int
 	Start    uint64 // in ticks since boot
 	Resident uint64 // pages
@@ -31,7 +34,7 @@ func ParseProcess(b []byte) (Process, error) {
 	}
 	line, _ := cutLine(b[i+1:])
 	var p Process
-	var user, system uint64
+	var ticks [4]uint64 // user and system time of the process, then of its children
 	rest := line
 	for field := 3; field <= 24; field++ {
 		var word []byte
@@ -45,12 +48,10 @@ func ParseProcess(b []byte) (Process, error) {
 		case 3:
 			p.State = word[0]
 			continue
-		case 4, 20:
+		case 4, 6, 20:
 			to = &small
-		case 14:
-			to = &user
-		case 15:
-			to = &system
+		case 14, 15, 16, 17:
+			to = &ticks[field-14]
 		case 22:
 			to = &p.Start
 		case 24:
@@ -69,13 +70,15 @@ func ParseProcess(b []byte) (Process, error) {
 		switch field {
 		case 4:
 			p.Parent = int(small)
+		case 6:
+			p.Session = int(small)
 		case 20:
 			p.Threads = int(small)
 		}
 	}
-	if user > 1<<48 || system > 1<<48 {
+	if slices.Max(ticks[:]) > 1<<48 {
 		return Process{}, fmt.Errorf("parse stat of process: %w", errNumber)
 	}
-	p.CPU = time.Duration(user+system) * Tick
+	p.CPU, p.Reaped = time.Duration(ticks[0]+ticks[1])*Tick, time.Duration(ticks[2]+ticks[3])*Tick
 	return p, nil
 }

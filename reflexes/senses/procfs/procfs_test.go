@@ -78,10 +78,10 @@ func TestFileNr(t *testing.T) {
 
 // TestProcessWithAHostileName: a name may hold blanks, parentheses and newlines.
 func TestProcessWithAHostileName(t *testing.T) {
-	const tail = " S 23329 23329 21109 0 -1 4194304 100 0 0 0 150 50 0 0 20 0 3 0 2557224 3133440 380 18446744073709551615 1 2\n"
+	const tail = " S 23329 23329 21109 0 -1 4194304 100 0 0 0 150 50 70 30 20 0 3 0 2557224 3133440 380 18446744073709551615 1 2\n"
 	for _, name := range []string{"cat", "a b", ") R 1 1 (", "x\n7 (y) Z 3"} {
 		p, err := ParseProcess([]byte("23345 (" + name + ")" + tail))
-		want := Process{State: 'S', Parent: 23329, CPU: 2 * time.Second, Threads: 3, Start: 2557224, Resident: 380}
+		want := Process{State: 'S', Parent: 23329, Session: 21109, CPU: 2 * time.Second, Reaped: time.Second, Threads: 3, Start: 2557224, Resident: 380}
 		if err != nil || p != want {
 			t.Errorf("%q: %+v, %v", name, p, err)
 		}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+const (
+	usageTimeout = 2 * time.Second // for all hosts together
+	usageAtOnce  = 32              // hosts that are asked at the same time
+)
+
+// usageAPI answers with the CPU time and the memory of copies. It needs no leader.
+type usageAPI struct {
+	self   *mesh.Self
+	pool   *gossip.Pool
+	links  *mesh.Links
+	copies Copies
+	usage  Usage
+}
+
+func (s *usageAPI) local() api.HostUsage {
+	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports())}
+}
+
+// getLocalUsage measures the copies of this host.
+func (s *usageAPI) getLocalUsage(*http.Request, []byte) (any, error) { return s.local(), nil }
+
+// getUsage asks every host that gossip calls alive.
+func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
+	others := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool {
+		return m.Status != gossip.StatusAlive || m.Name == s.self.Name
+	})
+	all, missing := gatherUsage(r.Context(), others, func(ctx context.Context, m gossip.Member) (u api.HostUsage, err error) {
+		err = s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/usage", nil, &u)
+		return u, err
+	})
+	for _, host := range missing {
+		w.Header().Add(api.HeaderMissing, host)
+	}
+	all = append(all, s.local())
+	slices.SortFunc(all, func(a, b api.HostUsage) int { return strings.Compare(a.Host, b.Host) })
+	api.WriteJSON(w, http.StatusOK, all)
+}
+
+// gatherUsage returns the answers of the hosts, and the names of those that gave none in time.
+func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Context, gossip.Member) (api.HostUsage, error)) (all []api.HostUsage, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	answers := make([]api.HostUsage, len(hosts))
+	slots := make(chan struct{}, usageAtOnce)
+	var asking sync.WaitGroup
+	for i, m := range hosts {
+		slots <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-slots }()
+			if u, err := ask(ctx, m); err == nil {
+				answers[i] = u
+			}
+		})
+	}
+	asking.Wait()
+	for i, m := range hosts {
+		if answers[i].Host == m.Name { // another host may have taken over the address
+			all = append(all, answers[i])
+		} else {
+			missing = append(missing, m.Name)
+		}
+	}
+	return all, missing
+}

@@ -1,0 +1,23 @@
+package agent
+
+import (
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+)
+
+// usageMeter measures this host's copies on request.
+type usageMeter struct{ meter senses.Meter }
+
+// Measure implements server.Usage.
+func (u *usageMeter) Measure(reports []copies.CopyReport) []api.CopyUsage {
+	list := make([]senses.Copy, len(reports))
+	for i, r := range reports {
+		list[i] = senses.Copy{ID: r.ID.String(), PID: r.Pid}
+	}
+	out := make([]api.CopyUsage, 0, len(list))
+	for _, r := range u.meter.Read(list) {
+		out = append(out, api.CopyUsage{ID: r.ID, CPUSeconds: r.CPU.Seconds(), Memory: r.Memory})
+	}
+	return out
+}
