@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -61,4 +62,25 @@ func TestLogsAreFollowedWhereCopiesGo(t *testing.T) {
 		}
 	}
 	hear("h1", 10)
+}
+
+// The past output reaches a follower even if the copy never writes again.
+func TestLogsOfAQuietCopyAreFollowed(t *testing.T) {
+	h := startMesh(t, 1)[0]
+	quiet := sleeper("quiet", 1)
+	quiet.Run.Command = []string{"sh", "-c", "echo listening; exec sleep 1000"}
+	h.apply(t, quiet)
+	h.awaitReady(t, "quiet", 1)
+	for _, query := range []url.Values{{}, {"follow": {"true"}}} { // the first read shows that the line is written
+		await(t, 20*time.Second, "the line", func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			var c api.LogChunk
+			err := h.Stream(ctx, "/v1/logs/quiet", query, func(line []byte) bool { return json.Unmarshal(line, &c) != nil })
+			if c.Data != "listening\n" {
+				return fmt.Errorf("with %v: %+v, %v", query, c, err)
+			}
+			return nil
+		})
+	}
 }

@@ -37,6 +37,14 @@ func (l *lines) put(line []byte) bool {
 	return l.rc.Flush() == nil
 }
 
+// endReplay sends the buffered past, and flushes each later line; false means that the client has gone.
+func (l *lines) endReplay() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.replay = false
+	return l.rc.Flush() == nil
+}
+
 func (l *lines) json(v any) bool {
 	b, err := json.Marshal(v)
 	return err == nil && l.put(b)

@@ -124,8 +124,7 @@ func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	past := s.pastLogs(r, copies)
 	out.replay = true
 	next, there := past.write(r.Context(), out)
-	out.replay = false
-	if past.follow && there {
+	if out.endReplay() && past.follow && there {
 		s.followLogs(r, copies, cursor, next, out)
 	}
 }
