@@ -2,6 +2,8 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net/url"
@@ -13,13 +15,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/trust"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // housekeepingEvery is how often the host looks for files of deleted apps.
 const housekeepingEvery = 30 * time.Second
 
-// housekeeper removes the files of deleted apps, and notes that are out of date.
+// housekeeper removes the files of deleted apps, and updates the notes that depend on time.
 type housekeeper struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
@@ -45,9 +48,22 @@ func (h *housekeeper) run(ctx context.Context) error {
 		if h.guard.twin.gone() {
 			h.notes.Set("identity", "")
 		}
+		h.notes.Set("certificate", certificateNote(h.self.Identity, time.Now()))
 		h.purge(ctx)
 	}
 	return nil
+}
+
+// certificateNotice is how long before the end of a certificate the host has a note about it.
+const certificateNotice = 90 * 24 * time.Hour
+
+// certificateNote is empty while the certificates of the host and of its mesh last long enough.
+func certificateNote(id *trust.Identity, now time.Time) string {
+	ends, ok := errors.AsType[*trust.ExpiredError](id.CheckValidity(now.Add(certificateNotice)))
+	if !ok {
+		return ""
+	}
+	return fmt.Sprintf("the certificate of %s ends on %s: %s", ends.Whose, ends.Ended.UTC().Format(time.DateOnly), ends.Remedy)
 }
 
 // purge makes one pass over the files of deleted apps.
