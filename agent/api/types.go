@@ -41,7 +41,8 @@ type Mesh struct {
 	Leader   string   `json:"leader"`
 	Voters   []string `json:"voters"`
 	Frozen   *Frozen  `json:"frozen"`
-	Held     string   `json:"held,omitempty"` // why the copies of lost hosts stay where they are
+	Held     string   `json:"held,omitempty"`      // why the copies of lost hosts stay where they are
+	GateShut bool     `json:"gate_shut,omitempty"` // the failure gate is a reason for Held
 
 	Signing   *MeshSigning `json:"signing,omitempty"`
 	Rebalance string       `json:"rebalance"`         // the setting: "off", or "10/10m"

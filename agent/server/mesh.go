@@ -45,7 +45,7 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	m.Frozen = frozenView(s.freeze.View())
 	m.Signing = meshSigning(state.Signing())
 	if d := s.leader.Decision(); d != nil {
-		m.Held, m.Balance = heldWhy(*d), d.Balance
+		m.Held, m.GateShut, m.Balance = heldWhy(*d), d.GateShut, d.Balance
 	}
 	return m, nil
 }
