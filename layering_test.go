@@ -91,7 +91,12 @@ var house = map[string]room{
 	"agent/addresses":         {may: []string{"consensus/topology", "reflexes", "workload/vip"}, why: "keeps addresses under leases: who grants and renews those, and where it is noted, is not its business"},
 	"agent/leases":            {may: []string{"consensus/topology"}, pure: true, why: "leases are stepped in virtual time, on clocks that differ"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause"}, why: "a client of the API and a shell around agent"},
+	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
+	"dashboard/watch":    {may: []string{"agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
+	"dashboard/web":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
+	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
+
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

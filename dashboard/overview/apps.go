@@ -1,0 +1,176 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// App is one app of an Overview.
+type App struct {
+	Name    string `json:"name"`
+	Kind    string `json:"kind"`
+	Version string `json:"version"`
+	State   string `json:"state"` // as in status, with the phase of a rollout
+	Level   Level  `json:"level"`
+	Why     string `json:"why,omitempty"`
+	Ready   int    `json:"ready"`
+	Want    int    `json:"want"`
+	Usage
+	Address Address `json:"address,omitzero"`  // of one ready copy
+	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
+	Copies  []Copy  `json:"copies"`
+}
+
+// Copy is one copy of an App.
+type Copy struct {
+	ID      string    `json:"id"`
+	Host    string    `json:"host,omitempty"`
+	Mark    Mark      `json:"mark"`
+	State   string    `json:"state"`
+	Version string    `json:"version"`
+	Why     string    `json:"why,omitempty"`
+	Since   time.Time `json:"since,omitzero"`
+	Usage
+	Address Address `json:"address,omitzero"`
+	// Restarts counts the restarts in each of the last 60 minutes, the oldest first; nil: none.
+	Restarts []int `json:"restarts,omitempty"`
+}
+
+// Mark is the condition of a copy, as its square shows it.
+type Mark string
+
+// The marks.
+const (
+	MarkReady   Mark = "ready"
+	MarkWaiting Mark = "waiting" // starting, stopping or unhealthy
+	MarkFailed  Mark = "failed"  // failing, lost or without a host
+	MarkStopped Mark = "stopped"
+)
+
+// Address is the main port of a copy.
+type Address struct {
+	Text string `json:"text"`
+	URL  string `json:"url,omitempty"` // only of a port that is named http or https
+}
+
+func apps(in Input, now time.Time) []App {
+	out := make([]App, 0, len(in.Apps))
+	for _, st := range in.Apps {
+		a := App{
+			Name: st.App, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: appLevel(st), Why: st.Why,
+			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
+		}
+		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
+			a.State += " (" + string(st.Rollout.Phase) + ")"
+		}
+		if s := st.Service; s != nil && len(s.Ports) > 0 {
+			a.Service = fmt.Sprintf("%s:%d", s.Name, s.Ports[mainPort(s.Ports)])
+		}
+		for _, cs := range st.Copies {
+			c := newCopy(cs)
+			c.Restarts = in.History.restartsByMinute(cs.ID, now)
+			if cs.Pid != 0 && cs.State != topology.CopyLost {
+				c.Usage = in.Usage[Place{cs.Host, cs.ID}]
+			}
+			if a.Address.Text == "" && cs.Ready && cs.Role != topology.RoleStandby {
+				a.Address = c.Address
+			}
+			a.Usage, a.Copies = a.plus(c.Usage), append(a.Copies, c)
+		}
+		out = append(out, a)
+	}
+	slices.SortStableFunc(out, func(a, b App) int { return cmp.Or(a.Level.compare(b.Level), compareNames(a.Name, b.Name)) })
+	return out
+}
+
+func (u Usage) plus(o Usage) Usage {
+	u.Memory += o.Memory
+	if u.CPU == nil {
+		u.CPU = o.CPU
+	} else if o.CPU != nil {
+		u.CPU = new(*u.CPU + *o.CPU)
+	}
+	return u
+}
+
+func newCopy(cs topology.CopyStatus) Copy {
+	c := Copy{ID: cs.ID, Host: cs.Host, Mark: MarkWaiting, State: string(cs.State), Version: cs.Version, Why: cs.Why, Since: cs.Since, Address: addressOf(cs)}
+	switch {
+	case stuck(cs):
+		c.Mark = MarkFailed
+	case cs.Ready:
+		c.Mark, c.State = MarkReady, "ready"
+	case cs.State == topology.CopyStopped:
+		c.Mark = MarkStopped
+	case cs.State == topology.CopyRunning:
+		c.State = "not ready"
+	}
+	if cs.Role != "" {
+		c.State += " (" + string(cs.Role) + ")"
+	}
+	return c
+}
+
+// mainPort returns http or https if there is such a port, and else the first name.
+func mainPort(ports map[string]int) string {
+	for _, name := range []string{"http", "https"} {
+		if _, ok := ports[name]; ok {
+			return name
+		}
+	}
+	return slices.Min(slices.Collect(maps.Keys(ports)))
+}
+
+// addressOf returns the copy's own address and not the service address, which only the hosts of
+// the mesh can reach.
+func addressOf(cs topology.CopyStatus) Address {
+	ip, err := netip.ParseAddr(cs.Addr)
+	if err != nil || len(cs.Ports) == 0 {
+		return Address{}
+	}
+	port := mainPort(cs.Ports)
+	a := Address{Text: netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])).String()}
+	if port == "http" || port == "https" {
+		a.URL = port + "://" + a.Text + "/"
+	}
+	return a
+}
+
+// Restart returns the action that restarts an app, or one copy such as "web/2".
+func Restart(target string) Action {
+	a := Action{Label: "Restart", Question: "Restart " + target + "?"}
+	app, n, one := strings.Cut(target, "/")
+	if a.Path = appPath(app, "restart"); one {
+		a.Path += "?copy=" + n
+	}
+	return a
+}
+
+// Rates returns the usage of the copies from two readings, which were taken a time apart.
+func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
+	used := map[Place]float64{}
+	for _, h := range before {
+		for _, c := range h.Copies {
+			used[Place{h.Host, c.ID}] = c.CPUSeconds
+		}
+	}
+	out := map[Place]Usage{}
+	for _, h := range now {
+		for _, c := range h.Copies {
+			place, u := Place{h.Host, c.ID}, Usage{Memory: c.Memory}
+			if earlier, ok := used[place]; ok && earlier <= c.CPUSeconds && apart > 0 {
+				u.CPU = new((c.CPUSeconds - earlier) / apart.Seconds())
+			}
+			out[place] = u
+		}
+	}
+	return out
+}

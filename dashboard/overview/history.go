@@ -1,0 +1,166 @@
+package overview
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/events"
+)
+
+// Past is how far back a History reaches.
+const Past = time.Hour
+
+const (
+	minutes = int(Past / time.Minute)
+	// MaxStory bounds the lines of a History.
+	MaxStory = 5000
+	// maxRestarts bounds the restarts that are kept of one copy.
+	maxRestarts = 1000
+)
+
+// History holds the recent events of a mesh: the story, the vitals of hosts and the restarts of
+// copies. Each host's events must arrive in order; the hosts may be interleaved in any way.
+type History struct {
+	lines    []*Line // by time, once tidied
+	untidy   bool
+	seen     map[string]bool // the ids of lines; a new leader may repeat a decision
+	vitals   map[string]*[minutes]sample
+	restarts map[string][]restart // by copy
+	exits    map[string]string    // the last exit of each copy, until its restart
+}
+
+// sample is the CPU, memory and disk of a host in one minute of Unix time.
+type sample struct {
+	minute  int64
+	percent [3]int
+}
+
+type restart struct {
+	at     time.Time
+	exit   string
+	former bool // the copy has since begun anew: in another place or version, or on request
+}
+
+// NewHistory returns an empty History.
+func NewHistory() *History {
+	return &History{seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]restart{}, exits: map[string]string{}}
+}
+
+// Add records an event.
+func (h *History) Add(e events.Event) {
+	if e.Kind() == "host.vitals" {
+		h.addVitals(e)
+		return
+	}
+	if h.seen[e.ID] {
+		return
+	}
+	line := NewLine(e)
+	h.seen[e.ID], h.lines, h.untidy = true, append(h.lines, &line), true
+	if len(h.lines) >= 2*MaxStory {
+		h.tidy()
+	}
+	switch id := strings.TrimPrefix(e.Subject, "app/"); e.Kind() {
+	case "app.exited":
+		h.exits[id] = line.Text
+	case "app.restarted":
+		all := append(h.restarts[id], restart{at: e.Time, exit: h.exits[id]})
+		h.restarts[id] = all[max(0, len(all)-maxRestarts):]
+		delete(h.exits, id)
+	case "app.started":
+		for i, r := range h.restarts[id] {
+			h.restarts[id][i].former = r.former || r.at.Before(e.Time)
+		}
+	case "app.unplaced":
+		delete(h.exits, id)
+	}
+}
+
+func (h *History) addVitals(e events.Event) {
+	var v events.HostVitals
+	minute := minuteOf(e.Time)
+	if json.Unmarshal(e.Data, &v) != nil || minute < 0 {
+		return
+	}
+	if h.vitals[e.Host()] == nil {
+		h.vitals[e.Host()] = new([minutes]sample)
+	}
+	h.vitals[e.Host()][minute%int64(minutes)] = sample{minute, [3]int{percent(v.CPU), percent(v.Memory), percent(v.Disk)}}
+}
+
+func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
+
+// tidy sorts the lines and drops the oldest. It makes a new slice, because overviews share the
+// old one.
+func (h *History) tidy() {
+	lines := slices.Clone(h.lines)
+	slices.SortStableFunc(lines, func(a, b *Line) int { return a.Time.Compare(b.Time) })
+	extra := max(0, len(lines)-MaxStory)
+	for _, l := range lines[:extra] {
+		delete(h.seen, l.ID)
+	}
+	h.lines, h.untidy = lines[extra:], false
+}
+
+// Forget drops the restarts and vitals that are older than Past.
+func (h *History) Forget(now time.Time) {
+	for id := range h.restarts {
+		if h.restarts[id] = h.restartsSince(id, now.Add(-Past)); len(h.restarts[id]) == 0 {
+			delete(h.restarts, id)
+		}
+	}
+	for host, ring := range h.vitals {
+		if !slices.ContainsFunc(ring[:], func(s sample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
+			delete(h.vitals, host)
+		}
+	}
+}
+
+func (h *History) story() Story {
+	if h.untidy {
+		h.tidy()
+	}
+	return slices.Clip(h.lines)
+}
+
+func (h *History) restartsSince(id string, since time.Time) []restart {
+	all := h.restarts[id]
+	if i := slices.IndexFunc(all, func(r restart) bool { return r.at.After(since) }); i >= 0 {
+		return all[i:]
+	}
+	return nil
+}
+
+func (h *History) restartsByMinute(id string, now time.Time) (counts []int) {
+	for _, r := range h.restartsSince(id, now.Add(-Past)) {
+		if counts == nil {
+			counts = make([]int, minutes)
+		}
+		ago := int(minuteOf(now) - minuteOf(r.at)) // negative if the host's clock is ahead
+		counts[minutes-1-min(max(ago, 0), minutes-1)]++
+	}
+	return counts
+}
+
+// gauges returns the CPU, memory and disk of a host, from its first sample within Past.
+func (h *History) gauges(host string, now time.Time) (out [3]Gauge) {
+	ring := h.vitals[host]
+	if ring == nil {
+		return out
+	}
+	for minute := max(minuteOf(now)-int64(minutes)+1, 0); minute <= minuteOf(now); minute++ {
+		s := ring[minute%int64(minutes)]
+		if s.minute != minute && out[0].Hour == nil {
+			continue
+		}
+		for i := range out {
+			if s.minute != minute {
+				s.percent[i] = Unknown
+			}
+			out[i].Hour = append(out[i].Hour, s.percent[i])
+		}
+	}
+	return out
+}

@@ -1,0 +1,150 @@
+package overview
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// WhatIf is the result of losing some hosts.
+type WhatIf struct {
+	Text  string   `json:"text"`
+	Level Level    `json:"level"`
+	Held  string   `json:"held,omitempty"` // why nothing would move
+	Fates []Fate   `json:"fates"`          // of the copies that would be affected
+	Down  []string `json:"down"`           // the apps that would have no copy left
+}
+
+// Fate is what would become of one copy.
+type Fate struct {
+	Copy string `json:"copy"`
+	From string `json:"from"`
+	To   string `json:"to,omitempty"` // empty: it would be down
+	Why  string `json:"why,omitempty"`
+}
+
+// Lose describes the plan for the loss of hosts.
+func Lose(apps []topology.AppStatus, lost []string, p topology.Preview) WhatIf {
+	planned := plannedFates(p)
+	w := WhatIf{Level: Well, Held: sentence(p.Held), Fates: []Fate{}, Down: []string{}}
+	moves := 0
+	for _, st := range apps {
+		left := 0
+		for _, c := range live(st) {
+			f, ok := planned[c.ID]
+			if !ok && !slices.Contains(lost, c.Host) {
+				left++
+				continue
+			}
+			if f.To != "" {
+				left, moves = left+1, moves+1
+			}
+			f.Copy, f.From = c.ID, c.Host
+			w.Fates = append(w.Fates, f)
+		}
+		if left == 0 && len(live(st)) > 0 {
+			w.Down = append(w.Down, st.App)
+		}
+	}
+	w.Text = "Without " + list(lost) + ", " + count(moves, "copy", "copies") + " would move"
+	if down := len(w.Fates) - moves; down > 0 || p.Held != "" {
+		w.Level, w.Text = Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
+	}
+	if n := len(w.Down); n > 0 {
+		w.Level, w.Text = Critical, w.Text+". "+plural(n, "App ", "Apps ")+list(w.Down)+" would stop."
+	} else {
+		w.Text += ". No app would stop."
+	}
+	if p.Steps > 0 && !p.Converged {
+		w.Text += " The plan is incomplete."
+	}
+	return w
+}
+
+// live returns the ready copies of an app that is no job.
+func live(st topology.AppStatus) []topology.CopyStatus {
+	return slices.DeleteFunc(slices.Clone(st.Copies), func(c topology.CopyStatus) bool { return !c.Ready || isJob(st) })
+}
+
+// plannedFates returns the destination, or the reason for being down, by copy.
+func plannedFates(p topology.Preview) map[string]Fate {
+	gaps := map[string]string{}
+	for _, s := range p.Singletons {
+		gaps[s.App] = "down for at most " + (time.Duration(s.WindowMS) * time.Millisecond).String()
+	}
+	out := map[string]Fate{}
+	for _, m := range p.Moves {
+		out[m.Copy.String()] = Fate{To: m.To, Why: gaps[m.Copy.App]}
+	}
+	for _, u := range p.Unplaced {
+		out[u.Copy.String()] = Fate{Why: u.Reason}
+	}
+	for _, d := range p.Down {
+		out[d.Copy.String()] = Fate{Why: d.Reason}
+	}
+	return out
+}
+
+// Risks names the hosts of which the mesh cannot lose even one.
+type Risks struct {
+	Stops map[string][]string // the apps that would stop, by host
+	Voter []string            // hosts without which there is no leader
+
+	layout string // for which they hold
+}
+
+// Cover reports whether the risks were found for the present hosts and copies.
+func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == layout(in) }
+
+// Candidates returns the risks that need no plan, and the hosts for which a plan must show
+// whether their loss stops an app. Any other host has no app's only copies.
+func Candidates(in Input) (r Risks, hosts []string) {
+	r.Stops, r.layout = map[string][]string{}, layout(in)
+	if len(in.Mesh.Voters) < 3 {
+		r.Voter = in.Mesh.Voters
+	}
+	hosts = slices.Clone(r.Voter)
+	for _, st := range in.Apps {
+		copies := live(st)
+		if len(copies) > 0 && !slices.ContainsFunc(copies, func(c topology.CopyStatus) bool { return c.Host != copies[0].Host }) {
+			hosts = append(hosts, copies[0].Host)
+		}
+	}
+	slices.Sort(hosts)
+	return r, slices.Compact(hosts)
+}
+
+func layout(in Input) string {
+	var b strings.Builder
+	fmt.Fprintln(&b, slices.Sorted(slices.Values(in.Mesh.Voters)))
+	for _, h := range in.Hosts {
+		fmt.Fprintln(&b, h.Name, h.Status, h.Drain, h.Labels, h.Note)
+	}
+	for _, st := range in.Apps {
+		for _, c := range live(st) {
+			fmt.Fprintln(&b, c.ID, c.Host, c.Version)
+		}
+	}
+	return b.String()
+}
+
+func (r *Risks) sentence() string {
+	hosts := slices.SortedFunc(maps.Keys(r.Stops), compareNames)
+	var apps []string
+	for _, host := range hosts {
+		apps = append(apps, r.Stops[host]...)
+	}
+	switch {
+	case len(hosts) == 1:
+		return "Losing " + hosts[0] + " would stop " + list(apps) + "."
+	case len(hosts) > 1:
+		return "Losing one of " + list(hosts) + " would stop an app: " + list(apps) + "."
+	case len(r.Voter) > 0:
+		return "Losing " + strings.Join(r.Voter, " or ") + " would leave the mesh without a leader."
+	}
+	return "Any one host may be lost."
+}

@@ -1,0 +1,162 @@
+package top
+
+import (
+	"cmp"
+	"slices"
+
+	tea "charm.land/bubbletea/v2"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+// requests is what the keys can ask of the agent. No method blocks.
+type requests interface {
+	logs(p *pager, target string)
+	why(p *pager, target string)
+	closePager()
+	act(overview.Action)
+}
+
+// outcome is the answer to an action, in words.
+type outcome string
+
+// model is the state of the screen.
+type model struct {
+	agent         requests
+	width, height int
+	mesh          *overview.Overview // nil: not read yet
+
+	rows     []row
+	selected string // the key of a row, so that the selection follows a row that moves
+	openApp  string // the app whose copies are listed
+
+	pager    *pager           // nil: the overview is shown
+	question *overview.Action // waits for y
+	message  string           // stands in for the keys until the next key
+}
+
+func (m *model) Init() tea.Cmd { return nil }
+
+func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
+	switch msg := msg.(type) {
+	case tea.WindowSizeMsg:
+		m.width, m.height = msg.Width, msg.Height
+	case overview.Overview:
+		m.mesh = &msg
+		m.list()
+	case pagerLines:
+		msg.to.add(msg.lines)
+	case outcome:
+		m.message = string(msg)
+	case tea.KeyPressMsg:
+		if m.press(msg.String()) {
+			return m, tea.Quit
+		}
+	}
+	return m, nil
+}
+
+// list makes the rows anew. If the selected row is gone, its neighbour is selected.
+func (m *model) list() {
+	before := m.cursor()
+	m.rows = rowsOf(m.mesh, m.openApp)
+	if !slices.ContainsFunc(m.rows, func(r row) bool { return r.key == m.selected }) {
+		m.moveTo(before)
+	}
+}
+
+func (m *model) cursor() int {
+	return max(slices.IndexFunc(m.rows, func(r row) bool { return r.key == m.selected }), 0)
+}
+
+func (m *model) moveTo(i int) {
+	if len(m.rows) > 0 {
+		m.selected = m.rows[min(max(i, 0), len(m.rows)-1)].key
+	}
+}
+
+// press handles a key, and reports whether it ends the program.
+func (m *model) press(key string) (quit bool) {
+	m.message = ""
+	switch {
+	case key == "ctrl+c":
+		return true
+	case m.question != nil:
+		if m.message = "Nothing was changed."; key == "y" || key == "Y" {
+			m.message = "Asking the leader..."
+			m.agent.act(*m.question)
+		}
+		m.question = nil
+	case m.pager != nil && (key == "q" || key == "esc"):
+		m.agent.closePager()
+		m.pager = nil
+	case m.pager != nil:
+		m.pager.scroll(steps(key, m.height-2), m.width, m.height-2)
+	case key == "q":
+		return true
+	case key == "?":
+		m.pager = &pager{title: "Keys", lines: help}
+	case len(m.rows) > 0:
+		m.pressOn(m.rows[m.cursor()], key)
+	}
+	return false
+}
+
+// far is more rows than any list has.
+const far = 1 << 30
+
+// steps returns by how many rows a key moves down.
+func steps(key string, page int) int {
+	return map[string]int{
+		"down": 1, "j": 1, "up": -1, "k": -1, "pgdown": page, "space": page, "pgup": -page, "end": far, "G": far, "home": -far, "g": -far,
+	}[key]
+}
+
+func (m *model) pressOn(r row, key string) {
+	about := cmp.Or(r.target, r.host)
+	switch {
+	case key == "tab": // the first row of the next section, or of the first
+		m.moveTo(slices.IndexFunc(m.rows, func(next row) bool { return next.section > r.section }))
+	case key == "enter" && r.details != nil:
+		m.pager = &pager{title: r.title, lines: r.details}
+	case key == "enter":
+		if m.openApp == r.app() {
+			m.openApp = ""
+		} else {
+			m.openApp = r.app()
+		}
+		m.list()
+	case key == "l" && r.target != "":
+		m.pager = &pager{title: "Output of " + r.target, follows: true}
+		m.agent.logs(m.pager, r.target)
+	case key == "w" && about != "":
+		m.pager = &pager{title: "Why " + about, follows: true}
+		m.agent.why(m.pager, about)
+	case key == "e":
+		lines := m.mesh.Story.Last(maxPagerLines, r.app(), r.host)
+		slices.Reverse(lines)
+		m.pager = &pager{title: "Events of " + cmp.Or(r.app(), r.host, "the mesh"), lines: storyTexts(lines), follows: true}
+	case key == "r" && r.target != "":
+		m.question = new(overview.Restart(r.target))
+	case key == "a" && r.action != nil:
+		m.question = r.action
+	case key == "l" || key == "w" || key == "r":
+		m.message = "Select an app or a copy first."
+	default:
+		m.moveTo(m.cursor() + steps(key, 10))
+	}
+}
+
+var help = []string{
+	"up, down, j, k   select a trouble, an app or a host; also PgUp, PgDn, Home, End",
+	"tab              go to the next section",
+	"enter            list the copies of an app; show all of a trouble, copy or host",
+	"l                follow the output of an app or a copy",
+	"w                show the events that led to the present state",
+	"e                show the recent events of an app or a host",
+	"r                restart an app or a copy, after a question",
+	"a                take the action that a trouble offers, after a question",
+	"q                go back, or quit",
+	"",
+	"Copies: # ready, ~ waiting, x failed, . stopped. CPU of apps: 100% is one core.",
+}

@@ -1,0 +1,103 @@
+package top
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+
+	tea "charm.land/bubbletea/v2"
+	"github.com/charmbracelet/x/ansi"
+	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+// recorder notes the paths of actions.
+type recorder struct{ acts []string }
+
+func (*recorder) logs(*pager, string)     {}
+func (*recorder) why(*pager, string)      {}
+func (*recorder) closePager()             {}
+func (r *recorder) act(a overview.Action) { r.acts = append(r.acts, a.Path) }
+
+func meshOf(text string, troubles int, apps ...string) overview.Overview {
+	o := overview.Overview{Summary: overview.Summary{Headline: text}, Story: overview.Story{{Text: text}}}
+	for i := range troubles {
+		o.Troubles = append(o.Troubles, overview.Trouble{Level: overview.Warning, Text: fmt.Sprint(i, text), Why: text, App: "a0"})
+	}
+	for _, name := range apps {
+		o.Apps = append(o.Apps, overview.App{Name: name, Why: text, Copies: []overview.Copy{{ID: name + "/0", Why: text}}})
+		o.Hosts = append(o.Hosts, overview.Host{Name: "host-" + name, Labels: []string{text}})
+	}
+	return o
+}
+
+// On every screen and after any keys, the view fits, shows the selection, and has no control
+// characters of users. Nothing is changed without y.
+func TestTheViewAlwaysFits(t *testing.T) {
+	keys := rapid.SampledFrom(strings.Fields("up down pgup pgdown home end tab enter esc l w e r a ? n"))
+	texts := rapid.StringMatching("(a|界| |\n|\t|\x1b\\]0;x\a|\u009b|long-long-long-long-long){0,12}")
+	rapid.Check(t, func(t *rapid.T) {
+		agent := &recorder{}
+		m := &model{agent: agent}
+		resize := func(t *rapid.T) {
+			m.Update(tea.WindowSizeMsg{Width: rapid.IntRange(1, 200).Draw(t, "width"), Height: rapid.IntRange(1, 60).Draw(t, "height")})
+		}
+		resize(t)
+		t.Repeat(map[string]func(*rapid.T){
+			"resize": resize,
+			"key":    func(t *rapid.T) { m.press(keys.Draw(t, "key")) },
+			"mesh": func(t *rapid.T) {
+				apps := rapid.SliceOfDistinct(rapid.StringMatching("a[0-9]{1,2}"), rapid.ID).Draw(t, "apps")
+				m.Update(meshOf(texts.Draw(t, "text"), rapid.IntRange(0, 9).Draw(t, "troubles"), apps...))
+			},
+			"output": func(t *rapid.T) {
+				if m.pager != nil {
+					m.Update(pagerLines{m.pager, rapid.SliceOf(texts).Draw(t, "lines")})
+				}
+			},
+			"": func(t *rapid.T) {
+				screen := m.View().Content
+				lines := strings.Split(ansi.Strip(screen), "\n")
+				unfit := func(l string) bool {
+					return ansi.StringWidth(l) > m.width || strings.ContainsFunc(l, unicode.IsControl)
+				}
+				if len(lines) > m.height || slices.ContainsFunc(lines, unfit) || strings.Contains(screen, "\x1b]") || len(agent.acts) > 0 {
+					t.Fatalf("%dx%d, %v:\n%q", m.width, m.height, agent.acts, lines)
+				}
+				selects := m.width >= 80 && m.height >= 24 && m.pager == nil && len(m.rows) > 0
+				if selects && !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, "> ") }) {
+					t.Fatalf("%q is not shown:\n%s", m.selected, screen)
+				}
+			},
+		})
+	})
+}
+
+func TestAQuestionKeepsItsSubjectWhileRowsMove(t *testing.T) {
+	agent := &recorder{}
+	m := &model{agent: agent, width: 80, height: 24}
+	m.Update(meshOf("", 0, "db", "web"))
+	m.press("down")
+	m.Update(meshOf("", 2, "web", "db"))
+	m.press("r")
+	m.Update(meshOf("", 0, "db"))
+	if m.press("y"); !slices.Equal(agent.acts, []string{"/v1/apps/web/restart"}) {
+		t.Errorf("got %v", agent.acts)
+	}
+}
+
+func TestThePagerStaysWhereItWasScrolled(t *testing.T) {
+	p := &pager{follows: true}
+	p.add(strings.Fields("1 2 3 4"))
+	p.scroll(-1, 80, 2)
+	p.add([]string{"5"})
+	held := p.view(80, 2)
+	p.scroll(far, 80, 2)
+	p.add([]string{"6"})
+	if got := fmt.Sprint(held, p.view(80, 2)); got != "[2 3] [5 6]" {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,67 @@
+package top
+
+import (
+	"strings"
+
+	"github.com/charmbracelet/x/ansi"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+const maxPagerLines = 2000
+
+// pager shows a text that may grow. It wraps long lines, and scrolls by whole lines of the text.
+type pager struct {
+	title   string
+	lines   []string
+	first   int  // the line at the top, unless follows
+	follows bool // the end is shown
+}
+
+// pagerLines brings more lines. It names its pager, because a closed one may still get some.
+type pagerLines struct {
+	to    *pager
+	lines []string
+}
+
+func (p *pager) add(lines []string) {
+	p.lines = append(p.lines, lines...)
+	extra := max(0, len(p.lines)-maxPagerLines)
+	p.lines, p.first = p.lines[extra:], max(0, p.first-extra)
+}
+
+// lastPage returns the first line of the page that shows the end.
+func (p *pager) lastPage(width, height int) int {
+	for i := len(p.lines) - 1; i >= 0; i-- {
+		if height -= len(wrap(p.lines[i], width)); height < 0 {
+			return min(i+1, len(p.lines)-1)
+		}
+	}
+	return 0
+}
+
+func (p *pager) scroll(by, width, height int) {
+	last := p.lastPage(width, height)
+	if p.follows {
+		p.first = last
+	}
+	p.first = min(max(p.first+by, 0), last)
+	p.follows = p.first == last
+}
+
+func (p *pager) view(width, height int) (rows []string) {
+	first := p.first
+	if p.follows {
+		first = p.lastPage(width, height)
+	}
+	for _, line := range p.lines[first:] {
+		if rows = append(rows, wrap(line, width)...); len(rows) >= height {
+			return rows[:height]
+		}
+	}
+	return rows
+}
+
+func wrap(text string, width int) []string {
+	return strings.Split(ansi.Wrap(overview.Printable(text), width, ""), "\n")
+}

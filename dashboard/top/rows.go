@@ -1,0 +1,175 @@
+package top
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+// The sections of the screen, from the top. The story has no rows to select.
+const (
+	sectionTroubles = iota
+	sectionApps
+	sectionHosts
+	sectionStory
+	sections
+)
+
+// row is a line that can be selected.
+type row struct {
+	section int
+	key     string
+	level   overview.Level
+	cells   []string // of a trouble: its paragraphs
+
+	target  string // the app or the copy that it is about
+	host    string
+	action  *overview.Action
+	title   string   // of details
+	details []string // nil: the row is an app
+}
+
+func (r row) app() string {
+	app, _, _ := strings.Cut(r.target, "/")
+	return app
+}
+
+// The columns, the most important first: a narrow screen drops the last ones.
+var (
+	appColumns  = []string{"APP", "READY", "COPIES", "STATE", "VERSION", "CPU", "MEMORY", "ADDRESS", "WHY"}
+	hostColumns = []string{"HOST", "STATE", "ROLE", "COPIES", "CPU", "MEMORY", "DISK", "CPU, 30 MIN", "ADDRESS", "LABELS"}
+)
+
+func rowsOf(o *overview.Overview, openApp string) (rows []row) {
+	for _, t := range o.Troubles {
+		rows = append(rows, troubleRow(t))
+	}
+	for _, a := range o.Apps {
+		rows = append(rows, row{
+			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name,
+			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), marksOf(a.Copies), a.State, a.Version, cores(a.CPU), size(a.Memory), a.Address.Text, a.Why},
+		})
+		if a.Name == openApp {
+			for _, c := range a.Copies {
+				rows = append(rows, copyRow(c))
+			}
+		}
+	}
+	for _, h := range o.Hosts {
+		rows = append(rows, hostRow(h))
+	}
+	return rows
+}
+
+func troubleRow(t overview.Trouble) row {
+	advice := strings.TrimSpace(t.Advice + " " + t.Command)
+	if t.Action != nil {
+		advice += " (or press a)"
+	}
+	details := slices.Concat([]string{t.Text, "", t.Why, ""}, t.Output, []string{"", advice})
+	return row{
+		section: sectionTroubles, key: "trouble " + t.Text, level: t.Level, target: cmp.Or(t.Copy, t.App), action: t.Action,
+		cells: slices.DeleteFunc([]string{t.Text, t.Why, advice}, func(s string) bool { return s == "" }),
+		title: "Trouble", details: slices.Compact(details),
+	}
+}
+
+func copyRow(c overview.Copy) row {
+	r := row{
+		section: sectionApps, key: "copy " + c.ID, level: overview.Well, target: c.ID, title: "Copy " + c.ID,
+		cells: []string{"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State, c.Version, cores(c.CPU), size(c.Memory), c.Address.Text, c.Why},
+	}
+	restarts := 0
+	for _, n := range c.Restarts {
+		restarts += n
+	}
+	r.details = []string{"State:    " + c.State, "Host:     " + c.Host, "Version:  " + c.Version, "Address:  " + c.Address.Text, fmt.Sprintf("Restarts: %d in the last hour", restarts), "", c.Why}
+	return r
+}
+
+func hostRow(h overview.Host) row {
+	labels, ids := strings.Join(h.Labels, " "), make([]string, len(h.Copies))
+	for i, c := range h.Copies {
+		ids[i] = c.ID
+	}
+	return row{
+		section: sectionHosts, key: "host " + h.Name, level: h.Level, host: h.Name, title: "Host " + h.Name,
+		cells:   []string{h.Name, h.State, h.Role, fmt.Sprint(len(h.Copies)), percent(h.CPU), percent(h.Memory), percent(h.Disk), spark(h.CPU.Hour), h.Addr, labels},
+		details: []string{"State:   " + h.State, "Address: " + h.Addr, "Labels:  " + labels, "Copies:  " + strings.Join(ids, " "), "", h.Note},
+	}
+}
+
+var marks = map[overview.Mark]string{overview.MarkReady: "#", overview.MarkWaiting: "~", overview.MarkFailed: "x", overview.MarkStopped: "."}
+
+const maxMarks = 12
+
+// marksOf draws one character a copy. Of many copies it counts each mark: "97# 3x".
+func marksOf(copies []overview.Copy) string {
+	var all strings.Builder
+	for _, c := range copies {
+		all.WriteString(marks[c.Mark])
+	}
+	if len(copies) <= maxMarks {
+		return all.String()
+	}
+	var counts []string
+	for _, mark := range []string{"#", "~", "x", "."} {
+		if n := strings.Count(all.String(), mark); n > 0 {
+			counts = append(counts, fmt.Sprint(n, mark))
+		}
+	}
+	return strings.Join(counts, " ")
+}
+
+func cores(cpu *float64) string {
+	if cpu == nil {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f%%", 100**cpu)
+}
+
+func size(bytes int64) string {
+	switch {
+	case bytes == 0:
+		return "-"
+	case bytes < 1<<30:
+		return fmt.Sprintf("%.0fMiB", max(float64(bytes)/(1<<20), 1))
+	}
+	return fmt.Sprintf("%.1fGiB", float64(bytes)/(1<<30))
+}
+
+func percent(g overview.Gauge) string {
+	if g.Now == overview.Unknown {
+		return "-"
+	}
+	return fmt.Sprint(g.Now, "%")
+}
+
+// spark draws the last 30 values of a gauge.
+func spark(values []int) string {
+	bars, out := []rune("▁▂▃▄▅▆▇█"), []rune{}
+	for _, v := range values[max(0, len(values)-30):] {
+		if v == overview.Unknown {
+			out = append(out, ' ')
+		} else {
+			out = append(out, bars[v*(len(bars)-1)/100])
+		}
+	}
+	return string(out)
+}
+
+func storyTexts(lines []overview.Line) []string {
+	texts := make([]string, len(lines))
+	for i, l := range lines {
+		layout := time.TimeOnly
+		if time.Since(l.Time) > 12*time.Hour {
+			layout = time.DateTime
+		}
+		texts[i] = l.Time.Local().Format(layout) + "  " + l.Text
+	}
+	return texts
+}

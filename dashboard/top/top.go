@@ -1,0 +1,94 @@
+// Package top shows the overview of a mesh in a terminal.
+package top
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"sync"
+
+	tea "charm.land/bubbletea/v2"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/dashboard/watch"
+)
+
+// Run draws on the terminal until the user quits or ctx ends.
+func Run(ctx context.Context, client *api.Client, in io.Reader, out io.Writer) error {
+	ctx, cancel := context.WithCancel(ctx)
+	a := &agent{ctx: ctx, client: client, endPager: func() {}}
+	defer a.calls.Wait()
+	defer cancel()
+	// The default of 60 frames a second costs CPU time while nothing changes.
+	a.program = tea.NewProgram(&model{agent: a}, tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out), tea.WithoutSignalHandler(), tea.WithFPS(20))
+	a.calls.Go(func() { watch.Run(ctx, client, func(o overview.Overview) { a.program.Send(o) }) })
+	if _, err := a.program.Run(); err != nil && !errors.Is(err, context.Canceled) {
+		return fmt.Errorf("draw on the terminal: %w", err)
+	}
+	return nil
+}
+
+// agent runs the requests of the model in the background, and sends it their results. Only the
+// model calls its methods.
+type agent struct {
+	ctx      context.Context
+	client   *api.Client
+	program  *tea.Program
+	calls    sync.WaitGroup
+	endPager context.CancelFunc
+}
+
+// fill starts a request that sends lines to a pager, until closePager.
+func (a *agent) fill(p *pager, read func(ctx context.Context, send func(...string)) error) {
+	ctx, cancel := context.WithCancel(a.ctx)
+	a.endPager = cancel
+	a.calls.Go(func() {
+		defer cancel()
+		send := func(lines ...string) { a.program.Send(pagerLines{p, lines}) }
+		if err := read(ctx, send); err != nil && ctx.Err() == nil {
+			send(err.Error())
+		}
+	})
+}
+
+func (a *agent) closePager() { a.endPager() }
+
+func (a *agent) logs(p *pager, target string) {
+	a.fill(p, func(ctx context.Context, send func(...string)) error {
+		return watch.Output(ctx, a.client, target, url.Values{"follow": {"true"}, "tail": {"200"}}, func(lines []watch.OutputLine) bool {
+			texts := make([]string, len(lines))
+			for i, l := range lines {
+				if texts[i] = l.Text; l.Copy != target {
+					texts[i] = l.Copy + "  " + l.Text
+				}
+			}
+			send(texts...)
+			return true
+		})
+	})
+}
+
+func (a *agent) why(p *pager, target string) {
+	a.fill(p, func(ctx context.Context, send func(...string)) error {
+		lines, err := watch.Why(ctx, a.client, target)
+		if err == nil && len(lines) == 0 {
+			send("No event of " + target + " is on record.")
+		}
+		send(storyTexts(lines)...)
+		return err
+	})
+}
+
+func (a *agent) act(action overview.Action) {
+	a.calls.Go(func() {
+		result := outcome(action.Label + ": the mesh has accepted it.")
+		if err := a.client.PostOnce(a.ctx, action.Path, rand.Text(), action.Body, nil); err != nil {
+			result = outcome(action.Label + " failed: " + err.Error())
+		}
+		a.program.Send(result)
+	})
+}

@@ -1,0 +1,189 @@
+package top
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	tea "charm.land/bubbletea/v2"
+	"github.com/charmbracelet/x/ansi"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+// The smallest screen that has room for a line of each section.
+const minWidth, minHeight = 40, 12
+
+// Styles only repeat what the words say. bubbletea drops them for NO_COLOR and plain terminals.
+const (
+	bold    = "1"
+	reverse = "7"
+)
+
+var levels = map[overview.Level]struct{ word, style string }{
+	overview.Critical: {"CRIT", "31"},
+	overview.Warning:  {"WARN", "33"},
+	overview.Notice:   {"note", ""},
+	overview.Well:     {"OK", ""},
+}
+
+// line is one line of the screen. Its text is made printable and cut to the width when it is drawn.
+type line struct {
+	text, style string
+	selected    bool
+}
+
+func (m *model) View() tea.View {
+	lines := m.lines()
+	texts := make([]string, len(lines))
+	for i, l := range lines {
+		if texts[i] = ansi.Truncate(overview.Printable(l.text), m.width, "…"); l.style != "" {
+			texts[i] = "\x1b[" + l.style + "m" + texts[i] + "\x1b[m"
+		}
+	}
+	return tea.View{Content: strings.Join(texts, "\n"), AltScreen: true}
+}
+
+func (m *model) lines() (lines []line) {
+	foot := "enter open  l logs  w why  e events  r restart  ? keys  q quit"
+	switch {
+	case m.width < minWidth || m.height < minHeight:
+		return []line{{text: fmt.Sprintf("Needs %dx%d; q quits", minWidth, minHeight)}}
+	case m.pager != nil:
+		lines, foot = []line{{text: m.pager.title, style: bold}}, "up, down scroll  q back"
+		for _, text := range m.pager.view(m.width, m.height-2) {
+			lines = append(lines, line{text: text})
+		}
+	case m.mesh == nil:
+		lines = []line{{text: "Asking the agent..."}}
+	default:
+		lines = m.overviewLines()
+	}
+	if foot = cmp.Or(m.message, foot); m.question != nil {
+		foot = m.question.Question + " [y/N]"
+	}
+	footer := wrap(foot, m.width)
+	footer = footer[:min(len(footer), 4)]
+	lines = append(lines, make([]line, m.height)...)[:m.height-len(footer)]
+	for _, text := range footer {
+		lines = append(lines, line{text: fmt.Sprintf("%-*s", m.width, text), style: reverse})
+	}
+	return lines
+}
+
+// block is a section: a head, and more lines than may fit.
+type block struct {
+	head  []line
+	lines []line
+}
+
+func (m *model) overviewLines() []line {
+	o := m.mesh
+	lines := []line{{text: "ganglion top: mesh " + o.Mesh + ", through " + o.Agent}}
+	for _, text := range wrap(o.Headline, m.width) {
+		lines = append(lines, line{text: text, style: bold})
+	}
+	blocks := [sections]block{m.troubles(), m.table(sectionApps, appColumns), m.table(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
+	for _, text := range storyTexts(o.Story.Last(m.height, "", "")) {
+		blocks[sectionStory].lines = append(blocks[sectionStory].lines, line{text: "  " + text})
+	}
+	room := m.height - 1 - len(lines)
+	for i := range blocks {
+		if m.height >= 36 && len(blocks[i].lines) > 0 {
+			blocks[i].head = slices.Insert(blocks[i].head, 0, line{})
+		}
+		room -= len(blocks[i].head)
+	}
+	for i, height := range share(room, blocks) {
+		lines = slices.Concat(lines, blocks[i].head, window(blocks[i].lines, height, i != sectionStory))
+	}
+	return lines
+}
+
+// share divides lines among the blocks in turns. Troubles have two turns, and so have apps.
+func share(room int, blocks [sections]block) (heights [sections]int) {
+	for before := 0; before != room; {
+		before = room
+		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionStory, sectionTroubles, sectionApps} {
+			if room > 0 && heights[i] < len(blocks[i].lines) {
+				heights[i], room = heights[i]+1, room-1
+			}
+		}
+	}
+	return heights
+}
+
+// window returns height lines that include the selected ones. With counted, its last line says
+// how many are left out.
+func window(lines []line, height int, counted bool) []line {
+	if len(lines) <= height {
+		return lines
+	}
+	var note []line
+	if counted && height > 1 {
+		height--
+		note = []line{{text: fmt.Sprintf("  ... %d more lines; the arrow keys scroll", len(lines)-height)}}
+	}
+	first := max(slices.IndexFunc(lines, func(l line) bool { return l.selected }), 0)
+	end := first
+	for end < len(lines) && lines[end].selected {
+		end++
+	}
+	first = min(first, max(end-height, 0))
+	return slices.Concat(lines[first:first+height], note)
+}
+
+// lineOf marks the selected row with a character, for terminals without styles.
+func (m *model) lineOf(r row, text string) line {
+	if r.key == m.selected {
+		return line{text: "> " + text, style: strings.TrimSuffix(bold+";"+levels[r.level].style, ";"), selected: true}
+	}
+	return line{text: "  " + text, style: levels[r.level].style}
+}
+
+func (m *model) troubles() (b block) {
+	for _, r := range m.rows {
+		if r.section != sectionTroubles {
+			break
+		}
+		first := m.lineOf(r, levels[r.level].word+" "+r.cells[0])
+		b.lines = append(b.lines, first)
+		for _, text := range r.cells[1:] {
+			b.lines = append(b.lines, line{text: "       " + text, selected: first.selected})
+		}
+	}
+	return b
+}
+
+// maxName bounds the first column, so that one long name leaves room for the others.
+const maxName = 28
+
+func (m *model) table(section int, columns []string) (b block) {
+	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool { return r.section != section })
+	widths := make([]int, len(columns))
+	for _, r := range append(rows, row{cells: columns}) {
+		for i, cell := range r.cells {
+			widths[i] = max(widths[i], ansi.StringWidth(cell))
+		}
+	}
+	widths[0], widths[len(widths)-1] = min(widths[0], maxName), len(columns[len(columns)-1]) // the last one is cut by the screen
+	format := func(cells []string) string {
+		var text strings.Builder
+		for i, used := 0, 2; i < len(cells) && used+widths[i] <= m.width; i, used = i+1, used+widths[i]+2 {
+			cell := cells[i]
+			if i == 0 {
+				cell = ansi.Truncate(cell, maxName, "…")
+			}
+			text.WriteString(cell + strings.Repeat(" ", max(widths[i]-ansi.StringWidth(cell), 0)+2))
+		}
+		return strings.TrimRight(text.String(), " ")
+	}
+	if b.head = []line{{text: "  " + format(columns), style: bold}}; section == sectionApps && m.mesh.Stale {
+		b.head[0].text = "  APPS, AS LAST SEEN"
+	}
+	for _, r := range rows {
+		b.lines = append(b.lines, m.lineOf(r, format(r.cells)))
+	}
+	return b
+}

@@ -1,0 +1,146 @@
+package watch
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+const (
+	// patience is how long a read may take before the overview shows that it is late. An agent
+	// waits much longer for a leader.
+	patience = 2 * time.Second
+	// readTimeout ends a request to an agent that hangs.
+	readTimeout = 30 * time.Second
+)
+
+// followState reads the apps, the hosts and the mesh whenever one of them may have changed.
+func (w *watcher) followState(ctx context.Context) {
+	cursor := ""
+	for {
+		cursor = w.readState(ctx, w.awaitStatus(ctx, cursor))
+		notify.Send(w.readRisks)
+		notify.Send(w.readOutputs)
+		if !pause.For(ctx, gap(w.input())) {
+			return
+		}
+	}
+}
+
+// status is an answer of /v1/status.
+type status struct {
+	apps   []topology.AppStatus
+	cursor string
+}
+
+func (w *watcher) getStatus(ctx context.Context, query url.Values) (*status, error) {
+	s := new(status)
+	head, err := w.client.GetWithHeader(ctx, "/v1/status", query, &s.apps)
+	if err != nil {
+		return nil, err
+	}
+	s.cursor = head.Get(api.HeaderCursor)
+	return s, nil
+}
+
+// awaitStatus returns the next status after cursor. It returns nil after a tick, after an event
+// about a host, and on an error.
+func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *status) {
+	if cursor == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, tick(w.input()))
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		defer cancel()
+		next, _ = w.getStatus(ctx, url.Values{"after": {cursor}}) // readState asks again
+	})
+	select {
+	case <-ctx.Done():
+	case <-w.stale:
+	}
+	cancel()
+	asking.Wait()
+	return next
+}
+
+// readState reads the state, and the status unless s has it. It returns the cursor of the status.
+func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
+	reading, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	waiting, answered := context.WithCancel(reading)
+	var late sync.WaitGroup
+	late.Go(func() {
+		for pause.For(waiting, patience) {
+			w.readLocal(waiting)
+		}
+	})
+	var agent api.Version
+	var mesh api.Mesh
+	var hosts []api.Host
+	err := w.client.Get(reading, "/v1/version", nil, &agent)
+	if err == nil && s == nil {
+		s, err = w.getStatus(reading, nil)
+	}
+	if err == nil {
+		err = w.client.Get(reading, "/v1/hosts", nil, &hosts)
+	}
+	if err == nil {
+		err = w.client.Get(reading, "/v1/mesh", nil, &mesh)
+	}
+	answered()
+	late.Wait()
+	if err != nil {
+		w.readLocal(ctx)
+		return ""
+	}
+	w.update(func(in *overview.Input) {
+		in.Agent, in.Mesh, in.Hosts, in.Apps, in.Fault = agent, mesh, hosts, s.apps, nil
+	})
+	return s.cursor
+}
+
+// readLocal records what the agent knows without a leader, or that it does not answer. The apps
+// stay as they were last read.
+func (w *watcher) readLocal(ctx context.Context) {
+	reading, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var agent api.Version
+	var hosts []api.Host
+	err := w.client.Get(reading, "/v1/version", nil, &agent)
+	if err == nil {
+		err = w.client.Get(reading, "/v1/local/hosts", nil, &hosts)
+	}
+	switch {
+	case ctx.Err() != nil: // the leader has answered after all
+	case err != nil && reading.Err() != nil:
+		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: "it hangs, or its host is overloaded"} })
+	case err != nil:
+		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
+	default:
+		w.update(func(in *overview.Input) {
+			in.Agent, in.Hosts, in.Fault = agent, withKnown(hosts, in.Hosts), &overview.Fault{NoLeader: true}
+		})
+	}
+}
+
+// withKnown adds to gossip's hosts what only a leader knows, from its last answer.
+func withKnown(hosts, known []api.Host) []api.Host {
+	for i, h := range hosts {
+		if k := slices.IndexFunc(known, func(k api.Host) bool { return k.Name == h.Name }); k >= 0 {
+			hosts[i].Labels, hosts[i].Drain, hosts[i].Role = known[k].Labels, known[k].Drain, known[k].Role
+		}
+		if hosts[i].Role == "leader" {
+			hosts[i].Role = "voter"
+		}
+	}
+	return hosts
+}

@@ -1,0 +1,91 @@
+// Package watch keeps an overview of a mesh current, through the API of one agent. It asks only
+// while it runs, and needs nothing of the agent but its public routes.
+package watch
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// buildEvery is the least time between two overviews.
+const buildEvery = 100 * time.Millisecond
+
+// Run calls show with each new overview until ctx ends. The first call follows the first read.
+// show runs on the calling goroutine; overviews that arise while it blocks are merged into one.
+func Run(ctx context.Context, client *api.Client, show func(overview.Overview)) {
+	w := &watcher{
+		client: client, in: overview.Input{History: overview.NewHistory()},
+		changed: make(chan struct{}, 1), stale: make(chan struct{}, 1),
+		readRisks: make(chan struct{}, 1), readOutputs: make(chan struct{}, 1),
+	}
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	parts.Go(func() { w.followState(ctx) })
+	for first := true; ; first = false {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.changed:
+		}
+		show(w.build())
+		if first { // the replay of events must not delay the first overview
+			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followOutputs, w.followRisks} {
+				parts.Go(func() { part(ctx) })
+			}
+		}
+		pause.For(ctx, buildEvery)
+	}
+}
+
+// watcher is the state of one Run. Each follow method is a goroutine that owns some fields of in.
+type watcher struct {
+	client *api.Client
+
+	mu sync.Mutex
+	in overview.Input // its slices and maps are replaced, never changed
+
+	changed     chan struct{} // in has changed
+	stale       chan struct{} // an event has changed the hosts or the mesh
+	readRisks   chan struct{} // the state was read
+	readOutputs chan struct{} // likewise
+}
+
+func (w *watcher) update(change func(in *overview.Input)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	change(&w.in)
+	notify.Send(w.changed)
+}
+
+// input returns the current input. Only update and build may use its History.
+func (w *watcher) input() overview.Input {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.in
+}
+
+func (w *watcher) build() overview.Overview {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	w.in.History.Forget(now)
+	return overview.Build(w.in, now)
+}
+
+// gap is the least time between two requests whose cost grows with the mesh.
+func gap(in overview.Input) time.Duration {
+	n := len(in.Hosts)
+	for _, st := range in.Apps {
+		n += len(st.Copies)
+	}
+	return min(200*time.Millisecond+time.Duration(n)*time.Millisecond, 1500*time.Millisecond)
+}
+
+// tick is how often vitals and usage are read.
+func tick(in overview.Input) time.Duration { return max(5*time.Second, 12*gap(in)) }

@@ -1,0 +1,48 @@
+// The table of apps.
+import { useState } from './lib/hooks.js';
+import { Address, Icon, bytes, cpu, html, memo, useFirst } from './parts.js';
+
+const maxSquares = 60;
+
+// squares returns the copies to draw. Of many copies, those that are not ready come first.
+const squares = (copies) => (copies.length <= maxSquares ? copies
+  : copies.toSorted((a, b) => (a.mark === 'ready') - (b.mark === 'ready')).slice(0, maxSquares));
+
+const Square = ({ copy, go }) => {
+  const label = `${copy.id}${copy.host ? ` on ${copy.host}` : ''}: ${copy.state}`;
+  return html`<button class="square" title=${label} aria-label=${label} onClick=${() => go.copy(copy.id)}><i class="mark ${copy.mark}"></i></button>`;
+};
+
+const App = memo(({ app, go }) => html`
+  <tr>
+    <th scope="row"><button class="link name" title="Show its story" onClick=${() => go.story({ app: app.name })}>${app.name}</button>
+      ${app.kind !== 'replicated' && html` <small>${app.kind.replace('_', ' ')}</small>`}</th>
+    <td class="copies"><span class="count">${app.ready}/${app.want}</span>
+      <span>${squares(app.copies).map((copy) => html`<${Square} key=${copy.id} copy=${copy} go=${go} />`)}
+      ${app.copies.length > maxSquares && html`<small>+${app.copies.length - maxSquares}</small>`}</span></td>
+    <td class="state" title=${app.why}>${app.level !== 'well' && html`<${Icon} level=${app.level} /> `}${app.state}</td>
+    <td class="mono" data-name="version">${app.version}</td>
+    <td class="number" data-name="CPU">${cpu(app.cpu)}</td>
+    <td class="number" data-name="memory">${bytes(app.memory)}</td>
+    <td class="mono address"><${Address} address=${app.address} /></td>
+  </tr>`);
+
+export const Apps = memo(({ apps, stale, go }) => {
+  const [sought, seek] = useState('');
+  const [shown, more] = useFirst(apps.filter((app) => app.name.includes(sought.trim().toLowerCase())), 30, 'apps');
+  return html`
+    <section id="apps" tabindex="-1" aria-labelledby="apps-title" class=${stale ? 'stale' : ''}>
+      <div class="title">
+        <h2 id="apps-title">Apps <span>${apps.length}${stale && ' · as last seen'}</span></h2>
+        <p class="legend" aria-hidden="true">${['ready', 'waiting', 'failed', 'stopped'].map((mark) => html`<span><i class="mark ${mark}"></i>${mark}</span>`)}</p>
+        ${(apps.length > 10 || sought) && html`<input type="search" aria-label="Find an app" placeholder="Find an app" onInput=${(e) => seek(e.target.value)} />`}
+      </div>
+      ${shown.length ? html`
+        <table>
+          <thead><tr><th>App</th><th>Copies</th><th>State</th><th>Version</th><th class="number" title="100 % is one core">CPU</th><th class="number">Memory</th><th class="address">Address</th></tr></thead>
+          <tbody>${shown.map((app) => html`<${App} key=${app.name} app=${app} go=${go} />`)}</tbody>
+        </table>`
+    : html`<p class="quiet">${sought ? 'No app has such a name.' : stale ? 'None was seen.' : html`None yet. <code>ganglion apply FILE</code> declares one.`}</p>`}
+      ${more}
+    </section>`;
+});

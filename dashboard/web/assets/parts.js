@@ -1,0 +1,96 @@
+// Small parts that several sections draw.
+import { Component, h } from './lib/preact.js';
+import { useEffect, useRef, useState } from './lib/hooks.js';
+import htm from './lib/htm.js';
+import { get, post } from './server.js';
+
+// html builds elements, never markup: every value in it stays text.
+export const html = htm.bind(h);
+
+// memo redraws a component only when one of its properties is another value.
+export const memo = (draw) => class extends Component {
+  shouldComponentUpdate(next) { return Object.keys({ ...next, ...this.props }).some((name) => next[name] !== this.props[name]); }
+  render(props) { return h(draw, props); }
+};
+
+// Each level has its own shape and word, so colour is never the only sign.
+const icons = {
+  well: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1Zm3 4.1 1.1 1.1L7 11.3 3.9 8.2 5 7.1l2 2Z',
+  notice: 'M8 1a7 7 0 1 0 0 14A7 7 0 0 0 8 1Zm-.9 3h1.8v1.8H7.1Zm0 3h1.8v5H7.1Z',
+  warning: 'M8 1 .2 14.5h15.6Zm-.9 4.8h1.8v4.4H7.1Zm0 5.4h1.8V13H7.1Z',
+  critical: 'M5 1h6l4 4v6l-4 4H5l-4-4V5Zm.6 3.4L4.4 5.6 6.8 8l-2.4 2.4 1.2 1.2L8 9.2l2.4 2.4 1.2-1.2L9.2 8l2.4-2.4-1.2-1.2L8 6.8Z',
+};
+
+export const Icon = ({ level }) => html`
+  <svg class="icon ${level}" viewBox="0 0 16 16" role="img" aria-label=${level}><path fill-rule="evenodd" d=${icons[level]} /></svg>`;
+
+export const Address = ({ address }) => (address?.url
+  ? html`<a href=${address.url} target="_blank" rel="noreferrer">${address.text}</a>`
+  : address?.text ?? '–');
+
+export const cpu = (cores) => (cores == null ? '–' : `${(100 * cores).toFixed(cores < 0.1 ? 1 : 0)} %`);
+
+export function bytes(n) {
+  if (!n) return '–';
+  return n < 2 ** 30 ? `${(n / 2 ** 20).toFixed(n < 10 * 2 ** 20 ? 1 : 0)} MiB` : `${(n / 2 ** 30).toFixed(1)} GiB`;
+}
+
+const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
+const calendar = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
+
+export function Time({ at }) {
+  const date = new Date(at);
+  const today = date.toDateString() === new Date().toDateString();
+  return html`<time datetime=${at}>${(today ? clock : calendar).format(date)}</time>`;
+}
+
+export const Line = memo(({ line }) => html`
+  <li><${Time} at=${line.time} /><span>${line.level !== 'well' && html`<${Icon} level=${line.level} />`}</span><span>${line.text}</span></li>`);
+
+// useFirst returns the first items of a list, and a button that shows more.
+export function useFirst(items, first, noun) {
+  const [shown, setShown] = useState(first);
+  const hidden = items.length - shown;
+  const more = hidden > 0 && html`<button class="more" onClick=${() => setShown(5 * shown)}>Show more ${noun} (${hidden} not shown)</button>`;
+  return [items.slice(0, shown), more];
+}
+
+// useAnswer asks for a path, and again whenever it or `again` changes. The last answer stays
+// until the next one arrives.
+export function useAnswer(path, again) {
+  const [answer, setAnswer] = useState({});
+  useEffect(() => {
+    if (!path) return setAnswer({});
+    const stop = new AbortController();
+    get(path, stop.signal).then((value) => setAnswer({ value }), (error) => stop.signal.aborted || setAnswer({ error: error.message }));
+    return () => stop.abort();
+  }, [path, again]);
+  return answer;
+}
+
+// outcome puts the agent's answer to a change into words.
+const outcome = (answer) => (answer.given_up ? `Nothing was changed: version ${answer.given_up} was already rolled back.` : 'The mesh has accepted it.');
+
+// Action is a button that asks its question before it changes the mesh.
+export function Action({ action }) {
+  const [{ asking, busy, said, failed }, set] = useState({});
+  const button = useRef();
+  const answered = useRef(false);
+  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking]);
+  const end = (state) => { answered.current = true; set(state); };
+  const run = () => {
+    set({ asking, busy: true });
+    post(action.path, action.body).then((answer) => end({ said: outcome(answer) }), (error) => end({ said: error.message, failed: true }));
+  };
+  if (asking) {
+    return html`<span class="action" role="group" aria-label=${action.question}>
+      <strong>${action.question}</strong>
+      <button class="primary" disabled=${busy} onClick=${run}>Yes, ${action.label.toLowerCase()}</button>
+      <button ref=${button} disabled=${busy} onClick=${() => end({})}>Cancel</button>
+    </span>`;
+  }
+  return html`<span class="action">
+    <button ref=${button} onClick=${() => set({ asking: true })}>${action.label}</button>
+    ${said && html`<span role="status"><${Icon} level=${failed ? 'critical' : 'well'} /> ${said}</span>`}
+  </span>`;
+}

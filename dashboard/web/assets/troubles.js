@@ -1,0 +1,28 @@
+// What is wrong now.
+import { Action, Icon, html, memo, useFirst } from './parts.js';
+
+const Trouble = ({ trouble: t, write, go }) => html`
+  <li class="trouble ${t.level}">
+    <${Icon} level=${t.level} />
+    <div>
+      <h3>${t.text}</h3>
+      ${t.why && html`<p>${t.why}</p>`}
+      ${t.output && html`<pre role="group" aria-label="Last output" tabindex="0">${t.output.join('\n')}</pre>`}
+      ${(t.advice || t.copy) && html`<div class="advice">
+        <span>${t.advice} ${t.command && html`<code>${t.command}</code>`}</span>
+        ${t.copy && html`<button onClick=${() => go.copy(t.copy)}>Open ${t.copy}</button>`}
+        ${write && t.action && html`<${Action} action=${t.action} />`}
+      </div>`}
+    </div>
+  </li>`;
+
+export const Troubles = memo(({ summary, write, go }) => {
+  const [troubles, more] = useFirst(summary.troubles, 6, 'troubles');
+  return html`
+    <section id="troubles" aria-labelledby="troubles-title">
+      <h2 id="troubles-title">What is wrong now</h2>
+      <p class="headline" role="status"><${Icon} level=${summary.level === 'notice' ? 'well' : summary.level} /><span>${summary.headline}</span></p>
+      <ul>${troubles.map((t, i) => html`<${Trouble} key=${t.action?.question ?? i} trouble=${t} write=${write} go=${go} />`)}</ul>
+      ${more}
+    </section>`;
+});

@@ -1,0 +1,71 @@
+package web
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"net/url"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/dashboard/watch"
+)
+
+// maxBody bounds the body of a request from the page.
+const maxBody = 4 << 10
+
+// agentCalls passes the page's questions and changes on to the agent.
+type agentCalls struct {
+	client *api.Client
+	write  bool
+}
+
+func (a *agentCalls) why(w http.ResponseWriter, r *http.Request) {
+	lines, err := watch.Why(r.Context(), a.client, r.FormValue("target"))
+	answer(w, lines, err)
+}
+
+func (a *agentCalls) whatIf(w http.ResponseWriter, r *http.Request) {
+	result, err := watch.WhatIf(r.Context(), a.client, r.URL.Query()["lose"])
+	answer(w, result, err)
+}
+
+// output streams the last lines of a copy, and then each new one.
+func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
+	send := stream(w)
+	err := watch.Output(r.Context(), a.client, r.FormValue("target"), url.Values{"follow": {"true"}, "tail": {"200"}},
+		func(lines []watch.OutputLine) bool { return send(lines) })
+	if err != nil {
+		send([]watch.OutputLine{{Text: err.Error(), Error: true}})
+	}
+}
+
+// change passes a write on under its own path.
+func (a *agentCalls) change(w http.ResponseWriter, r *http.Request) {
+	if !a.write {
+		deny(w, "the page is read-only; start it with ganglion ui --write")
+		return
+	}
+	var in, out json.RawMessage
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(&in); err != nil {
+		api.WriteError(w, api.Errorf(api.CodeInvalid, "read request: %v", err))
+		return
+	}
+	err := a.client.PostOnce(r.Context(), r.URL.RequestURI(), rand.Text(), in, &out)
+	answer(w, out, err)
+}
+
+func answer(w http.ResponseWriter, v any, err error) {
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	api.WriteJSON(w, http.StatusOK, v)
+}
+
+// stream begins an answer of one JSON value a line. send reports whether the browser still reads.
+func stream(w http.ResponseWriter) (send func(any) bool) {
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	control := http.NewResponseController(w)
+	_ = control.Flush() // a failure shows in send
+	return func(v any) bool { return json.NewEncoder(w).Encode(v) == nil && control.Flush() == nil }
+}

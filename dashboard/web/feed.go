@@ -1,0 +1,107 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/dashboard/watch"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+// linger is how long the mesh is watched after the last page has closed. A reload, or another
+// filter of the story, then needs no replay of the events.
+const linger = 2 * time.Second
+
+// feed watches the mesh while a page is open. All pages share one watch.
+type feed struct {
+	client  *api.Client
+	write   bool
+	counted chan struct{} // viewers has changed
+
+	mu      sync.Mutex
+	viewers int
+	current *overview.Overview // nil: none yet
+	changed chan struct{}      // closed when current is replaced
+}
+
+func newFeed(client *api.Client, write bool) *feed {
+	return &feed{client: client, write: write, counted: make(chan struct{}, 1), changed: make(chan struct{})}
+}
+
+func (f *feed) run(ctx context.Context) {
+	for f.awaitViewer(ctx, nil) {
+		watching, stop := context.WithCancel(ctx)
+		var done sync.WaitGroup
+		done.Go(func() { watch.Run(watching, f.client, func(o overview.Overview) { f.publish(&o) }) })
+		for f.awaitViewer(ctx, time.After(linger)) {
+			select {
+			case <-ctx.Done():
+			case <-f.counted:
+			}
+		}
+		stop()
+		done.Wait()
+		f.publish(nil)
+		f.client.CloseIdle()
+	}
+}
+
+// awaitViewer reports whether a page is open, or opens before the limit and the end of ctx.
+func (f *feed) awaitViewer(ctx context.Context, limit <-chan time.Time) bool {
+	for ctx.Err() == nil {
+		f.mu.Lock()
+		open := f.viewers > 0
+		f.mu.Unlock()
+		if open {
+			return true
+		}
+		select {
+		case <-ctx.Done():
+		case <-f.counted:
+		case <-limit:
+			return false
+		}
+	}
+	return false
+}
+
+func (f *feed) count(viewers int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.viewers += viewers
+	notify.Send(f.counted)
+}
+
+func (f *feed) publish(o *overview.Overview) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	close(f.changed)
+	f.current, f.changed = o, make(chan struct{})
+}
+
+// serve streams the overview to one page: all of it first, then what has changed. ?app= and
+// ?host= filter the story.
+func (f *feed) serve(w http.ResponseWriter, r *http.Request) {
+	f.count(1)
+	defer f.count(-1)
+	send, has := stream(w), &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
+	for {
+		f.mu.Lock()
+		current, changed := f.current, f.changed
+		f.mu.Unlock()
+		if current != nil {
+			if u, news := has.update(current); news && !send(u) {
+				return
+			}
+		}
+		select {
+		case <-r.Context().Done():
+			return
+		case <-changed:
+		}
+	}
+}

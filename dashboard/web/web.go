@@ -1,0 +1,96 @@
+// Package web serves the page of a mesh on loopback. It is a client of one agent and runs in the
+// process of the user, so no agent opens a port for it. The browser reaches only the routes in
+// this file, never the agent's whole API.
+package web
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+//go:embed assets
+var assets embed.FS
+
+// Config configures a Server.
+type Config struct {
+	Client *api.Client
+	Port   uint16 // 0: any free one
+	Write  bool   // the page may restart, stop, start, roll back and thaw
+	// Used, if set, is called with a new URL when a browser has used the last one.
+	Used func(next string)
+}
+
+// Server serves the page.
+type Server struct {
+	listener net.Listener
+	guard    *guard
+	feed     *feed
+	routes   *http.ServeMux
+}
+
+// New opens the port. It starts no goroutine, and does not ask the agent.
+func New(cfg Config) (*Server, error) {
+	addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), cfg.Port)
+	l, err := net.Listen("tcp", addr.String())
+	if err != nil {
+		return nil, fmt.Errorf("listen on %s: %w", addr, errors.Unwrap(err))
+	}
+	s := &Server{listener: l, guard: newGuard(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
+	files, _ := fs.Sub(assets, "assets") // the name is valid
+	s.routes.Handle("GET /", http.FileServerFS(files))
+	s.routes.HandleFunc("POST /session", s.guard.openSession)
+
+	to := &agentCalls{client: cfg.Client, write: cfg.Write}
+	for pattern, handler := range map[string]http.HandlerFunc{
+		"GET /live":                    s.feed.serve,
+		"GET /why":                     to.why,
+		"GET /output":                  to.output,
+		"GET /whatif":                  to.whatIf,
+		"POST /v1/apps/{app}/restart":  to.change,
+		"POST /v1/apps/{app}/stop":     to.change,
+		"POST /v1/apps/{app}/start":    to.change,
+		"POST /v1/apps/{app}/rollback": to.change,
+		"POST /v1/thaw":                to.change,
+	} {
+		s.routes.HandleFunc(pattern, s.guard.inSession(handler))
+	}
+	return s, nil
+}
+
+// URL returns the address of the page with the code that opens it once.
+func (s *Server) URL() string { return s.guard.url() }
+
+// Run serves until ctx ends, and closes the port.
+func (s *Server) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	srv := &http.Server{
+		Handler: s.guard.fromPage(s.routes), ReadHeaderTimeout: 10 * time.Second,
+		BaseContext: func(net.Listener) context.Context { return ctx }, // ends the streams
+	}
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	defer cancel()
+	parts.Go(func() { s.feed.run(ctx) })
+	parts.Go(func() {
+		<-ctx.Done()
+		grace, cancel := context.WithTimeout(context.Background(), time.Second) // the streams end in order
+		defer cancel()
+		if srv.Shutdown(grace) != nil {
+			srv.Close()
+		}
+	})
+	if err := srv.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve the page: %w", err)
+	}
+	return nil
+}
