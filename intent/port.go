@@ -3,6 +3,7 @@ package intent
 import (
 	"maps"
 	"math"
+	"strings"
 )
 
 // Port is a named port of a copy.
@@ -10,6 +11,7 @@ type Port struct {
 	Static   int    `json:"static,omitempty"`   // the number that the copy listens on; 0: any free one
 	Service  int    `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
 	Protocol string `json:"protocol,omitempty"` // default tcp
+	Scrape   string `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
 }
 
 // The protocols of a port.
@@ -43,12 +45,15 @@ func normalPorts(ports map[string]Port) map[string]Port {
 	return mapPorts(ports, func(_ string, p *Port) { unless(&p.Protocol, ProtocolTCP) })
 }
 
-// WithPortsOf returns a with the ports of the version made. Service numbers belong to no
-// version, so they stay as a has them.
+// WithPortsOf returns a with the ports of the version made. Service numbers and scrape paths
+// belong to no version, so they stay as a has them.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
-			p.Service = now.Service
+			p.Service, p.Scrape = now.Service, now.Scrape
+		}
+		if !p.TCP() { // it was TCP in a, and UDP in made
+			p.Scrape = ""
 		}
 	})
 	return a
@@ -80,6 +85,7 @@ func checkPorts(f field, ports map[string]Port) {
 		if p.Protocol != "" {
 			at.at("protocol").word(p.Protocol, ProtocolTCP, ProtocolUDP, ProtocolBoth)
 		}
+		checkScrape(at.at("scrape"), p)
 		for _, other := range names[:i] {
 			switch o := ports[other]; {
 			case p.Static > 0 && p.Static == o.Static && !p.SharesProtocol(o):
@@ -93,6 +99,18 @@ func checkPorts(f field, ports map[string]Port) {
 			}
 			break
 		}
+	}
+}
+
+func checkScrape(f field, p Port) {
+	switch {
+	case p.Scrape == "":
+	case !p.TCP():
+		f.fail("the port is UDP, and Prometheus needs TCP")
+	case !strings.HasPrefix(p.Scrape, "/") || strings.ContainsAny(p.Scrape, "?#%") || strings.ContainsFunc(p.Scrape, notInPath):
+		f.fail("%s is not a path such as \"/metrics\"; it begins with / and has no space, ?, # or %%", quote(p.Scrape))
+	default:
+		f.text(p.Scrape, MaxText)
 	}
 }
 

@@ -56,6 +56,10 @@ func TestDependencyProblems(t *testing.T) {
 		`53 is the port "a" already; declare one port with protocol = "tcp+udp"`: ports(Port{Static: 53}, Port{Static: 53, Protocol: ProtocolUDP}),
 		`ports.a.protocol: "UDP" is not known`:                                   ports(Port{Protocol: "UDP"}, Port{}),
 		`ports.a.service: 70000 is not a port`:                                   ports(Port{Service: 70000}, Port{}),
+		`ports.a.scrape: "metrics" is not a path`:                                ports(Port{Scrape: "metrics"}, Port{}),
+		`ports.a.scrape: "/m?x=1" is not a path`:                                 ports(Port{Scrape: "/m?x=1"}, Port{}),
+		`ports.a.scrape: "/${port.a}": placeholders`:                             ports(Port{Scrape: "/${port.a}"}, Port{}),
+		`ports.a.scrape: the port is UDP`:                                        ports(Port{Scrape: "/metrics", Protocol: ProtocolUDP}, Port{}),
 		`port "dns" is UDP, and a tcp check needs TCP`: func(a *App) {
 			a.Ports, a.Checks = map[string]Port{"dns": {Protocol: ProtocolUDP}}, []Check{{Type: CheckTCP}}
 		},
@@ -82,5 +86,22 @@ func TestServiceSettingsMakeNoVersion(t *testing.T) {
 	}
 	if d := plain.WithDefaults(); d.Stop.Delay != 0 || d.AfterTimeout != 0 || d.Ports["pg"] != (Port{}) || d.StopDelay() != Second {
 		t.Errorf("defaults: %+v", d)
+	}
+}
+
+func TestScrapeMakesNoVersion(t *testing.T) {
+	with := func(p Port) App { return plainApp("db", func(a *App) { a.Ports = map[string]Port{"m": p} }) }
+	plain, scraped := with(Port{}), with(Port{Scrape: "/metrics"})
+	if plain.Version() != scraped.Version() {
+		t.Errorf("versions %s and %s", plain.Version(), scraped.Version())
+	}
+	if changes := Diff(Intents{Apps: []App{plain}}, Intents{Apps: []App{scraped}}); !strings.Contains(fmt.Sprint(changes), "ports.m.scrape") {
+		t.Errorf("changes: %v", changes)
+	}
+	if back := scraped.WithPortsOf(plain); back.Ports["m"].Scrape != "/metrics" {
+		t.Errorf("after a rollback: %+v", back.Ports)
+	}
+	if back := scraped.WithPortsOf(with(Port{Protocol: ProtocolUDP})); back.Ports["m"].Scrape != "" {
+		t.Errorf("after a rollback to UDP: %+v", back.Ports)
 	}
 }

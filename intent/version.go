@@ -11,12 +11,12 @@ import (
 // defaults filled. Two
 // apps with equal versions can take over each other's copies as they are.
 // Count, place, update, restart, stop, disconnect, after, reflexes and the service
-// numbers of ports are left out: to change them restarts nothing.
+// numbers and scrape paths of ports are left out: to change them restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
 	a = a.WithDefaults()
-	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service = 0 })
+	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, "" })
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.
 	data, _ := json.Marshal(struct {

@@ -265,3 +265,15 @@ func BenchmarkOneChange(b *testing.B) {
 		})
 	}
 }
+
+func TestAScrapePathIsAChange(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h1")
+	journal := NewJournal("j", Build(m.state, m.reports("h1"), Table{}))
+	before := journal.Cursor()
+	m.declare("web", func(a *intent.App) { a.Ports["http"] = intent.Port{Scrape: "/metrics"} }, "h1")
+	journal.Set(Build(m.state, m.reports("h1"), Table{}))
+	if web := journal.Since(before).Apps["web"]; web.Scrape["http"] != "/metrics" {
+		t.Errorf("the update has %+v", web)
+	}
+}

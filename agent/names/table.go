@@ -26,6 +26,7 @@ type App struct {
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
 	Done   bool                   `json:"done,omitempty"`   // a one-shot has succeeded
+	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 }
 
 // Copy is a placed copy. Only a ready copy has Addr and Listening.
@@ -62,7 +63,7 @@ func (l Listening) equal(o Listening) bool {
 }
 
 func (a App) equal(o App) bool {
-	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) &&
+	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
 		slices.EqualFunc(a.Copies, o.Copies, func(x, y Copy) bool {
 			return x.N == y.N && x.Host == y.Host && x.Ready == y.Ready && x.Addr == y.Addr && x.equal(y.Listening)
 		})
@@ -112,6 +113,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		}
 		run := a.Job.Run
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once && run.Outcome == topology.RunDone && run.Version == a.Version}
+		entry.Scrape = scrapePaths(a)
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
 				entry.Copies = append(entry.Copies, placed(p, reports, previous))
@@ -121,6 +123,19 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 	}
 	addReserved(t, state, apps)
 	return t
+}
+
+func scrapePaths(a topology.App) (paths map[string]string) {
+	for name, p := range a.Spec.Ports {
+		if p.Scrape == "" {
+			continue
+		}
+		if paths == nil {
+			paths = map[string]string{}
+		}
+		paths[name] = p.Scrape
+	}
+	return paths
 }
 
 func placed(p topology.Placement, reports map[string]Reported, previous Table) Copy {

@@ -10,7 +10,7 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // ThisRelease.
-const Level = 2
+const Level = 3
 
 // Release describes the log entries that a release understands.
 type Release struct {
@@ -44,6 +44,8 @@ func ThisRelease() Release {
 		"topology.Command.ServiceRange": ServiceLevel,
 		"topology.image.Services":       ServiceLevel,
 		"topology.image.ServiceRange":   ServiceLevel,
+
+		"intent.Port.Scrape": 3,
 	}}
 }
 
@@ -59,6 +61,8 @@ var featureNames = map[string]string{
 	"intent.Stop.Delay":             "stop.delay",
 	"topology.PutIntents.Refers":    "a reference to another app",
 	"topology.Command.ServiceRange": "service_range",
+
+	"intent.Port.Scrape": "scrape on a port",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

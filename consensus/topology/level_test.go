@@ -76,6 +76,14 @@ func TestWhatIsAboveTheLevel(t *testing.T) {
 	}
 }
 
+func TestScrapeNeedsLevel3(t *testing.T) {
+	web := app("web", 1, declaring(map[string]intent.Port{"metrics": {Scrape: "/metrics"}}))
+	put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}
+	if before, now := ThisRelease().Fits(put, 2), ThisRelease().Fits(put, 3); !errors.As(before, new(*AboveLevelError)) || now != nil {
+		t.Errorf("at level 2: %v; at level 3: %v", before, now)
+	}
+}
+
 // This release's table of levels names existing fields, and none above its own level.
 func TestThisReleaseKnowsItsFields(t *testing.T) {
 	r := ThisRelease()

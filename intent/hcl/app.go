@@ -46,11 +46,12 @@ func decodeRunning(b *block, a *intent.App) {
 		c.str("dir", &a.Run.Dir)
 	})
 	b.keyed("port", "ports", func(c *block, body hcl.Body) {
-		c.read(body, []string{"static", "service", "protocol"}, nil)
+		c.read(body, []string{"static", "service", "protocol", "scrape"}, nil)
 		var p intent.Port
 		c.whole("static", &p.Static, true)
 		c.whole("service", &p.Service, true)
 		c.str("protocol", &p.Protocol)
+		c.str("scrape", &p.Scrape)
 		if a.Ports == nil {
 			a.Ports = make(map[string]intent.Port)
 		}

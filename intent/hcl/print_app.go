@@ -34,6 +34,7 @@ func (s section) app(a intent.App) {
 			s.whole("static", a.Ports[name].Static)
 			s.whole("service", a.Ports[name].Service)
 			s.text("protocol", a.Ports[name].Protocol)
+			s.text("scrape", a.Ports[name].Scrape)
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {

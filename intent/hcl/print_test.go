@@ -37,6 +37,7 @@ const all = `app "web" {
   }
   port "http" {
     static = 8080
+    scrape = "/metrics"
   }
   resources {
     cpu    = 0.1
