@@ -11,9 +11,9 @@ type usageMeter struct{ meter senses.Meter }
 
 // Measure implements server.Usage.
 func (u *usageMeter) Measure(reports []copies.CopyReport) []api.CopyUsage {
-	list := make([]senses.Copy, len(reports))
+	list := make([]senses.Instance, len(reports))
 	for i, r := range reports {
-		list[i] = senses.Copy{ID: r.ID.String(), PID: r.Pid}
+		list[i] = senses.Instance{ID: r.ID.String(), PID: r.Pid, Since: r.Since}
 	}
 	out := make([]api.CopyUsage, 0, len(list))
 	for _, r := range u.meter.Read(list) {

@@ -40,7 +40,7 @@ func newGroupFinder(proc string) (*groupFinder, error) {
 // find returns the groups that a process has for itself and its descendants. A group
 // that contains the agent counts as shared.
 func (f *groupFinder) find(pid int) (groupDirs, error) {
-	b, err := os.ReadFile(filepath.Join(f.proc, strconv.Itoa(pid), "cgroup"))
+	b, err := procfs.ReadFile(filepath.Join(f.proc, strconv.Itoa(pid), "cgroup"))
 	if err != nil {
 		return groupDirs{}, err
 	}
@@ -63,20 +63,6 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 		return ""
 	}
 	return groupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
-}
-
-// findAll returns the groups that each copy has for itself, in the order of list.
-func (f *groupFinder) findAll(list []Copy) []groupDirs {
-	dirs := make([]groupDirs, len(list))
-	all := make([]*groupDirs, len(list))
-	for i, c := range list {
-		all[i] = &dirs[i]
-		if c.PID > 0 {
-			dirs[i], _ = f.find(c.PID) // one that has just ended has none
-		}
-	}
-	unshared(all)
-	return dirs
 }
 
 // within reports whether group is other or below it.

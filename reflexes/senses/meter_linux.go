@@ -1,37 +1,82 @@
 package senses
 
 import (
-	"iter"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// measure yields the usage of each copy that runs.
-func measure(list []Copy) iter.Seq2[Copy, Reading] {
-	return func(yield func(Copy, Reading) bool) {
-		dirs := make([]groupDirs, len(list))
-		if finder, err := newGroupFinder("/proc"); err == nil { // else the kernel has no groups
-			dirs = finder.findAll(list)
-		}
-		table := sync.OnceValue(readProcessTable)
-		for i, c := range list {
-			if c.PID <= 0 {
-				continue
-			}
-			if r, ok := measureCopy(c, dirs[i], table); ok && !yield(c, r) {
-				return
-			}
+// Meter measures copies on request. It keeps no file open and does nothing between two
+// requests. The zero value is ready, and may be used from any goroutine.
+type Meter struct {
+	mu     sync.Mutex
+	finder *groupFinder         // nil: the kernel has no groups, or nothing was requested yet
+	known  map[Instance]metered // the copies of the last request
+}
+
+// metered is the state of one Instance between two requests.
+type metered struct {
+	dirs    groupDirs
+	settled bool // dirs was found long after the start, and is not looked up again
+	cpu     cpuCounter
+}
+
+// cpuCounter turns sums of CPU time into a counter. A sum over processes falls when one of
+// them ends and its parent is outside of the copy.
+type cpuCounter struct{ last, total time.Duration }
+
+func (c cpuCounter) next(sum time.Duration) cpuCounter {
+	return cpuCounter{last: sum, total: c.total + max(sum-c.last, 0)}
+}
+
+// Read measures the copies that run, in the order of list. The list must hold all copies of
+// the host, so that a group that several of them share is recognized.
+func (m *Meter) Read(list []Instance) []Reading {
+	list = slices.DeleteFunc(slices.Clone(list), func(c Instance) bool { return c.PID <= 0 })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	dirs := m.follow(list)
+	table := sync.OnceValue(readProcessTable)
+	out := make([]Reading, 0, len(list))
+	for i, c := range list {
+		if r, ok := measureCopy(c, *dirs[i], table); ok {
+			k := m.known[c]
+			k.cpu = k.cpu.next(r.CPU)
+			m.known[c], r.CPU = k, k.cpu.total
+			out = append(out, r)
 		}
 	}
+	return out
+}
+
+// follow makes list the known copies, and returns the groups that each has for itself.
+func (m *Meter) follow(list []Instance) []*groupDirs {
+	if m.finder == nil {
+		m.finder, _ = newGroupFinder("/proc")
+	}
+	known, dirs := make(map[Instance]metered, len(list)), make([]*groupDirs, len(list))
+	for i, c := range list {
+		k := m.known[c]
+		if !k.settled && m.finder != nil {
+			var err error
+			k.dirs, err = m.finder.find(c.PID)
+			k.settled = err == nil && time.Since(c.Since) > lookAgain
+		}
+		known[c], dirs[i] = k, &k.dirs
+	}
+	m.known = known
+	unshared(dirs)
+	return dirs
 }
 
 // measureCopy takes each figure from the copy's own group, or else from its processes. It
 // reports false if the copy has ended.
-func measureCopy(c Copy, d groupDirs, table func() processTable) (r Reading, ok bool) {
+func measureCopy(c Instance, d groupDirs, table func() processTable) (r Reading, ok bool) {
 	u := usageFiles{fds: -1}
 	u.openMemory(d)
 	u.openCPU(d)
@@ -65,7 +110,7 @@ func groupMembers(dir string) (members []procfs.Process) {
 	if dir == "" {
 		return nil
 	}
-	text, _ := os.ReadFile(dir + "/cgroup.procs") // a long list takes several reads
+	text, _ := procfs.ReadFile(dir + "/cgroup.procs") // a group that is gone has no members
 	for pid := range strings.FieldsSeq(string(text)) {
 		if p, err := readProcess(pid); err == nil {
 			members = append(members, p)

@@ -15,7 +15,7 @@ func awaitReading(t *testing.T, pid int, good func([]Reading) bool) {
 	poll := time.NewTicker(10 * time.Millisecond)
 	defer poll.Stop()
 	for late := time.After(30 * time.Second); ; {
-		got := m.Read([]Copy{{ID: "web/0"}, {ID: "web/1", PID: pid}})
+		got := m.Read([]Instance{{ID: "web/0"}, {ID: "web/1", PID: pid}})
 		if good(got) {
 			return
 		}

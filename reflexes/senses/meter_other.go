@@ -2,7 +2,8 @@
 
 package senses
 
-import "iter"
+// Meter measures copies on request.
+type Meter struct{}
 
-// measure yields nothing: only Linux runs copies.
-func measure([]Copy) iter.Seq2[Copy, Reading] { return func(func(Copy, Reading) bool) {} }
+// Read returns nothing: only Linux runs copies.
+func (*Meter) Read([]Instance) []Reading { return nil }

@@ -59,10 +59,16 @@ func (t *tracker[F]) refresh() {
 	list, t.changed = t.cfg.Copies.get()
 	t.looked = now
 	wanted := make(map[string]bool, len(list))
-	for _, c := range list {
+	dirs := make([]groupDirs, len(list))
+	all := make([]*groupDirs, len(list))
+	for i, c := range list {
 		wanted[c.ID] = true
+		all[i] = &dirs[i]
+		if c.PID > 0 {
+			dirs[i], _ = t.finder.find(c.PID) // one that has just ended has none
+		}
 	}
-	dirs := t.finder.findAll(list)
+	unshared(all)
 	for id, c := range t.copies {
 		if !wanted[id] {
 			t.drop(c)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,15 +28,23 @@ type File struct {
 // Open opens a file of about size bytes. The kernel must return the whole file in one
 // read. It does for small files, but not for mountinfo and vmstat.
 func Open(path string, size int) (*File, error) {
+	fd, err := open(path)
+	if err != nil {
+		return nil, err
+	}
+	return &File{path: path, fd: fd, buf: make([]byte, max(size, 64))}, nil
+}
+
+func open(path string) (int, error) {
 	for {
 		fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
 		if err != nil {
-			return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+			return -1, &fs.PathError{Op: "open", Path: path, Err: err}
 		}
-		return &File{path: path, fd: fd, buf: make([]byte, max(size, 64))}, nil
+		return fd, nil
 	}
 }
 
@@ -75,4 +84,27 @@ func (f *File) Close() error {
 		return nil
 	}
 	return unix.Close(f.fd)
+}
+
+// ReadFile reads a file of any length once. It needs half the system calls of os.ReadFile,
+// which offers each file to the poller.
+func ReadFile(path string) ([]byte, error) {
+	fd, err := open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	for buf := []byte(nil); ; {
+		buf = slices.Grow(buf, 512)
+		n, err := unix.Read(fd, buf[len(buf):cap(buf)])
+		switch {
+		case errors.Is(err, unix.EINTR):
+		case err != nil:
+			return nil, &fs.PathError{Op: "read", Path: path, Err: err}
+		case n == 0:
+			return buf, nil
+		default:
+			buf = buf[:len(buf)+n]
+		}
+	}
 }
