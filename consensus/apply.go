@@ -35,6 +35,7 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 	var out outcome
+	proposed := time.Now()
 	err = n.call(ctx, func(r *raft.Raft) error {
 		f := r.Apply(data, remaining(ctx))
 		if err := f.Error(); err != nil {
@@ -45,6 +46,9 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	})
 	switch {
 	case err == nil:
+		if n.cfg.Committed != nil {
+			n.cfg.Committed(time.Since(proposed))
+		}
 		return out.result, nil
 	case errors.Is(err, ErrStopped), errors.Is(err, ErrUnknownOutcome):
 		return topology.Result{}, fmt.Errorf("apply: %w", err)

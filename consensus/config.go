@@ -65,6 +65,10 @@ type Config struct {
 	// Status.LowSpace says. May be nil; must not block.
 	LowOn func(serverID string) bool
 
+	// Committed is called with the duration of each Apply that commits. May be nil; called from
+	// many goroutines; must not block.
+	Committed func(time.Duration)
+
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
 	HeartbeatEvery time.Duration // how often a leader proves that its log commits; default 2 s
 	StuckAfter     time.Duration // how long that proof may take before Run gives up; default 10 s

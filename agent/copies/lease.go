@@ -92,6 +92,21 @@ func (m *Manager) Leases() []topology.HeldLease {
 	return list
 }
 
+// LeasesLeft returns, by app, the time until the deadline of each lease that has one.
+func (m *Manager) LeasesLeft() map[string]time.Duration {
+	leases := m.Leases()
+	_, now := m.cfg.BootClock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	left := map[string]time.Duration{}
+	for _, l := range leases {
+		if until, ok := m.held.until[l.App]; ok {
+			left[l.App] = max(until-now, 0)
+		}
+	}
+	return left
+}
+
 // Ended returns the leases of this host under which nothing runs and nothing
 // will: the leader may give them to others at once.
 func (m *Manager) Ended() []topology.LeaseRef {

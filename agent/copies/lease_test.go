@@ -89,6 +89,19 @@ func TestSingletonRunsUnderItsLeaseAlone(t *testing.T) {
 	})
 }
 
+func TestTimeLeftOfALease(t *testing.T) {
+	leased(t, func(t *testing.T, r *rig) {
+		r.give(7, 7)
+		if left := r.m.LeasesLeft(); len(left) > 0 {
+			t.Errorf("before the first renewal: %v", left)
+		}
+		r.renew(7)
+		if left := r.m.LeasesLeft()["db"]; left != 9*time.Second {
+			t.Errorf("a second after a renewal: %s", left)
+		}
+	})
+}
+
 // The keeper ends a singleton whose lease expires, whatever the agent does. That does not count
 // as a failure of the copy.
 func TestUnrenewedSingletonIsFenced(t *testing.T) {

@@ -19,15 +19,16 @@ import (
 // server appears when the host founds a mesh or the leader asks for one, and goes when it has
 // been removed from the quorum.
 type RaftSlot struct {
-	dir     string
-	mark    string // see consensus.Config.Watermark
-	host    string
-	addr    func() string                // the current advertised address
-	streams func() consensus.StreamLayer // a fresh one for each server
-	resolve func(serverID string) (addr string, ok bool)
-	lowOn   func(serverID string) bool
-	note    func(text string) // shows why the server is closed; empty clears the note
-	log     *slog.Logger
+	dir       string
+	mark      string // see consensus.Config.Watermark
+	host      string
+	addr      func() string                // the current advertised address
+	streams   func() consensus.StreamLayer // a fresh one for each server
+	resolve   func(serverID string) (addr string, ok bool)
+	lowOn     func(serverID string) bool
+	note      func(text string) // shows why the server is closed; empty clears the note
+	committed func(time.Duration)
+	log       *slog.Logger
 
 	mu     sync.Mutex // serialises starting and ending
 	over   bool       // Run has ended
@@ -47,7 +48,7 @@ const (
 	steadyRun = time.Minute
 )
 
-// RaftConfig configures a RaftSlot. Every field is required.
+// RaftConfig configures a RaftSlot. Every field but Committed is required.
 type RaftConfig struct {
 	Dir       string
 	Watermark string // see consensus.Config
@@ -55,7 +56,8 @@ type RaftConfig struct {
 	Pool      *gossip.Pool
 	Port      *RaftPort
 	Notes     *Notes
-	Moved     func() // called when a server appears or goes
+	Moved     func()              // called when a server appears or goes
+	Committed func(time.Duration) // see consensus.Config
 	Logger    *slog.Logger
 }
 
@@ -63,10 +65,11 @@ type RaftConfig struct {
 func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 	s := &RaftSlot{
 		dir: cfg.Dir, mark: cfg.Watermark, host: cfg.Self.Name, addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
-		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
-		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
-		note:    func(text string) { cfg.Notes.Set("raft", text) },
-		begin:   make(chan *consensus.Node, 1), finish: make(chan chan error),
+		committed: cfg.Committed,
+		resolve:   func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
+		lowOn:     func(id string) bool { return lowOn(cfg.Pool, id) },
+		note:      func(text string) { cfg.Notes.Set("raft", text) },
+		begin:     make(chan *consensus.Node, 1), finish: make(chan chan error),
 	}
 	s.moved.Store(new(make(chan struct{})))
 	return s
@@ -109,7 +112,10 @@ func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, 
 	if s.over {
 		return nil, fmt.Errorf("open raft: %w", consensus.ErrStopped)
 	}
-	n, err := consensus.New(consensus.Config{Dir: s.dir, Watermark: s.mark, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn, Logger: s.log})
+	n, err := consensus.New(consensus.Config{
+		Dir: s.dir, Watermark: s.mark, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
+		Committed: s.committed, Logger: s.log,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
