@@ -35,12 +35,13 @@ var ErrIdentity = errors.New("the identity of this host has changed")
 
 // Agent is one host's agent.
 type Agent struct {
-	cfg    Config
-	store  *store
-	driver hostDriver
-	local  net.Listener
-	known  *admission // the identity this host had at New; nil: none
-	copied *copied    // set if another machine works with that identity
+	cfg     Config
+	store   *store
+	driver  hostDriver
+	local   net.Listener
+	monitor *monitor   // nil: http is off
+	known   *admission // the identity this host had at New; nil: none
+	copied  *copied    // set if another machine works with that identity
 
 	configured string                 // name, as the configuration has it
 	claim      claim                  // lets only one init or join succeed
@@ -58,7 +59,7 @@ type admission struct {
 }
 
 // New validates the configuration, takes the data directory and opens the local
-// socket. It starts nothing. On ErrNotMounted it can be called again.
+// socket and the http port. It starts nothing. On ErrNotMounted it can be called again.
 func New(cfg Config) (_ *Agent, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("configure agent: %w", err)
@@ -83,6 +84,13 @@ func New(cfg Config) (_ *Agent, err error) {
 	}
 	if err == nil {
 		opened.add(a.driver.close)
+	}
+	if err == nil && cfg.HTTP != "" {
+		if a.monitor, err = openMonitor(&a.cfg, &a.member); err == nil {
+			opened.add(a.monitor.listener.Close)
+		}
+	}
+	if err == nil {
 		a.local, err = openLocal(&a.cfg)
 	}
 	if err != nil {
@@ -99,7 +107,7 @@ func (a *Agent) Ready() <-chan struct{} { return a.ready }
 // the agent cannot go on.
 func (a *Agent) Run(ctx context.Context) error {
 	srv := &http.Server{Handler: a.localAPI(), ReadHeaderTimeout: 10 * time.Second}
-	err := runServices(ctx, a.cfg.Logger, []service{
+	parts := []service{
 		{"driver", a.driver.run},
 		{"socket", func(ctx context.Context) error {
 			close(a.ready)
@@ -107,7 +115,11 @@ func (a *Agent) Run(ctx context.Context) error {
 		}},
 		{"removed data", a.expireRemoved},
 		{"mesh", a.live},
-	})
+	}
+	if a.monitor != nil {
+		parts = append(parts, service{"http port", a.monitor.run}) // stopped first: no scrape sees half a member
+	}
+	err := runServices(ctx, a.cfg.Logger, parts)
 	a.removeSocket()
 	switch {
 	case errors.Is(err, errLeft):
@@ -132,7 +144,7 @@ func (a *Agent) live(ctx context.Context) error {
 	if err != nil || adm.id == nil {
 		return err
 	}
-	m, err := newMember(&a.cfg, adm, a.store, a.driver)
+	m, err := newMember(&a.cfg, adm, a.store, a.driver, a.monitor)
 	if adm.done != nil {
 		adm.done <- err
 	}

@@ -165,6 +165,7 @@ var endpoints = []struct {
 	{"GET /v1/nats", "", nil, anyMember},
 	{"POST /v1/leave", "", nil, "local"},
 	{"GET /v1/local/status", "", nil, anyMember},
+	{"GET /v1/prometheus", "", nil, anyMember},
 	{"GET /v1/usage", "", nil, anyMember},
 	{"GET /v1/local/usage", "", nil, anyMember},
 	{"GET /v1/local/hosts", "", nil, anyMember},

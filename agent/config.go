@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
@@ -37,6 +38,7 @@ type Config struct {
 	Labels    map[string]string
 	Voter     string // auto or never
 	Ports     Ports
+	HTTP      string   // IP:PORT for metrics and health; empty: off
 	PortRange [2]int   // first and last dynamic port of copies; default 20000-29999
 	NATS      []string // empty: embedded; else URLs of an existing NATS
 	NATSCA    string   // PEM file of the authorities of an existing NATS; empty: those of the system
@@ -153,6 +155,11 @@ func (c *Config) validate() error {
 	}
 	if c.DNS != "auto" && c.DNS != "off" {
 		return fmt.Errorf("dns %q: want auto or off", c.DNS)
+	}
+	if c.HTTP != "" {
+		if err := metrics.CheckAddr(c.HTTP); err != nil {
+			return err
+		}
 	}
 	if err := c.checkNATS(); err != nil {
 		return err

@@ -48,6 +48,7 @@ type member struct {
 	cfg      *Config
 	store    *store
 	driver   hostDriver
+	monitor  *monitor           // nil: http is off
 	founding []topology.Command // still to commit, in a new mesh
 	log      *slog.Logger
 
@@ -74,6 +75,7 @@ type member struct {
 	stored       *data.Meter
 	copies       *copies.Manager
 	usage        usageMeter
+	names        *services.Replica
 	services     *services.Keeper
 	leaseHolder  *leaseHolder
 	decommission *decommission
@@ -92,9 +94,9 @@ type member struct {
 
 // newMember acquires everything a member needs and starts nothing. On error
 // nothing stays open.
-func newMember(cfg *Config, adm admission, st *store, driver hostDriver) (m *member, err error) {
+func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor *monitor) (m *member, err error) {
 	m = &member{
-		cfg: cfg, store: st, driver: driver, founding: adm.founding, reportNow: make(chan struct{}, 1),
+		cfg: cfg, store: st, driver: driver, monitor: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
 		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
 		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
 	}

@@ -37,7 +37,11 @@ func (m *member) openPorts(opened *closers) error {
 		return err
 	}
 	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.network())
-	m.tags = mesh.NewTags(map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)})
+	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
+	if m.monitor != nil {
+		tags[mesh.TagHTTP] = m.monitor.listener.Addr().String()
+	}
+	m.tags = mesh.NewTags(tags)
 	if err := os.MkdirAll(m.store.path(dirSerf), 0o700); err != nil {
 		return fmt.Errorf("open gossip port: %w", err)
 	}

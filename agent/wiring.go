@@ -30,7 +30,7 @@ func (m *member) connect() {
 	m.raftPort = mesh.NewRaftPort(m.mux.Listener(trust.ALPNRaft), m.links, func(cs tls.ConnectionState) error { return m.roster.AdmitRaft(cs) })
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			notify.Send(m.cache.raftMoved)
@@ -61,6 +61,7 @@ func (m *member) openWork() error {
 	if err != nil {
 		return err
 	}
+	m.names = table
 	directory := services.NewDirectory()
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
@@ -77,7 +78,7 @@ func (m *member) openWork() error {
 	}
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
-		NATS: m.upstream(), Emit: m.events.record, Logger: m.log,
+		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Logger: m.log,
 		AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
@@ -121,7 +122,7 @@ func (m *member) openAPI() {
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
-		Names: m.leader.Names(), Services: m.services, Dialer: m.cfg.network(),
+		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,

@@ -4,6 +4,9 @@
 # name   = "host-1"
 # labels = { zone = "a" }
 #
+# Metrics for Prometheus, readable by anyone who reaches the port (metrics.md):
+# http = "0.0.0.0:7980"
+#
 # A host that installs itself joins by:
 # seeds      = ["first-host"]
 # token_file = "/etc/ganglion/token"

@@ -14,13 +14,14 @@ add() {
 		-e "s#]($3docs/#](@$4#g" \
 		-e "s#]($3events/EVENTS\.md#](@$4EVENTS.md#g" \
 		-e "s#]($3\(CHANGELOG\|SECURITY\)\.md#](@$4\1.md#g" \
+		-e "s#]($3packaging/monitoring/#](@$4monitoring/#g" \
 		-e "s#]($3examples/#](@$4examples/#g" \
 		-e "s#]($3\([A-Za-z][A-Za-z0-9_./-]*[)\#]\)#](@$repository/\1#g" \
 		-e 's#](@#](#g' "$1" >"$dir/$2"
 }
 
 mkdir -p "$dir"
-cp -R examples "$dir"
+cp -R examples packaging/monitoring "$dir"
 rm -f "$dir"/examples/*.go # of the repository's own
 add examples/README.md examples/README.md ../ ../
 add events/EVENTS.md EVENTS.md ../ ''

@@ -8,6 +8,7 @@ set -eu
 
 want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap systemd-nspawn:systemd-container cc:gcc minisign:minisign ssh-keygen:openssh-client lintian:lintian
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables"
+want="$want prometheus:prometheus"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit"
 fi

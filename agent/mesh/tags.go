@@ -17,6 +17,7 @@ const (
 	TagRaftID  = "raft" // id of the host's Raft server, while it runs one
 	TagNATS    = "nats" // client URL of an embedded server
 	TagCluster = "natsc"
+	TagHTTP    = "http"  // where metrics are served, host:port as it is bound
 	TagLevel   = "level" // see topology.Level
 	TagTried   = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
 )

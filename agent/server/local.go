@@ -19,6 +19,7 @@ type localAPI struct {
 	notes       *mesh.Notes
 	assignments mesh.Assignments
 	copies      Copies
+	targets     func() []api.TargetGroup
 }
 
 // getVersion describes this agent.
@@ -46,6 +47,9 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 
 // getNATS answers how a NATS client connects.
 func (s *localAPI) getNATS(*http.Request, []byte) (any, error) { return s.host.NATS(), nil }
+
+// getTargets answers with the target list for Prometheus.
+func (s *localAPI) getTargets(*http.Request, []byte) (any, error) { return s.targets(), nil }
 
 // getReach answers which ports of other hosts this host cannot reach.
 func (s *localAPI) getReach(*http.Request, []byte) (any, error) { return s.host.Reach(), nil }

@@ -58,7 +58,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	local := &localAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
-		copies: cfg.Copies,
+		copies: cfg.Copies, targets: cfg.Targets,
 	}
 	s.mux.HandleFunc("POST /v1/init", to.here(local.refuseMesh))
 	s.mux.HandleFunc("POST /v1/join", to.here(local.refuseMesh))
@@ -67,6 +67,7 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/leave", to.here(local.postLeave))
 	s.mux.HandleFunc("GET /v1/local/status", to.here(local.getLocalStatus))
 	s.mux.HandleFunc("GET /v1/local/hosts", to.here(local.getLocalHosts))
+	s.mux.HandleFunc("GET /v1/prometheus", to.here(local.getTargets))
 	s.mux.HandleFunc("GET /v1/local/reach", to.here(local.getReach))
 	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", to.here(local.postLocalVerb))
 

@@ -39,7 +39,8 @@ type Config struct {
 	Reflexes Reflexes
 	Names    Names
 	Services Services
-	Dialer   mesh.Dialer // tries the ports of other hosts
+	Targets  func() []api.TargetGroup // returns the target list for Prometheus
+	Dialer   mesh.Dialer              // tries the ports of other hosts
 
 	Copies    Copies
 	Usage     Usage

@@ -141,6 +141,9 @@ func (v values) config() (agent.Config, error) {
 		ReflexAddresses: v["reflex_addresses"].pairs,
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text,
 	}
+	if addr := v["http"].text; addr != "off" {
+		cfg.HTTP = addr
+	}
 	var err error
 	if cfg.Ports, err = parsePorts(v["ports"]); err != nil {
 		return cfg, err

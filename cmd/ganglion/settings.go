@@ -45,7 +45,7 @@ var settings = []setting{
 	{"nats_ca", kindText, "PEM file with the authorities of the servers in nats (default: the system's)"},
 	{"nats_creds", kindText, "file with credentials for the servers in nats"},
 	{"nats_stream", kindBool, "keep events in embedded JetStream (not yet)"},
-	{"http", kindText, "address of the dashboard and metrics (not yet)"},
+	{"http", kindText, "IP:PORT at which to serve metrics and health, without authentication (default off)"},
 	{"artifact_cache", kindText, "disk space for packages, apart from those in use (default 10GiB)"},
 	{"artifact_rate", kindText, "limit on package downloads, per second: 20MiB (default unbounded)"},
 	{"driver", kindText, "auto, systemd or process (default auto)"},
@@ -102,13 +102,7 @@ func (s setting) parseValue(text, from string) (value, error) {
 
 // notYet reports whether a value asks for a feature that this version lacks.
 func (s setting) notYet(v value) bool {
-	switch s.key {
-	case "nats_stream":
-		return v.on
-	case "http":
-		return v.text != "" && v.text != "off"
-	}
-	return false
+	return s.key == "nats_stream" && v.on
 }
 
 // values are settings by key.

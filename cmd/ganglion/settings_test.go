@@ -56,7 +56,7 @@ nats        = ["nats://x:4222"]
 nats_ca     = "/ca"
 nats_creds  = "/creds"
 nats_stream = false
-http        = "off"
+http        = "[::1]:7980"
 driver      = "process"
 services = "forward"
 dns = "off"
@@ -79,7 +79,7 @@ func TestEveryKeyParses(t *testing.T) {
 		Ports: agent.Ports{Gossip: 1, Mesh: 0, NATS: 4222, NATSCluster: 6222}, PortRange: [2]int{100, 200},
 		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", AllowRun: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: buildVersion(), Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
-		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20,
+		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980",
 	}
 	if !reflect.DeepEqual(cfg, wanted) {
 		t.Errorf("got  %+v\nwant %+v", cfg, wanted)
@@ -88,6 +88,12 @@ func TestEveryKeyParses(t *testing.T) {
 		if !strings.Contains(fullConfig, "\n"+s.key+" ") {
 			t.Errorf("key %s is not in this test", s.key)
 		}
+	}
+}
+
+func TestHTTPCanBeTurnedOff(t *testing.T) {
+	if cfg, err := configOf(t, fullConfig, map[string]string{"GANGLION_HTTP": "off"}); err != nil || cfg.HTTP != "" {
+		t.Errorf("http %q, %v", cfg.HTTP, err)
 	}
 }
 
@@ -144,7 +150,6 @@ func TestWrongConfiguration(t *testing.T) {
 		{"range", "port_range = \"9-1\"\n", nil, nil, `agent.hcl:1:1: port_range "9-1": want FIRST-LAST`},
 		{"nats", "nats = [\"http://x\"]\n", nil, nil, "want embedded, or nats://"},
 		{"stream", "nats_stream = true\n", nil, nil, "agent.hcl:1:1: nats_stream is not in this version yet"},
-		{"http", "", map[string]string{"GANGLION_HTTP": "127.0.0.1:7980"}, nil, "GANGLION_HTTP: http is not in this version yet"},
 		{"bad bool", "", map[string]string{"GANGLION_INIT": "maybe"}, nil, `GANGLION_INIT: "maybe": want true or false`},
 		{"bad map", "", nil, []string{"--labels", "zone"}, `--labels: "zone": want key=value`},
 	} {

@@ -1,0 +1,200 @@
+package metrics
+
+import (
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// family identifies a metric in the table families.
+type family int
+
+const (
+	buildInfo family = iota
+	inMesh
+	members
+	hasLeader
+	isLeader
+	isVoter
+	frozen
+	frozenApps
+	certExpiry
+	unsentEvents
+	leaseLeft
+	reflexFirings
+
+	copyReady
+	copyRestarts
+	copyStart
+	copyCPU
+	copyMemory
+
+	hostAlive
+	voters
+	gateClosed
+	appWanted
+	appReady
+	appState
+	appRollout
+)
+
+const (
+	gauge   = prometheus.GaugeValue
+	counter = prometheus.CounterValue
+)
+
+// families describes the metrics of a Snapshot. None has the label host or mesh, which the
+// target list gives to every series.
+var families = [...]struct {
+	name   string
+	kind   prometheus.ValueType
+	labels []string
+	help   string
+}{
+	buildInfo:     {"ganglion_build_info", gauge, []string{"version"}, "1, with the release of the agent."},
+	inMesh:        {"ganglion_in_mesh", gauge, nil, "1 if this host is a member of a mesh."},
+	members:       {"ganglion_gossip_members", gauge, []string{"state"}, "Hosts by their state in gossip, as this host sees them."},
+	hasLeader:     {"ganglion_has_leader", gauge, nil, "1 if a leader receives the reports of this host."},
+	isLeader:      {"ganglion_leader", gauge, nil, "1 if this host leads."},
+	isVoter:       {"ganglion_voter", gauge, nil, "1 if this host is a voter."},
+	frozen:        {"ganglion_frozen", gauge, nil, "1 if this host knows of a freeze of the whole mesh."},
+	frozenApps:    {"ganglion_frozen_apps", gauge, nil, "Apps that are frozen by name, as far as this host knows."},
+	certExpiry:    {"ganglion_certificate_expiry_timestamp_seconds", gauge, nil, "Unix time at which the certificate of this host expires."},
+	unsentEvents:  {"ganglion_events_unsent", gauge, nil, "Events of this host that NATS has not confirmed."},
+	leaseLeft:     {"ganglion_lease_remaining_seconds", gauge, []string{"app"}, "Time for which a singleton may run on this host without a renewal."},
+	reflexFirings: {"ganglion_reflex_firings_total", counter, []string{"app", "reflex", "outcome"}, "Firings of a reflex on this host, by outcome."},
+
+	copyReady:    {"ganglion_copy_ready", gauge, []string{"app", "copy"}, "1 if the copy is ready."},
+	copyRestarts: {"ganglion_copy_restarts_total", counter, []string{"app", "copy"}, "Restarts of the copy since it was placed or updated."},
+	copyStart:    {"ganglion_copy_start_time_seconds", gauge, []string{"app", "copy"}, "Unix time at which the running copy started."},
+	copyCPU:      {"ganglion_copy_cpu_seconds_total", counter, []string{"app", "copy"}, "CPU time of all processes of the copy."},
+	copyMemory:   {"ganglion_copy_memory_bytes", gauge, []string{"app", "copy"}, "Memory of all processes of the copy."},
+
+	hostAlive:  {"ganglion_host_alive", gauge, []string{"member"}, "1 if the leader counts the enrolled host as alive."},
+	voters:     {"ganglion_raft_voters", gauge, []string{"state"}, "Voters, by whether they answer the leader."},
+	gateClosed: {"ganglion_failure_gate_closed", gauge, nil, "1 if the failure gate stops automatic moves."},
+	appWanted:  {"ganglion_app_copies_wanted", gauge, []string{"app"}, "Copies that the app should have."},
+	appReady:   {"ganglion_app_copies_ready", gauge, []string{"app"}, "Copies of the app that are ready."},
+	appState:   {"ganglion_app_state", gauge, []string{"app", "state"}, "1, with the present state of the app."},
+	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
+}
+
+// collector turns a Snapshot into metrics at each scrape. It keeps no series, so those of a
+// deleted app end with it.
+type collector struct {
+	host    Host
+	version string
+	firings *firings
+	descs   [len(families)]*prometheus.Desc
+}
+
+func newCollector(host Host, version string, f *firings) *collector {
+	c := &collector{host: host, version: version, firings: f}
+	for i, family := range families {
+		c.descs[i] = prometheus.NewDesc(family.name, family.help, family.labels, nil)
+	}
+	return c
+}
+
+// Describe implements prometheus.Collector.
+func (c *collector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range c.descs {
+		ch <- d
+	}
+}
+
+// sink takes one sample, with the values of its family's labels.
+type sink func(f family, value float64, labels ...string)
+
+// Collect implements prometheus.Collector.
+func (c *collector) Collect(ch chan<- prometheus.Metric) {
+	put := func(f family, value float64, labels ...string) {
+		m, err := prometheus.NewConstMetric(c.descs[f], families[f].kind, value, labels...)
+		if err != nil {
+			m = prometheus.NewInvalidMetric(c.descs[f], err) // fails the scrape
+		}
+		ch <- m
+	}
+	s := c.host.Snapshot()
+	put(buildInfo, 1, c.version)
+	put(inMesh, oneIf(s != nil))
+	if s == nil {
+		return
+	}
+	for r, counts := range c.firings.keep(s.Reflexes) {
+		for outcome, n := range counts {
+			put(reflexFirings, float64(n), r.App, r.Name, outcomeNames[outcome])
+		}
+	}
+	collectHost(put, s)
+	for _, one := range s.Copies {
+		collectCopy(put, one)
+	}
+	if s.Mesh != nil {
+		collectMesh(put, s.Mesh)
+	}
+}
+
+func collectHost(put sink, s *Snapshot) {
+	byState := map[gossip.Status]int{gossip.StatusAlive: 0, gossip.StatusFailed: 0, gossip.StatusLeft: 0}
+	for _, m := range s.Members {
+		byState[m.Status]++
+	}
+	for state, n := range byState {
+		put(members, float64(n), string(state))
+	}
+	put(hasLeader, oneIf(s.HasLeader))
+	put(isLeader, oneIf(s.Leader))
+	put(isVoter, oneIf(s.Voter))
+	put(frozen, oneIf(s.Frozen))
+	put(frozenApps, float64(s.FrozenApps))
+	put(certExpiry, float64(s.CertExpires.Unix()))
+	put(unsentEvents, float64(s.UnsentEvents))
+	for app, left := range s.Leases {
+		put(leaseLeft, left.Seconds(), app)
+	}
+}
+
+func collectCopy(put sink, c Copy) {
+	labels := []string{c.App, strconv.Itoa(c.N)}
+	put(copyReady, oneIf(c.Ready), labels...)
+	put(copyRestarts, float64(c.Restarts), labels...)
+	if !c.Started.IsZero() {
+		put(copyStart, float64(c.Started.UnixMilli())/1e3, labels...)
+	}
+	if c.Measured {
+		put(copyCPU, c.CPUSeconds, labels...)
+		put(copyMemory, float64(c.Memory), labels...)
+	}
+}
+
+func collectMesh(put sink, m *Mesh) {
+	for name, alive := range m.Hosts {
+		put(hostAlive, oneIf(alive), name)
+	}
+	put(voters, float64(m.HealthyVoters), "healthy")
+	put(voters, float64(m.UnhealthyVoters), "unhealthy")
+	put(gateClosed, oneIf(m.GateClosed))
+	for _, a := range m.Apps {
+		put(appWanted, float64(a.Want), a.App)
+		put(appReady, float64(a.Ready), a.App)
+		put(appState, 1, a.App, string(a.State))
+		switch {
+		case a.Rollout == topology.Rollout{}:
+		case a.Rollout.Outcome == "":
+			put(appRollout, 1, a.App, "running")
+		default:
+			put(appRollout, 1, a.App, string(a.Rollout.Outcome))
+		}
+	}
+}
+
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}

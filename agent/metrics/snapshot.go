@@ -1,0 +1,51 @@
+package metrics
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// Snapshot is the state of a host at one scrape.
+type Snapshot struct {
+	Members   []gossip.Member
+	HasLeader bool // a leader receives this host's reports
+	Leader    bool
+	Voter     bool
+	Mesh      *Mesh // nil unless this host leads and has the reports of the live hosts
+
+	Copies   []Copy
+	Leases   map[string]time.Duration // time left, by app
+	Reflexes []Reflex
+
+	Frozen       bool // the whole mesh
+	FrozenApps   int  // by name
+	CertExpires  time.Time
+	UnsentEvents uint64
+}
+
+// Mesh is the leader's view of the whole mesh.
+type Mesh struct {
+	Apps            []topology.AppStatus
+	Hosts           map[string]bool // whether each enrolled host is alive
+	HealthyVoters   int
+	UnhealthyVoters int
+	GateClosed      bool
+}
+
+// Copy is a copy on this host.
+type Copy struct {
+	App      string
+	N        int
+	Ready    bool
+	Restarts int
+	Started  time.Time // zero: the copy does not run
+
+	Measured   bool // the next two fields are known
+	CPUSeconds float64
+	Memory     int64
+}
+
+// Reflex names a reflex. App is empty for one that is declared outside of apps.
+type Reflex struct{ App, Name string }

@@ -1,0 +1,68 @@
+package metrics
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+)
+
+// agentJob is the job of agents. The job of an app is agentJob/APP.
+const agentJob = "ganglion"
+
+// Agent is a host that serves metrics.
+type Agent struct {
+	Name string
+	Addr netip.Addr     // advertised
+	HTTP netip.AddrPort // as it is bound
+}
+
+// Targets returns the target list of a mesh as the host self knows it: the agents, and the
+// ports with a scrape path of the ready copies in table. The result is never nil.
+func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetGroup {
+	list := []api.TargetGroup{}
+	private := "" // self, if only its own machine can read the list
+	for _, a := range agents {
+		at := a.HTTP
+		switch {
+		case at.Addr().IsUnspecified():
+			at = netip.AddrPortFrom(a.Addr, at.Port())
+		case !at.Addr().IsLoopback():
+		case a.Name == self:
+			private = self
+		case !a.Addr.IsLoopback():
+			continue // the address would lead Prometheus to its own machine
+		}
+		list = append(list, api.TargetGroup{
+			Targets: []string{at.String()}, Labels: map[string]string{"job": agentJob, "mesh": mesh, "host": a.Name},
+		})
+	}
+	for _, name := range slices.Sorted(maps.Keys(table.Apps)) {
+		app := table.Apps[name]
+		for _, port := range slices.Sorted(maps.Keys(app.Scrape)) {
+			for _, c := range app.Copies {
+				if at, ok := copyAddr(c, port, private); ok {
+					list = append(list, api.TargetGroup{Targets: []string{at.String()}, Labels: map[string]string{
+						"job": agentJob + "/" + name, "mesh": mesh, "host": c.Host, "app": name, "copy": strconv.Itoa(c.N),
+						"__metrics_path__": app.Scrape[port],
+					}})
+				}
+			}
+		}
+	}
+	return list
+}
+
+// copyAddr returns the address of a ready copy's port. A port that listens on loopback keeps
+// that address only on the host private. Elsewhere it gets its host's address, and shows as down.
+func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
+	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
+	addr := c.Addr
+	if loopback, confined := c.Loopback[port]; confined && c.Host == private {
+		addr = loopback
+	}
+	return netip.AddrPortFrom(addr, uint16(number)), ok && c.Ready
+}

@@ -1,0 +1,149 @@
+# For promtool test rules. A sample every 30 s; the series of a host that stops leading go stale.
+rule_files:
+  - ../../../packaging/monitoring/alerts.yml
+evaluation_interval: 30s
+tests:
+  - name: a degraded app stays pending through an election, and then recovers
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h1"}', values: '0 0 stale'}
+      - {series: 'ganglion_app_state{mesh="m", host="h1", app="web", state="degraded"}', values: '1 1 stale'}
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h2"}', values: '_ _ _ 0x9'}
+      - {series: 'ganglion_app_state{mesh="m", host="h2", app="web", state="degraded"}', values: '_ _ _ 1 1 1 stale'}
+      - {series: 'ganglion_app_copies_ready{mesh="m", host="h2", app="web"}', values: '_ _ _ 1x9'}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", host="h2", app="web"}', values: '_ _ _ 2x9'}
+    alert_rule_test:
+      - {eval_time: 90s, alertname: GanglionAppDegraded}
+      - eval_time: 2m
+        alertname: GanglionAppDegraded
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, severity: warning}
+            exp_annotations: {summary: 'web is degraded. See: ganglion why web'}
+      - {eval_time: 2m, alertname: GanglionAppDown}
+      - {eval_time: 3m, alertname: GanglionAppDegraded}
+  - name: an app without a ready copy keeps firing for two minutes without a leader; a failed job is not down
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h1"}', values: '0 0 stale'}
+      - {series: 'ganglion_app_state{mesh="m", host="h1", app="web", state="degraded"}', values: '1 1 stale'}
+      - {series: 'ganglion_app_copies_ready{mesh="m", host="h1", app="web"}', values: '0 0 stale'}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", host="h1", app="web"}', values: '2 2 stale'}
+      - {series: 'ganglion_app_state{mesh="m", host="h1", app="job", state="degraded"}', values: '1 1 stale'}
+      - {series: 'ganglion_app_copies_ready{mesh="m", host="h1", app="job"}', values: '0 0 stale'}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", host="h1", app="job"}', values: '0 0 stale'}
+    alert_rule_test:
+      - {eval_time: 0s, alertname: GanglionAppDown}
+      - eval_time: 30s
+        alertname: GanglionAppDown
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, severity: critical}
+            exp_annotations: {summary: 'No copy of web is ready. See: ganglion why web'}
+      - eval_time: 2m
+        alertname: GanglionAppDown
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, severity: critical}
+            exp_annotations: {summary: 'No copy of web is ready. See: ganglion why web'}
+      - {eval_time: 4m, alertname: GanglionAppDown}
+  - name: two leaders at once give one alert
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_app_state{mesh="m", host="h1", app="web", state="held"}', values: '1x9'}
+      - {series: 'ganglion_host_alive{mesh="m", host="h1", member="h3"}', values: '0x9'}
+      - {series: 'ganglion_host_alive{mesh="m", host="h1", member="h1"}', values: '1x9'}
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h1"}', values: '1x9'}
+      - {series: 'ganglion_app_state{mesh="m", host="h2", app="web", state="held"}', values: '1x9'}
+      - {series: 'ganglion_host_alive{mesh="m", host="h2", member="h3"}', values: '0x9'}
+      - {series: 'ganglion_host_alive{mesh="m", host="h2", member="h1"}', values: '1x9'}
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h2"}', values: '1x9'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: GanglionRolloutHeld
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, severity: warning}
+            exp_annotations: {summary: 'An update of web has failed and is halted. See: ganglion status web'}
+      - eval_time: 2m
+        alertname: GanglionHostLost
+        exp_alerts:
+          - exp_labels: {mesh: m, member: h3, severity: warning}
+            exp_annotations: {summary: 'The leader has lost host h3. See: ganglion hosts'}
+      - eval_time: 2m
+        alertname: GanglionFailureGateClosed
+        exp_alerts:
+          - exp_labels: {mesh: m, severity: critical}
+            exp_annotations: {summary: 'Too many hosts look unhealthy, so no copy is moved. See: ganglion hosts'}
+  - name: one host is cut off, then the quorum is lost
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_has_leader{mesh="m", host="h1"}', values: '0x20'}
+      - {series: 'ganglion_has_leader{mesh="m", host="h2"}', values: '1x11 0x9'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: GanglionNoLeader}
+      - eval_time: 5m
+        alertname: GanglionLeaderNotScraped
+        exp_alerts:
+          - exp_labels: {mesh: m, severity: warning}
+            exp_annotations: {summary: 'Prometheus does not scrape the leader, so the alerts of apps are blind. Set http on all voters.'}
+      - eval_time: 7m
+        alertname: GanglionNoLeader
+        exp_alerts:
+          - exp_labels: {mesh: m, severity: critical}
+            exp_annotations: {summary: 'No host reaches a leader, so nothing can be changed. See: ganglion status --local'}
+      - {eval_time: 7m, alertname: GanglionLeaderNotScraped}
+  - name: agents go down
+    interval: 30s
+    input_series:
+      - {series: 'up{job="ganglion", mesh="m", host="h1"}', values: '0x20'}
+      - {series: 'up{job="ganglion", mesh="m", host="h2"}', values: '1x5 0x15'}
+      - {series: 'up{job="ganglion/web", mesh="m", host="h2"}', values: '0x20'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: GanglionAgentDown
+        exp_alerts:
+          - exp_labels: {mesh: m, host: h1, job: ganglion, severity: warning}
+            exp_annotations: {summary: 'The agent of h1 does not answer.'}
+      - {eval_time: 2m, alertname: GanglionNoAgents}
+      - eval_time: 5m
+        alertname: GanglionNoAgents
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations: {summary: 'Prometheus reaches no agent.'}
+  - name: a host has troubles of its own
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_copy_restarts_total{mesh="m", host="h1", app="web", copy="0"}', values: '0+1x120'}
+      - {series: 'ganglion_copy_restarts_total{mesh="m", host="h1", app="web", copy="1"}', values: '0 1x120'}
+      - {series: 'ganglion_reflex_firings_total{mesh="m", host="h1", reflex="r", outcome="failed"}', values: '0 1x120'}
+      - {series: 'ganglion_reflex_firings_total{mesh="m", host="h1", reflex="s", outcome="ok"}', values: '0+1x120'}
+      - {series: 'ganglion_frozen{mesh="m", host="h1"}', values: '0x120'}
+      - {series: 'ganglion_frozen_apps{mesh="m", host="h1"}', values: '1x120'}
+      - {series: 'ganglion_events_unsent{mesh="m", host="h1"}', values: '3x120'}
+      - {series: 'ganglion_certificate_expiry_timestamp_seconds{mesh="m", host="h1"}', values: '2592600x120'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: GanglionCopyRestarting
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, copy: "0", severity: warning}
+            exp_annotations: {summary: 'web/0 restarts often. See: ganglion logs web'}
+      - eval_time: 5m
+        alertname: GanglionReflexFailing
+        exp_alerts:
+          - exp_labels: {mesh: m, host: h1, reflex: r, severity: warning}
+            exp_annotations: {summary: 'An action of reflex r has failed on h1. See: ganglion events'}
+      - {eval_time: 20m, alertname: GanglionReflexFailing}
+      - {eval_time: 59m, alertname: GanglionFrozen}
+      - eval_time: 1h
+        alertname: GanglionFrozen
+        exp_alerts:
+          - exp_labels: {mesh: m, severity: warning}
+            exp_annotations: {summary: 'A freeze has lasted for an hour. To end it: ganglion thaw'}
+      - eval_time: 15m
+        alertname: GanglionEventsUnsent
+        exp_alerts:
+          - exp_labels: {mesh: m, host: h1, severity: warning}
+            exp_annotations: {summary: 'The events of h1 do not reach NATS.'}
+      - {eval_time: 5m, alertname: GanglionCertificateExpiring}
+      - eval_time: 15m
+        alertname: GanglionCertificateExpiring
+        exp_alerts:
+          - exp_labels: {mesh: m, host: h1, severity: warning}
+            exp_annotations: {summary: 'The certificate of h1 expires within 30 days.'}

@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/metrics"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// monitor is the port of the setting http. It is open before the host has a mesh. A nil
+// monitor stands for http = off.
+type monitor struct {
+	listener net.Listener
+	exporter *metrics.Exporter
+	member   *atomic.Pointer[member]
+}
+
+func openMonitor(cfg *Config, member *atomic.Pointer[member]) (*monitor, error) {
+	l, err := metrics.Listen(cfg.HTTP)
+	if err != nil {
+		return nil, err
+	}
+	o := &monitor{listener: l, member: member}
+	o.exporter = metrics.New(o, cfg.Version, cfg.Logger)
+	return o, nil
+}
+
+func (o *monitor) run(ctx context.Context) error {
+	return serveHTTP(ctx, o.listener, o.exporter.Server())
+}
+
+func (o *monitor) committed(took time.Duration) {
+	if o != nil {
+		o.exporter.Committed(took)
+	}
+}
+
+// counting returns record with a count of the events of reflexes added.
+func (o *monitor) counting(record func(events.Draft) events.Event) func(events.Draft) events.Event {
+	if o == nil {
+		return record
+	}
+	return func(d events.Draft) events.Event {
+		o.exporter.ReflexEvent(d)
+		return record(d)
+	}
+}
+
+// InMesh implements metrics.Host.
+func (o *monitor) InMesh() bool { return o.member.Load() != nil }
+
+// Targets implements metrics.Host.
+func (o *monitor) Targets() []api.TargetGroup {
+	if m := o.member.Load(); m != nil && len(m.pool.Members()) > 0 { // gossip has started
+		return m.targets()
+	}
+	return nil
+}
+
+// Snapshot implements metrics.Host. It reads memory and the kernel's files, and sends nothing.
+func (o *monitor) Snapshot() *metrics.Snapshot {
+	m := o.member.Load()
+	if m == nil {
+		return nil
+	}
+	frozen, sent := m.freeze.View(), m.publisher.Confirmed()
+	s := &metrics.Snapshot{
+		Members: m.pool.Members(), HasLeader: m.router.InContact(), Copies: m.measureCopies(), Leases: m.copies.LeasesLeft(),
+		Frozen: frozen.Whole(), FrozenApps: len(frozen.Apps()),
+		CertExpires: m.self.Identity.Expires(), UnsentEvents: max(m.events.recorder.Last(), sent) - sent,
+	}
+	if node := m.raft.Node(); node != nil {
+		st := node.Status()
+		s.Voter = slices.ContainsFunc(st.Peers, func(p consensus.Peer) bool { return p.ID == st.ID && p.Voter })
+		if s.Leader = st.Leader && m.leader.Leading(); s.Leader {
+			state := node.State()
+			s.Mesh = meshMetrics(state, m.leader.Observations(state), st.Peers)
+		}
+	}
+	s.Reflexes = reflexesOf(m.assignments.Current()) // last: the counts of all others are dropped
+	return s
+}
+
+// meshMetrics returns nil while a new leader waits for reports: all apps would look degraded.
+func meshMetrics(state *topology.State, obs topology.Observations, peers []consensus.Peer) *metrics.Mesh {
+	if !obs.Settled {
+		return nil
+	}
+	out := &metrics.Mesh{Apps: topology.Status(state, obs), Hosts: map[string]bool{}, GateClosed: obs.GateShut}
+	for name, h := range obs.Hosts {
+		out.Hosts[name] = h.Alive
+	}
+	for _, p := range peers {
+		switch {
+		case p.Voter && p.Healthy:
+			out.HealthyVoters++
+		case p.Voter:
+			out.UnhealthyVoters++
+		}
+	}
+	return out
+}
+
+// reflexesOf lists the reflexes of a host. That of an app is listed once for each copy.
+func reflexesOf(a topology.HostAssignments) (out []metrics.Reflex) {
+	for _, r := range a.Reflexes {
+		out = append(out, metrics.Reflex{Name: r.Name})
+	}
+	for _, as := range a.Assignments {
+		for _, r := range as.Spec.Reflexes {
+			out = append(out, metrics.Reflex{App: as.Placement.App, Name: r.Name})
+		}
+	}
+	return out
+}
+
+func (m *member) measureCopies() []metrics.Copy {
+	reports := m.copies.Reports()
+	usage := m.usage.Measure(reports)
+	out := make([]metrics.Copy, len(reports))
+	for i, r := range reports {
+		out[i] = metrics.Copy{App: r.ID.App, N: r.ID.N, Ready: r.Ready, Restarts: r.Restarts, Started: r.Since}
+		if len(usage) > 0 && usage[0].ID == r.ID.String() {
+			out[i].Measured, out[i].CPUSeconds, out[i].Memory = true, usage[0].CPUSeconds, usage[0].Memory
+			usage = usage[1:]
+		}
+	}
+	return out
+}
+
+// targets returns the list for Prometheus, from gossip and this host's names table. A failed
+// host stays in it, so that Prometheus shows it as down.
+func (m *member) targets() []api.TargetGroup {
+	var agents []metrics.Agent
+	for _, h := range m.pool.Members() {
+		bound, unset := netip.ParseAddrPort(h.Tags[mesh.TagHTTP])
+		addr, err := netip.ParseAddr(h.Addr)
+		if unset == nil && err == nil && h.Status != gossip.StatusLeft && !m.roster.Revoked(h.Tags[mesh.TagHostID]) {
+			agents = append(agents, metrics.Agent{Name: h.Name, Addr: addr.Unmap(), HTTP: bound})
+		}
+	}
+	return metrics.Targets(m.self.MeshName(), m.self.Name, agents, m.names.Table())
+}

@@ -1,0 +1,143 @@
+# Alerts for ganglion; see /usr/share/doc/ganglion/metrics.md. They need the labels job, mesh and
+# host, which the target list of an agent gives.
+groups:
+  - name: ganglion-mesh
+    rules:
+      # Only the leader has the series of apps and of the mesh, so they pause during an election.
+      # For up to two minutes of such a pause, the alerts of this group keep their state.
+      - record: mesh:ganglion_between_leaders:max
+        expr: |
+          max by (mesh) (last_over_time(ganglion_failure_gate_closed[2m]))
+          unless on (mesh) ganglion_failure_gate_closed
+
+      - alert: GanglionAppDown
+        expr: |
+          max by (mesh, app) (
+            ganglion_app_state{state="degraded"}
+            and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0)
+            or ALERTS{alertname="GanglionAppDown"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 5s # with the usual intervals: at two evaluations in a row
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No copy of {{ $labels.app }} is ready. See: ganglion why {{ $labels.app }}'
+
+      - alert: GanglionAppDegraded
+        expr: |
+          max by (mesh, app) (
+            ganglion_app_state{state="degraded"}
+            or ALERTS{alertname="GanglionAppDegraded"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.app }} is degraded. See: ganglion why {{ $labels.app }}'
+
+      - alert: GanglionRolloutHeld
+        expr: |
+          max by (mesh, app) (
+            ganglion_app_state{state="held"}
+            or ALERTS{alertname="GanglionRolloutHeld"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'An update of {{ $labels.app }} has failed and is halted. See: ganglion status {{ $labels.app }}'
+
+      - alert: GanglionHostLost
+        expr: |
+          max by (mesh, member) (
+            ganglion_host_alive == 0
+            or ALERTS{alertname="GanglionHostLost"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The leader has lost host {{ $labels.member }}. See: ganglion hosts'
+
+      - alert: GanglionFailureGateClosed
+        expr: |
+          max by (mesh) (
+            ganglion_failure_gate_closed == 1
+            or ALERTS{alertname="GanglionFailureGateClosed"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Too many hosts look unhealthy, so no copy is moved. See: ganglion hosts'
+
+  - name: ganglion-hosts
+    rules:
+      - alert: GanglionNoLeader
+        expr: max by (mesh) (ganglion_has_leader) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No host reaches a leader, so nothing can be changed. See: ganglion status --local'
+
+      - alert: GanglionLeaderNotScraped
+        expr: max by (mesh) (ganglion_has_leader) == 1 unless on (mesh) ganglion_failure_gate_closed
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Prometheus does not scrape the leader, so the alerts of apps are blind. Set http on all voters.'
+
+      - alert: GanglionAgentDown
+        expr: up{job="ganglion"} == 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The agent of {{ $labels.host }} does not answer.'
+
+      - alert: GanglionNoAgents
+        expr: absent(up{job="ganglion"} == 1)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Prometheus reaches no agent.'
+
+      - alert: GanglionCopyRestarting
+        expr: sum by (mesh, app, copy) (increase(ganglion_copy_restarts_total[15m])) > 5
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.app }}/{{ $labels.copy }} restarts often. See: ganglion logs {{ $labels.app }}'
+
+      - alert: GanglionReflexFailing
+        expr: sum by (mesh, host, app, reflex) (increase(ganglion_reflex_firings_total{outcome="failed"}[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'An action of reflex {{ $labels.reflex }} has failed on {{ $labels.host }}. See: ganglion events'
+
+      - alert: GanglionFrozen
+        expr: max by (mesh) (ganglion_frozen + ganglion_frozen_apps) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A freeze has lasted for an hour. To end it: ganglion thaw'
+
+      - alert: GanglionEventsUnsent
+        expr: ganglion_events_unsent > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The events of {{ $labels.host }} do not reach NATS.'
+
+      - alert: GanglionCertificateExpiring
+        expr: ganglion_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The certificate of {{ $labels.host }} expires within 30 days.'
