@@ -21,7 +21,7 @@ add() {
 }
 
 mkdir -p "$dir"
-cp -R examples packaging/monitoring "$dir"
+cp -R examples packaging/monitoring docs/images "$dir"
 rm -f "$dir"/examples/*.go # of the repository's own
 add examples/README.md examples/README.md ../ ../
 add events/EVENTS.md EVENTS.md ../ ''

@@ -14,8 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// defaultAddr is where the local agent listens.
-const defaultAddr = "unix:///run/ganglion/agent.sock"
+// Where an agent listens by default.
+const (
+	defaultSocket = "/run/ganglion/agent.sock"
+	defaultAddr   = "unix://" + defaultSocket
+)
 
 // dial returns a client of the agent that GANGLION_ADDR picks. Nothing is sent
 // yet.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/web"
 )
 
 // maxDevHosts bounds a mesh to play with.
@@ -18,9 +20,9 @@ func devCommand(c *cli) *cobra.Command {
 	var hosts int
 	cmd := &cobra.Command{
 		Use: "dev [--hosts N]", Short: "Run a mesh on this machine to play with, until ^C",
-		Long: `Starts a mesh of N hosts on loopback, each its own process, prints how to talk
-to it, and runs until it is interrupted. Then it ends every copy and agent and
-removes every file.`,
+		Long: `Starts a mesh of N hosts on loopback, each its own process, prints the address
+of its page and how to talk to it, and runs until it is interrupted. Then it ends
+every copy and agent and removes every file.`,
 		Args: args(cobra.NoArgs),
 	}
 	cmd.Flags().IntVar(&hosts, "hosts", 3, "number of hosts")
@@ -61,7 +63,11 @@ func runDev(ctx context.Context, c *cli, n int) (err error) {
 		t.row(h.name, hostPort("127.0.0.1", h.ports.mesh), hostPort("127.0.0.1", h.ports.nats), h.socket())
 	}
 	c.printTable(t)
+	page, err := c.newPage(web.Config{Client: m.hosts[0].client, Write: true})
+	if err != nil {
+		return fmt.Errorf("dev: %w", err)
+	}
+	fmt.Fprintf(c.out, "\nIn a browser:\n\n  %s\n", page.URL())
 	fmt.Fprintf(c.out, "\nIn another terminal:\n\n  export GANGLION_ADDR=unix://%s\n  ganglion hosts\n\nFiles and logs are in %s. Everything ends, and is removed, with ^C.\n", m.hosts[0].socket(), m.dir)
-	<-ctx.Done()
-	return nil
+	return page.Run(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -187,6 +188,10 @@ func TestDev(t *testing.T) {
 	addr := strings.Fields(rest)[0]
 	dir := filepath.Dir(filepath.Dir(strings.TrimPrefix(addr, "GANGLION_ADDR=unix://")))
 
+	_, rest, _ = strings.Cut(string(printed), "In a browser:")
+	if resp, err := http.Get(strings.Fields(rest)[0]); err != nil || resp.StatusCode != http.StatusOK {
+		t.Errorf("the page: %v, %v", resp, err)
+	}
 	useDev(t, []string{addr}, dir)
 
 	dev.Process.Signal(os.Interrupt)
