@@ -11,8 +11,9 @@ NFPM     := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 FUZZTIME ?= 20s
 
 SOAK     ?= 1h
+HISTORY  ?= 3m
 
-.PHONY: build check test race lint fuzz bench demo soak mutants package packages deps clean
+.PHONY: build check test race lint fuzz bench demo screenshots soak mutants package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 check test lint package packages: export CGO_ENABLED := 0
@@ -55,6 +56,10 @@ bench:
 
 demo:
 	$(GO) run ./cmd/ganglion demo
+
+# The pictures of the page in the docs, from a mesh that has run for HISTORY.
+screenshots: deps
+	$(GO) test -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
 
 # Singletons under faults for SOAK, with the lease timers that meshes have; and
 # what a freeze and the gate held, until it is held no more. Before that, ten

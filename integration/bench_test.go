@@ -116,13 +116,13 @@ func BenchmarkIdle(b *testing.B) {
 		time.Sleep(settle) // joins and elections die down
 		before := map[string]time.Duration{}
 		for _, h := range r.Hosts {
-			before[h.Name] = cpuTime(b, h.Pid())
+			before[h.Name] = rig.CPUTime(b, h.Pid())
 		}
 		time.Sleep(window)
 		worst := map[string]float64{}
 		for _, h := range r.Hosts {
 			k := kind(h)
-			cpu := 100 * float64(cpuTime(b, h.Pid())-before[h.Name]) / float64(window)
+			cpu := 100 * float64(rig.CPUTime(b, h.Pid())-before[h.Name]) / float64(window)
 			worst[k+"-cpu-%"] = max(worst[k+"-cpu-%"], cpu)
 			worst[k+"-rss-MB"] = max(worst[k+"-rss-MB"], resident(b, h.Pid(), "VmRSS"))
 		}
@@ -134,23 +134,6 @@ func BenchmarkIdle(b *testing.B) {
 		}
 	}
 	b.ReportMetric(0, "ns/op")
-}
-
-// cpuTime is the CPU time of a process, from the scheduler's own account.
-func cpuTime(b *testing.B, pid int) time.Duration {
-	var total time.Duration
-	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-	if err != nil || len(tasks) == 0 {
-		b.Fatalf("process %d has no schedstat", pid)
-	}
-	for _, t := range tasks {
-		raw, _ := os.ReadFile(t)
-		if f := strings.Fields(string(raw)); len(f) > 0 {
-			ns, _ := strconv.ParseInt(f[0], 10, 64)
-			total += time.Duration(ns)
-		}
-	}
-	return total
 }
 
 // resident returns one figure of a process's memory in MB, such as VmRSS.

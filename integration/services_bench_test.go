@@ -114,12 +114,12 @@ func benchmarkScale(b *testing.B, apps int, port string) {
 	time.Sleep(idle) // until the copies are stable
 	leader, before := r.Leader(), map[*rig.Host]time.Duration{}
 	for _, h := range r.Hosts {
-		before[h] = cpuTime(b, h.Pid())
+		before[h] = rig.CPUTime(b, h.Pid())
 	}
 	time.Sleep(idle)
 	others := 0.0
 	for _, h := range r.Hosts {
-		if share := 100 * (cpuTime(b, h.Pid()) - before[h]).Seconds() / idle.Seconds(); h == leader {
+		if share := 100 * (rig.CPUTime(b, h.Pid()) - before[h]).Seconds() / idle.Seconds(); h == leader {
 			b.ReportMetric(share, "leader-%core")
 		} else {
 			others += share / float64(len(r.Hosts)-1)

@@ -37,6 +37,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"reflexes/senses/procfs", "TestThisKernel", "needs a kernel that knows pressure"},
 	{"reflexes/senses", "TestKernelLog", "needs a kernel log that may be read: containers have none"},
 	{"reflexes/senses", "TestOOMByTheLog", "needs a kernel log that may be read: containers have none"},
+	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestHostsOfTwoReleasesMix", "needs the history of the repository: an archive of the source has none"},
 	{"integration", "TestPermitsOfTwoReleases", "needs the history of the repository: an archive of the source has none"},
 }

@@ -1,0 +1,144 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+)
+
+// browser is a headless Chromium with one tab and an empty profile.
+type browser struct {
+	testing.TB
+	ctx context.Context
+
+	mu      sync.Mutex
+	console []string
+}
+
+// newBrowser fails the test at its end if the console has messages that nobody took.
+func newBrowser(t testing.TB) *browser {
+	options := append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.ExecPath(need(t, "chromium")), chromedp.DisableGPU, chromedp.WindowSize(1280, 900),
+		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-lcd-text", true),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")) // the page works offline
+	ctx, release := chromedp.NewExecAllocator(context.Background(), options...)
+	ctx, closeTab := chromedp.NewContext(ctx)
+	b := &browser{TB: t, ctx: ctx}
+	messages := chromedp.Console(ctx)
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for m, err := range messages {
+			if err != nil {
+				return
+			}
+			b.mu.Lock()
+			b.console = append(b.console, m.Text)
+			b.mu.Unlock()
+		}
+	})
+	t.Cleanup(func() {
+		closeTab()
+		release()
+		reading.Wait()
+		if left := b.takeConsole(); left != "" {
+			t.Errorf("the console has:\n%s", left)
+		}
+	})
+	return b
+}
+
+func (b *browser) takeConsole() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	text := strings.Join(b.console, "\n")
+	b.console = nil
+	return text
+}
+
+func run[T any](b *browser, action chromedp.Action[T]) T {
+	b.Helper()
+	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	defer cancel()
+	v, err := chromedp.Run(ctx, action)
+	if err != nil {
+		page, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
+		b.Fatalf("%v; the page shows:\n%s", err, page)
+	}
+	return v
+}
+
+func eval[T any](b *browser, script string) T {
+	b.Helper()
+	return run(b, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
+}
+
+// open leaves the page again before the cleanup of its server.
+func (b *browser) open(url string) {
+	b.Helper()
+	run(b, chromedp.Navigate(url))
+	b.Cleanup(b.leave)
+}
+
+func (b *browser) leave() { b.Helper(); run(b, chromedp.Navigate("about:blank")) }
+
+func (b *browser) press(keys string) { b.Helper(); run(b, chromedp.KeyEvent(keys)) }
+
+func (b *browser) text(selector string) string {
+	b.Helper()
+	return eval[string](b, fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector))
+}
+
+// await waits until an element shows all texts. One that begins with ! must be absent.
+func (b *browser) await(selector string, texts ...string) time.Duration {
+	b.Helper()
+	return rig.Await(b, patience, func() error { return shows(selector, b.text(selector), texts) })
+}
+
+func shows(where, got string, texts []string) error {
+	for _, text := range texts {
+		if want, absent := strings.CutPrefix(text, "!"); strings.Contains(got, want) == absent {
+			return fmt.Errorf("want %q in %s:\n%s", text, where, got)
+		}
+	}
+	return nil
+}
+
+// click moves the mouse to the button whose label or text begins so, below the element with an
+// id or a tag name, and clicks. It tries again if the page has moved in between.
+func (b *browser) click(within, label string) {
+	b.Helper()
+	find := fmt.Sprintf(`[...document.querySelectorAll(%q)].find((e) => (e.ariaLabel ?? e.innerText).startsWith(%q))`, within+" button", label)
+	rig.Await(b, patience, func() error {
+		at := eval[[]float64](b, `(() => {
+			const button = `+find+`;
+			if (!button) return [];
+			window.hit = false;
+			addEventListener('click', (e) => { if (!(window.hit = button.contains(e.target))) e.stopPropagation(); }, { capture: true, once: true });
+			button.scrollIntoView({ block: 'center' });
+			const box = button.getBoundingClientRect();
+			return [box.x + box.width / 2, box.y + box.height / 2];
+		})()`)
+		if len(at) == 2 {
+			if run(b, chromedp.MouseClickXY(at[0], at[1])); eval[bool](b, "window.hit") {
+				return nil
+			}
+		}
+		return fmt.Errorf("no button %q in %s:\n%s", label, within, b.text(within))
+	})
+}
+
+func (b *browser) scheme(name string) {
+	b.Helper()
+	params := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: name}}}
+	if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, params); err != nil {
+		b.Fatal(err)
+	}
+}

@@ -1,0 +1,63 @@
+package dashboard
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+)
+
+var (
+	screenshots = flag.String("screenshots", "", "draw the pictures of the page into this directory")
+	history     = flag.Duration("history", 3*time.Minute, "how long the mesh runs before the pictures, to fill the charts")
+)
+
+const maxPicture = 150_000
+
+func TestScreenshots(t *testing.T) {
+	if *screenshots == "" {
+		t.Skip("make screenshots asks for it")
+	}
+	r := rig.New(t, 3)
+	for i, h := range r.Hosts {
+		h.Flags = []string{"--labels", "zone=" + []string{"cellar", "office", "attic"}[i]}
+	}
+	r.Start()
+	awaitVoters(t, r)
+	h1, serve := r.Hosts[0], "exec "+need(t, "/usr/bin/python3")+" -m http.server $PORT_HTTP"
+	const http = "port \"http\" {}\ncheck \"http\" {}"
+	apply(h1, app("shop", 3, serve, http)+app("search", 4, serve, http)+app("db", 1, goodScript, "port \"pg\" { service = 5432 }\nvolume \"data\" {}")+
+		app("mailer", 2, "while :; do head -c 1000000 /dev/urandom | sha256sum; sleep 1; done", ""))
+	time.Sleep(*history)
+	apply(h1, app("shop", 3, "echo shop 2.4.0 is starting; echo reading shop.toml; echo 'Error: DATABASE_URL is not set' >&2; exit 1", http), "--detach")
+
+	b := newBrowser(t)
+	run(b, chromedp.EmulateViewport(1180, 930))
+	b.open(startUI(t, at(h1.Socket()), "--write").url)
+	b.await("#troubles", "is held", "reading shop.toml")
+	b.await("#apps", " %")
+	draw := func(name string) {
+		b.scheme(name)
+		eval[bool](b, "scrollTo(0, 0), document.activeElement.blur(), true")
+		picture := run(b, chromedp.CaptureScreenshot())
+		if len(picture) > maxPicture {
+			t.Errorf("the %s picture has %d bytes, want at most %d", name, len(picture), maxPicture)
+		}
+		if err := os.WriteFile(filepath.Join(*screenshots, "page-"+name+".png"), picture, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	draw("light")
+	b.click("#troubles", "Roll back")
+	b.click("#troubles", "Yes")
+	b.await("#troubles", "All 4 apps are well. Losing")
+	apply(h1, app("shop", 4, serve, http))
+	b.click("#hosts", status(t, h1, "db").Copies[0].Host+": What if")
+	b.await(".whatif", "would move")
+	draw("dark")
+}
