@@ -1,6 +1,7 @@
 package web
 
 import (
+	"compress/gzip"
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
@@ -31,11 +32,12 @@ func (a *agentCalls) whatIf(w http.ResponseWriter, r *http.Request) {
 
 // output streams the last lines of a copy, and then each new one.
 func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
-	send := stream(w)
+	out := newStream(w)
+	defer out.Close()
 	err := watch.Output(r.Context(), a.client, r.FormValue("target"), url.Values{"follow": {"true"}, "tail": {"200"}},
-		func(lines []watch.OutputLine) bool { return send(lines) })
+		func(lines []watch.OutputLine) bool { return out.send(lines) })
 	if err != nil {
-		send([]watch.OutputLine{{Text: err.Error(), Error: true}})
+		out.send([]watch.OutputLine{{Text: err.Error(), Error: true}})
 	}
 }
 
@@ -62,10 +64,22 @@ func answer(w http.ResponseWriter, v any, err error) {
 	api.WriteJSON(w, http.StatusOK, v)
 }
 
-// stream begins an answer of one JSON value a line. send reports whether the browser still reads.
-func stream(w http.ResponseWriter) (send func(any) bool) {
+// stream is an answer of one JSON value a line. It is always compressed, to a tenth: every
+// browser accepts that, and the page's port may be forwarded over a slow link.
+type stream struct {
+	*gzip.Writer
+	control *http.ResponseController
+}
+
+func newStream(w http.ResponseWriter) stream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	control := http.NewResponseController(w)
-	_ = control.Flush() // a failure shows in send
-	return func(v any) bool { return json.NewEncoder(w).Encode(v) == nil && control.Flush() == nil }
+	w.Header().Set("Content-Encoding", "gzip")
+	s := stream{gzip.NewWriter(w), http.NewResponseController(w)}
+	_ = s.control.Flush() // a failure shows in send
+	return s
+}
+
+// send reports whether the browser still reads.
+func (s stream) send(v any) bool {
+	return json.NewEncoder(s).Encode(v) == nil && s.Flush() == nil && s.control.Flush() == nil
 }

@@ -88,13 +88,15 @@ func (f *feed) publish(o *overview.Overview) {
 func (f *feed) serve(w http.ResponseWriter, r *http.Request) {
 	f.count(1)
 	defer f.count(-1)
-	send, has := stream(w), &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
+	out := newStream(w)
+	defer out.Close()
+	has := &pageState{write: f.write, app: r.FormValue("app"), host: r.FormValue("host")}
 	for {
 		f.mu.Lock()
 		current, changed := f.current, f.changed
 		f.mu.Unlock()
 		if current != nil {
-			if u, news := has.update(current); news && !send(u) {
+			if u, news := has.update(current); news && !out.send(u) {
 				return
 			}
 		}

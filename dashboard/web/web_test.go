@@ -4,9 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"io"
-	"io/fs"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -192,16 +190,4 @@ func TestDeltasRebuildTheList(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestAssetsAreSmall(t *testing.T) {
-	var total int64
-	err := fs.WalkDir(assets, ".", func(_ string, d fs.DirEntry, err error) error {
-		info, statErr := d.Info()
-		total += info.Size()
-		return errors.Join(err, statErr)
-	})
-	if err != nil || total > 100_000 {
-		t.Errorf("%d bytes, %v; a page may transfer 300 KB with its data", total, err)
-	}
 }

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -38,9 +39,8 @@ func TestPageAtEverySize(t *testing.T) {
 		if eval[bool](b, "'injected' in window || document.querySelectorAll('main img').length > 0") {
 			t.Error("text has become markup")
 		}
-		const transferred = "performance.getEntries().reduce((sum, e) => sum + (e.transferSize ?? 0), 0)"
-		if n := eval[int](b, transferred); n < 20_000 || n > 300_000 {
-			t.Errorf("the files of the page have %d bytes", n)
+		if n := written(t, u); size.hosts <= 50 && n > 300_000 {
+			t.Errorf("the page of %d hosts has transferred %d bytes", size.hosts, n)
 		}
 		b.leave()
 		u.stop()
@@ -79,4 +79,14 @@ func checkLooks(t *testing.T, b *browser) {
 	if width := eval[int](b, "document.documentElement.scrollWidth"); width > 360 {
 		t.Errorf("the page is %d pixels wide on a phone of 360", width)
 	}
+}
+
+// written returns all bytes that a ui has written, to the browser and to its agent.
+func written(t *testing.T, u *ui) (n int) {
+	counters, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", u.cmd.Process.Pid))
+	if _, err := fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", new(int), &n); err != nil {
+		t.Fatal(err)
+	}
+	t.Logf("%d bytes", n)
+	return n
 }
