@@ -94,7 +94,7 @@ var house = map[string]room{
 
 	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
 	"dashboard/watch":    {may: []string{"agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
-	"dashboard/web":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
+	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
 	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause"}, why: "a client of the API and a shell around agent"},

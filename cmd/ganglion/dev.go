@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/dashboard/web"
+	"github.com/ganglion-mesh/ganglion/dashboard/webui"
 )
 
 // maxDevHosts bounds a mesh to play with.
@@ -63,7 +63,7 @@ func runDev(ctx context.Context, c *cli, n int) (err error) {
 		t.row(h.name, hostPort("127.0.0.1", h.ports.mesh), hostPort("127.0.0.1", h.ports.nats), h.socket())
 	}
 	c.printTable(t)
-	page, err := c.newPage(web.Config{Client: m.hosts[0].client, Write: true})
+	page, err := c.newPage(webui.Config{Client: m.hosts[0].client, Write: true})
 	if err != nil {
 		return fmt.Errorf("dev: %w", err)
 	}

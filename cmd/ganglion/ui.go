@@ -11,13 +11,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/dashboard/web"
+	"github.com/ganglion-mesh/ganglion/dashboard/webui"
 )
 
 // uiCmd is one ui command.
 type uiCmd struct {
 	cli       *cli
-	page      web.Config
+	page      webui.Config
 	tunnel    sshTunnel
 	noBrowser bool
 }
@@ -91,9 +91,9 @@ func (u *uiCmd) serve(ctx context.Context, client *api.Client) error {
 }
 
 // newPage returns the server of a page that prints each further address.
-func (c *cli) newPage(cfg web.Config) (*web.Server, error) {
+func (c *cli) newPage(cfg webui.Config) (*webui.Server, error) {
 	cfg.Used = func(next string) { fmt.Fprintln(c.errs, "A browser has opened the page. For another one:", next) }
-	return web.New(cfg)
+	return webui.New(cfg)
 }
 
 // openBrowser starts the user's browser, where there is a desktop. The address is already

@@ -1,4 +1,4 @@
-package web
+package webui
 
 import (
 	"crypto/rand"

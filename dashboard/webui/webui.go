@@ -1,7 +1,7 @@
-// Package web serves the page of a mesh on loopback. It is a client of one agent and runs in the
+// Package webui serves the page of a mesh on loopback. It is a client of one agent and runs in the
 // process of the user, so no agent opens a port for it. The browser reaches only the routes in
 // this file, never the agent's whole API.
-package web
+package webui
 
 import (
 	"context"
