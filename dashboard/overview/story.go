@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -99,6 +98,15 @@ var phrases = map[string]phrase{
 	"mesh.missed":         {Warning, "The events of ${decisions} decisions are lost"},
 }
 
+func (p phrase) fill(fields map[string]string) string {
+	parts := strings.Split(p.text, "${")
+	for i := 1; i < len(parts); i++ {
+		key, rest, _ := strings.Cut(parts[i], "}")
+		parts[i] = cmp.Or(fields[key], "?") + rest
+	}
+	return strings.Join(parts, "")
+}
+
 // maxText bounds the bytes of a line's text.
 const maxText = 600
 
@@ -109,7 +117,7 @@ func NewLine(e events.Event) Line {
 	if !ok {
 		p = phrase{Notice, "${it}: ${type}"}
 	}
-	text := os.Expand(p.text, func(key string) string { return cmp.Or(f[key], "?") })
+	text := p.fill(f)
 	if why := cmp.Or(f["reason"], f["error"]); why != "" {
 		text += ": " + why
 	}
