@@ -1,0 +1,208 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// addHost records a name by which other containers reach a service.
+func (p *project) addHost(name string, s *service) {
+	if s != nil && name != "localhost" && !slices.Contains(p.hosts[name], s) {
+		p.hosts[name] = append(p.hosts[name], s)
+	}
+}
+
+// readHostName reads container_name and hostname, which matter only as names of the service.
+func readHostName(s *service, n *node) {
+	if name, ok := s.text(n, n.key); ok {
+		s.project.addHost(name, s)
+		s.leaveOut(n, "")
+	}
+}
+
+func readNetworks(s *service, n *node) {
+	for _, network := range n.entries {
+		for _, alias := range network.get("aliases").list() {
+			s.project.addHost(alias.text, s)
+		}
+	}
+	s.leaveOut(n, "")
+}
+
+// readLinks reads the aliases of links. readDependencies reads the start order that they imply.
+func readLinks(s *service, list *node) {
+	for _, n := range list.list() {
+		if name, alias, ok := strings.Cut(n.text, ":"); ok {
+			s.project.addHost(alias, s.project.named[name])
+		}
+	}
+}
+
+// readDependencies converts depends_on and links to after.
+func readDependencies(s *service) {
+	list := s.source.get("depends_on").list()
+	if len(list) == 1 && len(list[0].entries) > 0 {
+		list = list[0].entries
+	}
+	for _, n := range slices.Concat(list, s.source.get("links").list()) {
+		name, _, _ := strings.Cut(cmp.Or(n.text, n.key), ":")
+		what, other := "the dependency on "+quote(name), s.project.named[name]
+		switch {
+		case s.full():
+			return
+		case other == nil:
+			s.note(n.line, "%s is left out: the file has no such service", what)
+		case slices.Contains(s.app.After, other.app.Name):
+		case other == s, s.needed && other.follows(s, map[*service]bool{}):
+			s.note(n.line, "%s is left out: the services would wait for each other", what)
+		case s.try(n.line, what, func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
+			s.after, other.needed = append(s.after, other), true
+			if c := n.get("condition"); c != nil && c.text == "service_completed_successfully" {
+				other.awaited = true
+			}
+			if r := n.get("restart"); r != nil && r.text != "false" {
+				s.note(r.line, "restart is left out: an update of app %s restarts no other app", other.app.Name)
+			}
+		}
+	}
+}
+
+// follows reports whether s is first, or starts after it.
+func (s *service) follows(first *service, seen map[*service]bool) bool {
+	if seen[s] {
+		return false
+	}
+	seen[s] = true
+	return s == first || slices.ContainsFunc(s.after, func(o *service) bool { return o.follows(first, seen) })
+}
+
+// address is the name of a service in a text.
+type address struct {
+	from, to int // the name and its port in the text
+	host     string
+	port     int  // 0: none
+	url      bool // it follows :// or @
+	scheme   string
+}
+
+// candidate matches a word that may be a host. The groups are scheme, user, host and port.
+var candidate = pattern(`(?:([A-Za-z][\w+.-]{0,30})://)?([^\s/@,=]{0,200}@)?([\w.-]+)(?::([0-9]+))?`)
+
+// addresses finds the names of services in a text, except in paths and in longer words.
+func addresses(p *project, text string) (found []address) {
+	if p.searched += len(text); p.searched > intent.MaxSpec {
+		return nil // Convert refuses the file
+	}
+	for _, m := range candidate().FindAllStringSubmatchIndex(text, -1) {
+		a := address{from: m[6], to: m[1], host: text[m[6]:m[7]], url: m[2] >= 0}
+		if len(p.hosts[a.host]) == 0 {
+			continue
+		}
+		if a.url {
+			a.scheme = strings.ToLower(text[m[2]:m[3]])
+		}
+		if m[8] >= 0 {
+			a.port = portNumber(text[m[8]:m[9]])
+		}
+		a.url = a.url || m[4] >= 0 && a.port > 0
+		begins := a.url || m[0] == 0 || strings.ContainsRune(" \t\n,;=(['\"", rune(text[m[0]-1]))
+		ends := a.to == len(text) || strings.ContainsRune(" \t\n,;)]'\"/?", rune(text[a.to]))
+		if begins && ends && (a.port > 0 || m[8] < 0) {
+			found = append(found, a)
+		}
+	}
+	return found
+}
+
+// schemePorts are the ports that URLs imply.
+var schemePorts = map[string]int{
+	"http": 80, "ws": 80, "postgres": 5432, "postgresql": 5432, "mysql": 3306, "mariadb": 3306,
+	"redis": 6379, "amqp": 5672, "mongodb": 27017, "nats": 4222, "mqtt": 1883,
+}
+
+var (
+	// hostVariable matches the names of variables that hold a host, and captures the part that the
+	// variable for its port shares.
+	hostVariable    = pattern(`(?i)^(.*)(?:HOST|HOSTNAME|SERVER|ADDR|ADDRESS)$`)
+	addressVariable = pattern(`(?i)HOST|SERVER|ADDR|URL|URI|ENDPOINT|BROKER|CONNECT`)
+	// otherVariable matches variables whose value often equals the name of a service by chance.
+	otherVariable = pattern(`(?i)(USER|USERNAME|_NAME|DB|DATABASE|PASS|PASSWORD|PASSWD|TYPE|DRIVER|ENGINE|VENDOR|CLIENT|ADAPTER|CONNECTION)$`)
+	tlsSchemes    = []string{"https", "wss", "rediss", "amqps", "mqtts", "ldaps"}
+)
+
+// linkText replaces the addresses of other services in a text by references. It reports the
+// names that it cannot replace with certainty. what is "command" or the name of a variable.
+func linkText(s *service, line int, what, text string) string {
+	var out strings.Builder
+	done := 0
+	for _, a := range addresses(s.project, text) {
+		owners := s.project.hosts[a.host]
+		other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
+		// "redis:7" may be an image, and a certificate is valid for a name only.
+		certain := len(owners) == 1 && other != s && number > 0 && !slices.Contains(tlsSchemes, a.scheme) &&
+			(a.url || portNamed(other, number) != "" || addressVariable().MatchString(what))
+		if certain {
+			if port := usePort(s, other, line, number); port != "" {
+				out.WriteString(text[done:a.from] + intent.AppRef(other.app.Name).Addr(port))
+				done = a.to
+				continue
+			}
+		}
+		if a.url || a.port > 0 || hostVariable().MatchString(what) || other != s && !otherVariable().MatchString(what) {
+			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write ${app.%s.PORT} with a port of that app", clip(what), quote(a.host), other.app.Name)
+		}
+	}
+	return out.String() + text[done:]
+}
+
+// usePort returns the name of the port at which s reaches other, or "". Containers reach ports that
+// the file does not list, so usePort declares a missing one.
+func usePort(s, other *service, line, number int) string {
+	if name := portNamed(other, number); name != "" {
+		return name
+	}
+	name := addPort(other, line, intent.Port{Static: number}, "")
+	if name != "" {
+		other.note(line, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
+	}
+	return name
+}
+
+// linkEnvironment replaces the addresses of other services in env.
+func linkEnvironment(s *service, env map[string]string, source map[string]variable) {
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		if line := source[name].line; env[name] == source[name].text && !linkHost(s, line, name, env) {
+			env[name] = linkText(s, line, name, env[name])
+		}
+	}
+}
+
+// linkHost converts DB_HOST=db together with DB_PORT, and reports whether it did.
+func linkHost(s *service, line int, name string, env map[string]string) bool {
+	m, owners := hostVariable().FindStringSubmatch(name), s.project.hosts[env[name]]
+	if m == nil || len(owners) != 1 || owners[0] == s {
+		return false
+	}
+	other, portVariable := owners[0], m[1]+"PORT"
+	ref := intent.AppRef(other.app.Name)
+	// PORT without a prefix is usually the port of the program itself.
+	if number := portNumber(env[portVariable]); number > 0 && m[1] != "" {
+		port := usePort(s, other, line, number)
+		if port != "" {
+			env[name], env[portVariable] = ref.Host(port), ref.Port(port)
+		}
+		return port != ""
+	}
+	if len(other.app.Ports) != 1 {
+		return false
+	}
+	for port := range other.app.Ports {
+		env[name] = ref.Host(port)
+		s.note(line, "%s has no variable for its port: pass %s to the program too, because the port differs in ganglion dev and without nftables", clip(name), ref.Port(port))
+	}
+	return true
+}
