@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -21,89 +21,53 @@ import (
 // maxSketch is how many lines of HCL a message may hold.
 const maxSketch = 60
 
-// foreignFile is the error for a YAML file. For a compose file or a Kubernetes manifest it
-// suggests equivalent HCL.
+// foreignFile is the error for a YAML file. It names the command that converts a Compose file, and
+// suggests equivalent HCL for a Kubernetes manifest.
 func foreignFile(name string) error {
 	line := fmt.Sprintf("read intents %s: it is YAML, but intents are written in HCL or Go", name)
 	src, err := readSome(name)
 	if err != nil {
 		return usagef("read intents: %w", err)
 	}
-	apps, what := fromYAML(src)
+	if isCompose(src) {
+		return usagef("%s. %s", line, composeHint(name))
+	}
+	apps := fromYAML(src)
 	if len(apps) == 0 {
 		return usagef("%s: see ganglion apply --help", line)
 	}
 	text, err := hcl.Print(intent.Intents{Apps: apps})
 	if err != nil || bytes.Count(text, []byte("\n")) > maxSketch {
-		return usagef("%s. Write an app for each %s: app \"NAME\" { run { command = [\"/usr/bin/PROGRAM\"] } }", line, what)
+		return usagef("%s. Write an app for each workload: app \"NAME\" { run { command = [\"/usr/bin/PROGRAM\"] } }", line)
 	}
 	return usagef("%s. Begin with this, and put the program that each image starts into command; run.artifact ships files that hosts lack:\n\n%s", line, text)
 }
 
+// readSome reads a file up to just over the size limit of declarations.
 func readSome(name string) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, intent.MaxSpec))
+	return io.ReadAll(io.LimitReader(f, intent.MaxSpec+1))
 }
 
-// fromYAML sketches apps from a compose file or from Kubernetes manifests, and returns
-// that format's word for an app. Other files yield no apps.
-func fromYAML(src []byte) (apps []intent.App, what string) {
+// fromYAML sketches apps from Kubernetes manifests. Other files yield no apps.
+func fromYAML(src []byte) (apps []intent.App) {
 	dec := yaml.NewDecoder(bytes.NewReader(src))
 	for {
-		var doc struct {
-			composeFile `yaml:",inline"`
-			manifest    `yaml:",inline"`
-		}
+		var doc manifest
 		err := dec.Decode(&doc)
 		var partly *yaml.TypeError
 		if errors.Is(err, io.EOF) || err != nil && !errors.As(err, &partly) {
 			break
 		}
-		for _, name := range sortedKeys(doc.Services) {
-			apps, what = append(apps, doc.Services[name].app(name)), "service"
-		}
 		if c := doc.Spec.containers(); len(c) > 0 && doc.Kind != "" {
-			apps, what = append(apps, doc.app(c[0])), "workload"
+			apps = append(apps, doc.app(c[0]))
 		}
 	}
-	return slices.DeleteFunc(apps, func(a intent.App) bool { return a.Validate() != nil }), what
-}
-
-// composeFile is the part of a compose file that is read.
-type composeFile struct {
-	Services map[string]composeService `yaml:"services"`
-}
-
-type composeService struct {
-	Image       string     `yaml:"image"`
-	Command     words      `yaml:"command"`
-	Environment variables  `yaml:"environment"`
-	Ports       []yamlPort `yaml:"ports"`
-	Volumes     []mount    `yaml:"volumes"`
-	Deploy      struct {
-		Replicas int `yaml:"replicas"`
-	} `yaml:"deploy"`
-}
-
-func (s composeService) app(name string) intent.App {
-	a := sketch(name, s.Image, s.Command, s.Environment, s.Ports)
-	for _, m := range s.Volumes {
-		if m == "" {
-			continue
-		}
-		if a.Volumes == nil {
-			a.Volumes = map[string]intent.Volume{}
-		}
-		a.Volumes[nameOf(path.Base(string(m)))] = intent.Volume{Path: string(m)}
-	}
-	if s.Deploy.Replicas > 1 {
-		a.Count = &s.Deploy.Replicas
-	}
-	return a
+	return slices.DeleteFunc(apps, func(a intent.App) bool { return a.Validate() != nil })
 }
 
 // manifest is the part of a Kubernetes manifest that is read.
@@ -128,11 +92,11 @@ type podSpec struct {
 }
 
 type container struct {
-	Image   string     `yaml:"image"`
-	Command words      `yaml:"command"`
-	Args    words      `yaml:"args"`
-	Env     variables  `yaml:"env"`
-	Ports   []yamlPort `yaml:"ports"`
+	Image   string          `yaml:"image"`
+	Command []string        `yaml:"command"`
+	Args    []string        `yaml:"args"`
+	Env     []variable      `yaml:"env"`
+	Ports   []containerPort `yaml:"ports"`
 }
 
 func (s podSpec) containers() []container {
@@ -169,7 +133,7 @@ func nameOf(s string) string {
 
 // sketch builds an app from the fields of a YAML file. A missing command is guessed from
 // the name of the image.
-func sketch(name, image string, command words, env variables, ports []yamlPort) intent.App {
+func sketch(name, image string, command []string, env []variable, ports []containerPort) intent.App {
 	a := intent.App{Name: nameOf(name)}
 	if a.Run.Command = command; len(command) == 0 {
 		program, _, _ := strings.Cut(path.Base(image), ":")
@@ -178,8 +142,12 @@ func sketch(name, image string, command words, env variables, ports []yamlPort) 
 	if program := a.Run.Command[0]; !path.IsAbs(program) { // the path is inside the image, not inside a package
 		a.Run.Command = append([]string{path.Base(program)}, a.Run.Command[1:]...)
 	}
-	a.Run.Env = env
-	for i, p := range ports {
+	a.Run.Env = map[string]string{}
+	for _, v := range env {
+		a.Run.Env[v.Name] = v.Value
+	}
+	for i, port := range ports {
+		p := cmp.Or(port.Host, port.Container)
 		if p == 0 {
 			continue
 		}
@@ -190,87 +158,16 @@ func sketch(name, image string, command words, env variables, ports []yamlPort) 
 		if i > 0 {
 			label = fmt.Sprintf("port-%d", p)
 		}
-		a.Ports[label] = intent.Port{Static: int(p)}
+		a.Ports[label] = intent.Port{Static: p}
 	}
 	return a
 }
 
-// words is a command: a list, or a line for a shell.
-type words []string
+// variable is an entry of env.
+type variable struct{ Name, Value string }
 
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (w *words) UnmarshalYAML(n *yaml.Node) error {
-	if n.Kind == yaml.ScalarNode {
-		if *w = strings.Fields(n.Value); strings.ContainsAny(n.Value, `"'$|&;<>`) {
-			*w = []string{"/bin/sh", "-c", n.Value}
-		}
-		return nil
-	}
-	var list []string
-	err := n.Decode(&list)
-	*w = list
-	return err
-}
-
-// variables are environment variables: a map, KEY=VALUE, or objects with name and value.
-type variables map[string]string
-
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (v *variables) UnmarshalYAML(n *yaml.Node) error {
-	if n.Kind != yaml.SequenceNode {
-		var plain map[string]string
-		err := n.Decode(&plain)
-		*v = plain
-		return err
-	}
-	*v = variables{}
-	for _, e := range n.Content {
-		var named struct{ Name, Value string }
-		if key, value, ok := strings.Cut(e.Value, "="); ok {
-			(*v)[key] = value
-		} else if e.Decode(&named) == nil && named.Name != "" {
-			(*v)[named.Name] = named.Value
-		}
-	}
-	return nil
-}
-
-// yamlPort is the port of the host in "8080:80", published: 8080 or containerPort: 80.
-type yamlPort int
-
-// UnmarshalYAML implements yaml.Unmarshaler. An invalid port becomes 0.
-func (p *yamlPort) UnmarshalYAML(n *yaml.Node) error {
-	text := n.Value
-	if n.Kind == yaml.MappingNode {
-		var named map[string]string
-		if err := n.Decode(&named); err != nil {
-			return err
-		}
-		text = orElse(named["published"], orElse(named["hostPort"], orElse(named["containerPort"], named["target"])))
-	}
-	text, _, _ = strings.Cut(text, "/")
-	parts := strings.Split(text, ":")
-	number, _ := strconv.Atoi(parts[max(0, len(parts)-2)])
-	*p = yamlPort(number)
-	return nil
-}
-
-// mount is the path in the container of "./data:/var/lib/db" or of target: /var/lib/db.
-type mount string
-
-// UnmarshalYAML implements yaml.Unmarshaler. An invalid path becomes empty.
-func (m *mount) UnmarshalYAML(n *yaml.Node) error {
-	parts := strings.Split(n.Value, ":")
-	text := parts[min(1, len(parts)-1)]
-	if n.Kind == yaml.MappingNode {
-		var named struct{ Target string }
-		if err := n.Decode(&named); err != nil {
-			return err
-		}
-		text = named.Target
-	}
-	if path.IsAbs(text) {
-		*m = mount(text)
-	}
-	return nil
+// containerPort is an entry of ports.
+type containerPort struct {
+	Host      int `yaml:"hostPort"`
+	Container int `yaml:"containerPort"`
 }

@@ -70,7 +70,12 @@ func inGroup(words map[string]func([]string) string) func([]string) string {
 	}
 }
 
-func applyHint(words []string) string { return use("apply", "PATH", words) }
+func applyHint(words []string) string {
+	if i := slices.IndexFunc(words, func(w string) bool { return composeName.MatchString(w) }); i >= 0 {
+		return use("compose", "", words[i:i+1]) + " > apps.hcl, then ganglion apply apps.hcl"
+	}
+	return use("apply", "PATH", words)
+}
 
 func removeHint(words []string) string {
 	return use("delete", "APP", words) + ", or for a host " + use("remove", "HOST", words)

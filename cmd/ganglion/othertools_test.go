@@ -107,56 +107,10 @@ func TestAliases(t *testing.T) {
 	}
 }
 
-// TestForeignFiles: a compose file or a manifest gets one message, with equivalent apps that
+// TestForeignFiles: a manifest gets one message, with equivalent apps that
 // can be applied.
 func TestForeignFiles(t *testing.T) {
 	for name, tc := range map[string]struct{ src, line, hcl string }{
-		"compose.yaml": {`
-version: "3"
-services:
-  web:
-    image: ghcr.io/acme/web:1.2
-    command: ["./web", "--port", "80"]
-    ports: ["127.0.0.1:8080:80", "9090:9090/tcp"]
-    environment: { MODE: prod, SIZE: 3 }
-    restart: always
-    deploy: { replicas: 3 }
-  cache:
-    image: redis:7
-    environment: [ "A=b=c", NOTHING ]
-    volumes: [ "./data:/var/lib/redis:rw", { type: bind, source: x, target: /srv/x } ]
-`, "it is YAML, but intents are written in HCL or Go. Begin with this", `app "cache" {
-  run {
-    command = ["redis"]
-    env = {
-      A = "b=c"
-    }
-  }
-  volume "redis" {
-    path = "/var/lib/redis"
-  }
-  volume "x" {
-    path = "/srv/x"
-  }
-}
-
-app "web" {
-  count = 3
-  run {
-    command = ["web", "--port", "80"]
-    env = {
-      MODE = "prod"
-      SIZE = "3"
-    }
-  }
-  port "http" {
-    static = 8080
-  }
-  port "port-9090" {
-    static = 9090
-  }
-}
-`},
 		"web.yml": {`
 apiVersion: apps/v1
 kind: Deployment
@@ -221,18 +175,15 @@ app "night-job" {
 }
 
 func FuzzFromYAML(f *testing.F) {
-	f.Add([]byte("services: { web: { image: x, command: a b, ports: [80, \"1:2\", { target: 3 }], environment: [a=b], deploy: { replicas: 2 } } }"))
 	f.Add([]byte("kind: Pod\nmetadata: { name: a }\nspec: { containers: [{ command: [a], env: [{ name: A, value: b }] }] }\n---\n{}"))
 	f.Fuzz(func(t *testing.T, src []byte) {
-		for _, app := range first(fromYAML(src)) {
+		for _, app := range fromYAML(src) {
 			if err := app.Validate(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	})
 }
-
-func first[A, B any](a A, _ B) A { return a }
 
 // TestFormat: fmt rewrites unformatted HCL, and refuses other files.
 func TestFormat(t *testing.T) {

@@ -28,7 +28,11 @@ func readIntents(ctx context.Context, c *cli, path string) (intent.Intents, erro
 		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
 			return parseIntents("standard input", b)
 		}
-		return judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParseJudged("standard input", b, judge) })
+		in, err := judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParseJudged("standard input", b, judge) })
+		if err != nil && isCompose(b) {
+			return intent.Intents{}, usagef("read intents from standard input: it is YAML, but intents are written in HCL or Go. %s", composeHint("-"))
+		}
+		return in, err
 	}
 	kind, err := kindOf(path)
 	if err != nil {
@@ -94,6 +98,9 @@ func kindOf(path string) (string, error) {
 		return sourceGo, nil
 	case inHCL:
 		return sourceHCL, nil
+	}
+	if file := composeFileIn(path); file != "" {
+		return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it. %s", path, composeHint(file))
 	}
 	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it", path)
 }
