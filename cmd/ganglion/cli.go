@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,7 +36,8 @@ type cli struct {
 	columns   func() int // width of the terminal; nil or 0: there is none
 	typed     []string   // the command line
 
-	client func() *api.Client // of tests; nil: GANGLION_ADDR picks the agent
+	client   func() *api.Client // of tests; nil: GANGLION_ADDR picks the agent
+	patience time.Duration      // of tests; 0: a completion waits for completionWait
 }
 
 // exitError ends the invocation with a code of its own. A nil err prints

@@ -149,7 +149,7 @@ func (i invocation) run(t *testing.T, args ...string) result {
 	defer cancel()
 	var out, errs bytes.Buffer
 	c := &cli{
-		in: strings.NewReader(i.stdin), out: &out, errs: &errs, asks: i.asks,
+		in: strings.NewReader(i.stdin), out: &out, errs: &errs, asks: i.asks, patience: i.limit,
 		env: func(k string) (string, bool) { v, ok := i.env[k]; return v, ok },
 	}
 	code := c.run(ctx, args)

@@ -3,9 +3,12 @@ package main
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // The groups of commands in the help text.
@@ -64,6 +67,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	root.AddCommand(versionCommand(c), releaseCommand(c))
 	addLater(root)
 	addOtherTools(root)
+	addCompletions(c, root)
 	return root
 }
 
@@ -71,6 +75,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 func unknownCommand(cmd *cobra.Command, name string) string {
 	line := fmt.Sprintf("%s: unknown command %q; see %s --help", cmd.CommandPath(), name, cmd.CommandPath())
 	if near := cmd.SuggestionsFor(name); len(near) > 0 {
+		slices.SortStableFunc(near, func(a, b string) int { return intent.Distance(name, a) - intent.Distance(name, b) })
 		line = fmt.Sprintf("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), name, strings.Join(near, " or "))
 	}
 	return line
