@@ -158,8 +158,10 @@ func (m *member) run(ctx context.Context) error {
 		copies: m.copies, services: m.services, data: m.data, stored: m.stored, driver: m.driver,
 		decommission: m.decommission, room: m.events.room, reportNow: m.reportNow, log: m.log,
 	}
+	unlogged := m.events.recorder.Last() + 1
 	parts := []service{
 		{"recorder", m.events.recorder.Run},
+		{"log of events", func(ctx context.Context) error { return m.events.logFrom(ctx, unlogged) }},
 		{"packages", m.cache.packages.Run},
 		{"reflexes", m.reflexes.RunEngine},
 		{"senses", m.reflexes.Run},

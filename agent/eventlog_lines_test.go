@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/events"
+)
+
+// lineWriter passes each line of a log on.
+type lineWriter chan string
+
+func (w lineWriter) Write(b []byte) (int, error) {
+	w <- string(b)
+	return len(b), nil
+}
+
+// TestEventsAreLoggedInPlainWords also checks that a log that nobody reads delays no event.
+func TestEventsAreLoggedInPlainWords(t *testing.T) {
+	recorder, err := events.OpenRecorder(events.RecorderConfig{Dir: t.TempDir(), Host: "h1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer recorder.Close()
+	lines := make(lineWriter)
+	l := &eventLog{recorder: recorder, log: slog.New(slog.NewTextHandler(lines, nil))}
+	web := events.AppSubject("web", "0")
+	l.emit(events.New(web, events.AppStopped{Reason: "before this agent started"}))
+	ctx, cancel := context.WithCancel(t.Context())
+	done, from := make(chan error), recorder.Last()+1
+	go func() { done <- l.logFrom(ctx, from) }()
+
+	var want []string
+	for _, tc := range []struct {
+		subject string
+		data    events.Payload
+		line    string
+	}{
+		{events.HostSubject("h2"), events.HostJoined{}, `INFO msg="host h2 joined the mesh"`},
+		{events.HostSubject("h2"), events.HostVitals{}, ""},
+		{web, events.AppStarted{Pid: 7, Version: "v1"}, `INFO msg="web/0 started: version v1, pid 7"`},
+		{web, events.AppExited{Signal: "SIGKILL", RanMS: 1500}, `WARN msg="web/0 ended after 1.5s: SIGKILL"`},
+		{web, events.AppRestarted{Pid: 8}, `INFO msg="web/0 was restarted: pid 8"`},
+		{web, events.AppExited{Code: new(0), RanMS: 2}, `INFO msg="web/0 exited with code 0 after 2ms"`},
+		{web, events.AppNeedsHuman{Reason: "\x1b[2J\n" + strings.Repeat("x", 999)}, `WARN msg="web/0 keeps failing: \x1b[2J\n` + strings.Repeat("x", 295) + `"`},
+		{web, events.AppStopped{Reason: "stopped; start it with: ganglion start web/0"}, `INFO msg="web/0 was stopped"`},
+		{web, events.AppMoved{From: "h2", To: "h3", Reason: "host h2 is lost"}, `INFO msg="web/0 moved from h2 to h3: host h2 is lost"`},
+		{events.RolloutSubject("web"), events.RolloutRolledback{To: "v1"}, `WARN msg="app web was rolled back to version v1"`},
+	} {
+		if l.emit(events.New(tc.subject, tc.data)); tc.line != "" {
+			want = append(want, tc.line)
+		}
+	}
+	for _, line := range want {
+		if got := <-lines; !strings.HasSuffix(got, " level="+line+"\n") {
+			t.Errorf("got %swant %s", got, line)
+		}
+	}
+	cancel()
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
