@@ -3,10 +3,13 @@ package consensus
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"log/slog"
+	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -62,9 +65,28 @@ func slogLevel(l hclog.Level) slog.Level {
 	}
 }
 
+// routine reports whether a message of raft is of use only for debugging. Most of its warnings are
+// normal steps of an election or of a server that catches up. Of the errors about a peer that is
+// off, the failed heartbeat is enough.
+func routine(level hclog.Level, msg string, args []any) bool {
+	switch msg {
+	case "failed to contact quorum of nodes, stepping down", "failed to append entry", "failed to get log entry":
+		return false
+	case "failed to appendEntries to", "failed to pipeline appendEntries", "failed to start pipeline replication to":
+		return true
+	}
+	return level == hclog.Warn || slices.ContainsFunc(args, func(a any) bool {
+		err, ok := a.(error)
+		return ok && errors.Is(err, net.ErrClosed) // this agent is shutting down
+	})
+}
+
 // Log writes one message.
 func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)
+	if routine(level, msg, args) {
+		to = slog.LevelDebug
+	}
 	if !l.to.Enabled(context.Background(), to) {
 		return
 	}

@@ -72,7 +72,7 @@ func (n *Node) Tend(ctx context.Context, candidates []Candidate) (VoterPlan, err
 	}
 	n.tending.step = Step{}
 	plan.Done = true
-	n.log.Info("consensus: voters changed", "step", plan.Step.Kind, "servers", plan.Step.Servers, "why", plan.Step.Why)
+	n.log.Debug("consensus: voters changed", "step", plan.Step.Kind, "servers", plan.Step.Servers, "why", plan.Step.Why)
 	return plan, nil
 }
 
