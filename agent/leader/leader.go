@@ -218,7 +218,8 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.publisher.suspects(obs, state.Revision())
 	d := topology.Decide(state, obs)
 	l.updateGate(d.GateShut, d.Calm, now)
-	if before := l.last.Swap(&d); d.Held != "" && (before == nil || before.Held != d.Held) {
+	// Every new leader holds until the hosts have reported, which needs no warning.
+	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)
 	}
 	again, through := l.proposer.propose(d.Commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {

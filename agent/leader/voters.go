@@ -3,7 +3,9 @@ package leader
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -62,13 +64,14 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	plan, err := node.Tend(tctx, k.candidates(state, now))
+	candidates := k.candidates(state, now)
+	plan, err := node.Tend(tctx, candidates)
 	if err != nil {
 		k.log.Warn("tend voters", "error", err)
 		return
 	}
 	if plan.Done {
-		k.log.Info("voters changed", "step", plan.Step.Kind, "why", plan.Step.Why, "target", plan.Target)
+		k.log.Info("voters changed", "step", plan.Step.Kind, "hosts", hostsOf(plan.Step.Servers, candidates), "why", plan.Step.Why, "target", plan.Target)
 		k.next = now
 	}
 	for _, host := range plan.Start {
@@ -77,6 +80,17 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	for _, host := range plan.Stop {
 		k.ask(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
 	}
+}
+
+// hostsOf names the hosts of Raft servers. A server without a host keeps its id.
+func hostsOf(servers []string, candidates []consensus.Candidate) string {
+	names := slices.Clone(servers)
+	for _, c := range candidates {
+		if i := slices.Index(servers, c.ID); i >= 0 {
+			names[i] = c.Host
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 // candidates lists every host of the roster that may carry a voter.
