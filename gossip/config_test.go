@@ -89,6 +89,8 @@ func TestLogLevels(t *testing.T) {
 	l.Printf("[WARN] serf: odd")
 	l.Printf("[INFO] serf: fine")
 	l.Printf("[DEBUG] serf: dull")
+	l.Printf("[WARN] serf: Shutdown without a Leave, which is fine")
+	l.Printf("[ERR] memberlist: got %s, which is dull", strings.Repeat("x", 1000))
 	got := out.String()
 	if !strings.Contains(got, `level=WARN msg="memberlist: broken"`) || !strings.Contains(got, `level=INFO msg="serf: odd"`) ||
 		strings.Contains(got, "fine") || strings.Contains(got, "dull") {

@@ -3,9 +3,9 @@ package gossip
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 )
@@ -21,9 +21,12 @@ const (
 // caller of Answers learns the same once.
 const udpFailed = "UDP probes failed"
 
+// noLeave is serf's warning at each stop of an agent, whose host stays a member on purpose.
+const noLeave = "Shutdown without a Leave"
+
 // logBridge turns the "[LEVEL] component: text" lines of serf and memberlist into
 // slog records, a level lower than they rate themselves: each lost packet is an error to
-// them. It drops lines that repeat themselves.
+// them. It drops lines that repeat themselves, and cuts those that quote a stray packet.
 type logBridge struct {
 	log *slog.Logger
 
@@ -42,13 +45,13 @@ func (b *logBridge) Write(line []byte) (int, error) {
 			level, rest = l, after
 		}
 	}
-	if bytes.Contains(line, []byte(udpFailed)) {
+	if bytes.Contains(line, []byte(udpFailed)) || bytes.Contains(line, []byte(noLeave)) {
 		level = slog.LevelDebug
 	}
 	if !b.log.Enabled(context.Background(), level) {
 		return len(line), nil
 	}
-	if text := strings.TrimSpace(string(rest)); level == slog.LevelDebug || b.news(text, time.Now()) {
+	if text := fmt.Sprintf("%.300s", bytes.TrimSpace(rest)); level == slog.LevelDebug || b.news(text, time.Now()) {
 		b.log.Log(context.Background(), level, text)
 	}
 	return len(line), nil
