@@ -82,6 +82,10 @@ type Publisher struct {
 	retarget  atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
 }
 
+// quietAttempts is how often a publisher finds no server before it warns: for 4 to 15 s by
+// default. An agent that has just started knows none yet.
+const quietAttempts = 5
+
 // errRetarget ends a round early because Reconnect was called.
 var errRetarget = errors.New("reconnecting")
 
@@ -104,7 +108,7 @@ func (p *Publisher) Connected() bool { return p.connected.Load() }
 // Run publishes until ctx ends; it then returns nil. Without a server it waits
 // and tries again for ever; it uses no CPU while there is nothing to send.
 func (p *Publisher) Run(ctx context.Context) error {
-	attempt, lastErr := 0, ""
+	attempt, lastErr, quiet := 0, "", quietAttempts
 	for ctx.Err() == nil {
 		round, cancel := context.WithCancelCause(ctx)
 		p.retarget.Store(&cancel)
@@ -113,7 +117,9 @@ func (p *Publisher) Run(ctx context.Context) error {
 		if time.Since(began) > p.cfg.RetryMax || errors.Is(err, errRetarget) {
 			attempt, lastErr = 0, "" // it had worked: any trouble now is a new one
 		}
-		if err.Error() != lastErr && round.Err() == nil {
+		if errors.Is(err, errNoServer) && quiet > 0 {
+			quiet--
+		} else if err.Error() != lastErr && round.Err() == nil {
 			lastErr = err.Error()
 			p.cfg.Logger.Warn("events: not publishing to NATS; events are kept and sent later", "err", err)
 		}
@@ -152,7 +158,11 @@ func (p *Publisher) session(ctx context.Context) error {
 	defer nc.Close()
 	p.connected.Store(true)
 	defer p.connected.Store(false)
-	p.cfg.Logger.Info("events: publishing to NATS", "server", nc.ConnectedUrlRedacted(), "from", p.cursor.seq+1)
+	server := nc.ConnectedUrlRedacted()
+	if nc.Opts.InProcessServer != nil { // the URL is the client's default, and is not used
+		server = "this agent"
+	}
+	p.cfg.Logger.Info("events: publishing to NATS", "server", server, "from", p.cursor.seq+1)
 	pause.For(ctx, p.cfg.Settle)
 	began := time.Now()
 	if err := flush(ctx, nc); err != nil {

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -318,4 +319,25 @@ func TestRewind(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An agent knows no server when it starts. Only a lasting lack of one is worth a warning.
+func TestNoServerIsNoWarningAtFirst(t *testing.T) {
+	var out logs
+	var warned []bool // at each attempt
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p := publisherFor(t, open(t, t.TempDir()), func(c *PublisherConfig) {
+		c.Logger, c.RetryMax = out.logger(), time.Nanosecond
+		c.Servers = func() []string {
+			if warned = append(warned, out.has("not publishing")); len(warned) > 2*quietAttempts {
+				cancel()
+			}
+			return nil
+		}
+	})
+	p.Run(ctx)
+	if warned[1] || !warned[len(warned)-1] {
+		t.Errorf("warned before each attempt: %v", warned)
+	}
 }

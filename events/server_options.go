@@ -117,7 +117,7 @@ func (l *natsLog) Errorf(format string, v ...any) {
 	if strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
 		level = slog.LevelDebug
 	}
-	l.log.Log(context.Background(), level, msg)
+	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // it may quote the bytes of a stray client
 }
 
 // Fatalf implements server.Logger and, unlike most, returns.
