@@ -186,10 +186,20 @@ func TestSetOfWhatIsUnchanged(t *testing.T) {
 }
 
 func TestOneHostRunsAnApp(t *testing.T) {
-	h := startHost(t, "h1", nil)
+	version := "v1.2.3+" + strings.Repeat("x", 600) // more than the gossip tags can hold
+	h := startHost(t, "h1", func(c *Config) { c.Version = version })
 	h.init(t)
 	h.apply(t, sleeper("web", 3))
 	before := h.awaitReady(t, "web", 3)
+	for _, path := range []string{"/v1/hosts", "/v1/local/hosts"} {
+		await(t, 20*time.Second, "the version in "+path, func() error {
+			var hosts []api.Host
+			if err := h.Get(t.Context(), path, nil, &hosts); err != nil || len(hosts) != 1 || hosts[0].Version != version[:48] {
+				return errors.Join(err, errors.New("the version is missing"))
+			}
+			return nil
+		})
+	}
 
 	h.stop(t)
 	h.run(t)

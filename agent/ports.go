@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -38,6 +39,9 @@ func (m *member) openPorts(opened *closers) error {
 	}
 	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.network())
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
+	if m.cfg.Version != "" {
+		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // all tags share 512 bytes
+	}
 	if m.monitor != nil {
 		tags[mesh.TagHTTP] = m.monitor.listener.Addr().String()
 	}

@@ -106,6 +106,9 @@ type Host struct {
 	Labels map[string]string `json:"labels"`
 	Vitals Vitals            `json:"vitals"`
 	Copies int               `json:"copies"`
+	// Version is that of the host's agent. It is empty if that agent, or the one that answers, is of an
+	// earlier release.
+	Version string `json:"version,omitempty"`
 	// Addresses are those that the host has taken over, by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "

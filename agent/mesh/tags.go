@@ -19,6 +19,7 @@ const (
 	TagCluster = "natsc"
 	TagHTTP    = "http"  // where metrics are served, host:port as it is bound
 	TagLevel   = "level" // see topology.Level
+	TagVersion = "v"     // of the agent, for people; agents of earlier releases have none
 	TagTried   = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
 )
 

@@ -81,7 +81,7 @@ func copiesOn(state *topology.State, host string) (n int) {
 
 func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, role string, now time.Time) api.Host {
 	line := api.Host{
-		Name: h.Name, Addr: m.Addr, Status: string(m.Status), Drain: h.Drain, Role: role,
+		Name: h.Name, Addr: m.Addr, Status: string(m.Status), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
 		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: vitalsOf(s.pool, h.Name),
 	}
 	if role == "" {

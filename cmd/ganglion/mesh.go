@@ -232,10 +232,10 @@ func hostsCommand(c *cli) *cobra.Command {
 }
 
 func hostTable(hosts []api.Host, wide bool) *table {
-	t := newTable("HOST", "STATUS", "ROLE", "DRAIN", "COPIES", "CPU", "MEMORY", "DISK", "NOTE")
+	t := newTable("HOST", "STATUS", "ROLE", "DRAIN", "COPIES", "CPU", "MEMORY", "DISK", "VERSION", "NOTE")
 	if wide {
 		t.whole = true
-		t.head = append(slices.Clone(t.head[:8]), "PRESSURE", "AGE", "ADDR", "ADDRESSES", "LABELS", "NOTE")
+		t.head = append(slices.Clone(t.head[:8]), "PRESSURE", "AGE", "ADDR", "ADDRESSES", "LABELS", "VERSION", "NOTE")
 	}
 	for _, h := range hosts {
 		v := h.Vitals
@@ -253,7 +253,7 @@ func hostTable(hosts []api.Host, wide bool) *table {
 			}
 			cells = append(cells, ratio(v.Pressure), age, orDash(h.Addr), addressText(h.Addresses), labelText(h.Labels))
 		}
-		t.row(append(cells, h.Note)...)
+		t.row(append(cells, asTyped(orDash(h.Version)), h.Note)...)
 	}
 	return t
 }
