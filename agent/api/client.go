@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -179,7 +180,11 @@ func (c *Client) lost(method, path string, err error) error {
 	}
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
-		return &Error{Code: CodeInternal, Message: fmt.Sprintf("connect agent %s: %v; %s", c.addr, op.Err, c.hint)}
+		hint := c.hint
+		if op.Net == "unix" && errors.Is(err, fs.ErrPermission) {
+			hint = "use sudo, or join the group ganglion (usermod -aG ganglion USER) and log in again"
+		}
+		return &Error{Code: CodeInternal, Message: fmt.Sprintf("connect agent %s: %v; %s", c.addr, op.Err, hint)}
 	}
 	if method == http.MethodGet {
 		return fmt.Errorf("read %s from agent %s: %w", path, c.addr, err)
