@@ -248,6 +248,7 @@ func artifactListCommand(c *cli) *cobra.Command {
 			return c.printJSON(list)
 		}
 		t := newTable("DIGEST", "NAME", "SIZE", "HOSTS", "SIGNED BY", "APPS")
+		t.whole = f.wide()
 		for _, a := range list {
 			digest, hosts := artifact.Digest(a.Digest).Short(), fmt.Sprint(len(a.Hosts))
 			if f.wide() {

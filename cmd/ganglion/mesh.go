@@ -182,6 +182,7 @@ func meshCommand(c *cli) *cobra.Command {
 			return c.printJSON(m)
 		}
 		t := newTable("MESH", "ID", "REVISION", "LEADER", "VOTERS", "FROZEN")
+		t.whole = f.wide()
 		frozen := "no"
 		if m.Frozen != nil {
 			frozen = fmt.Sprintf("epoch %d", m.Frozen.Epoch)

@@ -69,7 +69,7 @@ func (c *cli) printLine(v any) error {
 type table struct {
 	head  []string
 	rows  [][]string
-	whole bool // reasons are not cut to the width of the terminal
+	whole bool // nothing is cut to the width of the terminal
 }
 
 func newTable(head ...string) *table { return &table{head: head} }
@@ -77,9 +77,9 @@ func newTable(head ...string) *table { return &table{head: head} }
 func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
 
 // write prints the table. paint colours a cell by its content; nil paints nothing. Reasons
-// are cut to columns, unless that is 0.
+// and lists are cut to columns, unless that is 0.
 func (t *table) write(w io.Writer, paint func(string) string, columns int) {
-	lines := append([][]string{t.head}, t.rows...)
+	lines := append([][]string{t.head}, t.fitted(columns)...)
 	width := make([]int, len(t.head))
 	for _, line := range lines {
 		for i, cell := range line {

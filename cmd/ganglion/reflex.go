@@ -53,6 +53,7 @@ the reflexes on this host and their state, and needs no leader.`,
 			return c.printJSON(list)
 		}
 		t := newTable("NAME", "APP", "MODE", "SCOPE", "WHEN", "ACT", "LIMIT", "STAGE")
+		t.whole = f.wide()
 		for _, r := range list {
 			t.row(r.Name, orDash(r.App), r.Mode, r.Scope, cutTo(r.When, 60, f.wide()), cutTo(strings.Join(r.Act, ", "), 40, f.wide()), orDash(r.Limit), cutTo(orDash(oneLine(r.Stage)), 50, f.wide()))
 		}
@@ -212,6 +213,7 @@ func printVars(c *cli, list []api.ReflexVar, wide bool) {
 		head = append(head, "FROM", "MEANING")
 	}
 	t := newTable(head...)
+	t.whole = wide
 	for _, v := range list {
 		values := v.Values
 		if len(values) == 0 {

@@ -56,6 +56,7 @@ const shownBackends = 4
 
 func servicesTable(have api.Services, wide bool) *table {
 	t := newTable("APP", "PORT", "PROTOCOL", "ADDRESS", "COPIES")
+	t.whole = wide
 	for _, s := range have.Services {
 		for _, p := range s.Ports {
 			if p.Former && !wide {
