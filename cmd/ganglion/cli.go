@@ -85,12 +85,18 @@ func (c *cli) run(ctx context.Context, args []string) int {
 }
 
 // plainError returns the text of err for users. It explains the refusal of an older agent
-// that does not know a field.
+// that does not know a field, and says where to look up an unknown name.
 func plainError(err error) string {
 	text := err.Error()
 	if _, field, ok := strings.Cut(text, `read request: json: unknown field "`); ok && isCode(err, api.CodeInvalid) {
 		field, _, _ = strings.Cut(field, `"`)
 		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
+	}
+	switch { // the leader's state machine knows no commands
+	case strings.HasSuffix(text, "there is no such host"):
+		return text + " (ganglion hosts)"
+	case strings.HasSuffix(text, "there is no such app"):
+		return text + " (ganglion status)"
 	}
 	return text
 }
@@ -140,6 +146,9 @@ func (c *cli) confirm(yes bool, what, question string) error {
 func args(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := check(cmd, args); err != nil {
+			if hint := argsHint(cmd, args); hint != "" {
+				return usagef("%s: wrong number of arguments: %s", cmd.CommandPath(), hint)
+			}
 			return usagef("%s: %w; want %s", cmd.CommandPath(), err, cmd.UseLine())
 		}
 		return nil
@@ -149,6 +158,9 @@ func args(check cobra.PositionalArgs) cobra.PositionalArgs {
 // checkName refuses a name that no app or host can have, before it is sent.
 func checkName(what, name string) error {
 	if err := intent.CheckName(name); err != nil {
+		if hint := nameHint(name); hint != "" {
+			return usagef("%s: %.80q is not a name; %s", what, name, hint)
+		}
 		return usagef("%s: %w", what, err)
 	}
 	return nil

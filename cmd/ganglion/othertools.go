@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -34,6 +35,29 @@ var otherWords = map[string]func(words []string) string{
 	"job":       inGroup(jobWords),
 	"rollout":   inGroup(jobWords),
 	"node":      inGroup(nodeWords),
+	"host":      inGroup(nodeWords),
+	"app":       inGroup(jobWords),
+	"service":   inGroup(jobWords),
+	"stack":     inGroup(jobWords),
+	"apps":      statusHint,
+
+	"swarm":  always("ganglion init on the first host, and the ganglion join that it prints on the others"),
+	"info":   always("ganglion mesh or ganglion hosts"),
+	"images": always("ganglion artifact list for packages; there are no images"),
+	"build":  always(noImages),
+	"pull":   always(noImages),
+	"update": always("ganglion apply PATH with the changed file"),
+	"backup": always("ganglion snapshot save FILE, which holds the declarations but no data of apps"),
+	"edit": func(w []string) string {
+		return use("show", "APP", w) + " > app.hcl, edit the file, then ganglion apply app.hcl"
+	},
+	"check":  validateHint,
+	"lint":   validateHint,
+	"ssh":    shellHint,
+	"attach": shellHint,
+	"port-forward": func(w []string) string {
+		return use("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there: copies use the network of their hosts"
+	},
 }
 
 // jobWords are the subcommands of "job" in Nomad and of "rollout" in Kubernetes.
@@ -41,8 +65,13 @@ var jobWords = map[string]func([]string) string{
 	"":         func([]string) string { return "ganglion apply PATH, or ganglion status" },
 	"run":      applyHint,
 	"plan":     func(w []string) string { return use("plan", "PATH", w) },
-	"validate": func(w []string) string { return use("validate", "PATH", w) },
-	"status":   func(w []string) string { return use("status", "", w) },
+	"deploy":   applyHint,
+	"validate": validateHint,
+	"status":   statusHint,
+	"list":     statusHint,
+	"ls":       statusHint,
+	"ps":       statusHint,
+	"logs":     func(w []string) string { return use("logs", "APP", w) },
 	"inspect":  inspectHint,
 	"history":  func(w []string) string { return use("history", "APP", w) },
 	"stop":     func(w []string) string { return use("stop", "APP", w) },
@@ -75,6 +104,18 @@ func applyHint(words []string) string {
 		return use("compose", "", words[i:i+1]) + " > apps.hcl, then ganglion apply apps.hcl"
 	}
 	return use("apply", "PATH", words)
+}
+
+const noImages = "a program of the hosts in run.command, or ship yours with run.artifact; there are no images"
+
+func always(hint string) func([]string) string { return func([]string) string { return hint } }
+
+func statusHint(words []string) string { return use("status", "", words) }
+
+func validateHint(words []string) string { return use("validate", "PATH", words) }
+
+func shellHint(words []string) string {
+	return use("exec -it", "APP", words[:min(1, len(words))]) + " -- sh"
 }
 
 func removeHint(words []string) string {
@@ -147,7 +188,8 @@ func addOtherTools(root *cobra.Command) {
 func (c *cli) flagError(cmd *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) {
-		if hint := flagHint(cmd.Name(), unknown.GetSpecifiedName(), c.typed); hint != "" {
+		flag, words := unknown.GetSpecifiedName(), names(c.typed)
+		if hint := cmp.Or(flagHint(cmd.Name(), flag, c.typed), ownFlagHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
 	}

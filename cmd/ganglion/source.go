@@ -68,6 +68,9 @@ const (
 func kindOf(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
+		if _, other := os.Stat(path + ".hcl"); other == nil {
+			return "", fmt.Errorf("read intents: %w; did you mean %s?", err, asTyped(path+".hcl"))
+		}
 		return "", fmt.Errorf("read intents: %w", err)
 	}
 	if !info.IsDir() {
