@@ -1,9 +1,17 @@
 package dashboard
 
 import (
+	"bytes"
+	"cmp"
 	"flag"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -41,10 +49,10 @@ func TestScreenshots(t *testing.T) {
 	b.open(startUI(t, at(h1.Socket()), "--write").url)
 	b.await("#troubles", "is held", "reading shop.toml")
 	b.await("#apps", " %")
-	draw := func(name string) {
+	shoot := func(name string) {
 		b.scheme(name)
 		eval[bool](b, "scrollTo(0, 0), document.activeElement.blur(), true")
-		picture := run(b, chromedp.CaptureScreenshot())
+		picture := paletted(t, run(b, chromedp.CaptureScreenshot()))
 		if len(picture) > maxPicture {
 			t.Errorf("the %s picture has %d bytes, want at most %d", name, len(picture), maxPicture)
 		}
@@ -52,12 +60,39 @@ func TestScreenshots(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	draw("light")
+	shoot("light")
 	b.click("#troubles", "Roll back")
 	b.click("#troubles", "Yes")
 	b.await("#troubles", "All 4 apps are well. Losing")
 	apply(h1, app("shop", 4, serve, http))
 	b.click("#hosts", status(t, h1, "db").Copies[0].Host+": What if")
 	b.await(".whatif", "would move")
-	draw("dark")
+	shoot("dark")
+}
+
+// paletted returns a PNG with its 256 most frequent colours, at a third of the size.
+func paletted(t *testing.T, picture []byte) []byte {
+	from, err := png.Decode(bytes.NewReader(picture))
+	if err != nil {
+		t.Fatal(err)
+	}
+	box, counts := from.Bounds(), map[color.Color]int{}
+	for i := range box.Dx() * box.Dy() {
+		counts[from.At(i%box.Dx(), i/box.Dx())]++
+	}
+	var palette color.Palette
+	taken := map[[3]uint32]bool{} // one of each group of similar colours
+	for _, c := range slices.SortedFunc(maps.Keys(counts), func(a, b color.Color) int { return cmp.Compare(counts[b], counts[a]) }) {
+		r, g, b, _ := c.RGBA()
+		if group := [3]uint32{r >> 11, g >> 11, b >> 11}; !taken[group] && len(palette) < 256 {
+			palette, taken[group] = append(palette, c), true
+		}
+	}
+	to := image.NewPaletted(box, palette)
+	draw.Draw(to, box, from, box.Min, draw.Src)
+	var out bytes.Buffer
+	if err := (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, to); err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes()
 }
