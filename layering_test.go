@@ -44,6 +44,7 @@ var house = map[string]room{
 	"internal/mutanttest":          {why: "puts bugs into source for tests to catch; knows no package"},
 	"internal/pid1":                {why: "a connection to systemd, for whoever needs one; knows nobody"},
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
+	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
 	"internal/clip":                {why: "shortens text; imports nothing"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
 	"internal/pause":               {why: "waits; knows nobody"},
@@ -93,7 +94,7 @@ var house = map[string]room{
 	"agent/addresses":         {may: []string{"consensus/topology", "reflexes", "workload/vip"}, why: "keeps addresses under leases: who grants and renews those, and where it is noted, is not its business"},
 	"agent/leases":            {may: []string{"consensus/topology"}, pure: true, why: "leases are stepped in virtual time, on clocks that differ"},
 
-	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
+	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent", "internal/eventtext"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
 	"dashboard/watch":    {may: []string{"agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},

@@ -38,16 +38,16 @@ func TestEventsAreLoggedInPlainWords(t *testing.T) {
 		data    events.Payload
 		line    string
 	}{
-		{events.HostSubject("h2"), events.HostJoined{}, `INFO msg="host h2 joined the mesh"`},
+		{events.HostSubject("h2"), events.HostJoined{}, `INFO msg="Host h2 joined"`},
 		{events.HostSubject("h2"), events.HostVitals{}, ""},
-		{web, events.AppStarted{Pid: 7, Version: "v1"}, `INFO msg="web/0 started: version v1, pid 7"`},
-		{web, events.AppExited{Signal: "SIGKILL", RanMS: 1500}, `WARN msg="web/0 ended after 1.5s: SIGKILL"`},
-		{web, events.AppRestarted{Pid: 8}, `INFO msg="web/0 was restarted: pid 8"`},
-		{web, events.AppExited{Code: new(0), RanMS: 2}, `INFO msg="web/0 exited with code 0 after 2ms"`},
-		{web, events.AppNeedsHuman{Reason: "\x1b[2J\n" + strings.Repeat("x", 999)}, `WARN msg="web/0 keeps failing: \x1b[2J\n` + strings.Repeat("x", 295) + `"`},
-		{web, events.AppStopped{Reason: "stopped; start it with: ganglion start web/0"}, `INFO msg="web/0 was stopped"`},
+		{web, events.AppStarted{Pid: 7, Version: "v1"}, `INFO msg="web/0 started on h1 with version v1, pid 7"`},
+		{web, events.AppExited{Signal: "SIGKILL", RanMS: 1500}, `WARN msg="web/0 on h1 was killed by SIGKILL after 1.5s"`},
+		{web, events.AppRestarted{Pid: 8}, `INFO msg="web/0 was restarted on h1, pid 8"`},
+		{web, events.AppExited{Code: new(0), RanMS: 2}, `INFO msg="web/0 on h1 exited with code 0 after 2ms"`},
+		{web, events.AppNeedsHuman{Reason: "\x1b[2J\n" + strings.Repeat("x", 999)}, `WARN msg="web/0 on h1 needs a person: \x1b[2J ` + strings.Repeat("x", 567) + `…"`},
+		{web, events.AppStopped{Reason: "stopped; start it with: ganglion start web/0"}, `INFO msg="web/0 was stopped on h1"`},
 		{web, events.AppMoved{From: "h2", To: "h3", Reason: "host h2 is lost"}, `INFO msg="web/0 moved from h2 to h3: host h2 is lost"`},
-		{events.RolloutSubject("web"), events.RolloutRolledback{To: "v1"}, `WARN msg="app web was rolled back to version v1"`},
+		{events.RolloutSubject("web"), events.RolloutRolledback{Version: "v2", To: "v1"}, `WARN msg="web was rolled back from version v2 to v1"`},
 	} {
 		if l.emit(events.New(tc.subject, tc.data)); tc.line != "" {
 			want = append(want, tc.line)

@@ -3,7 +3,6 @@ package overview
 import (
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -12,26 +11,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/eventtext"
 )
 
 func event(ago time.Duration, host, kind, subject, data string) events.Event {
 	return events.Event{
 		ID: fmt.Sprint(ago, kind, subject), Source: "/hosts/" + host, Type: events.TypePrefix + kind, Subject: subject,
 		Time: now.Add(-ago), Data: json.RawMessage(data),
-	}
-}
-
-func TestEveryEventHasAPhraseOfItsOwnFields(t *testing.T) {
-	for _, kind := range events.Catalogue() {
-		data := map[string]string{}
-		for field := range reflect.TypeOf(kind.New()).Elem().Fields() {
-			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			data[name] = "x"
-		}
-		text, _ := json.Marshal(data)
-		if l := NewLine(event(0, "h1", kind.Type, "area/name", string(text))); phrases[kind.Type].text == "" || strings.Contains(l.Text, "?") {
-			t.Errorf("%s: %s", kind.Type, l.Text)
-		}
 	}
 }
 
@@ -106,7 +92,7 @@ func FuzzLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind, subject, data string) {
 		NewHistory().Add(event(0, "h1", kind, subject, data))
 		line := NewLine(event(0, "h1", kind, subject, data)).Text
-		if len(line) > maxText+len("….") {
+		if len(line) > eventtext.Max+len("….") {
 			t.Errorf("%d bytes", len(line))
 		}
 		for _, text := range []string{Printable(line), Printable(data)} {

@@ -1,0 +1,152 @@
+// Package eventtext puts events into sentences, for the agent's log and for the dashboard.
+package eventtext
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/events"
+)
+
+// phrases holds the wording of each kind of event. ${key} is a field of the event's data, ${it}
+// its subject, ${here} the host that recorded it, and ${how} the way a process ended. A field
+// named reason or error is appended.
+var phrases = map[string]string{
+	"host.joined":         "Host ${it} joined",
+	"host.suspect":        "Host ${it} is suspect",
+	"host.failed":         "Host ${it} is lost",
+	"host.recovered":      "Host ${it} is back after ${after_ms}",
+	"host.left":           "Host ${it} left",
+	"host.draining":       "Host ${it} is being drained",
+	"host.drained":        "Host ${it} is drained",
+	"host.removed":        "Host ${it} was removed",
+	"host.vitals":         "Host ${it} recorded its vitals",
+	"host.paused":         "Host ${it} did not run for ${gap_ms}",
+	"host.disk_blocked":   "The disk of host ${it} takes no writes",
+	"host.disk_recovered": "The disk of host ${it} takes writes again",
+	"app.placed":          "${it} was placed on ${host}",
+	"app.unplaced":        "${it} has no host",
+	"app.started":         "${it} started on ${here} with version ${version}, pid ${pid}",
+	"app.ready":           "${it} is ready on ${here}",
+	"app.unhealthy":       "${it} on ${here} fails its ${check} check",
+	"app.exited":          "${it} on ${here} ${how} after ${ran_ms}",
+	"app.restarted":       "${it} was restarted on ${here}, pid ${pid}",
+	"app.stopped":         "${it} was stopped on ${here}",
+	"app.moved":           "${it} moved from ${from} to ${to}",
+	"app.fenced":          "${it} was stopped on ${here} because its lease ended",
+	"app.needs_human":     "${it} on ${here} needs a person",
+	"app.after_timeout":   "${it} starts on ${here} without waiting longer for ${apps}",
+	"app.data_removed":    "The data of ${it} was set aside in ${path} on ${here}",
+	"app.exec":            "${by} ran a command beside ${it}: ${command}",
+	"rollout.started":     "The rollout of version ${version} of ${it} began",
+	"rollout.progressed":  "Version ${version} of ${it} runs in ${updated} of ${want} copies",
+	"rollout.done":        "Version ${version} of ${it} is rolled out",
+	"rollout.failed":      "Version ${version} of ${it} failed",
+	"rollout.rolledback":  "${it} was rolled back from version ${version} to ${to}",
+	"rollout.held":        "Version ${version} of ${it} is held",
+	"reflex.fired":        "Reflex ${rule} ran ${action} on ${here}: ${result}",
+	"reflex.observed":     "Reflex ${rule} would have run ${action} on ${here}",
+	"reflex.suppressed":   "Reflex ${rule} could not run ${action} on ${here}",
+	"reflex.cleared":      "The condition of reflex ${rule} ended on ${here}",
+	"reflex.staged":       "Reflex ${rule} entered the stage ${stage}",
+	"reflex.reverted":     "Reflex ${rule} was taken back",
+	"leader.elected":      "Host ${it} became the leader",
+	"leader.lost":         "Host ${it} stopped leading",
+	"intent.applied":      "The mesh took a request for ${kind} ${it}: ${op}",
+	"intent.removed":      "The ${kind} ${it} was deleted",
+	"freeze.frozen":       "Host ${it} is frozen",
+	"freeze.thawed":       "Host ${it} is thawed",
+	"mesh.changed":        "The setting ${setting} was changed",
+	"mesh.missed":         "The events of ${decisions} decisions are lost",
+}
+
+// Max bounds the bytes of a sentence before its ellipsis. A reason may hold output of a copy.
+const Max = 600
+
+// Text is an event in words, and what it is about.
+type Text struct {
+	Sentence string // one line without a full stop; it may hold control characters of users
+	App      string
+	Hosts    []string
+}
+
+// Of puts an event into words. A kind of a later release is named as it is.
+func Of(e events.Event) Text {
+	f, phrase := fieldsOf(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
+	text := fill(phrase, f)
+	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") { // that one only repeats the phrase
+		text += ": " + why
+	}
+	if text = strings.Join(strings.Fields(text), " "); len(text) > Max {
+		text = strings.ToValidUTF8(text[:Max], "") + "…"
+	}
+	t := Text{Sentence: strings.TrimSuffix(text, "."), App: f["app"]}
+	switch area, _, _ := strings.Cut(e.Subject, "/"); area {
+	case "app":
+		t.Hosts = slices.DeleteFunc([]string{f["host"], f["from"], f["to"]}, func(name string) bool { return name == "" })
+		fallthrough
+	case "rollout", "intent":
+		t.App, _, _ = strings.Cut(f["it"], "/")
+	case "host", "leader", "freeze":
+		t.Hosts = []string{f["it"]}
+	}
+	if strings.Contains(phrase, "${here}") {
+		t.Hosts = append(t.Hosts, e.Host())
+	}
+	return t
+}
+
+func fill(phrase string, fields map[string]string) string {
+	parts := strings.Split(phrase, "${")
+	for i := 1; i < len(parts); i++ {
+		key, rest, _ := strings.Cut(parts[i], "}")
+		parts[i] = cmp.Or(fields[key], "?") + rest
+	}
+	return strings.Join(parts, "")
+}
+
+// fieldsOf returns the values that a phrase may name.
+func fieldsOf(e events.Event) map[string]string {
+	var data map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(e.Data))
+	decoder.UseNumber()
+	_ = decoder.Decode(&data) // invalid data has no fields
+	f := make(map[string]string, len(data)+4)
+	for key, value := range data {
+		f[key] = fieldText(key, value)
+	}
+	_, f["it"], _ = strings.Cut(e.Subject, "/")
+	f["here"], f["type"], f["how"] = e.Host(), e.Kind(), "exited"
+	if f["signal"] != "" {
+		f["how"] = "was killed by " + f["signal"]
+	} else if f["code"] != "" {
+		f["how"] = "exited with code " + f["code"]
+	}
+	return f
+}
+
+func fieldText(key string, value any) string {
+	switch v := value.(type) {
+	case nil:
+		return ""
+	case json.Number:
+		if ms, err := v.Int64(); err == nil && strings.HasSuffix(key, "_ms") {
+			if d := time.Duration(ms) * time.Millisecond; d < 10*time.Second {
+				return d.String()
+			}
+			return (time.Duration(ms/1000) * time.Second).String()
+		}
+	case []any:
+		names := make([]string, len(v))
+		for i := range v {
+			names[i] = fmt.Sprint(v[i])
+		}
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprint(value)
+}
