@@ -161,7 +161,7 @@ func fetchSignature(ctx context.Context, client *http.Client, address, ending st
 	if err != nil {
 		return "", err
 	}
-	u.Path, u.RawPath = u.Path+ending, ""
+	u.Path, u.RawPath = u.Path+ending, u.EscapedPath()+ending // %2F must stay escaped
 	ctx, cancel := context.WithTimeout(ctx, originTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
