@@ -70,7 +70,8 @@ func (k Key) ID() string {
 	return minisignID(k.mini.ID())
 }
 
-func minisignID(id uint64) string { return fmt.Sprintf("%016X", id) }
+// minisignID has no leading zeros, as in the output of minisign 0.11.
+func minisignID(id uint64) string { return fmt.Sprintf("%X", id) }
 
 // String is the key as one line, without a comment. Equal keys have equal lines.
 func (k Key) String() string {

@@ -61,6 +61,9 @@ func Parse(b []byte) (Signature, error) {
 	switch {
 	case len(b) > MaxSize:
 		return Signature{}, fmt.Errorf("read signature: it has more than %d bytes", MaxSize)
+	case !utf8.Valid(b) && bytes.HasPrefix(b, []byte("untrusted comment:")):
+		// The mesh stores signatures as text, and the comment is signed.
+		return Signature{}, errors.New("read signature: its comment, by default the name of the signed file, is not UTF-8; sign again with minisign -S -t COMMENT")
 	case !utf8.Valid(b):
 		return Signature{}, errors.New("read signature: it is not text; want the output of minisign or ssh-keygen -Y sign")
 	}
