@@ -31,7 +31,7 @@ type room struct {
 // adding a package is a deliberate decision.
 var house = map[string]room{
 	"intent":         {pure: false, why: "the vocabulary: everyone imports it, it imports nobody; Main does the only input and output"},
-	"intent/hcl":     {may: []string{"intent", "intent/expr"}, why: "a way to write intents, ignorant of what runs them"},
+	"intent/hcl":     {may: []string{"intent", "intent/expr", "internal/textfile"}, why: "a way to write intents, ignorant of what runs them"},
 	"intent/expr":    {may: []string{"intent"}, pure: true, why: "expressions, within the bounds of the vocabulary: topology and reflexes share them"},
 	"intent/compose": {may: []string{"intent", "intent/expr", "intent/hcl"}, pure: true, why: "converts text to text; the caller reads the files"},
 	"intent/cron":    {pure: true, why: "times of schedules alone; the zones it reads are data of the system"},
@@ -46,6 +46,7 @@ var house = map[string]room{
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
 	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
 	"internal/clip":                {why: "shortens text; imports nothing"},
+	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
 	"internal/pause":               {why: "waits; knows nobody"},
 	"internal/durable":             {why: "files that outlive a crash, for whoever keeps some; knows nobody"},
@@ -99,7 +100,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause"}, why: "a client of the API and a shell around agent"},
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause", "internal/textfile"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -109,5 +110,5 @@ func readToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read token_file: %w", err)
 	}
-	return strings.TrimSpace(string(b)), nil
+	return strings.TrimSpace(string(textfile.Decode(b))), nil
 }

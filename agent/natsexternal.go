@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // checkNATS refuses files for an external NATS that cannot be used, and reads the
@@ -45,7 +46,7 @@ func readAuthorities(path string) (*tls.Config, error) {
 		return nil, fmt.Errorf("nats_ca: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(text) {
+	if !pool.AppendCertsFromPEM(textfile.Decode(text)) {
 		return nil, fmt.Errorf("nats_ca %s: it holds no certificate; want a PEM file with those of the authorities", path)
 	}
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil

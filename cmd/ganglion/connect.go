@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -60,7 +61,7 @@ func (c *cli) clientTLS(addr string) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("connect agent %s: %s: %w", addr, key, err)
 		}
-		pems[i] = b
+		pems[i] = textfile.Decode(b)
 	}
 	peer, err := peerOfPEM(pems[0])
 	if err != nil {

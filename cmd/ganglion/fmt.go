@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func fmtCommand(c *cli) *cobra.Command {
@@ -63,7 +64,7 @@ func hclFiles(path string) ([]string, error) {
 	}
 	var files []string
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == ".hcl" && !e.IsDir() {
+		if filepath.Ext(e.Name()) == ".hcl" && !e.IsDir() && !textfile.Hidden(e.Name()) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}
@@ -85,7 +86,7 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 		return false, usagef("format: %w", err)
 	}
 	if _, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos); diags.HasErrors() {
-		return false, usagef("format: %s", strings.TrimSpace(diags[0].Error()))
+		return false, usagef("format: %s", strings.TrimSpace(nameCharacter(src, diags)[0].Error()))
 	}
 	text := hclwrite.Format(src)
 	differs = !bytes.Equal(src, text)

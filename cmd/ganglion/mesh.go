@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func initCommand(c *cli) *cobra.Command {
@@ -60,7 +61,7 @@ func joinCommand(c *cli) *cobra.Command {
 			if err != nil {
 				return usagef("join: read token: %w", err)
 			}
-			token = strings.TrimSpace(string(b))
+			token = strings.TrimSpace(string(textfile.Decode(b)))
 		}
 		if token == "" {
 			return usagef("join: no token; say --token T (a member prints one with ganglion token create)")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -166,7 +167,7 @@ func (r *reflexTestCmd) moments(ctx context.Context) ([]reflexes.Moment, error) 
 		case len(b) > maxStory:
 			return nil, usagef("reflex test: the story has more than %d bytes", maxStory)
 		}
-		text = string(b)
+		text = string(textfile.Decode(b))
 	}
 	story, err := reflexes.ParseStory(text)
 	return story, usage(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/zclconf/go-cty/cty/convert"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // defaultConfig is read if it is there.
@@ -44,9 +45,10 @@ func fromFile(path string, named bool) (values, error) {
 // parseConfig reads a configuration file's text. Every fault is reported with its
 // position.
 func parseConfig(path string, src []byte) (values, error) {
+	src = textfile.Decode(src)
 	file, diags := hclparse.NewParser().ParseHCL(src, path)
 	if diags.HasErrors() {
-		return nil, diagnosed(diags)
+		return nil, diagnosed(nameCharacter(src, diags))
 	}
 	attrs, diags := file.Body.JustAttributes()
 	if diags.HasErrors() {
@@ -92,6 +94,17 @@ func unknownKey(name string) string {
 
 func at(r hcl.Range, why string) *hcl.Diagnostic {
 	return &hcl.Diagnostic{Severity: hcl.DiagError, Summary: why, Subject: &r}
+}
+
+// nameCharacter replaces the diagnostics of src by one that names the invalid character, if
+// such a character is the first fault. HCL's own message points at nothing visible.
+func nameCharacter(src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
+	if d := diags[0]; d.Subject != nil && strings.HasPrefix(d.Summary, "Invalid character") {
+		if why := textfile.Unexpected(d.Subject.SliceBytes(src)); why != "" {
+			return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "invalid character", Detail: why, Subject: d.Subject}}
+		}
+	}
+	return diags
 }
 
 // diagnosed makes one error of diagnostics, a line each, in the order of their

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
@@ -44,6 +45,9 @@ func checkedText(from string, r io.Reader) (string, error) {
 	b, err := io.ReadAll(io.LimitReader(r, signature.MaxSize+1))
 	if err != nil {
 		return "", fmt.Errorf("read signature %s: %w", from, err)
+	}
+	if len(b) <= signature.MaxSize {
+		b = textfile.Decode(b)
 	}
 	if _, err := signature.Parse(b); err != nil {
 		return "", fmt.Errorf("%s: %w", from, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
@@ -126,7 +127,7 @@ func keyText(words []string) (string, error) {
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, 64<<10))
-	return string(b), err
+	return string(textfile.Decode(b)), err
 }
 
 func artifactDistrustCommand(c *cli) *cobra.Command {

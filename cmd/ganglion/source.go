@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // readIntents reads the intents in PATH: an HCL file or a directory of them, a directory
@@ -25,6 +26,10 @@ func readIntents(ctx context.Context, c *cli, path string) (intent.Intents, erro
 		if err != nil {
 			return intent.Intents{}, fmt.Errorf("read intents from standard input: %w", err)
 		}
+		if len(b) > intent.MaxIntents {
+			return intent.Intents{}, usagef("read intents from standard input: it has more than %d bytes; split it", intent.MaxIntents)
+		}
+		b = textfile.Decode(b)
 		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
 			return parseIntents("standard input", b)
 		}
@@ -91,6 +96,9 @@ func kindOf(path string) (string, error) {
 	var inHCL, inGo bool
 	for _, e := range entries {
 		name := e.Name()
+		if textfile.Hidden(name) {
+			continue
+		}
 		inHCL = inHCL || !e.IsDir() && strings.HasSuffix(name, ".hcl")
 		inGo = inGo || !e.IsDir() && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
 	}

@@ -13,13 +13,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // Bounds on the input.
 const (
-	maxFile  = intent.MaxSpec // bytes of a file
-	maxFiles = 1000           // of a directory
-	maxDepth = 16             // of brackets and blocks; the vocabulary needs 5
+	maxFile  = intent.MaxIntents // bytes of a file
+	maxFiles = 1000              // of a directory
+	maxDepth = 16                // of brackets and blocks; the vocabulary needs 5
 )
 
 // Parse reads one file of declarations. filename is used in messages only. The intents
@@ -94,7 +95,7 @@ func filesAt(path string) ([]string, error) {
 	}
 	var files []string
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == ".hcl" && !e.IsDir() {
+		if filepath.Ext(e.Name()) == ".hcl" && !e.IsDir() && !textfile.Hidden(e.Name()) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}
@@ -153,6 +154,7 @@ func parse(f *faults, filename string, seen *names) intent.Intents {
 		f.addf(start, "the file has more than %d bytes; split it", maxFile)
 		return intent.Intents{}
 	}
+	f.src = textfile.Decode(f.src)
 	if !plainTokens(f, filename) {
 		return intent.Intents{}
 	}
@@ -274,6 +276,11 @@ func plainTokens(f *faults, filename string) bool {
 		switch t.Type {
 		case hclsyntax.TokenOQuote:
 			quote = t.Range
+		case hclsyntax.TokenInvalid, hclsyntax.TokenBadUTF8:
+			if why := textfile.Unexpected(f.src[t.Range.Start.Byte:]); why != "" {
+				f.addf(t.Range, "%s", why)
+				return false
+			}
 		case hclsyntax.TokenQuotedNewline:
 			// The parser would continue and blame later text.
 			f.addf(quote, "the string that begins here does not end on this line")

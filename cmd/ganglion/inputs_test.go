@@ -1,0 +1,76 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+const (
+	webHCL  = "app \"web\" {\n  run {\n    command = [\"sleep\", \"inf\"]\n  }\n}\n"
+	webJSON = `{"apps":[{"name":"web","run":{"command":["sleep","inf"]}}]}` + "\n"
+)
+
+// fromWindows returns text as Notepad and as PowerShell save it. The text is ASCII.
+func fromWindows(text string) []string {
+	text = strings.ReplaceAll(text, "\n", "\r\n")
+	return []string{"\ufeff" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"}
+}
+
+func TestFilesFromWindows(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "file")
+	for _, text := range append(fromWindows(webHCL), fromWindows(webJSON)...) {
+		if r := (invocation{stdin: text}).run(t, "validate", "-"); r.code != 0 || !strings.Contains(r.out, "1 app") {
+			t.Errorf("intents %q: %+v", text, r)
+		}
+	}
+	for _, text := range fromWindows("name = \"h1\"\n") {
+		if v, err := parseConfig("agent.hcl", []byte(text)); err != nil || v["name"].text != "h1" {
+			t.Errorf("configuration %q: %v, %v", text, v, err)
+		}
+	}
+	for _, text := range fromWindows("RWkey\n") {
+		if got, err := keyText([]string{writeFile(t, file, text)}); err != nil || got != "RWkey\n" {
+			t.Errorf("key %q: %q, %v", text, got, err)
+		}
+	}
+	rule := writeFile(t, filepath.Join(dir, "r.hcl"), "reflex \"r\" {\n when = \"!leader.known\"\n act = [emit(\"x\")]\n}\n")
+	for _, text := range fromWindows("1s host leader.known = false\n") {
+		if r := (invocation{stdin: text}).run(t, "reflex", "test", rule, "--story", "-"); r.code != 0 || !strings.Contains(r.out, "emit") {
+			t.Errorf("story %q: %+v", text, r)
+		}
+	}
+	f := newFakeAgent(t)
+	f.answer("POST /v1/join", api.Errorf(api.CodeRejected, "no"))
+	for _, text := range fromWindows("secret\n") {
+		f.run("join", "h1", "--token-file", writeFile(t, file, text))
+		if _, body := f.request("/v1/join"); !strings.Contains(string(body), `"secret"`) {
+			t.Errorf("token %q: %s", text, body)
+		}
+	}
+}
+
+func TestHiddenFilesDoNotCount(t *testing.T) {
+	dir := t.TempDir()
+	for name, text := range map[string]string{"web.hcl": webHCL, "._web.hcl": "\x00\x05", "._main.go": "\x00\x05"} {
+		writeFile(t, filepath.Join(dir, name), text)
+	}
+	for _, command := range []string{"validate", "fmt"} {
+		if r := (invocation{}).run(t, command, dir); r.code != 0 {
+			t.Errorf("%s: %+v", command, r)
+		}
+	}
+}
+
+func TestUnseenCharacterIsNamed(t *testing.T) {
+	const text, named = "name =\u00a0\"h1\"\n", "U+00A0, a non-breaking space"
+	if _, err := parseConfig("agent.hcl", []byte(text)); err == nil || !strings.Contains(err.Error(), named) {
+		t.Errorf("configuration: %v", err)
+	}
+	if r := (invocation{stdin: text}).run(t, "fmt", "-"); !strings.Contains(r.firstLine(), named) {
+		t.Errorf("fmt: %+v", r)
+	}
+}
