@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"unicode/utf8"
 )
 
 // Mesh collects declarations; see Main.
@@ -100,11 +101,19 @@ func (m *Mesh) problems() []string {
 }
 
 // ParseJSON reads the wire form: the JSON that Main prints. Unknown fields,
-// anything after the value and more than MaxIntents bytes are refused. The
-// result is as written: neither normalized nor validated.
+// anything after the value, more than MaxIntents bytes, text that is not UTF-8 and a
+// zero that would become a default are refused. The result is as written: neither
+// normalized nor validated.
 func ParseJSON(data []byte) (Intents, error) {
 	if len(data) > MaxIntents {
 		return Intents{}, fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
+	}
+	for i := 0; i < len(data); {
+		r, size := utf8.DecodeRune(data[i:])
+		if r == utf8.RuneError && size == 1 {
+			return Intents{}, fmt.Errorf("read intents: the byte 0x%02X is not UTF-8%s; save the file as UTF-8", data[i], lineAndColumn(data[:i]))
+		}
+		i += size
 	}
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
@@ -117,6 +126,9 @@ func ParseJSON(data []byte) (Intents, error) {
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return Intents{}, errors.New("read intents: there is more after the JSON value")
+	}
+	if err := checkZeros(data, in); err != nil {
+		return Intents{}, err
 	}
 	return in, nil
 }
@@ -134,7 +146,11 @@ func position(data []byte, err error) string {
 	default:
 		return ""
 	}
-	before := data[:min(max(offset-1, 0), int64(len(data)))]
+	return lineAndColumn(data[:min(max(offset-1, 0), int64(len(data)))])
+}
+
+// lineAndColumn returns the position that follows before.
+func lineAndColumn(before []byte) string {
 	line := bytes.Count(before, []byte("\n")) + 1
 	column := len(before) - bytes.LastIndexByte(before, '\n')
 	return fmt.Sprintf(" (line %d, column %d)", line, column)

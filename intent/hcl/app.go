@@ -19,7 +19,7 @@ func decodeApp(b top) intent.App {
 	}
 	b.boolean("per_host", &a.PerHost)
 	b.boolean("singleton", &a.Singleton)
-	b.str("schedule", &a.Schedule)
+	b.schedule(&a.Schedule)
 	b.boolean("once", &a.Once)
 	b.strings("after", &a.After)
 	b.span("after_timeout", &a.AfterTimeout)

@@ -70,3 +70,7 @@ func TestOneFileHoldsAWholeApply(t *testing.T) {
 		t.Errorf("%d apps, %v", len(in.Apps), err)
 	}
 }
+
+func TestEmptyScheduleIsRefused(t *testing.T) {
+	refused(t, "app \"a\" {\n schedule = \"\"\n run { command = [\"/a\"] }\n}", "2:13: schedule is empty")
+}

@@ -1,0 +1,61 @@
+package intent
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+// checkZeros refuses the zeros in data that would silently become defaults: the structs cannot
+// distinguish them from omitted fields. in is the decoded data.
+func checkZeros(data []byte, in Intents) error {
+	var written, filled any
+	if err := json.Unmarshal(data, &written); err != nil {
+		return err
+	}
+	if text, err := json.Marshal(in.Normalize()); err == nil {
+		_ = json.Unmarshal(text, &filled) // the output of Marshal
+	}
+	var s scope
+	s.root().zeros("", written, filled)
+	return asError(s.problems)
+}
+
+// zeros compares the value written under key with the same value after Normalize.
+func (f field) zeros(key string, written, filled any) {
+	switch written := written.(type) {
+	case map[string]any:
+		if key == "env" || key == "args" {
+			return // the keys and values are the user's own
+		}
+		fields, _ := filled.(map[string]any)
+		for _, name := range sortedKeys(written) {
+			lower := strings.ToLower(name) // as encoding/json matches names
+			f.key(name).zeros(lower, written[name], fields[lower])
+		}
+	case []any:
+		items, _ := filled.([]any)
+		for i := range min(len(written), len(items)) {
+			f.item(i).zeros("", written[i], items[i])
+		}
+	default:
+		_, isNumber := written.(float64)
+		switch {
+		case key == "schedule" && (written == nil || written == ""):
+			f.fail("is empty; write when the job runs, as in \"0 3 * * *\", or leave it out")
+		case !isZero(written):
+		case isNumber && filled != nil && !isZero(filled):
+			f.fail("zero means the default, %v; write at least 1, or leave it out", filled)
+		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // these two are filled on use
+			f.fail("zero means the default; write 1ms for the shortest, or leave it out")
+		}
+	}
+}
+
+// isZero reports whether a JSON value is the number 0 or a duration of 0.
+func isZero(v any) bool {
+	if text, ok := v.(string); ok {
+		var d Duration
+		return d.UnmarshalText([]byte(text)) == nil && d == 0
+	}
+	return v == 0.0
+}
