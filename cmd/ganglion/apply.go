@@ -61,8 +61,8 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if len(in.Apps)+len(in.Reflexes)+len(in.Senses) == 0 && !a.prune {
-		return usagef("apply %s: it declares nothing", path)
+	if err := checkDeclares("apply", path, in, a.prune); err != nil {
+		return err
 	}
 	packages, err := pack(ctx, a.cli, &in, path)
 	if err != nil {
@@ -126,6 +126,18 @@ func (a *applyCmd) confirmData(ctx context.Context, client *api.Client, req api.
 	}
 	printData(a.cli.errs, preview.Data)
 	return a.cli.confirm(false, "apply", "Remove these apps?")
+}
+
+// checkDeclares refuses intents that declare nothing. With --prune, a file that a failed
+// generator left empty would remove the whole set; an explicit empty list may do that.
+func checkDeclares(what, path string, in intent.Intents, prune bool) error {
+	switch {
+	case len(in.Apps)+len(in.Reflexes)+len(in.Senses) > 0, prune && in.Apps != nil:
+		return nil
+	case prune:
+		return usagef(`%s %s: it declares nothing; to remove the whole set, give {"apps":[]} on standard input`, what, path)
+	}
+	return usagef("%s %s: it declares nothing", what, path)
 }
 
 // checkSet validates --set, which --prune requires.

@@ -227,8 +227,8 @@ func TestDataThatGoesIsNamed(t *testing.T) {
 	}
 	const named = "app old: 120 MB of data on box2, kept until 2026-12-29 in /var/lib/ganglion/removed/old\n" +
 		"app old: its data on box3 is deleted at once: the agent there is of an earlier release\n"
-	file := filepath.Join(t.TempDir(), "empty.hcl")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
+	file := filepath.Join(t.TempDir(), "site.hcl")
+	if err := os.WriteFile(file, []byte(webHCL), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	apply := []string{"apply", file, "--set", "site", "--prune"}

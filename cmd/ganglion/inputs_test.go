@@ -74,3 +74,23 @@ func TestUnseenCharacterIsNamed(t *testing.T) {
 		t.Errorf("fmt: %+v", r)
 	}
 }
+
+func TestEmptyFilePrunesNothing(t *testing.T) {
+	f := newFakeAgent(t)
+	f.answer("POST /v1/apply", api.ApplyResponse{})
+	empty := writeFile(t, filepath.Join(t.TempDir(), "team.hcl"), "")
+	for _, command := range []string{"apply", "plan"} {
+		if r := f.run(command, "--prune", "--set", "team", empty); r.code == 0 || !strings.Contains(r.firstLine(), "it declares nothing") {
+			t.Errorf("%s: %+v", command, r)
+		}
+	}
+	for text, code := range map[string]int{`{}`: exitUsage, `{"apps":[]}`: 0} {
+		i := invocation{stdin: text, env: map[string]string{"GANGLION_ADDR": f.addr}}
+		if r := i.run(t, "apply", "--prune", "--yes", "--set", "team", "-"); r.code != code {
+			t.Errorf("%s: %+v", text, r)
+		}
+	}
+	if n := f.count("/v1/apply"); n != 1 {
+		t.Errorf("applied %d times", n)
+	}
+}

@@ -96,6 +96,11 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 		if req.Intents, err = readIntents(ctx, c, args[0]); err != nil {
 			return preview, err
 		}
+		if req.Prune {
+			if err := checkDeclares("plan", args[0], req.Intents, true); err != nil {
+				return preview, err
+			}
+		}
 		if packages, err = pack(ctx, c, &req.Intents, args[0]); err != nil { // for the digests and the signatures
 			return preview, err
 		}
