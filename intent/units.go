@@ -2,6 +2,7 @@ package intent
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -35,14 +36,40 @@ func (d Duration) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler. It reads Go's durations, and also days,
+// weeks, spaces and the units of systemd: "1d", "1h 30min".
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
+	if err != nil && len(text) <= MaxName {
+		v, err = time.ParseDuration(durationPart.ReplaceAllStringFunc(strings.TrimSpace(string(text)), inGoUnits))
+	}
 	if err != nil {
-		return fmt.Errorf("%s is not a duration such as 500ms, 5s or 2m", quote(string(text)))
+		return fmt.Errorf("%s is not a duration such as 500ms, 5s, 2m or 1d", quote(string(text)))
 	}
 	*d = Duration(v)
 	return nil
+}
+
+var durationPart = regexp.MustCompile(`([0-9.]+)\s*([a-z]+)\s*`)
+
+// inGoUnits rewrites one number and its unit. Days are repeated hours, so that
+// time.ParseDuration does the arithmetic and detects overflow.
+func inGoUnits(part string) string {
+	m := durationPart.FindStringSubmatch(part)
+	number, unit := m[1], m[2]
+	switch unit {
+	case "sec", "second", "seconds":
+		unit = "s"
+	case "min", "minute", "minutes":
+		unit = "m"
+	case "hr", "hour", "hours":
+		unit = "h"
+	case "d", "day", "days":
+		return strings.Repeat(number+"h", 24)
+	case "w", "week", "weeks":
+		return strings.Repeat(number+"h", 7*24)
+	}
+	return number + unit
 }
 
 // Bytes is a size that reads and prints as "256MiB".
@@ -61,6 +88,9 @@ var byteUnits = []struct {
 }{
 	{"TiB", 1 << 40}, {"GiB", GiB}, {"MiB", MiB}, {"KiB", KiB},
 	{"TB", 1e12}, {"GB", 1e9}, {"MB", 1e6}, {"kB", 1e3}, {"B", 1},
+	// These are only read. A single letter is binary, as in systemd and Docker.
+	{"Ti", 1 << 40}, {"Gi", GiB}, {"Mi", MiB}, {"Ki", KiB},
+	{"T", 1 << 40}, {"G", GiB}, {"M", MiB}, {"K", KiB},
 }
 
 func (b Bytes) String() string {
@@ -75,12 +105,13 @@ func (b Bytes) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (b Bytes) MarshalText() ([]byte, error) { return []byte(b.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler. A bare number is in bytes.
+// UnmarshalText implements encoding.TextUnmarshaler. A bare number is in bytes. The case of
+// a unit does not matter.
 func (b *Bytes) UnmarshalText(text []byte) error {
-	s, unit := string(text), Bytes(1)
+	s, unit := strings.TrimSpace(string(text)), Bytes(1)
 	for _, u := range byteUnits {
-		if head, ok := strings.CutSuffix(s, u.suffix); ok {
-			s, unit = head, u.size
+		if n := len(s) - len(u.suffix); n >= 0 && strings.EqualFold(s[n:], u.suffix) {
+			s, unit = s[:n], u.size
 			break
 		}
 	}

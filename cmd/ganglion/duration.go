@@ -2,8 +2,9 @@ package main
 
 import (
 	"errors"
-	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // longDuration is the value of a duration flag that also takes days, as in 1d or 2d12h.
@@ -11,14 +12,9 @@ type longDuration time.Duration
 
 // Set implements pflag.Value.
 func (d *longDuration) Set(s string) error {
-	if days, rest, ok := strings.Cut(s, "d"); ok && strings.Trim(days, "0123456789.") == "" {
-		s = strings.Repeat(days+"h", 24) + rest // ParseDuration adds the parts and detects overflow
-	}
-	v, err := time.ParseDuration(s)
-	if err != nil {
+	if err := (*intent.Duration)(d).UnmarshalText([]byte(s)); err != nil {
 		return errors.New("want a duration such as 10m, 2h or 1d")
 	}
-	*d = longDuration(v)
 	return nil
 }
 

@@ -251,7 +251,7 @@ func TestSinceTakesDays(t *testing.T) {
 			}
 		}
 	}
-	for _, typed := range []string{"d", "-1d", "1day", "1d1d", "999999d"} {
+	for _, typed := range []string{"d", "-1d", "1month", "999999d"} {
 		if got := f.run("events", "--since", typed); got.code != exitUsage {
 			t.Errorf("--since %s: %+v", typed, got)
 		}

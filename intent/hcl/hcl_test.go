@@ -130,7 +130,7 @@ func TestExampleWithEachLineBroken(t *testing.T) {
 		{17, `  check "tcp" {`, `18:13: checks[0].path: a path is for http checks`},
 		{18, `    path = "healthz"`, `18:12: checks[0].path: "healthz" is not the path of a request`},
 		{18, `    port = "https"`, `18:12: checks[0].port: "https" is not a port of the app: want http; did you mean "http"?`},
-		{19, `    every = "1 second"`, `19:13: every: "1 second" is not a duration`},
+		{19, `    every = "one second"`, `19:13: every: "one second" is not a duration`},
 		{19, `    every = 1`, `19:13: every: "1" is not a duration`},
 		{19, `    every = "0s"`, `19:13: every: zero means the default`},
 		{19, `    every = "-1s"`, `19:13: checks[0].every: -1s is not between`},
