@@ -163,6 +163,9 @@ func (v values) config() (agent.Config, error) {
 	return cfg, err
 }
 
+// leastBareSize is the least size without a unit. A smaller number was not meant as bytes.
+const leastBareSize = 64 << 10
+
 // parseSize reads a size; 0 if there is none.
 func parseSize(v value) (int64, error) {
 	if v.text == "" {
@@ -171,6 +174,9 @@ func parseSize(v value) (int64, error) {
 	var b intent.Bytes
 	if err := b.UnmarshalText([]byte(v.text)); err != nil || b == 0 {
 		return 0, fmt.Errorf("%s: %q: want a size such as 500MiB or 10GiB", v.from, v.text)
+	}
+	if n, err := strconv.ParseFloat(strings.TrimSpace(v.text), 64); err == nil && n < leastBareSize {
+		return 0, fmt.Errorf("%s: %s is a number of bytes; write a unit, as in \"%[2]sMiB\"", v.from, v.text)
 	}
 	return int64(b), nil
 }

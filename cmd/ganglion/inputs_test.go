@@ -94,3 +94,46 @@ func TestEmptyFilePrunesNothing(t *testing.T) {
 		t.Errorf("applied %d times", n)
 	}
 }
+
+func TestSettingsAsPeopleTypeThem(t *testing.T) {
+	labels, _ := findSetting("labels")
+	for _, text := range []string{`zone=a`, `{ zone = "a" }`, `{"zone": "a"}`, `zone="a"`, `zone = 'a'`, `"zone=a"`, "zone=a\r"} {
+		if v, err := labels.parseValue(text, "GANGLION_LABELS"); err != nil || len(v.pairs) != 1 || v.pairs["zone"] != "a" {
+			t.Errorf("%q: %q, %v", text, v.pairs, err)
+		}
+	}
+	if _, err := labels.parseValue("{ zone = a }", "GANGLION_LABELS"); err == nil || !strings.Contains(err.Error(), "want key=value") {
+		t.Errorf("without quotes: %v", err)
+	}
+	seeds, _ := findSetting("seeds")
+	for _, text := range []string{`[::1]:1,b`, `["[::1]:1", "b"]`, `"[::1]:1", "b"`} {
+		if v, err := seeds.parseValue(text, "GANGLION_SEEDS"); err != nil || strings.Join(v.list, " ") != "[::1]:1 b" {
+			t.Errorf("%q: %q, %v", text, v.list, err)
+		}
+	}
+	for text, refused := range map[string]bool{"artifact_rate = 20": true, "artifact_cache = 10": true, "artifact_rate = 500000": false, `artifact_rate = "20K"`: false} {
+		v, err := parseConfig("agent.hcl", []byte(text))
+		if err == nil {
+			_, err = v.config()
+		}
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "write a unit") {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestLabelsCannotForgeOutput(t *testing.T) {
+	want(t, "labels", labelText(map[string]string{"zone": "ü\nFAKE", "esc": "\x1b[2J"}), `esc=\x1b[2J,zone=ü\nFAKE`)
+}
+
+func FuzzSettingValue(f *testing.F) {
+	f.Add(`{ zone = "a" }`)
+	f.Add(`["a", 'b']`)
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, k := range []kind{kindList, kindMap} {
+			if _, err := (setting{kind: k}).parseValue(text, "X"); err != nil && !strings.HasPrefix(err.Error(), "X: ") {
+				t.Errorf("%q: %v", text, err)
+			}
+		}
+	})
+}

@@ -279,7 +279,7 @@ func addressText(list []api.HostAddress) string {
 func labelText(labels map[string]string) string {
 	var out []string
 	for k, v := range labels {
-		out = append(out, k+"="+v)
+		out = append(out, textfile.Escaped(k+"="+v))
 	}
 	slices.Sort(out)
 	return orDash(strings.Join(out, ","))

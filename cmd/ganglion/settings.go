@@ -73,8 +73,13 @@ type value struct {
 	from  string
 }
 
-// parseValue reads the form that flags and the environment use.
+// parseValue reads the form that flags and the environment use. A list or a map may also be
+// written as the file writes it.
 func (s setting) parseValue(text, from string) (value, error) {
+	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files leave both
+	if s.kind == kindMap && strings.HasPrefix(text, "{") || s.kind == kindList && strings.HasPrefix(text, "[") && strings.Contains(text, `"`) {
+		return s.parseHCL(text, from)
+	}
 	v := value{from: from}
 	switch s.kind {
 	case kindBool:
@@ -84,20 +89,33 @@ func (s setting) parseValue(text, from string) (value, error) {
 		}
 		v.on = on
 	case kindList:
-		v.list = splitList(text)
+		for _, part := range splitList(text) {
+			v.list = append(v.list, unquoted(part))
+		}
 	case kindMap:
 		v.pairs = map[string]string{}
 		for _, part := range splitList(text) {
 			key, val, ok := strings.Cut(part, "=")
+			key, val = unquoted(strings.TrimSpace(key)), unquoted(strings.TrimSpace(val))
 			if !ok || key == "" {
 				return v, fmt.Errorf("%s: %q: want key=value,…", from, part)
 			}
-			v.pairs[strings.TrimSpace(key)] = strings.TrimSpace(val)
+			v.pairs[key] = val
 		}
 	default:
 		v.text = text
 	}
 	return v, nil
+}
+
+// unquoted removes one pair of quotes that encloses all of s.
+func unquoted(s string) string {
+	for _, q := range []string{`"`, `'`} {
+		if strings.HasPrefix(s, q) && strings.HasSuffix(s, q) && strings.Count(s, q) == 2 {
+			return s[1 : len(s)-1]
+		}
+	}
+	return s
 }
 
 // notYet reports whether a value asks for a feature that this version lacks.

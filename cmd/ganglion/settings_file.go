@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclparse"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 	"github.com/zclconf/go-cty/cty/convert"
 
@@ -123,6 +124,21 @@ func diagnosed(diags hcl.Diagnostics) error {
 		errs = append(errs, configFault{r.Start.Line, r.Start.Column, fmt.Sprintf("%s:%d:%d: %s", r.Filename, r.Start.Line, r.Start.Column, line)})
 	}
 	return errs.sorted()
+}
+
+// parseHCL reads a list or a map that a flag or a variable gives in the form of the file.
+func (s setting) parseHCL(text, from string) (value, error) {
+	e, diags := hclsyntax.ParseExpression([]byte(text), from, hcl.InitialPos)
+	if !diags.HasErrors() {
+		if raw, diags := e.Value(nil); !diags.HasErrors() {
+			if v, err := s.fromCty(raw); err == nil {
+				v.from = from
+				return v, nil
+			}
+		}
+	}
+	// The text is not quoted: the addresses in nats may hold passwords.
+	return value{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", from, map[kind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
 }
 
 // fromCty reads the form that the file uses. A list or a map may also be

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf16"
@@ -76,6 +77,19 @@ func Unexpected(b []byte) string {
 		what, remedy = "the character "+string(r), "remove it, or put it in quotes"
 	}
 	return fmt.Sprintf("unexpected %U, %s; %s", r, what, remedy)
+}
+
+// Escaped returns s with Go escapes in place of the characters that a terminal would not print.
+func Escaped(s string) string {
+	var out strings.Builder
+	for _, r := range s {
+		if unicode.IsPrint(r) {
+			out.WriteRune(r)
+		} else {
+			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+	}
+	return out.String()
 }
 
 // ScriptHead is how many bytes of a script the kernel reads.
