@@ -1,6 +1,8 @@
 package intent
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 )
@@ -15,9 +17,22 @@ const (
 	PortPlaceholder     = "port."
 )
 
+// LiteralOpen stands for a "${" that the program receives as it is. HCL writes it $${. Here
+// that spelling is taken: it means a dollar sign before a placeholder.
+const LiteralOpen = "${$}{"
+
+// Literal returns the text that Expand turns into s: Literal("echo ${HOME:-/tmp}").
+func Literal(s string) string { return strings.ReplaceAll(s, "${", LiteralOpen) }
+
+// HasLiteral reports whether a LiteralOpen stands anywhere in a.
+func (a App) HasLiteral() bool {
+	data, _ := json.Marshal(a) // a valid app always marshals
+	return bytes.Contains(data, []byte(LiteralOpen))
+}
+
 // Placeholders returns the names between ${ and } in s, in order: "port.http",
 // "copy.n", "host.name", "host.addr", "state.dir" or "app.db.pg". Anything else after ${
-// is an error.
+// is an error, except in LiteralOpen.
 func Placeholders(s string) ([]string, error) {
 	var names []string
 	_, err := Expand(s, func(name string) (string, error) {
@@ -36,6 +51,11 @@ func Expand(s string, value func(name string) (string, error)) (string, error) {
 		out.WriteString(head)
 		if !found {
 			return out.String(), nil
+		}
+		if strings.HasPrefix(s[len(head):], LiteralOpen) {
+			out.WriteString("${")
+			s = s[len(head)+len(LiteralOpen):]
+			continue
 		}
 		name, tail, closed := strings.Cut(rest, "}")
 		if !closed {
@@ -77,7 +97,7 @@ func CheckPlaceholder(name string) error {
 // placeholderHelp lists the placeholders. It also shows how to expand other variables,
 // because a command has no shell.
 const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
-	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]`
+	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]; a literal ${ is $${ in HCL, ${$}{ in JSON`
 
 // PortEnv is the environment variable that carries the port of that name.
 func PortEnv(port string) string {

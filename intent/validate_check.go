@@ -87,6 +87,8 @@ func (f field) text(s string, most int) {
 		f.fail("%s is not UTF-8", quote(s))
 	case strings.ContainsFunc(s, unicode.IsControl):
 		f.fail("%s has a control character in it", quote(s))
+	case strings.Contains(s, LiteralOpen):
+		f.fail("a literal ${ stands only in the commands, env and checks of apps; write $NAME, or use a script")
 	case strings.Contains(s, "${"):
 		f.fail("%s: placeholders stand in commands, env and checks only", quote(s))
 	}

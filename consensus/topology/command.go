@@ -85,6 +85,8 @@ type PutIntents struct {
 	// Refers is set if an app has a reference to another, see Proposal. References are text,
 	// so this field makes the command need the level of service addresses.
 	Refers bool `json:"refers,omitempty"`
+	// The fields below do the same for other forms of text that earlier releases cannot read.
+	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

@@ -10,7 +10,7 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // ThisRelease.
-const Level = 3
+const Level = 4
 
 // Release describes the log entries that a release understands.
 type Release struct {
@@ -46,6 +46,8 @@ func ThisRelease() Release {
 		"topology.image.ServiceRange":   ServiceLevel,
 
 		"intent.Port.Scrape": 3,
+
+		"topology.PutIntents.Literal": 4,
 	}}
 }
 
@@ -63,6 +65,8 @@ var featureNames = map[string]string{
 	"topology.Command.ServiceRange": "service_range",
 
 	"intent.Port.Scrape": "scrape on a port",
+
+	"topology.PutIntents.Literal": "a literal ${",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

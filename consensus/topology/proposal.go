@@ -18,6 +18,7 @@ func (s *State) Proposal(c Command) Command {
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
 		put.Refers = put.Refers || len(spec.References()) > 0
+		put.Literal = put.Literal || spec.HasLiteral()
 	}
 	c.PutIntents = &put
 	return c

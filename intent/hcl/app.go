@@ -76,6 +76,7 @@ func decodeRunning(b *block, a *intent.App) {
 		c.read(body, []string{"require", "prefer", "spread"}, nil)
 		c.strings("require", &a.Place.Require)
 		c.strings("prefer", &a.Place.Prefer)
+		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
 		c.str("spread", &a.Place.Spread)
 	})
 }

@@ -91,7 +91,7 @@ func TestExampleWithEachLineBroken(t *testing.T) {
 		{4, `    command = ["./web", ":${port.htp}"]`, `4:25: run.command[1]: ${port.htp}: the app declares no such port`},
 		{4, `    command = ["./web", ":${prot.http}"]`, `4:29: unknown placeholder "${prot.http}"`},
 		{4, `    command = ["./web", "${upper("x")}"]`, `4:28: unknown placeholder`},
-		{4, `    command = ["./web", "$${HOME}"]`, `4:25: run.command[1]: unknown placeholder "${HOME}"`},
+		{4, `    command = ["./web", "${HOME}"]`, `4:28: unknown placeholder "${HOME}"`},
 		{4, `    command = ["./web", "${port.http"]`, `4:`},
 		{5, `    artifact = "ftp://web.tar.gz"`, `5:16: run.artifact: "ftp://web.tar.gz": only https:// is fetched`},
 		{5, `    artifact = 'web.tar.gz'`, `5:16: invalid character`},

@@ -285,9 +285,15 @@ func plainTokens(f *faults, filename string) bool {
 			// The parser would continue and blame later text.
 			f.addf(quote, "the string that begins here does not end on this line")
 			return false
+		case hclsyntax.TokenTemplateControl:
+			f.addf(t.Range, "unexpected %%{: a file has no templates; write %%%%{ for a literal %%{")
+			return false
 		case hclsyntax.TokenOBrace, hclsyntax.TokenOBrack, hclsyntax.TokenOParen, hclsyntax.TokenTemplateInterp:
 			if depth++; depth > maxDepth {
 				f.addf(t.Range, "nested more than %d levels deep", maxDepth)
+				return false
+			}
+			if t.Type == hclsyntax.TokenTemplateInterp && !f.plainInterpolation(tokens[i:]) {
 				return false
 			}
 		case hclsyntax.TokenCBrace, hclsyntax.TokenCBrack, hclsyntax.TokenCParen, hclsyntax.TokenTemplateSeqEnd:
@@ -309,5 +315,5 @@ var operators = []hclsyntax.TokenType{
 	hclsyntax.TokenPlus, hclsyntax.TokenMinus, hclsyntax.TokenStar, hclsyntax.TokenSlash, hclsyntax.TokenPercent,
 	hclsyntax.TokenEqualOp, hclsyntax.TokenNotEqual, hclsyntax.TokenLessThan, hclsyntax.TokenLessThanEq,
 	hclsyntax.TokenGreaterThan, hclsyntax.TokenGreaterThanEq, hclsyntax.TokenAnd, hclsyntax.TokenOr, hclsyntax.TokenBang,
-	hclsyntax.TokenQuestion, hclsyntax.TokenTemplateControl, hclsyntax.TokenFatArrow, hclsyntax.TokenEllipsis, hclsyntax.TokenDoubleColon,
+	hclsyntax.TokenQuestion, hclsyntax.TokenFatArrow, hclsyntax.TokenEllipsis, hclsyntax.TokenDoubleColon,
 }

@@ -146,10 +146,10 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 }
 
 // placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|port\.[a-z0-9-]+|app(\.[a-z][a-z0-9-]*){2,3})\}`)
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|port\.([a-z][a-z0-9-]*|[0-9]+)|app(\.[a-z][a-z0-9-]*){2,3})\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
-// escaped, which Parse reads as the same text.
+// escaped: a literal one, and a placeholder that must be doubled.
 func quoted(s string) hclwrite.Tokens {
 	var text []byte
 	for s != "" {
@@ -157,7 +157,7 @@ func quoted(s string) hclwrite.Tokens {
 		if at == nil {
 			at = []int{len(s), len(s)}
 		}
-		text = append(text, literal(s[:at[0]])...)
+		text = append(text, literal(unescape(s[:at[0]]))...)
 		if n := len(text); n > 0 && at[1] > at[0] && (text[n-1] == '$' || text[n-1] == '%') {
 			text = append(text[:n-1], fmt.Sprintf(`\u%04x`, text[n-1])...) // else it would escape the placeholder
 		}

@@ -52,8 +52,8 @@ func (s section) app(a intent.App) {
 		}
 	})
 	s.block("place", func(s section) {
-		s.list("require", a.Place.Require)
-		s.list("prefer", a.Place.Prefer)
+		s.list("require", each(a.Place.Require, intent.Literal))
+		s.list("prefer", each(a.Place.Prefer, intent.Literal))
 		s.text("spread", a.Place.Spread)
 	})
 	for _, c := range a.Checks {
@@ -105,8 +105,8 @@ func (s section) check(c intent.Check) {
 }
 
 func (s section) reflex(r intent.Reflex) {
-	s.text("when", r.When)
-	s.text("clear", r.Clear)
+	s.text("when", intent.Literal(r.When))
+	s.text("clear", intent.Literal(r.Clear))
 	s.span("for", r.For)
 	s.span("clear_for", r.ClearFor)
 	s.span("max_age", r.MaxAge)

@@ -17,6 +17,7 @@ func decodeReflex(b top) intent.Reflex {
 	r := intent.Reflex{Name: b.name}
 	b.str("when", &r.When)
 	b.str("clear", &r.Clear)
+	r.When, r.Clear = unescape(r.When), unescape(r.Clear)
 	b.parsed("for", &r.For)
 	b.parsed("clear_for", &r.ClearFor)
 	b.parsed("max_age", &r.MaxAge)

@@ -60,33 +60,6 @@ func (f *faults) written(at hcl.Range) string {
 	return string(at.SliceBytes(f.src))
 }
 
-// template joins the parts of a quoted string. The only interpolations are
-// placeholders; they become the text that they were written as.
-func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
-	var out strings.Builder
-	for _, part := range parts {
-		switch part := part.(type) {
-		case *hclsyntax.LiteralValueExpr:
-			if part.Val.IsNull() || part.Val.Type() != cty.String {
-				f.addf(part.Range(), "unexpected ${%s}; write the value itself", f.written(part.Range()))
-				return "", false
-			}
-			out.WriteString(part.Val.AsString())
-		case *hclsyntax.ScopeTraversalExpr:
-			name := f.traversalText(part.Traversal)
-			if err := intent.CheckPlaceholder(name); err != nil {
-				f.addf(part.Range(), "%v", err)
-				return "", false
-			}
-			out.WriteString("${" + name + "}")
-		default:
-			f.addf(part.Range(), "%v", intent.CheckPlaceholder(f.written(part.Range())))
-			return "", false
-		}
-	}
-	return out.String(), true
-}
-
 // traversalText writes a name as it stands in the file: port.http, host.name.
 func (f *faults) traversalText(t hcl.Traversal) string {
 	var out strings.Builder
