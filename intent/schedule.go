@@ -33,6 +33,7 @@ func checkSchedule(s string) error {
 	if len(s) > MaxText {
 		return fmt.Errorf("%d bytes; at most %d are allowed", len(s), MaxText)
 	}
+	s = strings.Join(strings.Fields(s), " ")
 	for _, prefix := range []string{"CRON_TZ=", "TZ="} {
 		if tail, ok := strings.CutPrefix(s, prefix); ok {
 			zone, rest, _ := strings.Cut(tail, " ")
@@ -46,7 +47,7 @@ func checkSchedule(s string) error {
 	if every, ok := strings.CutPrefix(s, "@every "); ok {
 		d, err := time.ParseDuration(every)
 		if err != nil || d < time.Second || d%time.Second != 0 || d > MaxSpan.Std() {
-			return fmt.Errorf("%s is not a span of whole seconds up to %s", quote(every), MaxSpan)
+			return fmt.Errorf("%s is not a span of whole seconds up to %s, such as 90s or 48h", quote(every), MaxSpan)
 		}
 		return nil
 	}
@@ -60,6 +61,7 @@ func checkSchedule(s string) error {
 	if len(fields) != len(cronFields) {
 		return fmt.Errorf("%s has %d fields; a cron expression has 5: minute, hour, day of the month, month, day of the week", quote(s), len(fields))
 	}
+	fields[4] = strings.TrimPrefix(fields[4], "&") // both day fields must match
 	for i, f := range fields {
 		for part := range strings.SplitSeq(f, ",") {
 			if err := cronFields[i].check(part); err != nil {
@@ -81,13 +83,14 @@ func checkZone(name string) error {
 	return nil
 }
 
-// check validates one part: *, 5, 1-5, */15, 0-30/10 or MON-FRI.
+// check validates one part: *, ?, 5, 1-5, */15, 0-30/10 or MON-FRI.
 func (c cronField) check(part string) error {
 	span, step, stepped := strings.Cut(part, "/")
-	if n, err := strconv.Atoi(step); stepped && (err != nil || n < 1 || n > c.most) {
-		return fmt.Errorf("%s is not a step", quote(step))
+	steps := c.most - c.least + 1 // */24 is once a day
+	if n, err := strconv.Atoi(step); stepped && (err != nil || n < 1 || n > steps) {
+		return fmt.Errorf("%s is not a step from 1 to %d; for longer intervals there is @every", quote(step), steps)
 	}
-	if span == "*" {
+	if span == "*" || part == "?" {
 		return nil
 	}
 	low, high, ranged := strings.Cut(span, "-")
@@ -96,6 +99,9 @@ func (c cronField) check(part string) error {
 		return err
 	}
 	to, err := c.value(high)
+	if to == 0 && c.most == 7 {
+		to = 7 // SAT-SUN: Sunday also ends the week
+	}
 	if err == nil && to < from {
 		err = errors.New(quote(span) + " runs backwards")
 	}

@@ -30,6 +30,7 @@ func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.Intents = state.ExplicitDays(req.Intents)
 	return s.declare(r, state, req)
 }
 
@@ -193,7 +194,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 			return nil, api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
 		}
 	}
-	what, err := req.WhatIf(in, s.view.voterNames())
+	what, err := req.WhatIf(state.ExplicitDays(in), s.view.voterNames())
 	if err != nil {
 		return nil, err
 	}

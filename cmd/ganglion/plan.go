@@ -143,7 +143,7 @@ func planFrom(c *cli, path string, req api.ApplyRequest) (topology.Preview, []si
 	if err != nil {
 		return topology.Preview{}, nil, err
 	}
-	what, err := req.WhatIf(in, b.Voters)
+	what, err := req.WhatIf(b.State.ExplicitDays(in), b.Voters)
 	if err != nil {
 		return topology.Preview{}, nil, err
 	}

@@ -87,6 +87,7 @@ type PutIntents struct {
 	Refers bool `json:"refers,omitempty"`
 	// The fields below do the same for other forms of text that earlier releases cannot read.
 	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
+	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

@@ -48,6 +48,7 @@ func ThisRelease() Release {
 		"intent.Port.Scrape": 3,
 
 		"topology.PutIntents.Literal": 4,
+		"topology.PutIntents.Cron":    4,
 	}}
 }
 
@@ -67,6 +68,7 @@ var featureNames = map[string]string{
 	"intent.Port.Scrape": "scrape on a port",
 
 	"topology.PutIntents.Literal": "a literal ${",
+	"topology.PutIntents.Cron":    "this form of a schedule",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/cron"
 )
 
 // Proposal returns c with the values that only the proposer may compute. Releases may compute
@@ -19,9 +20,25 @@ func (s *State) Proposal(c Command) Command {
 		put.Versions[spec.Name] = s.VersionOf(spec)
 		put.Refers = put.Refers || len(spec.References()) > 0
 		put.Literal = put.Literal || spec.HasLiteral()
+		put.Cron = put.Cron || cron.Extended(spec.Schedule)
 	}
 	c.PutIntents = &put
 	return c
+}
+
+// explicitDaysLevel is the level from which voters read the result of cron.Explicit.
+const explicitDaysLevel = 4
+
+// ExplicitDays returns the intents that a user applies with each schedule as cron.Explicit
+// writes it. While a voter could not read that form, schedules stay as they are.
+func (s *State) ExplicitDays(in intent.Intents) intent.Intents {
+	if s.level >= explicitDaysLevel {
+		in.Apps = slices.Clone(in.Apps)
+		for i := range in.Apps {
+			in.Apps[i].Schedule = cron.Explicit(in.Apps[i].Schedule)
+		}
+	}
+	return in
 }
 
 // VersionOf returns the name of the version that spec declares. An existing version keeps its

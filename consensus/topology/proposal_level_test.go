@@ -14,6 +14,10 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 	}{
 		{intent.App{Run: intent.Run{Env: map[string]string{"A": "$${copy.n}"}}}, false},
 		{intent.App{Run: intent.Run{Env: map[string]string{"A": intent.Literal("${A}")}}}, true},
+		{intent.App{Schedule: "TZ=UTC 0 */24 ? * SUN-SAT"}, false},
+		{intent.App{Schedule: "0 0 * * MON,SAT-SUN"}, true},
+		{intent.App{Schedule: "0 0 1 * &MON"}, true},
+		{intent.App{Schedule: "TZ=UTC\t@daily"}, true},
 	} {
 		put := New().Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.app}}}})
 		if err := ThisRelease().Fits(put, 3); errors.As(err, new(*AboveLevelError)) != c.new {
@@ -21,6 +25,17 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 		}
 		if err := ThisRelease().Fits(put, 4); err != nil {
 			t.Errorf("%+v at level 4: %v", c.app, err)
+		}
+	}
+}
+
+func TestDaysBecomeExplicitWithTheirLevel(t *testing.T) {
+	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
+	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {
+		s := New()
+		s.level = level
+		if got := s.ExplicitDays(in).Apps[0].Schedule; got != want {
+			t.Errorf("level %d: %s", level, got)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func Parse(s string) (Schedule, error) {
 		}
 		return Schedule{every: d}, nil
 	}
-	wall, err := newWallSchedule(zone, sundays(rest))
+	wall, err := newWallSchedule(zone, sundays(strings.Replace(rest, " "+both, " ", 1)), strings.Contains(rest, " "+both))
 	if err != nil {
 		return Schedule{}, fmt.Errorf("parse schedule %q: %w", s, err)
 	}
@@ -47,11 +47,11 @@ var errNever = errors.New("it names a day that never comes")
 
 // splitZone takes the zone off a schedule.
 func splitZone(s string) (zone, rest string) {
-	s = strings.TrimSpace(s)
+	s = strings.Join(strings.Fields(s), " ")
 	for _, prefix := range []string{"CRON_TZ=", "TZ="} {
 		if tail, ok := strings.CutPrefix(s, prefix); ok {
 			zone, rest, _ := strings.Cut(tail, " ")
-			return zone, strings.TrimSpace(rest)
+			return zone, rest
 		}
 	}
 	return "UTC", s
@@ -61,7 +61,7 @@ func splitZone(s string) (zone, rest string) {
 // as the days that are meant.
 func sundays(s string) string {
 	fields := strings.Fields(s)
-	if len(fields) != 5 || !strings.Contains(fields[4], "7") {
+	if len(fields) != 5 {
 		return s
 	}
 	var days []string
@@ -72,7 +72,7 @@ func sundays(s string) string {
 	return strings.Join(fields, " ")
 }
 
-// daysOf lists the days of one part that ends with day 7, and leaves any other
+// daysOf lists the days of one part that ends with Sunday as day 7, and leaves any other
 // part as it is.
 func daysOf(part string) []string {
 	span, by, stepped := strings.Cut(part, "/")
@@ -80,7 +80,7 @@ func daysOf(part string) []string {
 	if !ranged {
 		high = low
 	}
-	if high != "7" {
+	if high != "7" && !wraps(part) {
 		return []string{part}
 	}
 	from, err := strconv.Atoi(low)

@@ -1,6 +1,8 @@
 package cron_test
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +29,13 @@ func TestNext(t *testing.T) {
 		{"0 0 * * fri-7/2", "2026-03-01 00:00:00", []string{"2026-03-06 00:00:00", "2026-03-08 00:00:00"}},
 		{"0 0 29 2 *", "2026-03-01 00:00:00", []string{"2028-02-29 00:00:00"}},
 		{"0 0 1 * mon", "2026-03-01 00:00:00", []string{"2026-03-02 00:00:00", "2026-03-09 00:00:00"}}, // either day
+		{"0 0 */2 * MON", "2026-03-01 00:00:00", []string{"2026-03-02 00:00:00", "2026-03-03 00:00:00"}},
+		{"0 0 */2 * &MON", "2026-03-01 00:00:00", []string{"2026-03-09 00:00:00", "2026-03-23 00:00:00"}},
+		{"30 3 ? * MON-FRI", "2026-03-06 04:00:00", []string{"2026-03-09 03:30:00"}},
+		{"0 */24 * * *", "2026-03-01 00:00:00", []string{"2026-03-02 00:00:00", "2026-03-03 00:00:00"}},
+		{"0 0 * * SAT-SUN", "2026-03-01 00:00:00", []string{"2026-03-07 00:00:00", "2026-03-08 00:00:00", "2026-03-14 00:00:00"}},
+		{"0 0 * * SUN-SUN", "2026-03-01 00:00:00", []string{"2026-03-08 00:00:00"}},
+		{" TZ=UTC\t@daily ", "2026-03-01 00:00:00", []string{"2026-03-02 00:00:00"}},
 		{"@every 90s", "2026-03-01 10:00:01", []string{"2026-03-01 10:01:30", "2026-03-01 10:03:00"}},
 		// Berlin skips 2:00–3:00 on 29 March and has it twice on 25 October.
 		{"CRON_TZ=Europe/Berlin 30 2 * * *", "2026-03-28 00:00:00", []string{"2026-03-28 01:30:00", "2026-03-29 01:00:00", "2026-03-30 00:30:00"}},
@@ -45,6 +54,9 @@ func TestNext(t *testing.T) {
 			t.Errorf("%s: %v", c.schedule, err)
 			continue
 		}
+		if err := (intent.App{Name: "a", Schedule: c.schedule, Run: intent.Run{Command: []string{"true"}}}).Validate(); err != nil {
+			t.Errorf("%s: %v", c.schedule, err)
+		}
 		from := at(c.from)
 		for _, want := range c.want {
 			next := s.Next(from)
@@ -62,6 +74,17 @@ func TestNext(t *testing.T) {
 	}
 }
 
+func TestExplicit(t *testing.T) {
+	for s, want := range map[string]string{
+		"0 0 */2 * MON": "0 0 */2 * &MON", "TZ=UTC 0 0 1-7 * */7": "TZ=UTC 0 0 1-7 * &*/7",
+		"0 0 */2 * &MON": "", "0 0 */2 * *": "", "0 0 ? * */2": "", "0 0 1 * MON": "", "@daily": "",
+	} {
+		if got := cron.Explicit(s); got != cmp.Or(want, s) {
+			t.Errorf("%s: %s", s, got)
+		}
+	}
+}
+
 func TestRefused(t *testing.T) {
 	for _, s := range []string{"", "CRON_TZ=Europe/Berlin", "CRON_TZ=Nowhere/Atall 0 0 * * *", "0 0 31 2 *", "@every 0s", "@every 1500ms", "@every -2s", "61 * * * *", "@fortnightly"} {
 		if _, err := cron.Parse(s); err == nil {
@@ -73,7 +96,7 @@ func TestRefused(t *testing.T) {
 // FuzzParse: a schedule that validation accepts is parsed or refused with a message, and due
 // times rise.
 func FuzzParse(f *testing.F) {
-	for _, s := range []string{"@hourly", "*/15 0-6/2 1,15 JAN-mar MON-7", "CRON_TZ=Europe/Berlin 0 0 31 12 7", "TZ=UTC @every 90s", "TZ=", "0 0 30 2 *"} {
+	for _, s := range []string{"@hourly", "*/15 0-6/2 1,15 JAN-mar MON-7", "CRON_TZ=Europe/Berlin 0 0 31 12 7", "TZ=UTC @every 90s", "TZ=", "0 0 30 2 *", "0 */24 ? * &SAT-SUN", "0 0 */2 * 5-0/2"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
@@ -81,6 +104,10 @@ func FuzzParse(f *testing.F) {
 		sched, err := cron.Parse(s)
 		if valid && err != nil && sched != (cron.Schedule{}) {
 			t.Fatalf("%q: %v, and a schedule", s, err)
+		}
+		cron.Extended(s)
+		if _, err := cron.Parse(cron.Explicit(s)); valid && s != "" && err != nil && !strings.Contains(err.Error(), "never comes") {
+			t.Fatalf("%q is valid: %v", s, err)
 		}
 		if err != nil {
 			return

@@ -29,7 +29,10 @@ type wallSchedule struct {
 	hourly bool // due in every hour of its days
 }
 
-func newWallSchedule(zone, expression string) (*wallSchedule, error) {
+// starBit marks a field as *. The parser's schedule then needs both day fields to match.
+const starBit = 1 << 63
+
+func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, error) {
 	loc, err := time.LoadLocation(zone)
 	if err != nil {
 		return nil, fmt.Errorf("time zone %q: %w", zone, err)
@@ -40,6 +43,9 @@ func newWallSchedule(zone, expression string) (*wallSchedule, error) {
 		return nil, err
 	}
 	spec, ok := parsed.(*robfig.SpecSchedule)
+	if ok && bothDays {
+		spec.Dom |= starBit
+	}
 	return &wallSchedule{spec: parsed, zone: loc, hourly: ok && spec.Hour&allHours == allHours}, nil
 }
 
