@@ -88,6 +88,7 @@ type PutIntents struct {
 	// The fields below do the same for other forms of text that earlier releases cannot read.
 	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
 	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
+	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

@@ -48,6 +48,7 @@ func ThisRelease() Release {
 		"intent.Port.Scrape": 3,
 
 		"topology.PutIntents.Literal": 4,
+		"topology.PutIntents.Labels":  4,
 		"topology.PutIntents.Cron":    4,
 	}}
 }
@@ -68,6 +69,7 @@ var featureNames = map[string]string{
 	"intent.Port.Scrape": "scrape on a port",
 
 	"topology.PutIntents.Literal": "a literal ${",
+	"topology.PutIntents.Labels":  "labels['NAME']",
 	"topology.PutIntents.Cron":    "this form of a schedule",
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
+	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
 // Proposal returns c with the values that only the proposer may compute. Releases may compute
@@ -21,6 +22,7 @@ func (s *State) Proposal(c Command) Command {
 		put.Refers = put.Refers || len(spec.References()) > 0
 		put.Literal = put.Literal || spec.HasLiteral()
 		put.Cron = put.Cron || cron.Extended(spec.Schedule)
+		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
 	}
 	c.PutIntents = &put
 	return c

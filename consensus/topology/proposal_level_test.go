@@ -18,6 +18,8 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 		{intent.App{Schedule: "0 0 * * MON,SAT-SUN"}, true},
 		{intent.App{Schedule: "0 0 1 * &MON"}, true},
 		{intent.App{Schedule: "TZ=UTC\t@daily"}, true},
+		{intent.App{Place: intent.Place{Require: []string{"labels == 'a'"}}}, false},
+		{intent.App{Place: intent.Place{Prefer: []string{"labels['a-b'] == 'a'"}}}, true},
 	} {
 		put := New().Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.app}}}})
 		if err := ThisRelease().Fits(put, 3); errors.As(err, new(*AboveLevelError)) != c.new {

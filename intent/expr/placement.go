@@ -3,6 +3,7 @@ package expr
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
@@ -12,13 +13,13 @@ import (
 // Placement is a compiled boolean expression over the labels of a host.
 type Placement struct {
 	src     string
-	labels  []string
+	labels  []string // names of the variables, see byName
 	program cel.Program
 }
 
-// CompilePlacement compiles a boolean expression in which bare names are labels. A label
-// is a string, and empty if the host lacks it. It returns an *Error if the expression is
-// not boolean or could cost too much.
+// CompilePlacement compiles a boolean expression in which bare names and labels['NAME'] are
+// labels. A label is a string, and empty if the host lacks it. It returns an *Error if the
+// expression is not boolean or could cost too much.
 func CompilePlacement(src string) (*Placement, error) {
 	base, err := cel.NewCustomEnv(append([]cel.EnvOption{cel.StdLib()}, limits()...)...)
 	if err != nil {
@@ -26,8 +27,9 @@ func CompilePlacement(src string) (*Placement, error) {
 	}
 	parsed, err := parse(base, src)
 	if err != nil {
-		return nil, err
+		return nil, withLabelHint(err)
 	}
+	indexesToNames(parsed)
 	labels := names(parsed)
 	vars := make([]cel.EnvOption, len(labels))
 	for i, l := range labels {
@@ -39,7 +41,7 @@ func CompilePlacement(src string) (*Placement, error) {
 	}
 	checked, issues := env.Check(parsed)
 	if err := asError(src, issues); err != nil {
-		return nil, err
+		return nil, withLabelHint(err)
 	}
 	if checked.OutputType() != cel.BoolType {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("yields a %s; want true or false, as in zone != 'c'", checked.OutputType())}
@@ -91,7 +93,14 @@ func names(parsed *cel.Ast) []string {
 }
 
 // Labels returns the labels that the expression mentions.
-func (p *Placement) Labels() []string { return slices.Clone(p.labels) }
+func (p *Placement) Labels() (out []string) {
+	for _, l := range p.labels {
+		if l = strings.TrimPrefix(l, byName); !slices.Contains(out, l) {
+			out = append(out, l)
+		}
+	}
+	return out
+}
 
 // String returns the source of the expression.
 func (p *Placement) String() string { return p.src }
@@ -101,11 +110,12 @@ func (p *Placement) String() string { return p.src }
 // host without a rack; such a host does not match.
 func (p *Placement) Matches(labels map[string]string) (bool, error) {
 	vars := make(map[string]any, len(p.labels))
-	for _, l := range p.labels {
+	for _, name := range p.labels {
+		l := strings.TrimPrefix(name, byName)
 		if len(labels[l]) > maxLabel {
 			return false, fmt.Errorf("evaluate %s: label %s is longer than %d bytes", p.src, l, maxLabel)
 		}
-		vars[l] = labels[l]
+		vars[name] = labels[l]
 	}
 	out, _, err := p.program.Eval(vars)
 	if err != nil {
