@@ -48,6 +48,7 @@ func Lint(rules []*Rule) []Finding {
 	for _, r := range rules {
 		l.rule = r
 		l.matchAll()
+		l.words()
 		l.unreachable()
 		l.selfTrigger()
 		l.caps()
