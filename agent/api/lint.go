@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -50,6 +51,11 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 	}
 	found := append(reflexes.Unknown(rules, declared(in, mesh)), reflexes.Lint(append(rules, j.rules(rest)...))...)
 	return slices.DeleteFunc(found, func(f reflexes.Finding) bool { return f.Refuse || !mine[f.Rule] && !mine[f.Other] }), nil
+}
+
+// WarningText returns a finding as one line.
+func WarningText(f reflexes.Finding) string {
+	return fmt.Sprintf("reflex %s: %s: %s; %s", f.Rule, f.Path, f.Why, f.Fix)
 }
 
 // declared lists the apps and senses that rules can name.

@@ -176,6 +176,8 @@ type ApplyResponse struct {
 	Data []topology.AppData `json:"data,omitempty"`
 	// Dangling describes the dependencies of other apps on apps and ports that were removed.
 	Dangling []string `json:"dangling,omitempty"`
+	// UnknownLabels describes the labels that the apps name and no host has.
+	UnknownLabels []string `json:"unknown_labels,omitempty"`
 }
 
 // AppVersion is one line of GET /v1/apps/{app}/history.

@@ -54,6 +54,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
+	if obs := s.view.leader.Observations(state); obs.Settled { // else some labels are not known yet
+		resp.UnknownLabels = api.UnknownLabels(in, obs)
+	}
 	for _, app := range in.Apps {
 		put.Expect[app.Name] = 0
 		if old, ok := state.App(app.Name); ok {
@@ -203,7 +206,12 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(mesh.RejectionCode(preview.Err), "%v", preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	return preview, nil
+	preview.Warnings = api.UnknownLabels(in, obs)
+	found, err := api.Warnings(in, declaredIn(state, ""))
+	for _, f := range found {
+		preview.Warnings = append(preview.Warnings, api.WarningText(f))
+	}
+	return preview, err
 }
 
 // postScale declares an app as it is, with another count.

@@ -92,8 +92,9 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 		err = a.cli.printJSON(resp)
 	} else {
 		for _, f := range resp.Warnings {
-			fmt.Fprintf(a.cli.errs, "warning: reflex %s: %s: %s; %s\n", f.Rule, f.Path, f.Why, f.Fix)
+			printWarnings(a.cli, api.WarningText(f))
 		}
+		printWarnings(a.cli, resp.UnknownLabels...)
 		printChanges(a.cli, resp.Changes)
 		printData(a.cli.out, resp.Data)
 		printNotes(a.cli, resp.Dangling)

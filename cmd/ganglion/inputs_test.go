@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
 const (
@@ -134,6 +135,26 @@ func FuzzSettingValue(f *testing.F) {
 			if _, err := (setting{kind: k}).parseValue(text, "X"); err != nil && !strings.HasPrefix(err.Error(), "X: ") {
 				t.Errorf("%q: %v", text, err)
 			}
+		}
+	})
+}
+
+func TestLikelyMistakesAreWarnedOf(t *testing.T) {
+	const reflex = "reflex \"r\" {\n scope = \"unit:nginx\"\n when = \"unit.state == 'failed'\"\n act = [emit(\"x\")]\n}\n"
+	const app = "app \"web\" {\n schedule = \"0 0 */2 * MON\"\n run { command = [\"/web\"] }\n place {\n require = [\"zone != c\", \"Zone != 'c'\"]\n spread = \"zone\"\n }\n}\n"
+	const ofReflex = `warning: reflex r: scope: no unit is called "nginx"; write its whole name, as in "unit:nginx.service"` + "\n"
+	const ofLabels = `warning: app.web.place.require[0]: no host has the label "c", so it counts as empty; set it in labels of agent.hcl, or write a value in quotes` + "\n" +
+		`warning: app.web.place.require[1]: no host has the label "Zone", so it counts as empty; did you mean "zone"?` + "\n"
+	want(t, "validate", invocation{stdin: app + reflex}.run(t, "validate", "-").errs, ofReflex)
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Labels: map[string]map[string]string{"h1": {"zone": "c"}}}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		plan, _ := onMesh(t, m, app+reflex, "plan", "-")
+		want(t, "plan", plan.errs, ofLabels+ofReflex)
+		apply, _ := onMesh(t, m, app+reflex, "apply", "--detach", "-")
+		want(t, "apply", apply.errs, ofReflex+ofLabels)
+		shown, _ := onMesh(t, m, "", "show", "web")
+		if again, _ := onMesh(t, m, app, "plan", "-"); !strings.Contains(shown.out, "&MON") || strings.Contains(again.out, "schedule") {
+			t.Errorf("apply and plan do not make the days explicit:\n%s%s", shown.out, again.out)
 		}
 	})
 }

@@ -151,6 +151,7 @@ func planFrom(c *cli, path string, req api.ApplyRequest) (topology.Preview, []si
 	if p.Err != nil {
 		return p, nil, fmt.Errorf("plan from %s: %w", path, p.Err)
 	}
+	p.Warnings = api.UnknownLabels(in, b.Seen)
 	fmt.Fprintf(c.errs, "as of %s\n", describeBackup(path, b))
 	var lines []string
 	for _, k := range b.State.Signing().Keys {

@@ -12,6 +12,7 @@ import (
 // printPreview prints a plan. With hosts it adds the free capacity of the affected hosts,
 // and with all that of every host.
 func printPreview(c *cli, p topology.Preview, hosts, all bool) {
+	printWarnings(c, p.Warnings...)
 	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes)
 	}
@@ -40,6 +41,12 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 		fmt.Fprintln(c.out, "nothing would move")
 	}
 	printOutcome(c, *p.IfRemoved, hosts, all)
+}
+
+func printWarnings(c *cli, lines ...string) {
+	for _, line := range lines {
+		fmt.Fprintln(c.errs, "warning: "+line)
+	}
 }
 
 // singletonTable lists how long singletons may be down.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 func validateCommand(c *cli) *cobra.Command {
@@ -34,6 +35,15 @@ func validate(ctx context.Context, c *cli, path string) error {
 	defer packages.close()
 	if _, err := api.CheckIntents(in); err != nil {
 		return err
+	}
+	found, err := api.Warnings(in, intent.Intents{})
+	if err != nil {
+		return err
+	}
+	for _, f := range found {
+		if f.Kind != reflexes.LintUnknown { // the mesh may have that app or sense
+			printWarnings(c, api.WarningText(f))
+		}
 	}
 	fmt.Fprintf(c.out, "%s is valid: it declares %s\n", path, countOf(in))
 	return nil

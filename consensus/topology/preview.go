@@ -39,7 +39,9 @@ type Preview struct {
 	Data []AppData `json:"data,omitempty"`
 	// Left lists large data that moving copies leave behind because their apps have no volume.
 	Left []AppData `json:"left,omitempty"`
-	Err  *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
+	// Warnings are likely mistakes in the declarations, one line each.
+	Warnings []string  `json:"warnings,omitempty"`
+	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
 }
 
 // AppData is the data that an app's copies have stored on one host.

@@ -1,0 +1,53 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/expr"
+)
+
+// UnknownLabels returns a warning for each label that an app of in names and no host has. Such
+// a label counts as empty, so a typo in zone != 'c' allows every host.
+func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) {
+	has := map[string]bool{}
+	for _, h := range obs.Hosts {
+		for name := range h.Labels {
+			has[name] = true
+		}
+	}
+	known := slices.Sorted(maps.Keys(has))
+	warned := map[string]bool{}
+	warn := func(path, label, otherwise string) {
+		if has[label] || warned[label] {
+			return
+		}
+		warned[label] = true
+		if near := intent.Nearest(label, known); near != "" {
+			otherwise = fmt.Sprintf("did you mean %q?", near)
+		}
+		out = append(out, fmt.Sprintf("%s: no host has the label %q, so it counts as empty; %s", path, label, otherwise))
+	}
+	const set = "set it in labels of agent.hcl"
+	seen := map[string]bool{}
+	for _, e := range in.Expressions() {
+		if !e.Placement || seen[e.Source] {
+			continue
+		}
+		seen[e.Source] = true
+		if p, err := expr.CompilePlacement(e.Source); err == nil {
+			for _, label := range p.Labels() {
+				warn(e.Path, label, set+", or write a value in quotes")
+			}
+		}
+	}
+	for _, a := range in.Apps {
+		if a.Place.Spread != "" {
+			warn("app."+a.Name+".place.spread", a.Place.Spread, set)
+		}
+	}
+	return out
+}
