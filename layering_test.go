@@ -70,7 +70,7 @@ var house = map[string]room{
 	"workload/removed":        {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
 	"workload/vip":            {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":       {may: []string{"workload/bootclock"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
-	"workload/artifact":       {may: []string{"internal/durable", "workload/bootclock", "internal/pause"}, why: "packages by content: knows no agent, no mesh and no app"},
+	"workload/artifact":       {may: []string{"internal/durable", "workload/bootclock", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
 	"workload/workloadtest":   {may: []string{"workload", "workload/output"}, why: "the conformance suite knows no driver"},
 
 	"agent":                   {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},

@@ -2,10 +2,14 @@ package artifact
 
 import (
 	"archive/zip"
+	"bufio"
+	"bytes"
 	"context"
 	"io"
 	"io/fs"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // maxDirectory is how much of a zip may be its directory, which is read whole.
@@ -38,7 +42,11 @@ func unzip(ctx context.Context, t *tree, f file) error {
 }
 
 func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
-	name, err := t.clean(e.Name)
+	slashed := e.Name
+	if !hasModes(e) {
+		slashed = strings.ReplaceAll(slashed, `\`, "/") // as Compress-Archive writes paths
+	}
+	name, err := t.clean(slashed)
 	if err != nil {
 		return err
 	}
@@ -46,7 +54,7 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 	switch {
 	case e.Flags&1 != 0:
 		return refused("%q is encrypted", clip(e.Name))
-	case mode.IsDir() || strings.HasSuffix(e.Name, "/"):
+	case mode.IsDir() || strings.HasSuffix(slashed, "/"):
 		return t.dir(name)
 	case mode.Type() != 0 && mode.Type() != fs.ModeSymlink:
 		return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip(e.Name))
@@ -63,7 +71,38 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 		}
 		return t.symlink(name, string(target))
 	}
-	return t.file(name, mode&0o111 != 0, contextReader{ctx, r})
+	if hasModes(e) {
+		return t.file(name, mode&0o111 != 0, contextReader{ctx, r})
+	}
+	head, body := peek(contextReader{ctx, r})
+	return t.file(name, bytes.HasPrefix(head, []byte("#!")) || bytes.HasPrefix(head, []byte("\x7fELF")), body)
+}
+
+// hasModes reports whether an entry has Unix modes. Windows, Java and many libraries write none.
+func hasModes(e *zip.File) bool {
+	const unix, macOS = 3, 19
+	system := e.CreatorVersion >> 8
+	return (system == unix || system == macOS) && e.ExternalAttrs>>16 != 0
+}
+
+// peek returns the first bytes of r, and a reader of all of r.
+func peek(r io.Reader) ([]byte, io.Reader) {
+	buf := bufio.NewReaderSize(&sticky{r: r}, textfile.ScriptHead)
+	head, _ := buf.Peek(textfile.ScriptHead) // sticky repeats the error to the next Read
+	return head, buf
+}
+
+// sticky is a reader that repeats its first error.
+type sticky struct {
+	r   io.Reader
+	err error
+}
+
+func (s *sticky) Read(p []byte) (n int, _ error) {
+	if s.err == nil {
+		n, s.err = s.r.Read(p)
+	}
+	return n, s.err
 }
 
 // cappedReaderAt fails once more than left bytes were read; negative means no bound.

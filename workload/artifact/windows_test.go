@@ -1,0 +1,49 @@
+package artifact
+
+import (
+	"archive/zip"
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// unpacked stores and unpacks a package as a host does.
+func unpacked(t *testing.T, r io.Reader, plain string) string {
+	t.Helper()
+	s := newStore(t)
+	d, err := s.Put(t.Context(), r, PutOptions{Name: plain})
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir, err := s.Unpack(t.Context(), d, plain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func TestZipFromWindows(t *testing.T) {
+	var buf bytes.Buffer
+	z := zip.NewWriter(&buf)
+	for name, body := range map[string]string{"run.sh": "#!/bin/sh\n", `bin\`: "", `bin\web`: "\x7fELF", `data\hello.txt`: "hello"} {
+		w, err := z.Create(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		io.WriteString(w, body)
+	}
+	if err := z.Close(); err != nil {
+		t.Fatal(err)
+	}
+	dir := unpacked(t, &buf, "")
+	for name, want := range map[string]os.FileMode{"run.sh": modeExec, "bin/web": modeExec, "data/hello.txt": modeFile} {
+		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode() != want {
+			t.Errorf("%s: %v, %v", name, info, err)
+		}
+	}
+	if got := content(t, dir)["run.sh"]; got != "#!/bin/sh\n" {
+		t.Errorf("run.sh holds %q", got)
+	}
+}
