@@ -41,7 +41,11 @@ func pack(ctx context.Context, c *cli, in *intent.Intents, path string) (_ *pack
 	}()
 	p := &progress{c: c}
 	defer p.end()
-	made := map[string]string{}
+	type source struct {
+		file  string
+		whole bool
+	}
+	made := map[source]*artifact.Local{}
 	for i := range in.Apps {
 		run := &in.Apps[i].Run
 		switch {
@@ -51,17 +55,17 @@ func pack(ctx context.Context, c *cli, in *intent.Intents, path string) (_ *pack
 			b.urls[run.Digest] = run.Artifact
 		case run.LocalArtifact():
 			file := resolveFrom(path, run.Artifact)
-			if made[file] == "" {
+			src := source{file, namesZip(in.Apps[i], filepath.Base(file))}
+			if made[src] == nil {
 				p.show("packing " + file)
-				l, err := artifact.Prepare(ctx, file)
+				l, err := artifact.PrepareFor(ctx, file, src.whole)
 				if err != nil {
 					return nil, usagef("app.%s.run.artifact: %w", in.Apps[i].Name, err)
 				}
 				b.local = append(b.local, l)
-				made[file] = string(l.Digest)
-				b.from[made[file]] = file
+				made[src], b.from[string(l.Digest)] = l, file
 			}
-			run.Artifact = made[file]
+			run.Artifact = string(made[src].Digest)
 		}
 	}
 	return b, nil
@@ -185,7 +189,7 @@ func artifactPushCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "push PATH", Short: "Push a file or directory, and print its digest",
 		Long: `Pushes a package and prints its digest, for use in run.artifact. An archive (tar,
-tar.gz, tar.zst, zip) is pushed as it is; a directory or a plain file is packed.
+tar.gz, tar.zst, zip) is pushed as it is; a directory, jar or plain file is packed.
 It exits with 0 when two voters have the package, or all hosts if there are fewer.
 
 Signatures beside it, PATH.minisig and PATH.sig, go with it.`,

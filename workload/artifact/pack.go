@@ -28,8 +28,15 @@ type Local struct {
 
 // Prepare makes a package of a path: an archive is taken as it is, a directory or
 // a plain file is packed, equal content to equal bytes. A package that hosts would
-// refuse is refused here. Close the package when done.
-func Prepare(ctx context.Context, path string) (_ *Local, err error) {
+// refuse is refused here. A jar or its like is a plain file. Close the package
+// when done.
+func Prepare(ctx context.Context, path string) (*Local, error) {
+	return PrepareFor(ctx, path, isZipProgram(path))
+}
+
+// PrepareFor is like Prepare, but the caller decides about a zip: with whole it is a plain
+// file, unless it holds a file of its own name.
+func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("read package: %w", err)
@@ -47,7 +54,7 @@ func Prepare(ctx context.Context, path string) (_ *Local, err error) {
 	}()
 	switch {
 	case info.Mode().IsRegular():
-		err = l.fromFile(ctx, path)
+		err = l.fromFile(ctx, path, whole)
 	case info.IsDir():
 		l.write = func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) }
 		err = l.pack(ctx, newGzipWriter)
@@ -63,7 +70,7 @@ func Prepare(ctx context.Context, path string) (_ *Local, err error) {
 	return l, err
 }
 
-func (l *Local) fromFile(ctx context.Context, path string) error {
+func (l *Local) fromFile(ctx context.Context, path string, whole bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -80,7 +87,7 @@ func (l *Local) fromFile(ctx context.Context, path string) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	if form != formatPlain {
+	if form != formatPlain && (form != formatZip || !whole || zipHolds(path, l.Name)) {
 		l.file = f
 		return nil
 	}

@@ -39,7 +39,7 @@ type tree struct {
 	root   *os.Root // nil: check alone
 	lim    Limits
 	packed int64 // bytes of the package
-	plain  bool  // the package is not an archive
+	plain  bool  // the package itself is a file of the tree
 
 	names map[string]kind
 	dirs  []string

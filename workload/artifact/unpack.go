@@ -81,6 +81,9 @@ func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) 
 		if _, err = io.Copy(io.Discard, r); err == nil {
 			err = unzip(ctx, t, f)
 		}
+		if err == nil {
+			err = keepZip(ctx, t, f, plain)
+		}
 	case formatPlain:
 		if plain == "" {
 			return "", refused("the package is not an archive and has no file name; pack it with ganglion artifact push")

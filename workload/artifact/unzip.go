@@ -7,6 +7,8 @@ import (
 	"context"
 	"io"
 	"io/fs"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
@@ -103,6 +105,31 @@ func (s *sticky) Read(p []byte) (n int, _ error) {
 		n, s.err = s.r.Read(p)
 	}
 	return n, s.err
+}
+
+// isZipProgram reports whether a name is that of a zip which Java or Python runs as a file.
+func isZipProgram(name string) bool {
+	return slices.Contains([]string{".jar", ".war", ".ear", ".pyz", ".pex"}, strings.ToLower(path.Ext(name)))
+}
+
+// zipHolds reports whether the zip at file has an entry of that name.
+func zipHolds(file, name string) bool {
+	z, err := zip.OpenReader(file)
+	if err != nil {
+		return true // it is then checked as an archive, which names the damage
+	}
+	defer z.Close()
+	return slices.ContainsFunc(z.File, func(e *zip.File) bool { return path.Clean(e.Name) == name })
+}
+
+// keepZip puts a downloaded jar beside its unpacked content. A host cannot know which of the
+// two the command needs.
+func keepZip(ctx context.Context, t *tree, f file, name string) error {
+	if !isZipProgram(name) || t.names[name] != kindNone {
+		return nil
+	}
+	t.plain = true // the tree depends on the name
+	return t.file(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
 }
 
 // cappedReaderAt fails once more than left bytes were read; negative means no bound.

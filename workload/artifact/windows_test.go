@@ -47,3 +47,26 @@ func TestZipFromWindows(t *testing.T) {
 		t.Errorf("run.sh holds %q", got)
 	}
 }
+
+func TestJarStaysAFile(t *testing.T) {
+	jar := makeZip(t, member{name: "Shop.class", mode: 0o644, body: "\xca\xfe\xba\xbe"})
+	path := filepath.Join(t.TempDir(), "shop.jar")
+	if err := os.WriteFile(path, jar, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	l, err := Prepare(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	r, err := l.Reader()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := content(t, unpacked(t, r, "")); len(got) != 1 || got["shop.jar"] != string(jar) {
+		t.Errorf("pushed: %q", got)
+	}
+	if got := content(t, unpacked(t, bytes.NewReader(jar), "shop.jar")); got["Shop.class"] == "" || got["shop.jar"] != string(jar) {
+		t.Errorf("downloaded: %q", got)
+	}
+}
