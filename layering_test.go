@@ -62,7 +62,7 @@ var house = map[string]room{
 	"reflexes/senses/procfs":  {why: "reads the kernel's text files; knows no fact"},
 	"workload/output":         {may: []string{"internal/inotify", "workload", "internal/pause"}, why: "output files of copies, shared by the drivers"},
 	"workload/bootclock":      {why: "one clock, for drivers, keepers, packages and the agent"},
-	"workload/program":        {may: []string{"workload", "internal/durable"}, why: "what drivers share about a copy's program; knows no driver"},
+	"workload/program":        {may: []string{"workload", "internal/durable", "internal/textfile"}, why: "what drivers share about a copy's program; knows no driver"},
 	"workload/hook":           {may: []string{"workload/program"}, why: "runs one command of a user's, bounded: knows no copy and no reflex"},
 	"workload/keeper":         {may: []string{"workload", "workload/bootclock", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
 	"workload/process":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/keeper", "workload/output", "workload/program", "workload/removed"}, why: "a driver"},

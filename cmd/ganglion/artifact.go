@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // packageSet holds the packages that intents name. Local packages must be pushed before the
@@ -54,7 +55,7 @@ func pack(ctx context.Context, c *cli, in *intent.Intents, path string) (_ *pack
 		case strings.HasPrefix(run.Artifact, "https://"):
 			b.urls[run.Digest] = run.Artifact
 		case run.LocalArtifact():
-			file := resolveFrom(path, run.Artifact)
+			file := program.OnDisk(resolveFrom(path, run.Artifact))
 			src := source{file, namesZip(in.Apps[i], filepath.Base(file))}
 			if made[src] == nil {
 				p.show("packing " + file)
@@ -64,6 +65,9 @@ func pack(ctx context.Context, c *cli, in *intent.Intents, path string) (_ *pack
 				}
 				b.local = append(b.local, l)
 				made[src], b.from[string(l.Digest)] = l, file
+			}
+			if err := checkContents(in.Apps[i], made[src]); err != nil {
+				return nil, usagef("app.%s.%w", in.Apps[i].Name, err)
 			}
 			run.Artifact = string(made[src].Digest)
 		}

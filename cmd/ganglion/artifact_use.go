@@ -1,12 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
 // namesZip reports whether the command or the environment of an app names the file of its
@@ -21,4 +23,32 @@ func namesZip(app intent.App, name string) bool {
 		words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\n\"':;=", r) })
 		return slices.ContainsFunc(append(words, text), func(word string) bool { return filepath.Clean(word) == name })
 	})
+}
+
+// checkContents refuses an app whose programs or working directory are not usable in its
+// package. The error begins with the path of the field.
+func checkContents(app intent.App, l *artifact.Local) error {
+	check := func(field string, command []string) error {
+		if len(command) == 0 || filepath.IsAbs(command[0]) || !strings.Contains(command[0], "/") || strings.Contains(command[0], "${") {
+			return nil
+		}
+		if err := l.CheckProgram(command[0]); err != nil {
+			return fmt.Errorf("%s.command: %w", field, err)
+		}
+		return nil
+	}
+	if err := check("run", app.Run.Command); err != nil {
+		return err
+	}
+	for i, c := range app.Checks {
+		if err := check(fmt.Sprintf("checks[%d]", i), c.Command); err != nil {
+			return err
+		}
+	}
+	if dir := app.Run.Dir; !filepath.IsAbs(dir) {
+		if err := l.CheckDir(dir); err != nil {
+			return fmt.Errorf("run.dir: %w", err)
+		}
+	}
+	return nil
 }

@@ -23,6 +23,7 @@ type Local struct {
 
 	file  *os.File
 	temp  bool
+	tree  *tree                                  // the names in it
 	write func(context.Context, io.Writer) error // packs it again; nil for an archive, which is taken as it is
 }
 
@@ -65,7 +66,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 		err = l.digest(ctx)
 	}
 	if err == nil {
-		err = Check(ctx, l.file, "", Limits{})
+		l.tree, err = checkedTree(ctx, l.file, "", Limits{})
 	}
 	return l, err
 }

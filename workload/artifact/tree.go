@@ -9,6 +9,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // The modes of unpacked files: read-only to everybody, executable or not. The
@@ -45,10 +47,12 @@ type tree struct {
 	dirs  []string
 	links map[string]string // symbolic links, made when all else is there
 	bytes int64
+
+	unfit map[string]string // when checking: why the kernel could not execute a file
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
-	return &tree{root: root, lim: lim, packed: packed, names: map[string]kind{}, links: map[string]string{}}
+	return &tree{root: root, lim: lim, packed: packed, names: map[string]kind{}, links: map[string]string{}, unfit: map[string]string{}}
 }
 
 // clean checks a name of an archive and returns it in canonical form; empty for
@@ -148,7 +152,11 @@ func (t *tree) most() int64 { return min(t.lim.Bytes, t.packed*t.lim.Ratio+ratio
 
 func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 	if t.root == nil {
-		return io.Copy(io.Discard, r)
+		head, body := peek(r)
+		if t.unfit[name] = textfile.ScriptFault(head); t.unfit[name] == "" && !exec {
+			t.unfit[name] = "is not executable; chmod +x it before you pack it"
+		}
+		return io.Copy(io.Discard, body)
 	}
 	f, err := t.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -206,6 +214,7 @@ func (t *tree) hardlink(name, target string) error {
 		return err
 	}
 	if t.root == nil {
+		t.unfit[name] = t.unfit[target]
 		return nil
 	}
 	return t.root.Link(target, name)

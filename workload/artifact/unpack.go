@@ -217,19 +217,25 @@ func damaged(err error) error {
 // Check reads a package as Unpack does but writes nothing, so that a package that
 // every host would refuse fails when it is pushed. Plain is as for Unpack.
 func Check(ctx context.Context, f *os.File, plain string, lim Limits) error {
+	_, err := checkedTree(ctx, f, plain, lim)
+	return err
+}
+
+func checkedTree(ctx context.Context, f *os.File, plain string, lim Limits) (*tree, error) {
 	info, err := f.Stat()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	lim = lim.withDefaults()
 	if info.Size() > lim.Package {
-		return refused("larger than %s", Bytes(lim.Package))
+		return nil, refused("larger than %s", Bytes(lim.Package))
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return err
+		return nil, err
 	}
-	_, err = unpack(ctx, newTree(nil, lim, info.Size()), f, plain)
-	return err
+	t := newTree(nil, lim, info.Size())
+	_, err = unpack(ctx, t, f, plain)
+	return t, err
 }
 
 // treeNames are the directories that a package may be unpacked to: that of an

@@ -33,7 +33,9 @@ func (a Attempt) Explain(err error) error {
 			why = fmt.Errorf("%s may not execute %s or enter %s: %w", a.Who, a.Path, a.Dir, err)
 		}
 	case errors.Is(err, syscall.ENOEXEC):
-		why = fmt.Errorf("%s is no program for this machine, nor a script with #!", a.Path)
+		if why = Executable(a.Path); why == nil {
+			why = fmt.Errorf("%s is no program for this machine, nor a script with #!", a.Path)
+		}
 	case errors.Is(err, syscall.E2BIG), errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.EINVAL),
 		errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.ELIBBAD), errors.Is(err, syscall.ENAMETOOLONG):
 		why = fmt.Errorf("execute %s: %w", a.Path, err)

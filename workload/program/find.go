@@ -11,6 +11,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -22,9 +25,28 @@ func WorkDir(spec workload.Spec, own string) string {
 		home = own
 	}
 	if filepath.IsAbs(spec.Dir) {
-		return filepath.Clean(spec.Dir)
+		return OnDisk(filepath.Clean(spec.Dir))
 	}
-	return filepath.Join(home, spec.Dir)
+	return OnDisk(filepath.Join(home, spec.Dir))
+}
+
+// OnDisk returns path in the normal form of Unicode in which it exists. HCL composes characters,
+// and macOS decomposes them in the names of files. A path that exists in neither form is returned
+// unchanged.
+func OnDisk(path string) string {
+	if norm.NFC.String(path) == norm.NFD.String(path) {
+		return path
+	}
+	if _, err := os.Lstat(path); err == nil {
+		return path
+	}
+	dir, base := OnDisk(filepath.Dir(path)), filepath.Base(path)
+	for _, spelled := range []string{base, norm.NFD.String(base), norm.NFC.String(base)} {
+		if _, err := os.Lstat(filepath.Join(dir, spelled)); err == nil {
+			return filepath.Join(dir, spelled)
+		}
+	}
+	return path
 }
 
 // Resolve finds the program called name of a copy or of one of its checks:
@@ -36,7 +58,8 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 	case name == "":
 		return "", errors.New("the command is empty")
 	case filepath.IsAbs(name):
-		return name, Executable(name)
+		name = OnDisk(name)
+		return name, executableFile(name)
 	case !strings.Contains(name, "/"):
 		return searchPath(name)
 	case !filepath.IsLocal(name):
@@ -46,13 +69,13 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 	if dir == "" {
 		dir = WorkDir(spec, own)
 	}
-	path := filepath.Join(dir, name)
-	return path, Executable(path)
+	path := OnDisk(filepath.Join(dir, name))
+	return path, executableFile(path)
 }
 
 func searchPath(name string) (string, error) {
 	for dir := range strings.SplitSeq(workload.PlainPath, ":") {
-		if path := filepath.Join(dir, name); Executable(path) == nil {
+		if path := filepath.Join(dir, name); executableFile(path) == nil {
 			return path, nil
 		}
 	}
@@ -60,8 +83,24 @@ func searchPath(name string) (string, error) {
 }
 
 // Executable checks a program for common faults, which an exec would report only
-// as an errno.
+// as an errno. It reads the program, so it suits a start that has failed.
 func Executable(path string) error {
+	if err := executableFile(path); err != nil {
+		return err
+	}
+	head := make([]byte, textfile.ScriptHead)
+	if f, err := os.Open(path); err == nil { // a program need not be readable
+		defer f.Close()
+		n, _ := f.Read(head)
+		head = head[:n]
+	}
+	if why := textfile.ScriptFault(head); why != "" {
+		return fmt.Errorf("%s %s", path, why)
+	}
+	return nil
+}
+
+func executableFile(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

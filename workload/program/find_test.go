@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -35,10 +36,12 @@ func TestResolve(t *testing.T) {
 	put(own, "sub/here", 0o755)
 	put(pkg, "bin/web", 0o755)
 	put(pkg, "text", 0o644)
+	put(pkg, "\u00e4/u\u0308.sh", 0o755)
 	for _, c := range []struct{ pkg, dir, name, want, fault string }{
 		{"", "", "./here", own + "/here", ""},
 		{"", "sub", "./here", own + "/sub/here", ""},
 		{pkg, "sub", "bin/web", pkg + "/bin/web", ""}, // the package's, wherever it runs
+		{pkg, "", "\u00e4/\u00fc.sh", pkg + "/\u00e4/u\u0308.sh", ""},
 		{pkg, "", "./text", "", "is not executable; chmod +x it"},
 		{pkg, "", "./bin", "", "is a directory"},
 		{pkg, "", "./none", "", "does not exist"},
@@ -54,6 +57,25 @@ func TestResolve(t *testing.T) {
 			t.Errorf("%q: error %v, want %q", c.name, err, c.fault)
 		case c.fault == "" && (err != nil || !strings.HasSuffix(got, c.want)):
 			t.Errorf("%q: %s, %v, want %s", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestScriptsFromWindowsAreExplained(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "run.sh")
+	for _, c := range []struct {
+		script, want string
+		errno        syscall.Errno
+	}{
+		{"#!/bin/sh\r\n", "Windows line ends", syscall.ENOENT},
+		{"\ufeff#!/bin/sh\n", "byte-order mark before #!", syscall.ENOEXEC},
+	} {
+		if err := os.WriteFile(path, []byte(c.script), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := (Attempt{Path: path, Dir: dir}).Explain(c.errno); !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q: %v", c.script, err)
 		}
 	}
 }
