@@ -185,6 +185,8 @@ func TestParseJSONRefuses(t *testing.T) {
 	for src, want := range map[string]string{
 		``:                                    "nothing was written",
 		`{"apps":[{"name":"a","cuont":2}]}`:   `unknown field "cuont"`,
+		`{"apps":[{"count":"3"}]}`:            "apps.count: unexpected string; want a whole number",
+		`{"apps":[{"stop":{"grace":5}}]}`:     "apps.stop.grace: unexpected number; want a string",
 		`{} {}`:                               "more after the JSON value",
 		"{\n \"apps\": 3}":                    "line 2, column",
 		"{\n \"apps\": [}":                    "line 2, column 11",

@@ -2,12 +2,14 @@ package intent
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
 	"strconv"
 	"unicode/utf8"
@@ -122,7 +124,7 @@ func ParseJSON(data []byte) (Intents, error) {
 		if errors.Is(err, io.EOF) {
 			err = errors.New("nothing was written")
 		}
-		return Intents{}, fmt.Errorf("read intents: %w%s", err, position(data, err))
+		return Intents{}, fmt.Errorf("read intents: %w%s", withoutGoTypes(err), position(data, err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return Intents{}, errors.New("read intents: there is more after the JSON value")
@@ -131,6 +133,19 @@ func ParseJSON(data []byte) (Intents, error) {
 		return Intents{}, err
 	}
 	return in, nil
+}
+
+// withoutGoTypes rewords the error for a value of the wrong type in the terms of JSON.
+func withoutGoTypes(err error) error {
+	var wrong *json.UnmarshalTypeError
+	if !errors.As(err, &wrong) {
+		return err
+	}
+	want := map[reflect.Kind]string{
+		reflect.Int: "a whole number without quotes or a point", reflect.Float64: "a number without quotes", reflect.Bool: "true or false",
+		reflect.Slice: "a list", reflect.Map: "an object", reflect.Struct: "an object",
+	}[wrong.Type.Kind()]
+	return fmt.Errorf("%s: unexpected %s; want %s", cmp.Or(wrong.Field, "the top level"), wrong.Value, cmp.Or(want, "a string"))
 }
 
 // position returns the line and column of a JSON error in data.

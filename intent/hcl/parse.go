@@ -1,6 +1,7 @@
 package hcl
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -285,6 +286,11 @@ func plainTokens(f *faults, filename string) bool {
 			// The parser would continue and blame later text.
 			f.addf(quote, "the string that begins here does not end on this line")
 			return false
+		case hclsyntax.TokenLessThan:
+			if bytes.HasPrefix(f.src[t.Range.Start.Byte:], []byte("<<")) {
+				f.addf(t.Range, "a heredoc begins with <<NAME at the very end of a line; remove quotes around the name, and spaces after it")
+				return false
+			}
 		case hclsyntax.TokenTemplateControl:
 			f.addf(t.Range, "unexpected %%{: a file has no templates; write %%%%{ for a literal %%{")
 			return false

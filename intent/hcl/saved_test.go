@@ -74,3 +74,7 @@ func TestOneFileHoldsAWholeApply(t *testing.T) {
 func TestEmptyScheduleIsRefused(t *testing.T) {
 	refused(t, "app \"a\" {\n schedule = \"\"\n run { command = [\"/a\"] }\n}", "2:13: schedule is empty")
 }
+
+func TestSpaceAfterHeredocIsNamed(t *testing.T) {
+	refused(t, strings.Replace(heredoc, "<<EOT", "<<EOT ", 1), "3:28: a heredoc begins with <<NAME at the very end of a line")
+}
