@@ -146,6 +146,9 @@ func untar(ctx context.Context, t *tree, r io.Reader) error {
 			}
 			return nil
 		}
+		if entries == 0 && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, tar.ErrHeader)) {
+			return refused("the archive is damaged, or what it compresses is not a tar; decompress a single file first")
+		}
 		if err != nil {
 			return damaged(err)
 		}

@@ -3,9 +3,11 @@ package artifact
 import (
 	"archive/zip"
 	"bytes"
+	"compress/gzip"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -68,5 +70,19 @@ func TestJarStaysAFile(t *testing.T) {
 	}
 	if got := content(t, unpacked(t, bytes.NewReader(jar), "shop.jar")); got["Shop.class"] == "" || got["shop.jar"] != string(jar) {
 		t.Errorf("downloaded: %q", got)
+	}
+}
+
+func TestCompressedProgramIsNamed(t *testing.T) {
+	var buf bytes.Buffer
+	z := gzip.NewWriter(&buf)
+	io.WriteString(z, "#!/bin/sh\n")
+	z.Close()
+	path := filepath.Join(t.TempDir(), "web.gz")
+	if err := os.WriteFile(path, buf.Bytes(), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Prepare(t.Context(), path); err == nil || !strings.Contains(err.Error(), "not a tar") {
+		t.Errorf("got %v", err)
 	}
 }
