@@ -35,7 +35,7 @@ type Supervisor struct {
 
 	// These fields belong to the current generation.
 	generation uint64
-	born       time.Time // when work on it began
+	born       time.Time // when work on it began, after the previous generation had stopped
 	starts     int       // start number of the last instance
 	backoff    backoff
 	retryAt    time.Time // no start, or second try of a stop, before it
@@ -314,7 +314,11 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 		return
 	}
 	out.emit(Note{Kind: NoteStopped, Cause: s.stopCause, Instance: *s.inst, Exit: in.Exit, Why: s.stopWhy})
-	sick := s.stopCause == NoteUnhealthy && s.want != nil && s.inst.Spec.Generation == s.want.Generation
+	current := s.want != nil && s.inst.Spec.Generation == s.want.Generation
+	if !current {
+		s.born = now // a slow stop of the previous generation must not use up update.deadline
+	}
+	sick := current && s.stopCause == NoteUnhealthy
 	s.inst, s.readySince, s.retryAt, s.exitAt = nil, time.Time{}, time.Time{}, now
 	s.stopCause = ""
 	switch {

@@ -47,9 +47,11 @@ type received struct {
 	unready map[string]Unready // copies that are not ready, by id
 }
 
-// Unready is since when a generation of a copy has not been ready.
+// Unready is since when a generation of a copy has not been ready. The time that a ready copy
+// takes to stop does not count, so that a slow restart is no failure.
 type Unready struct {
 	generation uint64
+	stopping   bool // the copy has been stopping since it was last ready
 	Since      time.Time
 }
 
@@ -61,8 +63,8 @@ func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[stri
 			continue
 		}
 		u, ok := last[c.ID]
-		if !ok || u.generation != c.Generation {
-			u = Unready{c.Generation, now}
+		if !ok || u.generation != c.Generation || u.stopping {
+			u = Unready{generation: c.Generation, stopping: c.State == topology.CopyStopping, Since: now}
 		}
 		out[c.ID] = u
 	}

@@ -109,3 +109,25 @@ func TestLeaderThatStoodStillAccusesNobody(t *testing.T) {
 		t.Errorf("one is silent, this host runs: %d look ill", ill)
 	}
 }
+
+func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
+	now := time.Now()
+	var unready map[string]Unready
+	for i, step := range []struct {
+		state topology.CopyState
+		want  time.Duration
+	}{
+		{topology.CopyStopping, 0},
+		{topology.CopyStopping, 0},
+		{topology.CopyRunning, 0},
+		{topology.CopyRunning, time.Minute},
+		{topology.CopyStopping, 2 * time.Minute}, // it was not ready before this stop
+		{topology.CopyRunning, 3 * time.Minute},
+	} {
+		now = now.Add(time.Minute)
+		unready = UnreadySince(unready, api.Report{Copies: []api.CopyReport{{ID: "web/0", Generation: 1, State: step.state}}}, now)
+		if got := now.Sub(unready["web/0"].Since); got != step.want {
+			t.Errorf("report %d: unready for %s, want %s", i, got, step.want)
+		}
+	}
+}
