@@ -27,6 +27,11 @@ func (c *copyPlan) gone() bool {
 
 // failsVersion reports whether a copy has failed at the current version.
 func (c *copyPlan) failsVersion() bool {
+	// A ready copy that predates the app's last change has recovered, though its host may still
+	// report the failure. Outside of a trial, the change must not restart it.
+	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.onTrial() {
+		return false
+	}
 	return c.Version == c.app.Version && (c.fails() || c.lapsed())
 }
 

@@ -68,6 +68,7 @@ func (p *planner) decide() Decision {
 		}
 		if !a.frozen {
 			p.replacements.plan(a)
+			p.rollouts.release(a)
 			p.rollouts.begin(a)
 			p.rollouts.watch(a)
 		}

@@ -108,6 +108,22 @@ func (p *rolloutPlanner) watch(a *appPlan) {
 	}
 }
 
+// release resumes a held change once all copies have the version and are healthy, so that the
+// change can end. A version on trial stays held, because on_failure = hold leaves that decision
+// to a user. So does a change that reached its smoke checks, which healthy copies do not disprove.
+func (p *rolloutPlanner) release(a *appPlan) {
+	r := a.Rollout
+	if r.Outcome != OutcomeHeld || r.Phase == PhaseSmoke || r.Failed != "" || a.Stopped || a.onTrial() {
+		return
+	}
+	healthy := slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.settled })
+	if !healthy || slices.ContainsFunc(a.all(), (*copyPlan).fails) || !a.allProved() {
+		return
+	}
+	r.Outcome, r.Reason, a.halted = "", "", false
+	p.draft.setRollout(a, SetRollout{Rollout: r})
+}
+
 // failure returns why a copy counts as failed.
 func (a *appPlan) failure(c *copyPlan) string {
 	why := c.obs.Why
