@@ -41,8 +41,9 @@ type (
 	Started struct{ Instance Instance }
 	// StartFailed answers a Start that did not succeed.
 	StartFailed struct {
-		Kind Failure
-		Why  string
+		Kind     Failure
+		Why      string
+		Patience time.Duration // of FailedTaken
 	}
 	// Exited is an end of the copy that no Stop asked for.
 	Exited struct{ Exit Exit }
@@ -92,6 +93,9 @@ const (
 	// FailedWaiting waits for something that ganglion is about to provide, such as a port
 	// or a lease.
 	FailedWaiting
+	// FailedTaken is a static port that is in use. It is retried often, and the copy has
+	// failed only if the port stays in use for Patience.
+	FailedTaken
 )
 
 // Output is the result of a Step: the actions in order, and the latest time for the next

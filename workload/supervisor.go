@@ -6,11 +6,12 @@ import (
 )
 
 // retryStop is the wait after a failed stop, and retryWaiting the wait after FailedWaiting
-// or a lost lease. A restart that is requested within fastWindow of an exit takes the fast
-// path.
+// or a lost lease. The wait after FailedTaken grows from retryWaiting to retryTaken. A restart
+// that is requested within fastWindow of an exit takes the fast path.
 const (
 	retryStop    = time.Second
 	retryWaiting = 250 * time.Millisecond
+	retryTaken   = 5 * time.Second
 	fastWindow   = time.Second
 )
 
@@ -75,6 +76,7 @@ type failure struct {
 	state State // shown while the copy does not run: backoff, failed or pending
 	bad   bool  // the generation cannot work as it is
 	port  bool
+	taken time.Time // since when every start has ended in FailedTaken; zero: the last did not
 }
 
 // NewSupervisor returns a supervisor of a copy that does not run. Jitter returns
@@ -193,7 +195,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	if s.failure.state == StateFailed {
 		s.failure.bad = false // it could not start, and now it did
 	}
-	s.failure.state, s.failure.port = "", false
+	s.failure = failure{bad: s.failure.bad}
 	if s.want != nil {
 		s.health = newHealth(now, s.want.Policy, false)
 	}
@@ -210,15 +212,28 @@ func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 	s.inFlight, s.asked, s.fast = "", false, false
 	s.why = in.Why
 	s.failure.port = in.Kind == FailedPort
+	if in.Kind != FailedTaken {
+		s.failure.taken = time.Time{}
+	} else if s.failure.taken.IsZero() {
+		s.failure.taken = now
+	}
 	if s.want == nil {
 		return
 	}
 	p := s.want.Policy
 	switch in.Kind {
-	case FailedForGood:
+	case FailedForGood, FailedTaken:
+		s.retryAt = now.Add(slow(p, s.jitter()))
+		if in.Kind == FailedTaken {
+			waited := now.Sub(s.failure.taken)
+			s.retryAt = now.Add(min(max(waited/20, retryWaiting), retryTaken))
+			if waited < in.Patience && s.failure.state != StateFailed {
+				s.failure.state = StatePending
+				return
+			}
+		}
 		s.gaveUp = p.Once
 		s.failure.state, s.failure.bad = StateFailed, true
-		s.retryAt = now.Add(slow(p, s.jitter()))
 		s.needsHuman(now, out)
 	case FailedPort:
 		s.failure.state = StatePending

@@ -87,6 +87,7 @@ func TestPortsThatAreTaken(t *testing.T) {
 		if rep.State != topology.CopyPending || rep.Failed || !slices.Equal(rep.PortTaken, []int{number}) || rep.Pid != 0 {
 			t.Errorf("dynamic: %+v", rep)
 		}
+		pass(listenerPatience + time.Second)
 		rep = r.report(static)
 		if rep.State != topology.CopyFailed || !rep.Failed || len(rep.PortTaken) > 0 || !strings.Contains(rep.Why, strconv.Itoa(number)) {
 			t.Errorf("static: %+v", rep)
@@ -98,7 +99,7 @@ func TestPortsThatAreTaken(t *testing.T) {
 			t.Errorf("with another port, the taken one remembered: %+v", rep)
 		}
 		free()
-		pass(61 * time.Second)
+		pass(time.Second)
 		if rep = r.report(static); rep.State != topology.CopyRunning || rep.Failed || rep.Why != "" {
 			t.Errorf("static, once free: %+v", rep)
 		}

@@ -1,13 +1,16 @@
 package copies
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,6 +21,13 @@ import (
 // portMemory is how long a taken port is reported, so that the leader does not assign it
 // again at once.
 const portMemory = 10 * time.Minute
+
+// How long a copy waits for a static port before it has failed. A closed connection may spend
+// a minute in FIN_WAIT2 and another in TIME_WAIT.
+const (
+	listenerPatience   = 5 * time.Second
+	connectionPatience = 130 * time.Second
+)
 
 // takenPorts records when another program was last seen to hold each port. It belongs to
 // one runner.
@@ -43,12 +53,53 @@ func (r *runner) probePorts(o *order) *workload.StartFailed {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: fmt.Sprintf("waits for port %d (%s), which %s is about to leave", port, name, other)}
 		}
 		if o.app.Ports[name].Static != 0 {
-			return &workload.StartFailed{Kind: workload.FailedForGood, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; stop that, or choose another static port", port, name)}
+			return staticPortTaken(name, port, o.app.Ports[name])
 		}
 		r.taken[port] = now
 		return &workload.StartFailed{Kind: workload.FailedPort, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name)}
 	}
 	return nil
+}
+
+// staticPortTaken returns the failed start for a static port that cannot be bound.
+func staticPortTaken(name string, port int, declared intent.Port) *workload.StartFailed {
+	if !listening(port) && (!declared.UDP() || portFree(port, intent.Port{Protocol: intent.ProtocolUDP})) {
+		return &workload.StartFailed{
+			Kind: workload.FailedTaken, Patience: connectionPatience,
+			Why: fmt.Sprintf("waits for port %d (%s), which has no listener but connections, as in TIME_WAIT for up to a minute; a program that sets SO_REUSEADDR need not wait", port, name),
+		}
+	}
+	return &workload.StartFailed{
+		Kind: workload.FailedTaken, Patience: listenerPatience,
+		Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; stop that, or choose another static port", port, name),
+	}
+}
+
+// listening reports whether a TCP socket of this host listens on port. The kernel lists
+// listeners first, so the connections of a busy host are not read.
+func listening(port int) bool {
+	const stateListen = "0A"
+	suffix := fmt.Sprintf(":%04X", port)
+	listed := func(path string) bool {
+		f, err := os.Open(path)
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		lines := bufio.NewScanner(f)
+		lines.Scan() // the heading
+		for lines.Scan() {
+			fields := strings.Fields(lines.Text()) // number, local address, remote address, state
+			if len(fields) < 4 || fields[3] != stateListen {
+				break
+			}
+			if strings.HasSuffix(fields[1], suffix) {
+				return true
+			}
+		}
+		return false
+	}
+	return listed("/proc/self/net/tcp") || listed("/proc/self/net/tcp6")
 }
 
 // portFree reports whether port is unused on all addresses. It ignores errors other than
