@@ -65,7 +65,7 @@ func (c *checker) makeProbes(o order) {
 // the reason.
 func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 	run, err := senses.NewProbe(check, senses.Target{
-		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1"}),
+		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1", "::1"}),
 		Ports: o.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
 			return c.cfg.Driver.Exec(ctx, o.spec, argv)
