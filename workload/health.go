@@ -1,6 +1,11 @@
 package workload
 
-import "time"
+import (
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // Outcome is the result of one probe.
 type Outcome int
@@ -22,9 +27,10 @@ const (
 
 // health judges one start of a copy by its checks.
 type health struct {
-	began  time.Time
-	policy Policy
-	checks []checkState
+	began   time.Time
+	policy  Policy
+	checks  []checkState
+	adopted bool // the start came before began
 }
 
 type checkState struct {
@@ -42,7 +48,7 @@ type checkState struct {
 // newHealth begins to judge a start. An adopted copy without checks has run for
 // long enough already.
 func newHealth(now time.Time, p Policy, adopted bool) health {
-	h := health{began: now, policy: p, checks: make([]checkState, len(p.Checks))}
+	h := health{began: now, policy: p, checks: make([]checkState, len(p.Checks)), adopted: adopted}
 	for i := range h.checks {
 		h.checks[i].due = now
 	}
@@ -93,6 +99,13 @@ func (h *health) result(now time.Time, in Probed) {
 			c.timeouts = 0
 		}
 		c.bad = c.bad || c.fails >= p.Failures
+		if c.bad && !c.passed && !h.adopted {
+			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise check.grace (%v)", intent.Duration(p.Grace))
+		}
+	case Unknown:
+		if !c.passed && !h.adopted { // an adopted copy keeps serving while it has no reason
+			c.why = p.Name + ": " + in.Why + "; the host is busy"
+		}
 	}
 	c.due = now.Add(p.Every)
 	// A start is watched closely until the first success, so that a copy which

@@ -119,6 +119,9 @@ func (c *checker) runProbe(life context.Context, p probe) workload.Probed {
 	}
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
 	out := workload.Probed{Outcome: workload.Failed, Why: err.Error(), Timeout: late}
+	if late {
+		out.Why = "no answer within " + intent.Duration(p.timeout).String() + " (check.timeout)"
+	}
 	if late && (c.cfg.Starved() || time.Since(begun) > p.timeout+pauseGap) {
 		out.Outcome = workload.Unknown
 	}

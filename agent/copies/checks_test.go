@@ -1,8 +1,11 @@
 package copies
 
 import (
+	"context"
 	"net"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -20,4 +23,14 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 	if err := c.probeOf(o, intent.Check{Type: intent.CheckTCP})(t.Context()); err != nil {
 		t.Error(err)
 	}
+}
+
+func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := checker{cfg: &Config{Starved: func() bool { return false }}}
+		hangs := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
+		if got := c.runProbe(t.Context(), probe{run: hangs, timeout: time.Second}); got.Why != "no answer within 1s (check.timeout)" {
+			t.Errorf("%+v", got)
+		}
+	})
 }
