@@ -91,6 +91,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if a.format.json() {
 		err = a.cli.printJSON(resp)
 	} else {
+		printWarnings(a.cli, warningsOf(in)...)
 		for _, f := range resp.Warnings {
 			printWarnings(a.cli, api.WarningText(f))
 		}

@@ -199,7 +199,7 @@ func (c *cli) await(ctx context.Context, w *watch, timeout time.Duration, judge 
 func notSteadyLine(st topology.AppStatus) string {
 	parts := []string{fmt.Sprintf("%s is %s, %d of %d ready", st.App, st.State, st.Ready, st.Want)}
 	if st.State == topology.AppRolling && st.Why != "" {
-		return parts[0] + ": " + oneLine(st.Why)
+		return parts[0] + ": " + oneLine(st.Why) + unreadyNewCopy(st)
 	}
 	for _, cp := range st.Copies {
 		if !cp.Ready || cp.Version != st.Version {
@@ -211,6 +211,17 @@ func notSteadyLine(st topology.AppStatus) string {
 		parts = append(parts, oneLine(st.Why))
 	}
 	return strings.Join(parts, ": ")
+}
+
+// unreadyNewCopy returns a suffix with the reason why a running copy of the declared version is
+// not ready, or "".
+func unreadyNewCopy(st topology.AppStatus) string {
+	for _, cp := range st.Copies {
+		if cp.Version == st.Version && cp.State == topology.CopyRunning && !cp.Ready && cp.Why != "" {
+			return "; " + copyLine(cp)
+		}
+	}
+	return ""
 }
 
 func copyLine(cp topology.CopyStatus) string {

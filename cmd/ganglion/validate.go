@@ -45,8 +45,17 @@ func validate(ctx context.Context, c *cli, path string) error {
 			printWarnings(c, api.WarningText(f))
 		}
 	}
+	printWarnings(c, warningsOf(in)...)
 	fmt.Fprintf(c.out, "%s is valid: it declares %s\n", path, countOf(in))
 	return nil
+}
+
+// warningsOf describes the settings that are valid but probably a mistake.
+func warningsOf(in intent.Intents) (lines []string) {
+	for _, p := range in.Warnings() {
+		lines = append(lines, fmt.Sprint(p))
+	}
+	return lines
 }
 
 // countOf says how much is declared.

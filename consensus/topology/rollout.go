@@ -135,6 +135,9 @@ func (a *appPlan) failure(c *copyPlan) string {
 		why = fmt.Sprintf("within %s it was never ready for %s on end", a.Spec.Update.Deadline, a.Spec.Update.HealthyFor)
 	default:
 		why = fmt.Sprintf("it was not ready within %s", a.Spec.Update.Deadline)
+		if c.obs.State != CopyBackoff {
+			why += "; if it needs longer, raise update.deadline"
+		}
 		if c.obs.Why != "" {
 			why = c.obs.Why + "; " + why
 		}
