@@ -105,6 +105,7 @@ func (c Check) withDefaults(onlyPort string) Check {
 	}
 	if c.Type == CheckHTTP {
 		orElse(&c.Path, "/")
+		c = c.normalRequest()
 	}
 	if c.Type == CheckHTTP || c.Type == CheckTCP {
 		orElse(&c.Port, onlyPort)

@@ -83,6 +83,10 @@ type Check struct {
 	Grace    Duration  `json:"grace,omitempty"`    // after a start, failures count only when it has passed; default 10s
 	Failures int       `json:"failures,omitempty"` // consecutive failures that make it unhealthy; default 3
 	Live     *bool     `json:"live,omitempty"`     // whether unhealthy also restarts; default true
+
+	Scheme  string            `json:"scheme,omitempty"`  // http: SchemeHTTP (default) or SchemeHTTPS
+	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request, Host among them
+	Status  []int             `json:"status,omitempty"`  // http: the status codes that pass; default 200 to 399
 }
 
 // Restart limits local restarts. The first is at once, later ones back off with

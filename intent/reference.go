@@ -92,6 +92,9 @@ func (a App) eachReference(found func(field, Reference), f field) {
 	}
 	for i, c := range a.Checks {
 		scan(c.Path, func() field { return f.at("checks").item(i).at("path") })
+		for _, name := range sortedKeys(c.Headers) {
+			scan(c.Headers[name], func() field { return f.at("checks").item(i).at("headers").key(name) })
+		}
 		for j, word := range c.Command {
 			scan(word, func() field { return f.at("checks").item(i).at("command").item(j) })
 		}

@@ -17,6 +17,7 @@ func (c Check) check(f field, a App) {
 		return
 	}
 	c.checkSubject(f, a)
+	c.checkRequest(f, a.Ports)
 	f.at("timeout").span(c.Timeout)
 	if c.Type == CheckSmoke {
 		c.checkSmoke(f)

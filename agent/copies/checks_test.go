@@ -34,3 +34,12 @@ func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
 		}
 	})
 }
+
+func TestHeadersOfACheckAreFilled(t *testing.T) {
+	headers := map[string]string{"Host": "${host.name}:${port.http}"}
+	a := assign("web", 0, 1, port("http", 8080, false), check(intent.Check{Type: intent.CheckHTTP, Headers: headers}))
+	o := newOrder(&Config{Host: "h1"}, a)
+	if got := o.checks[0].Headers["Host"]; got != "h1:8080" || headers["Host"] == got {
+		t.Errorf("Host is %q, and declared as %q", got, headers["Host"])
+	}
+}

@@ -73,6 +73,10 @@ func (o order) filled(cfg *Config) order {
 	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
+		c.Headers = maps.Clone(c.Headers)
+		for _, name := range slices.Sorted(maps.Keys(c.Headers)) {
+			c.Headers[name] = f.one(c.Headers[name])
+		}
 		o.checks = append(o.checks, c)
 	}
 	for _, c := range o.app.Checks {

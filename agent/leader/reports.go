@@ -3,6 +3,7 @@ package leader
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -288,6 +289,9 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	}
 	if m.Name == "" { // gossip does not know it
 		ho.DownFor = ho.ReportAge
+	} else {
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
+		ho.BelowLevel4 = level < 4
 	}
 	r, ok := o.byHost[h.Name]
 	if !ok || r.HostID != h.ID {

@@ -131,3 +131,13 @@ func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 		}
 	}
 }
+
+func TestLevelOfAHostIsObserved(t *testing.T) {
+	for level, want := range map[string]bool{"": true, "3": true, "4": false, "10": false} {
+		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
+		obs := newHostReports().observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
+		if got := obs.Hosts["h1"].BelowLevel4; got != want {
+			t.Errorf("level %q: BelowLevel4 is %v", level, got)
+		}
+	}
+}

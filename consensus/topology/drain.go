@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -25,7 +26,7 @@ func usesNumber(spec intent.App) bool {
 		}
 	}
 	return slices.ContainsFunc(spec.Run.Command, says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
-		return says(c.Path) || slices.ContainsFunc(c.Command, says)
+		return says(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), says) || slices.ContainsFunc(c.Command, says)
 	})
 }
 

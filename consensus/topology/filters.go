@@ -101,6 +101,11 @@ var capacityFilters = []filter{
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
+		check: func(n *need, h *hostPlan) bool { return !h.obs.BelowLevel4 || level4Field(n.spec) == "" },
+		explain: func(n *need, _ *hostPlan) string {
+			return "with an agent of an earlier release, which knows no " + level4Field(n.spec)
+		},
+	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },
 	}, {

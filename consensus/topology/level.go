@@ -50,6 +50,10 @@ func ThisRelease() Release {
 		"topology.PutIntents.Literal": 4,
 		"topology.PutIntents.Labels":  4,
 		"topology.PutIntents.Cron":    4,
+
+		"intent.Check.Scheme":  4,
+		"intent.Check.Headers": 4,
+		"intent.Check.Status":  4,
 	}}
 }
 
@@ -71,6 +75,10 @@ var featureNames = map[string]string{
 	"topology.PutIntents.Literal": "a literal ${",
 	"topology.PutIntents.Labels":  "labels['NAME']",
 	"topology.PutIntents.Cron":    "this form of a schedule",
+
+	"intent.Check.Scheme":  "the scheme of a check",
+	"intent.Check.Headers": "a header of a check",
+	"intent.Check.Status":  "the status of a check",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -67,6 +67,8 @@ type HostObs struct {
 	// NoServices says that its agent is of an earlier release or has services = "off". It can
 	// fill no references, and does not wait for the apps in after.
 	NoServices bool `json:"-"`
+	// BelowLevel4 says that its agent is of a release that would ignore the fields of level 4.
+	BelowLevel4 bool `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

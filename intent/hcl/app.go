@@ -112,10 +112,13 @@ func decodeKeeping(b *block, a *intent.App) {
 }
 
 func decodeCheck(c *block, body hcl.Body) intent.Check {
-	c.read(body, []string{"path", "port", "command", "every", "timeout", "grace", "failures", "live"}, nil)
+	c.read(body, []string{"path", "port", "scheme", "headers", "status", "command", "every", "timeout", "grace", "failures", "live"}, nil)
 	check := intent.Check{Type: intent.CheckType(c.name)}
 	c.str("path", &check.Path)
 	c.str("port", &check.Port)
+	c.str("scheme", &check.Scheme)
+	c.stringMap("headers", &check.Headers)
+	c.statusCodes("status", &check.Status)
 	c.strings("command", &check.Command)
 	c.span("every", &check.Every)
 	c.span("timeout", &check.Timeout)

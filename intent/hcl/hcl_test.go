@@ -386,6 +386,7 @@ app "all" {
 		"app.Update.Parallel": true, "app.Update.Canary": true, "app.Update.OnFailure": true, "app.Checks[].Path": true,
 		"app.Checks[].Command": true, "app.Reflexes[].For": true, "app.Reflexes[].Cooldown": true, "app.Reflexes[].Limit": true,
 		"app.Reflexes[].Act[].Target": true, "app.Reflexes[].Act[].Args": true,
+		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintIsComplete
 	})
 }
 

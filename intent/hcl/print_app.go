@@ -102,6 +102,9 @@ func (s section) check(c intent.Check) {
 	if c.Live != nil {
 		s.body.SetAttributeValue("live", cty.BoolVal(*c.Live))
 	}
+	s.text("scheme", c.Scheme)
+	s.statusCodes("status", c.Status)
+	s.object("headers", c.Headers)
 }
 
 func (s section) reflex(r intent.Reflex) {

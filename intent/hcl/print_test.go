@@ -59,6 +59,12 @@ const all = `app "web" {
     grace    = "1m"
     failures = 4
     live     = false
+    scheme   = "https"
+    status   = [200, 401]
+    headers = {
+      Host   = "example.org:${port.http}"
+      X-Copy = "${copy.n}"
+    }
   }
   check "exec" {
     command = ["/bin/true"]

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -43,46 +42,6 @@ func NewProbe(c intent.Check, t Target) (Probe, error) {
 		return newExec(c, t)
 	}
 	return nil, fmt.Errorf("probe check of type %q: cannot; want http, tcp or exec", c.Type)
-}
-
-// newHTTP sends GET and accepts any status from 200 to 399. It does not follow
-// redirects, which may lead away from the copy.
-func newHTTP(c intent.Check, t Target) (Probe, error) {
-	port, err := t.port(c.Port)
-	if err != nil {
-		return nil, err
-	}
-	path := "/" + strings.TrimPrefix(c.Path, "/")
-	ref, err := url.Parse(path)
-	if err != nil {
-		return nil, fmt.Errorf("probe path %q: %w", c.Path, err)
-	}
-	base := url.URL{Scheme: "http", Host: net.JoinHostPort(t.Addrs[0], port), Path: ref.Path, RawPath: ref.RawPath, RawQuery: ref.RawQuery}
-	client := &http.Client{
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
-			DialContext:            func(ctx context.Context, _, _ string) (net.Conn, error) { return t.dial(ctx, port) },
-			DisableKeepAlives:      true, // the probe must show that new connections work
-			DisableCompression:     true,
-			MaxResponseHeaderBytes: 64 << 10,
-		},
-	}
-	return func(ctx context.Context) error {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, base.String(), http.NoBody)
-		if err != nil {
-			return err
-		}
-		req.Header.Set("User-Agent", "ganglion-check")
-		resp, err := client.Do(req)
-		if err != nil {
-			return short(err)
-		}
-		resp.Body.Close()
-		if resp.StatusCode < 200 || resp.StatusCode > 399 {
-			return fmt.Errorf("GET %s answered %d %s", path, resp.StatusCode, http.StatusText(resp.StatusCode))
-		}
-		return nil
-	}, nil
 }
 
 func newTCP(c intent.Check, t Target) (Probe, error) {

@@ -1,0 +1,19 @@
+package topology
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The level of the mesh covers only voters. Any other host may run an earlier release, whose
+// agent ignores the fields that it does not know. The scheduler keeps such apps off it.
+
+// level4Field returns the name of a field of spec that only an agent of level 4 carries out,
+// or "".
+func level4Field(spec intent.App) string {
+	if slices.ContainsFunc(spec.Checks, func(c intent.Check) bool { return c.Scheme != "" || len(c.Headers)+len(c.Status) > 0 }) {
+		return "scheme, headers or status of a check"
+	}
+	return ""
+}

@@ -1,0 +1,85 @@
+package intent
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+// The schemes of an http check. With SchemeHTTPS the certificate is not verified.
+const (
+	SchemeHTTP  = "http"
+	SchemeHTTPS = "https"
+)
+
+// The limits of an http check.
+const (
+	maxHeaders  = 32
+	maxStatuses = 32
+)
+
+// headerForm matches the name of a header: a token of RFC 9110.
+var headerForm = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$")
+
+// normalRequest clears the fields of the request that are at their defaults. Set fields change
+// the version, and need a level of the mesh.
+func (c Check) normalRequest() Check {
+	unless(&c.Scheme, SchemeHTTP)
+	if len(c.Headers) == 0 {
+		c.Headers = nil
+	}
+	if len(c.Status) == 0 {
+		c.Status = nil
+	}
+	return c
+}
+
+// checkRequest validates the scheme, the headers and the status codes.
+func (c Check) checkRequest(f field, ports map[string]Port) {
+	if c.Type != CheckHTTP {
+		unused := func(is bool, name string) {
+			if is {
+				f.at(name).fail("only http checks have %s, not %s", name, c.Type)
+			}
+		}
+		unused(c.Scheme != "", "scheme")
+		unused(len(c.Headers) > 0, "headers")
+		unused(len(c.Status) > 0, "status")
+		return
+	}
+	if c.Scheme != "" {
+		f.at("scheme").word(c.Scheme, SchemeHTTP, SchemeHTTPS)
+	}
+	checkHeaders(f.at("headers"), c.Headers, ports)
+	if len(c.Status) > maxStatuses {
+		f.at("status").fail("%d status codes; at most %d are allowed", len(c.Status), maxStatuses)
+		return
+	}
+	for i, code := range c.Status {
+		f.at("status").item(i).count(code, 200, 599)
+	}
+}
+
+func checkHeaders(f field, headers map[string]string, ports map[string]Port) {
+	if len(headers) > maxHeaders {
+		f.fail("%d headers; at most %d are allowed", len(headers), maxHeaders)
+		return
+	}
+	seen := map[string]bool{}
+	for _, name := range sortedKeys(headers) {
+		at, value, lower := f.key(name), headers[name], strings.ToLower(name)
+		switch {
+		case !headerForm.MatchString(name):
+			at.fail("%s is not the name of a header; write headers = { Host = \"example.org\" }", quote(name))
+		case seen[lower]:
+			at.fail("%s is set twice; names of headers ignore case", quote(name))
+		case strings.ContainsFunc(value, unicode.IsControl):
+			at.fail("the value has a line break or another control character; remove it")
+		case lower == "host" && (value == "" || strings.ContainsAny(value, " /")):
+			at.fail("%s is not a host; write NAME or NAME:PORT", quote(value))
+		default:
+			at.filled(value, ports)
+		}
+		seen[lower] = true
+	}
+}
