@@ -43,6 +43,8 @@ type Run struct {
 	Env      map[string]string `json:"env,omitempty"`
 	User     string            `json:"user,omitempty"` // empty: a private unprivileged user
 	Dir      string            `json:"dir,omitempty"`  // working directory; empty: the package, else the copy's own directory
+
+	Timeout Duration `json:"timeout,omitempty"` // of a job: a process that runs longer is stopped, and its run has failed; zero: no limit
 }
 
 // Resources are the needs of a copy. Zero means unstated.

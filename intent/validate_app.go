@@ -35,6 +35,7 @@ func (a App) check(f field) {
 	}
 	a.checkLife(f)
 	a.checkAfter(f)
+	checkJob(f, a)
 	checkReflexes(f.at("reflexes"), a.Reflexes)
 }
 

@@ -12,6 +12,7 @@ type Memory struct {
 	Up         bool        // an instance of it runs
 	Token      uint64      // of the lease that it runs under; 0: none
 	Starts     int         // of the generation
+	Began      time.Time   // of the running instance of a job; zero: none
 	Tries      int         // failed runs of a job
 	GaveUp     bool        // the job is not tried again
 	Failed     bool        // the generation cannot work as it is
@@ -35,12 +36,15 @@ func (s *Supervisor) Memory() Memory {
 	} else if l := s.inst.Spec.Lease; l != nil {
 		m.Token = l.Token
 	}
+	if m.Up {
+		m.Began = s.run.began
+	}
 	return m
 }
 
 // Equal reports whether two memories are equal.
 func (m Memory) Equal(o Memory) bool {
-	same := slices.EqualFunc(m.Restarts, o.Restarts, time.Time.Equal) && m.RetryAt.Equal(o.RetryAt)
+	same := slices.EqualFunc(m.Restarts, o.Restarts, time.Time.Equal) && m.RetryAt.Equal(o.RetryAt) && m.Began.Equal(o.Began)
 	m.Restarts, o.Restarts, m.RetryAt, o.RetryAt = nil, nil, time.Time{}, time.Time{}
 	return same && m.same(o)
 }
@@ -62,6 +66,9 @@ func (s *Supervisor) recall(now time.Time, out *Output) {
 	s.backoff = backoff{streak: m.Streak, history: slices.Clone(m.Restarts)}
 	s.tries, s.gaveUp, s.failure.bad = m.Tries, m.GaveUp, m.Failed
 	if s.inst != nil {
+		if s.inst.Start == m.Starts {
+			s.run.began = m.Began
+		}
 		return
 	}
 	s.starts, s.why = m.Starts, m.Why

@@ -24,6 +24,7 @@ const (
 // Policy holds the settings of an app that Supervisor needs.
 type Policy struct {
 	Once       bool          // it runs to completion: an end with code 0 is final, and so is being over the limit
+	Timeout    time.Duration // of a job: the longest time of one instance; 0: no limit
 	Limit      int           // restarts within Window before needs_human; for a job, in total
 	Window     time.Duration //
 	BackoffMax time.Duration // longest wait between restarts, and the wait of a copy over its limit
@@ -59,6 +60,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 	}
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
+		Timeout:    app.Run.Timeout.Std(),
 		Limit:      cmp.Or(max(app.Restart.Limit, 0), 5),
 		Window:     cmp.Or(app.Restart.Window.Std(), 10*time.Minute),
 		BackoffMax: cmp.Or(app.Restart.BackoffMax.Std(), time.Minute),

@@ -99,6 +99,9 @@ func (s *Supervisor) wake(now time.Time) (at time.Time) {
 		return s.retryAt
 	}
 	at = s.health.wake(now)
+	if s.want != nil {
+		at = earlier(at, s.run.deadline(s.want.Policy, s.freeze))
+	}
 	if s.want != nil && !s.readySince.IsZero() {
 		if stable := s.readySince.Add(s.want.Policy.Stable); stable.After(now) {
 			at = earlier(at, stable)

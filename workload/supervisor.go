@@ -38,6 +38,7 @@ type Supervisor struct {
 	generation uint64
 	born       time.Time // when work on it began, after the previous generation had stopped
 	starts     int       // start number of the last instance
+	run        runTimer
 	backoff    backoff
 	retryAt    time.Time // no start, or second try of a stop, before it
 	fast       bool      // the next start follows an end at once
@@ -168,7 +169,7 @@ func (s *Supervisor) begin(now time.Time, generation uint64) {
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
 	s.restart, s.failure, s.why = "", failure{}, ""
 	s.held, s.asked, s.fast, s.proved, s.emittedNeedsHuman = false, false, false, false, time.Time{}
-	s.tries, s.gaveUp, s.lapse = 0, false, Lapse{}
+	s.tries, s.gaveUp, s.lapse, s.run = 0, false, Lapse{}, runTimer{}
 }
 
 // onAdopted keeps the instance; its health is judged once its policy is known.
@@ -181,7 +182,7 @@ func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 }
 
 func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
-	s.inFlight, s.inst = "", &inst
+	s.inFlight, s.inst, s.run = "", &inst, runTimer{}
 	if inst.Spec.Generation == s.generation {
 		s.starts = inst.Start
 	}
@@ -333,10 +334,13 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	if !current {
 		s.born = now // a slow stop of the previous generation must not use up update.deadline
 	}
-	sick := current && s.stopCause == NoteUnhealthy
+	sick, overdue := current && s.stopCause == NoteUnhealthy, current && s.stopCause == NoteNeedsHuman
 	s.inst, s.readySince, s.retryAt, s.exitAt = nil, time.Time{}, time.Time{}, now
 	s.stopCause = ""
 	switch {
+	case overdue:
+		s.restart, s.why = "", s.stopWhy
+		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
 	case sick:
 		s.restart = NoteStopped
 		s.countFailure(now, out)
@@ -376,6 +380,12 @@ func (s *Supervisor) advance(now time.Time, out *Output) {
 func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	if why := s.stopReason(); why != "" {
 		s.stop(now, why, "", out)
+		return
+	}
+	if why := s.run.overdue(now, s.want.Policy, s.freeze); why != "" {
+		s.why = why
+		s.needsHuman(now, out)
+		s.stop(now, why, NoteNeedsHuman, out)
 		return
 	}
 	if s.readySince.IsZero() && s.health.ready(now) {

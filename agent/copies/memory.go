@@ -39,6 +39,7 @@ type memoryFile struct {
 	Up         bool    `json:"up,omitempty"`
 	Token      uint64  `json:"token,omitempty"`
 	Starts     int     `json:"starts,omitempty"`
+	BeganMS    int64   `json:"began_ms,omitempty"`
 	Tries      int     `json:"tries,omitempty"`
 	GaveUp     bool    `json:"gave_up,omitempty"`
 	Failed     bool    `json:"failed,omitempty"`
@@ -75,6 +76,9 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 	for _, ms := range f.RestartsMS {
 		out.Restarts = append(out.Restarts, at(ms))
 	}
+	if f.BeganMS != 0 {
+		out.Began = at(f.BeganMS)
+	}
 	if f.RetryAtMS != 0 {
 		out.RetryAt = at(f.RetryAtMS)
 	}
@@ -106,6 +110,9 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 	}
 	for _, t := range mem.Restarts {
 		f.RestartsMS = append(f.RestartsMS, ms(t))
+	}
+	if !mem.Began.IsZero() {
+		f.BeganMS = ms(mem.Began)
 	}
 	if !mem.RetryAt.IsZero() {
 		f.RetryAtMS = ms(mem.RetryAt)

@@ -54,6 +54,7 @@ func ThisRelease() Release {
 		"intent.Check.Scheme":  4,
 		"intent.Check.Headers": 4,
 		"intent.Check.Status":  4,
+		"intent.Run.Timeout":   4,
 	}}
 }
 
@@ -79,6 +80,7 @@ var featureNames = map[string]string{
 	"intent.Check.Scheme":  "the scheme of a check",
 	"intent.Check.Headers": "a header of a check",
 	"intent.Check.Status":  "the status of a check",
+	"intent.Run.Timeout":   "run.timeout",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

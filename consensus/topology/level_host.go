@@ -12,6 +12,9 @@ import (
 // level4Field returns the name of a field of spec that only an agent of level 4 carries out,
 // or "".
 func level4Field(spec intent.App) string {
+	if spec.Run.Timeout != 0 {
+		return "run.timeout"
+	}
 	if slices.ContainsFunc(spec.Checks, func(c intent.Check) bool { return c.Scheme != "" || len(c.Headers)+len(c.Status) > 0 }) {
 		return "scheme, headers or status of a check"
 	}

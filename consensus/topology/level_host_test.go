@@ -22,6 +22,7 @@ func TestFieldsOfLevel4AvoidEarlierReleases(t *testing.T) {
 		"scheme":   {httpChecked(intent.Check{Scheme: intent.SchemeHTTPS}), true},
 		"headers":  {httpChecked(intent.Check{Headers: map[string]string{"Host": "a"}}), true},
 		"status":   {httpChecked(intent.Check{Status: []int{401}}), true},
+		"timeout":  {once("job", func(a *intent.App) { a.Run.Timeout = intent.Hour }), true},
 	} {
 		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.spec}}}}
 		if before, now := ThisRelease().Fits(put, 3), ThisRelease().Fits(put, 4); errors.As(before, new(*AboveLevelError)) != c.needs || now != nil {

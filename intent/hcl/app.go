@@ -37,8 +37,9 @@ func decodeApp(b top) intent.App {
 // decodeRunning reads the run, port, volume, resources and place blocks.
 func decodeRunning(b *block, a *intent.App) {
 	b.one("run", func(c *block, body hcl.Body) {
-		c.read(body, []string{"command", "artifact", "digest", "env", "user", "dir"}, nil)
+		c.read(body, []string{"command", "artifact", "digest", "env", "user", "dir", "timeout"}, nil)
 		c.strings("command", &a.Run.Command)
+		c.parsed("timeout", &a.Run.Timeout)
 		c.str("artifact", &a.Run.Artifact)
 		c.str("digest", &a.Run.Digest)
 		c.stringMap("env", &a.Run.Env)

@@ -23,6 +23,7 @@ func (s section) app(a intent.App) {
 	s.span("after_timeout", a.AfterTimeout)
 	s.block("run", func(s section) {
 		s.list("command", a.Run.Command)
+		s.span("timeout", a.Run.Timeout)
 		s.text("artifact", a.Run.Artifact)
 		s.text("digest", a.Run.Digest)
 		s.object("env", a.Run.Env)

@@ -128,6 +128,7 @@ app "night" {
   schedule = "0 3 * * *"
   run {
     command = ["/bin/night"]
+    timeout = "1h"
   }
 }
 
