@@ -163,7 +163,7 @@ func TestScheduleOverALeaderChange(t *testing.T) {
 		t.Errorf("a run of 5s every 2s: %d runs, skips told: %v", got, skipped)
 	}
 	st, err := status(rest[0], "slow")
-	if err != nil || st.State != topology.AppSteady || st.Next.IsZero() || st.Kind != "schedule" {
+	if err != nil || (st.State == topology.AppSteady) != (st.Skipped == 0) || st.Next.IsZero() || st.Kind != "schedule" {
 		t.Errorf("%+v, %v", st, err)
 	}
 }

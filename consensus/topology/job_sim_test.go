@@ -353,7 +353,7 @@ func (s *jobSim) heal() {
 		switch {
 		case a.Spec.Once && (bad && st.State != AppDegraded || !bad && st.State != AppSteady || st.Want != 0):
 			s.mistake("%s is %s: %s", st.App, st.State, st.Why)
-		case !a.Spec.Once && (s.begun[st.App] == began[st.App] || a.Spec.Run.Env["FAILS"] != "first" && bad != (st.State == AppDegraded)):
+		case !a.Spec.Once && (s.begun[st.App] == began[st.App] || a.Spec.Run.Env["FAILS"] != "first" && (bad || st.Skipped > 0) != (st.State == AppDegraded)):
 			s.mistake("%s is %s: %s; %d runs, %d before", st.App, st.State, st.Why, s.begun[st.App], began[st.App])
 		case !a.Spec.Once && a.Spec.Schedule == "* * * * *" && s.begun[st.App]-began[st.App] > 4:
 			s.mistake("%s begins %d runs in four minutes", st.App, s.begun[st.App]-began[st.App])

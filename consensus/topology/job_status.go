@@ -3,6 +3,8 @@ package topology
 import (
 	"fmt"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // RunStatus is how a run of a job ended. Its times are those of the leader's
@@ -76,8 +78,54 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []Unplaced, held string) 
 		}
 		st.Next = sched.Next(latest(from, sb.view.obs.Now))
 	}
-	st.State, st.Why = a.jobState(st, why)
+	if a.Job.active() && !a.Stopped {
+		st.Began, st.Skipped = unix(a.Job.Run.Began), a.skippedRuns()
+	}
+	st.State, st.Why = a.jobState(st, why, sb.view.obs.Now)
 	return st
+}
+
+// maxSkipped bounds the count of skipped runs, which is computed for every status.
+const maxSkipped = 1000
+
+// skippedRuns counts the due times that were settled since the current run began. The run has
+// kept each of them from beginning.
+func (a *appPlan) skippedRuns() (n int) {
+	job := a.Job
+	if job.Schedule == "" || job.Schedule != a.Spec.Schedule || job.Run.Began == 0 {
+		return 0
+	}
+	sched, settled := a.compile().schedule, unix(job.From)
+	if !sched.Next(settled.Add(-time.Second)).Equal(settled) {
+		return 0 // From is the time at which the schedule was changed
+	}
+	for due := sched.Next(unix(job.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
+		n++
+	}
+	return n
+}
+
+// lasted returns how long the current run has lasted, as " for 3h20m". It is rounded, so that a
+// status changes at most once a minute, and empty in the first minute.
+func (st AppStatus) lasted(now time.Time) string {
+	const day = 24 * time.Hour
+	switch d := now.Sub(st.Began); {
+	case st.Began.IsZero() || d < time.Minute:
+		return ""
+	case d >= 2*day:
+		return fmt.Sprintf(" for %d days", d/day)
+	default:
+		return " for " + intent.Duration(d.Truncate(time.Minute)).String()
+	}
+}
+
+// overlapWhy describes a run that has kept due runs from beginning.
+func (st AppStatus) overlapWhy(now time.Time) string {
+	skipped := copiesText(st.Skipped, "due run", "due runs")
+	if st.Skipped == maxSkipped {
+		skipped = "at least " + skipped
+	}
+	return fmt.Sprintf("it runs%s; %s skipped; if it hangs, run ganglion restart %s, and set run.timeout", st.lasted(now), skipped, st.App)
 }
 
 // spentStatus is the status of a copy of a run that is over, or that a user has
@@ -112,9 +160,9 @@ func (a *appPlan) toBegin() bool {
 }
 
 // jobState returns a job's state and reason. A one-shot is steady once it is done. A schedule
-// is steady if its last run did not fail and its current run has a place. unplaced is the
-// reason why the run has no place.
-func (a *appPlan) jobState(st AppStatus, unplaced string) (AppState, string) {
+// is steady if its last run did not fail, and its current run has a place and blocks no due
+// run. unplaced is the reason why the run has no place.
+func (a *appPlan) jobState(st AppStatus, unplaced string, now time.Time) (AppState, string) {
 	run, active := a.Job.Run, a.Job.active()
 	failed := !active && run.Outcome == RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == RunFailed && a.Job.Last.Version == a.Version
 	switch {
@@ -125,7 +173,7 @@ func (a *appPlan) jobState(st AppStatus, unplaced string) (AppState, string) {
 	case a.Spec.Once && active && a.running() == nil:
 		return AppPending, st.Copies[0].Why
 	case a.Spec.Once && active:
-		return AppRolling, "it runs"
+		return AppRolling, "it runs" + st.lasted(now)
 	case a.Spec.Once && run.Outcome == RunDone:
 		return AppSteady, run.summary()
 	case a.Spec.Once:
@@ -140,6 +188,8 @@ func (a *appPlan) jobState(st AppStatus, unplaced string) (AppState, string) {
 	switch {
 	case active && a.running() == nil && unplaced != "":
 		return AppDegraded, fmt.Sprintf("its run has no place: %s; %s", unplaced, next)
+	case st.Skipped > 0:
+		return AppDegraded, st.overlapWhy(now) + "; " + next
 	case failed:
 		return AppDegraded, fmt.Sprintf("the last run: %s; %s", a.Job.Last.summary(), next)
 	case a.Job.Last.Outcome != "":

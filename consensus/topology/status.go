@@ -38,8 +38,10 @@ type AppStatus struct {
 	// Notes name the limits on how the app reaches others, or is reached.
 	Notes []string `json:"notes,omitempty"`
 
-	Next time.Time  `json:"next,omitzero"`  // when the next run of a schedule is due
-	Last *RunStatus `json:"last,omitempty"` // how the last run of a job ended
+	Next    time.Time  `json:"next,omitzero"`     // when the next run of a schedule is due
+	Last    *RunStatus `json:"last,omitempty"`    // how the last run of a job ended
+	Began   time.Time  `json:"began,omitzero"`    // of the run that is under way
+	Skipped int        `json:"skipped,omitempty"` // due runs that it has kept from beginning; the count ends at 1000
 
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
 	// Undeclared lists large data of an app without volumes, which a move leaves behind.

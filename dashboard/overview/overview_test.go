@@ -90,6 +90,10 @@ notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no databa
 			in.Apps[0] = topology.AppStatus{App: "a0", Kind: "schedule", State: topology.AppDegraded, Why: "the last run: failed", Copies: []topology.CopyStatus{{ID: "a0/0", Host: "h1", State: topology.CopyFailed}}}
 		}, `1 of 3 apps is not well.
 warning: Job a0 failed or cannot run. The last run: failed. Read its output: ganglion logs a0/0`},
+		"hung job": {func(in *Input) {
+			in.Apps[0] = topology.AppStatus{App: "a0", Kind: "schedule", State: topology.AppDegraded, Skipped: 2, Why: "it runs for 2h; 2 due runs skipped"}
+		}, `1 of 3 apps is not well.
+warning: Job a0 hangs, or runs longer than its schedule allows. It runs for 2h; 2 due runs skipped. See what led to it: ganglion why a0`},
 		"lost voter": {func(in *Input) {
 			in.Hosts[0].Status = hostFailed
 			fail(&in.Apps[0], 0, topology.CopyLost, "host h1 does not answer")

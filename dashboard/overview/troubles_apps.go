@@ -127,6 +127,8 @@ func readyOf(st topology.AppStatus) string {
 func shortApp(st topology.AppStatus, level Level) Trouble {
 	t := Trouble{Level: level, App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
 	switch {
+	case st.Skipped > 0:
+		t.Text = "Job " + st.App + " hangs, or runs longer than its schedule allows."
 	case isJob(st):
 		t.Text = "Job " + st.App + " failed or cannot run."
 	case level == Critical:
