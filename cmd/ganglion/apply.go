@@ -109,6 +109,9 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if timeout <= 0 {
 		// A rollout of many copies takes many deadlines, as each copy has its own.
 		timeout, w.renews = longestDeadline(in), true
+		w.pauses = func(st topology.AppStatus) bool {
+			return resp.Versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping)
+		}
 	}
 	return a.settle(ctx, w, resp, timeout, in)
 }

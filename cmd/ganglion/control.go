@@ -60,6 +60,7 @@ type controlCmd struct {
 	local   bool
 	detach  bool
 	timeout time.Duration
+	patient bool // no --timeout was given
 
 	revision uint64 // of the command that was committed
 	result   string // how the run ended that a restart began
@@ -73,12 +74,13 @@ func controlCommand(c *cli, verb string) *cobra.Command {
 	cmd := &cobra.Command{Use: verb + " APP[/COPY]", Short: short, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait")
+	cmd.Flags().DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := parseTarget(verb, args[0])
 		if err != nil {
 			return err
 		}
+		a.patient = !cmd.Flags().Changed("timeout")
 		return a.run(cmd.Context(), t)
 	}
 	return cmd
@@ -104,7 +106,7 @@ func (a *controlCmd) run(ctx context.Context, t target) error {
 	}
 	a.revision = resp.Revision
 	if !a.detach {
-		w := &watch{client: client, app: t.app, retryLimit: readRetryLimit}
+		w := &watch{client: client, app: t.app, retryLimit: readRetryLimit, pauses: a.pauses}
 		var last []topology.AppStatus
 		err := a.cli.await(ctx, w, a.timeout, func(list []topology.AppStatus) verdict {
 			last = list
@@ -114,13 +116,20 @@ func (a *controlCmd) run(ctx context.Context, t target) error {
 			return fmt.Errorf("%s %s: %w", a.verb, t, err)
 		}
 		a.printUnreachable(ctx, client, t, last[0])
-		if a.verb != "stop" && nonePlaced(last[0]) {
+		if a.verb != "stop" && a.result == "" && nonePlaced(last[0]) {
 			fmt.Fprintf(a.cli.out, "%s: nothing runs yet; it starts once a host can run it\n", t)
 			return nil
 		}
 	}
 	fmt.Fprintf(a.cli.out, "%s: %s%s\n", t, a.done(), a.result)
 	return nil
+}
+
+// pauses reports whether the default timeout stands still: while a copy stops, and while the run
+// that a restart began is at work or between two tries.
+func (a *controlCmd) pauses(st topology.AppStatus) bool {
+	awaitsRun := a.verb == "restart" && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
+	return a.patient && (anyCopyIs(st, topology.CopyStopping) || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff))
 }
 
 // printUnreachable prints the copies that could not be reached because their hosts are missing.
@@ -177,7 +186,11 @@ func (a *controlCmd) judge(t target, list []topology.AppStatus) verdict {
 // judgeJob checks whether a started or restarted job has ended, or a schedule is active.
 func (a *controlCmd) judgeJob(st topology.AppStatus) verdict {
 	switch {
-	case st.Kind == intent.KindSchedule && a.verb == "restart":
+	case a.verb == "restart" && st.Last != nil && st.Last.Index > a.revision:
+		return a.judgeRun(st)
+	case a.verb == "restart" && st.State == topology.AppStopped:
+		return verdict{fail: fmt.Errorf("%s is stopped; its run begins after ganglion start %s", st.App, st.App)}
+	case a.verb == "restart" && st.Kind == intent.KindSchedule:
 		return a.judgeRun(st)
 	case st.Kind == intent.KindSchedule:
 		return verdict{done: scheduled(st), wait: notSteadyLine(st)}
@@ -196,14 +209,18 @@ func judgeSteady(st topology.AppStatus) verdict {
 	return verdict{done: st.State == topology.AppSteady, wait: notSteadyLine(st)}
 }
 
-// judgeRun checks the outcome of the run that a restart of a schedule began.
+// judgeRun checks the outcome of the run that a restart of a job began.
 func (a *controlCmd) judgeRun(st topology.AppStatus) verdict {
 	last := st.Last
 	switch {
 	case last != nil && last.Index == 0: // a leader of an earlier release does not say which run it was
 		return verdict{done: scheduled(st), wait: notSteadyLine(st)}
 	case last == nil || last.Index <= a.revision:
-		return verdict{wait: fmt.Sprintf("the run of %s is under way", st.App)}
+		wait := fmt.Sprintf("the run of %s is under way", st.App)
+		if len(st.Copies) > 0 {
+			wait += ": " + copyLine(st.Copies[0])
+		}
+		return verdict{wait: wait}
 	case last.Outcome != topology.RunDone:
 		return verdict{fail: fmt.Errorf("its run has %s: %s", outcomeVerb(last.Outcome), orDash(oneLine(last.Why)))}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,6 +40,9 @@ type watch struct {
 	cursor     string
 	retryLimit time.Duration // for how long reads are tried again; 0: not
 	renews     bool          // progress resets the timeout
+	// pauses reports whether the wait is for something that ends by a rule of its app, such as
+	// stop.grace. The timeout stands still meanwhile. Nil: never.
+	pauses func(topology.AppStatus) bool
 }
 
 // next returns the status, of one app as a list of one. A missing app is an error with
@@ -153,8 +157,8 @@ func (v verdict) onceStable(since *time.Time) verdict {
 func (c *cli) await(ctx context.Context, w *watch, timeout time.Duration, judge func([]topology.AppStatus) verdict) error {
 	limit, cancel := context.WithCancel(ctx)
 	defer cancel()
-	timer := time.AfterFunc(timeout, cancel)
-	defer timer.Stop()
+	timer := newCountdown(timeout, cancel)
+	defer timer.pause(true)
 	p := &progress{c: c}
 	defer p.end()
 	last, printed := verdict{wait: "nothing is known yet"}, ""
@@ -176,8 +180,9 @@ func (c *cli) await(ctx context.Context, w *watch, timeout time.Duration, judge 
 		}
 		before := last.mark
 		if last = judge(list).onceStable(&since); w.renews && last.mark != before {
-			timer.Reset(timeout)
+			timer.reset(timeout)
 		}
+		timer.pause(w.pauses != nil && slices.ContainsFunc(list, w.pauses))
 		if last.done || last.fail != nil {
 			return last.outcome()
 		}

@@ -5,9 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 func TestGraceAboveTheDeadlineIsAWarning(t *testing.T) {
@@ -38,4 +42,51 @@ func TestProgressOfAnUpdateNamesTheFailingCheck(t *testing.T) {
 	if got := notSteadyLine(st); !strings.HasSuffix(got, "changed; web/1 on h1 is running: http /: no answer") {
 		t.Error(got)
 	}
+}
+
+func TestCountdownKeepsItsTimeOverAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		begun, expired := time.Now(), make(chan struct{})
+		c := newCountdown(3*time.Second, func() { close(expired) })
+		for _, paused := range []bool{false, true, true, false, true} {
+			c.pause(paused)
+			time.Sleep(time.Second)
+		}
+		c.pause(false)
+		<-expired
+		if took := time.Since(begun); took != 6*time.Second {
+			t.Errorf("expired after %s, want 3s and 3s of pauses", took)
+		}
+	})
+}
+
+func TestCommandsWaitForSlowStopsAndLongRuns(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 7, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		run := func(code int, want, stdin string, args ...string) {
+			t.Helper()
+			if got, _ := onMesh(t, m, stdin, args...); got.code != code || !strings.Contains(got.out+got.errs, want) {
+				t.Errorf("%v: %+v, want exit %d and %q", args, got, code, want)
+			}
+		}
+		queue := virtual.App("queue", 1)
+		queue.Run.Command, queue.Stop.Grace = []string{"stubborn"}, 20*intent.Second
+		queue.Update.HealthyFor, queue.Update.Deadline = intent.Second, 4*intent.Second
+		m.Apply(queue) // the mesh counts copies against what Apply has declared
+		run(0, "runs and is ready", declared(t, queue, "1"), "apply", "-")
+		run(0, "runs and is ready", declared(t, queue, "2"), "apply", "-")
+
+		job := intent.App{Name: "job", Once: true, Run: intent.Run{Command: []string{"exit", "0"}}}
+		m.Apply(job)
+		run(0, "is done", declared(t, job, "1"), "apply", "-")
+		run(0, "its run is done: exit 0", "", "restart", "job")
+
+		job.Once, job.Schedule = false, "@yearly"
+		job.Run = intent.Run{Command: []string{"sleep"}, Timeout: 130 * intent.Second}
+		run(0, "is scheduled", declared(t, job, "1"), "apply", "-")
+		run(1, "not done after 2s: the run of job is under way", "", "restart", "job", "--timeout", "2s")
+		run(1, "its run has failed: ended by run.timeout of 2m10s", "", "restart", "job")
+		run(0, "stopped", "", "stop", "job")
+		run(1, "its run begins after ganglion start job", "", "restart", "job")
+	})
 }
