@@ -1,5 +1,7 @@
 package workload
 
+import "context"
+
 // End is the exit of a job that ended while no agent ran.
 type End struct {
 	Instance Instance // its Pid may have been reused
@@ -28,4 +30,12 @@ func (m Memory) Knows(i Instance) bool {
 		return false
 	}
 	return m.Starts > i.Start || m.Starts == i.Start && !m.Up
+}
+
+// Releaser is an optional interface of a Driver that holds resources between the starts of a
+// copy, to restart it faster.
+type Releaser interface {
+	// Release frees those resources for a copy that does not run. Its directory and its output
+	// stay, and a later Start prepares it again.
+	Release(ctx context.Context, id CopyID) error
 }

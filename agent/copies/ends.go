@@ -74,3 +74,21 @@ func (r *runner) releaseEnd() {
 		r.m.forgetEnd(r.id)
 	}
 }
+
+// releaser lets the driver free the resources of a job that is done, has failed or is stopped.
+// It belongs to the runner's goroutine.
+type releaser struct {
+	cfg      *Config
+	released bool // since the last run
+}
+
+// update releases a job once each time that it comes to rest.
+func (r *releaser) update(ctx context.Context, spec *workload.Spec, state workload.State) {
+	was := r.released
+	r.released = spec.Once && (state == workload.StateStopped || state == workload.StateFailed)
+	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.released && !was {
+		if err := d.Release(ctx, spec.ID); err != nil {
+			r.cfg.Logger.Warn("release a finished job", "copy", spec.ID.String(), "error", err)
+		}
+	}
+}

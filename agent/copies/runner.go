@@ -29,6 +29,7 @@ type runner struct {
 	history history
 	memory  memory
 	taken   takenPorts
+	release releaser
 
 	order    order
 	awaited  *awaited // the next order, which cannot start yet; nil: none
@@ -61,6 +62,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		history: history{id: id, read: m.cfg.LastOutput},
 		memory:  newMemory(&m.cfg, id),
 		taken:   takenPorts{},
+		release: releaser{cfg: &m.cfg},
 	}
 	if leased != nil { // before Leases or Ended can see this runner
 		r.lease.token = leased.Lease().Token
@@ -177,6 +179,7 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 	}
 	r.remember()
 	r.publish()
+	r.release.update(ctx, &r.order.spec, r.sup.Status().State)
 	return out.Wake
 }
 

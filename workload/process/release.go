@@ -1,0 +1,28 @@
+//go:build linux
+
+package process
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Release implements workload.Releaser. It closes the files of the prepared start and removes
+// the control group. The last handle stays, which spares the next start a search for processes.
+func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
+	s, err := d.slot(id)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.prep == nil || s.live == nil || !s.live.gone.Load() {
+		return nil
+	}
+	if err := d.clearSlot(ctx, s); err != nil {
+		return fmt.Errorf("release %s: kill orphans: %w", id, err)
+	}
+	return s.unprepare(nil)
+}
