@@ -19,6 +19,9 @@ type App struct {
 	Schedule  string `json:"schedule,omitempty"`  // cron expression, or @hourly and its like
 	Once      bool   `json:"once,omitempty"`      // runs to completion and is not restarted on success
 
+	// TTLAfterFinished deletes a one-shot so long after its run has succeeded. Zero: never.
+	TTLAfterFinished Duration `json:"ttl_after_finished,omitempty"`
+
 	After        []string `json:"after,omitempty"`         // apps that must be ready before a copy first starts
 	AfterTimeout Duration `json:"after_timeout,omitempty"` // the copy starts anyway after so long; see AfterLimit
 

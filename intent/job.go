@@ -7,4 +7,15 @@ func checkJob(f field, a App) {
 	if a.Run.Timeout != 0 && !a.Once && a.Schedule == "" {
 		timeout.fail("only a job has a longest time; add once = true or a schedule, or bound the start with update.deadline")
 	}
+	ttl := f.at("ttl_after_finished")
+	ttl.span(a.TTLAfterFinished)
+	switch {
+	case a.TTLAfterFinished <= 0:
+	case !a.Once:
+		ttl.fail("only an app with once = true is ever finished; remove ttl_after_finished")
+	case a.TTLAfterFinished < Minute:
+		ttl.fail("%v leaves no time to read the outcome; write at least 1m", a.TTLAfterFinished)
+	case len(a.Volumes) > 0:
+		ttl.fail("the data of the volumes would be deleted with the app; remove ttl_after_finished, and use ganglion delete")
+	}
 }

@@ -17,3 +17,20 @@ func TestTimeoutOfAJob(t *testing.T) {
 		}
 	}
 }
+
+func TestTTLOfAJob(t *testing.T) {
+	job := App{Name: "job", Once: true, Run: Run{Command: []string{"job"}}}
+	version := job.Version()
+	job.TTLAfterFinished = Hour
+	if err := job.Validate(); err != nil || job.Version() != version {
+		t.Errorf("version %s, without a TTL %s; %v", job.Version(), version, err)
+	}
+	scheduled, short, stored := job, job, job
+	scheduled.Once, scheduled.Schedule = false, "@daily"
+	short.TTLAfterFinished, stored.Volumes = Second, map[string]Volume{"data": {}}
+	for _, a := range []App{scheduled, short, stored} {
+		if problems := problemsOf(t, a.Validate()); len(problems) != 1 || problems[0].Path != "ttl_after_finished" {
+			t.Errorf("%+v: %q", a, problems)
+		}
+	}
+}

@@ -177,8 +177,12 @@ func (ed *appEditor) put(spec intent.App, c PutIntents) {
 }
 
 func (ed *appEditor) delete(c DeleteApp) *Rejected {
-	if _, ok := ed.state.apps.Get([]byte(c.Name)); !ok {
+	e, ok := ed.state.apps.Get([]byte(c.Name))
+	if !ok {
 		return unknownApp("delete", c.Name)
+	}
+	if c.DecidedAt != 0 && max(e.Modified, e.RestartAt) > c.DecidedAt {
+		return reject(RejectConflict, "delete finished job %s: it was changed or restarted after index %d", c.Name, c.DecidedAt)
 	}
 	ed.drop(c.Name)
 	ed.stages.sweep()

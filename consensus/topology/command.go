@@ -94,6 +94,9 @@ type PutIntents struct {
 // DeleteApp removes an app; its copies stop by its stop rule.
 type DeleteApp struct {
 	Name string `json:"name"`
+	// DecidedAt is the revision at which the leader found a finished job expired; 0: a user
+	// deletes the app. The command is rejected if the app was changed or restarted since.
+	DecidedAt uint64 `json:"decided_at,omitempty"`
 }
 
 // SetRunning stops or starts an app (N nil) or one copy of it.

@@ -85,6 +85,7 @@ func (p *planner) decide() Decision {
 	for _, a := range p.view.apps {
 		if a.job() {
 			p.jobs.nextRun(a)
+			p.jobs.expire(a)
 			continue
 		}
 		p.placements.fill(a)

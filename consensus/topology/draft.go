@@ -13,6 +13,7 @@ type draft struct {
 	ops       []op
 	rollouts  []SetRollout // at most one for each app
 	runs      []RunRecord
+	expired   []string // finished jobs to delete
 	ends      []EndLease
 	addresses []Grant
 	transfers []SetTransfer
@@ -204,6 +205,9 @@ func (d *draft) decision() Decision {
 	}
 	if list := newCheckpoints(d.view.state, d.view.hosts); len(list) > 0 {
 		d.out.Commands = append(d.out.Commands, Command{RecordData: &RecordData{Checkpoints: list}})
+	}
+	for _, name := range d.expired {
+		d.out.Commands = append(d.out.Commands, Command{DeleteApp: &DeleteApp{Name: name, DecidedAt: d.view.state.revision}})
 	}
 	return d.out
 }

@@ -82,6 +82,7 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []Unplaced, held string) 
 		st.Began, st.Skipped = unix(a.Job.Run.Began), a.skippedRuns()
 	}
 	st.State, st.Why = a.jobState(st, why, sb.view.obs.Now)
+	st.Why += sb.view.expiryNote(a)
 	return st
 }
 

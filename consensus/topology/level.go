@@ -55,6 +55,9 @@ func ThisRelease() Release {
 		"intent.Check.Headers": 4,
 		"intent.Check.Status":  4,
 		"intent.Run.Timeout":   4,
+
+		"intent.App.TTLAfterFinished":  4,
+		"topology.DeleteApp.DecidedAt": 4,
 	}}
 }
 
@@ -81,6 +84,8 @@ var featureNames = map[string]string{
 	"intent.Check.Headers": "a header of a check",
 	"intent.Check.Status":  "the status of a check",
 	"intent.Run.Timeout":   "run.timeout",
+
+	"intent.App.TTLAfterFinished": "ttl_after_finished",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

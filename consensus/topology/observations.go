@@ -6,7 +6,7 @@ import "time"
 // an election.
 type Observations struct {
 	Hosts map[string]HostObs
-	// Now is the time by the leader's wall clock, for schedules alone; zero: it is
+	// Now is the time by the leader's wall clock, for jobs alone; zero: it is
 	// not known, and nothing is due.
 	Now time.Time
 	// Settled is true once every alive host has reported to this leader, or the

@@ -9,7 +9,7 @@ import (
 // decodeApp reads an app block.
 func decodeApp(b top) intent.App {
 	b.read(b.body,
-		[]string{"count", "per_host", "singleton", "schedule", "once", "after", "after_timeout"},
+		[]string{"count", "per_host", "singleton", "schedule", "once", "ttl_after_finished", "after", "after_timeout"},
 		[]string{"run", "port", "volume", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex"},
 		"port", "volume", "check", "reflex")
 	a := intent.App{Name: b.name}
@@ -21,6 +21,7 @@ func decodeApp(b top) intent.App {
 	b.boolean("singleton", &a.Singleton)
 	b.schedule(&a.Schedule)
 	b.boolean("once", &a.Once)
+	b.parsed("ttl_after_finished", &a.TTLAfterFinished)
 	b.strings("after", &a.After)
 	b.span("after_timeout", &a.AfterTimeout)
 	decodeRunning(b.block, &a)

@@ -19,6 +19,7 @@ func (s section) app(a intent.App) {
 	s.flag("singleton", a.Singleton)
 	s.text("schedule", a.Schedule)
 	s.flag("once", a.Once)
+	s.span("ttl_after_finished", a.TTLAfterFinished)
 	s.list("after", a.After)
 	s.span("after_timeout", a.AfterTimeout)
 	s.block("run", func(s section) {

@@ -133,7 +133,8 @@ app "night" {
 }
 
 app "move" {
-  once = true
+  once               = true
+  ttl_after_finished = "24h"
   run {
     command = ["/bin/move"]
   }
