@@ -11,7 +11,8 @@ const noRoomSoon = 10 * time.Second
 
 // awaitRoom fails a rollout that finds no host for its next copy within the deadline. The
 // start of the wait is in the log, so every voter can time it and a change of leader does not
-// restart it.
+// restart it. The wait begins only after the app's removed copies have stopped, because they
+// hold their room for up to stop.grace.
 func (p *rolloutPlanner) awaitRoom(a *appPlan) {
 	decided := func(r SetRollout) bool { return r.App == a.Spec.Name }
 	if !a.trialActive() || slices.ContainsFunc(p.draft.rollouts, decided) {
@@ -23,7 +24,7 @@ func (p *rolloutPlanner) awaitRoom(a *appPlan) {
 		patience = min(patience, noRoomSoon)
 	}
 	switch {
-	case a.lacks == "" || slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.touched }):
+	case a.lacks == "" || p.view.countOrphans(a) > 0 || slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.touched }):
 		if r.Waits != 0 {
 			r.Waits = 0
 			p.draft.setRollout(a, SetRollout{Rollout: r})
