@@ -1,7 +1,6 @@
 package compose
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -53,14 +52,11 @@ func checkCommand(s *service, healthcheck *node) []string {
 	case argv[0] == "NONE":
 		return nil
 	case len(argv) > 1 && argv[0] == "CMD":
-		argv = shellVariables(argv[1:])
+		argv = argv[1:]
 	case len(argv) > 1 && argv[0] == "CMD-SHELL":
-		argv = shellVariables(append([]string{"/bin/sh", "-c"}, argv[1:]...))
+		argv = append([]string{"/bin/sh", "-c"}, argv[1:]...)
 	default:
 		lacks = `write test: ["CMD", PROGRAM, …] or ["CMD-SHELL", SCRIPT]`
-	}
-	if slices.ContainsFunc(argv, func(w string) bool { return strings.Contains(w, "${") }) {
-		lacks = literalBrace
 	}
 	if lacks != "" {
 		s.note(test.line, "healthcheck is left out: %s", lacks)

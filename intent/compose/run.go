@@ -35,16 +35,14 @@ func readCommand(s *service) {
 	first, second := s.source.get("entrypoint"), s.source.get("command")
 	entrypoint, lacksFirst := words(s, first)
 	command, lacksSecond := words(s, second)
-	argv, lacks := shellVariables(append(entrypoint, command...)), cmp.Or(lacksFirst, lacksSecond)
+	argv, lacks := append(entrypoint, command...), cmp.Or(lacksFirst, lacksSecond)
 	if len(argv) == 0 && lacks == "" {
 		s.note(s.source.line, "only the image has the command: replace %s by the program and its arguments, so that it stays in the foreground", Blank)
 		return
 	}
 	line := cmp.Or(second, first).line
 	for i, word := range argv {
-		if strings.Contains(word, "${") {
-			argv[i], lacks = Blank, cmp.Or(lacks, literalBrace)
-		} else if i > 0 {
+		if i > 0 {
 			argv[i] = linkText(s, line, "command", word)
 		}
 	}
@@ -77,8 +75,6 @@ func program(s *service, line int, name string) string {
 	return "/" + Blank + "/" + strings.TrimPrefix(name, "./")
 }
 
-const literalBrace = "ganglion would read its ${…} as a placeholder"
-
 // words returns a command in list or string form, and why it is incomplete, if it is.
 func words(s *service, n *node) (argv []string, lacks string) {
 	for _, item := range n.list() {
@@ -88,12 +84,14 @@ func words(s *service, n *node) (argv []string, lacks string) {
 		}
 		argv, lacks = append(argv, v.text), cmp.Or(lacks, v.lacks)
 	}
-	if n == nil || !n.scalar {
-		return argv, lacks
+	if n != nil && n.scalar {
+		var closed bool
+		if argv, closed = split(argv[0]); !closed {
+			return nil, "a quote is not closed"
+		}
 	}
-	argv, closed := split(argv[0])
-	if !closed {
-		return nil, "a quote is not closed"
+	for i := range argv {
+		argv[i] = intent.Literal(argv[i])
 	}
 	return argv, lacks
 }
@@ -125,23 +123,6 @@ func split(line string) (argv []string, closed bool) {
 	return argv, !begun
 }
 
-var (
-	shellFlag = pattern(`^-[a-z]*c[a-z]*$`)
-	braced    = pattern(`\$\{([A-Za-z_]\w*)\}(\W|$)`)
-)
-
-// shellVariables writes ${NAME} as $NAME in the script of sh -c, where both mean the same. A script
-// with single quotes or backslashes may mean the text itself, and stays as it is.
-func shellVariables(argv []string) []string {
-	if len(argv) > 2 && slices.Contains([]string{"sh", "bash", "ash", "dash"}, path.Base(argv[0])) &&
-		shellFlag().MatchString(argv[1]) && !strings.ContainsAny(argv[2], `'\`) {
-		for range 2 { // a match hides a variable that follows at once
-			argv[2] = braced().ReplaceAllString(argv[2], "$$$1$2")
-		}
-	}
-	return argv
-}
-
 // variable is an entry of the environment of a service.
 type variable struct {
 	value
@@ -171,11 +152,13 @@ func readEnvironment(s *service) {
 	}
 	kept, line := map[string]string{}, s.source.line
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if why := unusable(name, env[name].value, len(kept)); why != "" {
-			s.note(env[name].line, "variable %s is left out: %s", clip(name), why)
+		v := env[name]
+		v.text = intent.Literal(v.text)
+		if why := unusable(name, v.value, len(kept)); why != "" {
+			s.note(v.line, "variable %s is left out: %s", clip(name), why)
 			continue
 		}
-		kept[name], line = env[name].text, env[name].line
+		env[name], kept[name], line = v, v.text, v.line
 	}
 	linkEnvironment(s, kept, env)
 	s.try(line, "the environment", func(a *intent.App) { a.Run.Env = kept })
@@ -235,8 +218,6 @@ func unusable(name string, v value, n int) string {
 	switch {
 	case v.lacks != "":
 		return v.lacks
-	case strings.Contains(v.text, "${"):
-		return literalBrace
 	case n >= intent.MaxEnv:
 		return "the app has too many variables"
 	}

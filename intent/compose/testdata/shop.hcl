@@ -31,7 +31,7 @@ app "db" {
     path = "/var/lib/postgresql/data"
   }
   check "exec" {
-    command  = ["/bin/sh", "-c", "pg_isready -U $POSTGRES_USER"]
+    command  = ["/bin/sh", "-c", "pg_isready -U $${POSTGRES_USER}"]
     every    = "10s"
     timeout  = "30s"
     failures = 5
