@@ -52,6 +52,7 @@ type Spec struct {
 	Dir        string            `json:"dir,omitempty"`     // working directory; empty: Package, else the copy's own directory
 	CPU        float64           `json:"cpu,omitempty"`     // cores, enforced where cgroups allow
 	Memory     int64             `json:"memory,omitempty"`  // bytes, enforced where cgroups allow
+	Settings   Settings          `json:"settings,omitzero"`
 	// Volumes are directories that the copy alone sees at a path of its own.
 	Volumes  []Volume `json:"volumes,omitempty"`
 	SelfHeal bool     `json:"self_heal,omitzero"` // whether the driver's own manager (PID 1) may restart the copy

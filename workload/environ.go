@@ -10,8 +10,8 @@ import (
 const PlainPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // Environ returns the sorted environment of start number n of a copy: Env (with PORT_*),
-// the copy's names, STATE_DIR, a lease's token and a plain PATH. The user may override
-// PATH, but not GANGLION_* or STATE_DIR.
+// the copy's names, STATE_DIR, a lease's token, RUNTIME_DIRECTORY and a plain PATH. The user
+// may override the last two, but not GANGLION_* or STATE_DIR.
 func (s Spec) Environ(host string, n int, stateDir string) []string {
 	env := make([]string, 0, len(s.Env)+8)
 	for k, v := range s.Env {
@@ -21,6 +21,9 @@ func (s Spec) Environ(host string, n int, stateDir string) []string {
 	}
 	if _, ok := s.Env["PATH"]; !ok {
 		env = append(env, "PATH="+PlainPath)
+	}
+	if _, ok := s.Env["RUNTIME_DIRECTORY"]; !ok && s.Settings.RuntimeDir != "" {
+		env = append(env, "RUNTIME_DIRECTORY="+s.Settings.RuntimePath())
 	}
 	env = append(env,
 		"GANGLION_APP="+s.ID.App,

@@ -62,14 +62,16 @@ func (c *child) prepare(p Program) (err error) {
 // child gets its parent death signal when the thread that forked it ends.
 func (c *child) launch(ready chan error) {
 	runtime.LockOSThread()
-	_, err := program.ConfineThread(program.Confinement{
-		Plain: c.program.Plain, Privileged: os.Geteuid() == 0, KeepGroups: c.program.KeepGroups,
-	})
+	confine := program.Confinement{
+		Plain: c.program.Plain, Privileged: os.Geteuid() == 0, KeepGroups: c.program.KeepGroups, Settings: c.program.Settings,
+	}
+	_, err := program.ConfineThread(confine)
 	ready <- err
 	if err != nil {
 		return
 	}
 	for f := range c.forks {
+		f.attr.Sys.AmbientCaps = confine.AmbientCaps()
 		f.pid, f.err = syscall.ForkExec(f.path, f.argv, f.attr)
 		close(f.done)
 	}

@@ -34,6 +34,9 @@ type Program struct {
 	// Grace is how long the copy is given, by the lease's signal, when the keeper
 	// itself is stopped (SIGTERM, from PID 1).
 	Grace time.Duration `json:"grace,omitempty"`
+	// Settings gives the umask and LowPorts, for which the keeper must have CAP_NET_BIND_SERVICE.
+	// The driver provides the others.
+	Settings workload.Settings `json:"settings,omitzero"`
 }
 
 // Account is the user that a program runs as.

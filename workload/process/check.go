@@ -64,8 +64,8 @@ func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*prepared, err
 	if p.user, err = d.account(spec); err != nil {
 		return nil, err
 	}
-	if p.path, err = program.Resolve(spec, argv[0], d.dirs.copyDir(spec.ID)); err != nil {
-		return nil, &workload.StartError{ID: spec.ID, Err: err}
+	if err = p.resolve(d.dirs.copyDir(spec.ID)); err != nil {
+		return nil, err
 	}
 	if d.cg.v2 == "" {
 		return p, nil
@@ -94,7 +94,7 @@ func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File
 		return nil, err
 	}
 	n, r := int(s.starts.Load()), run{Nonce: d.newMark(markOfCheck)}
-	l := &launch{path: p.path, argv: p.spec.Command, attr: attr(d.null, n, r.Nonce), volumes: p.spec.Volumes, own: d.dirs.copyDir(p.spec.ID)}
+	l := p.launch(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
 	if err := d.fork(p.user.kind(), l); err != nil {
 		return nil, p.explain(err)
 	}

@@ -213,7 +213,7 @@ func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 			_ = unix.Rmdir(filepath.Join(d.cg.v2, copyName(id)))
 		}
 		d.cg.removeV1(copyName(id))
-		return errors.Join(d.dirs.removeCopyDir(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
+		return errors.Join(d.dirs.removeRuntimeDir(id, d.boot), d.dirs.removeCopyDir(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
 	})
 }
 

@@ -26,10 +26,20 @@ type launch struct {
 	volumes []workload.Volume
 	own     string // the copy's directory, which has them
 
+	settings workload.Settings // its umask and LowPorts count here
+
 	pid   int
 	pidfd int // of pid
 	err   error
 	done  chan struct{}
+}
+
+// launch returns the launch of a copy with the directory own, or of a command beside it.
+func (p *prepared) launch(attr *syscall.ProcAttr, own string) *launch {
+	return &launch{
+		path: p.path, argv: p.argv, attr: attr,
+		volumes: p.spec.Volumes, own: own, settings: program.Granted(p.spec.Settings),
+	}
 }
 
 // Kinds of launcher threads.
@@ -63,8 +73,8 @@ func (d *Driver) fork(kind int, l *launch) error {
 
 // dispatch gives l to a thread that carries it out.
 func (d *Driver) dispatch(kind int, l *launch) error {
-	if len(l.volumes) > 0 {
-		if !d.spawn(func() { ownThread(func() { d.runWithVolumes(kind, l) }) }) {
+	if len(l.volumes) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
+		if !d.spawn(func() { ownThread(func() { d.runAlone(kind, l) }) }) {
 			return ErrClosed
 		}
 		return nil

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -162,9 +164,14 @@ func (p *prepared) groupPath() string {
 // program returns the program for a keeper to run. The environment has the token
 // of this start's lease.
 func (d *Driver) program(p *prepared, spec workload.Spec, mark string) keeper.Program {
+	env := append([]string{NonceVar + "=" + mark}, p.env...)
+	for i, kv := range env {
+		if strings.HasPrefix(kv, "GANGLION_TOKEN=") {
+			env[i] = "GANGLION_TOKEN=" + strconv.FormatUint(spec.Lease.Token, 10)
+		}
+	}
 	order := keeper.Program{
-		Path: p.path, Argv: p.spec.Command, Dir: p.dir,
-		Env:   append([]string{NonceVar + "=" + mark}, d.environ(spec)...),
+		Path: p.path, Argv: p.argv, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
 		Plain: p.user.kind() == plain, Cgroup: p.groupPath(), Attach: p.attach,
 	}
 	if p.user != nil {

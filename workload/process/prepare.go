@@ -24,7 +24,8 @@ import (
 // Making it is slow; using it is the exec.
 type prepared struct {
 	spec   workload.Spec
-	path   string // of the program
+	path   string // of the program that is executed
+	argv   []string
 	dir    string
 	env    []string // without GANGLION_START and the mark
 	user   *account
@@ -77,8 +78,8 @@ func (d *Driver) prepare(spec workload.Spec) (p *prepared, err error) {
 	if err = program.StatDir(p.dir); err != nil {
 		return p, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if p.path, err = program.Resolve(spec, spec.Command[0], d.dirs.copyDir(spec.ID)); err != nil {
-		return p, &workload.StartError{ID: spec.ID, Err: err}
+	if err = p.resolve(d.dirs.copyDir(spec.ID)); err != nil {
+		return p, err
 	}
 	p.env = d.environ(spec)
 	if p.out[0], p.out[1], err = d.out.Open(spec.ID, p.user.owner()); err != nil {
@@ -88,9 +89,14 @@ func (d *Driver) prepare(spec workload.Spec) (p *prepared, err error) {
 	return p, d.prepareRecord(p)
 }
 
-// environ is Spec.Environ without the variables that differ from start to start.
+// environ is Spec.Environ with the user's login, and without the variables that differ from
+// start to start.
 func (d *Driver) environ(spec workload.Spec) []string {
-	env := spec.Environ(d.cfg.Host, 0, d.StateDir(spec.ID))
+	name := spec.User
+	if !d.root {
+		name = strconv.Itoa(os.Geteuid())
+	}
+	env := program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID))
 	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
@@ -132,6 +138,11 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	}
 	if s.prep == nil || !equalSpecs(&s.prep.spec, &spec) {
 		if err := d.reprepare(ctx, s, spec); err != nil {
+			return nil, err
+		}
+	}
+	if spec.Settings.RuntimeDir != "" {
+		if err := d.dirs.makeRuntimeDir(s.prep, d.boot); err != nil {
 			return nil, err
 		}
 	}
@@ -181,6 +192,9 @@ func (d *Driver) reprepare(ctx context.Context, s *slot, spec workload.Spec) err
 			return err
 		}
 	}
+	if err := d.dirs.removeRuntimeDir(spec.ID, d.boot); err != nil { // of an earlier spec
+		return fmt.Errorf("start %s: %w", spec.ID, err)
+	}
 	p, err := d.prepare(spec)
 	if err != nil {
 		return err
@@ -215,7 +229,7 @@ func (d *Driver) start(p *prepared, n int) (*handle, error) {
 		}
 	}
 	r := run{Boot: d.boot, Spec: p.hash, Start: n, Nonce: p.next, Since: time.Now()}
-	l := &launch{path: p.path, argv: p.spec.Command, attr: p.attr(d.null, n, r.Nonce), volumes: p.spec.Volumes, own: d.dirs.copyDir(p.spec.ID)}
+	l := p.launch(p.attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
 	if err := d.fork(p.user.kind(), l); err != nil {
 		return nil, p.explain(err)
 	}
@@ -256,7 +270,8 @@ func (d *Driver) arm(p *prepared, r run) error {
 	return nil
 }
 
-// disarm records that a copy was stopped and none was started after it.
+// disarm records that a copy was stopped and none was started after it, and removes its
+// runtime directory.
 func (d *Driver) disarm(h *handle) {
 	s, err := d.slot(h.inst.Spec.ID)
 	if err != nil || h.check {
@@ -264,6 +279,11 @@ func (d *Driver) disarm(h *handle) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.live == h && h.inst.Spec.Settings.RuntimeDir != "" {
+		if err := d.dirs.removeRuntimeDir(h.inst.Spec.ID, d.boot); err != nil {
+			d.log.Warn("clean up after a stop", "copy", h.inst.Spec.ID.String(), "error", err)
+		}
+	}
 	if s.live != h || s.prep == nil || s.prep.next == "" {
 		return
 	}
@@ -333,7 +353,8 @@ func equalSpecs(a, b *workload.Spec) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
 		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) &&
 		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
-		a.CPU == b.CPU && a.Memory == b.Memory && a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
+		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
+		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
 }
 
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.

@@ -5,7 +5,6 @@ package process
 import (
 	"errors"
 	"fmt"
-	"os/user"
 	"strconv"
 	"syscall"
 
@@ -62,11 +61,9 @@ func (d *Driver) account(spec workload.Spec) (*account, error) {
 }
 
 func lookup(name string) (*account, error) {
-	u, err := user.Lookup(name)
+	u, err := program.LookupUser(name)
 	if err != nil {
-		if u, err = user.LookupId(name); err != nil {
-			return nil, errors.New("no such user")
-		}
+		return nil, errors.New("no such user")
 	}
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)

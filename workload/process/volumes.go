@@ -15,11 +15,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// runWithVolumes starts a copy that has volumes, from a thread of its own in a mount namespace of
-// its own: children inherit it, and it ends with the last of them.
-func (d *Driver) runWithVolumes(kind int, l *launch) {
+// runAlone starts a copy that has volumes, a umask or low ports, from a thread of its own. For
+// volumes the thread gets a mount namespace: children inherit it, and it ends with the last of them.
+func (d *Driver) runAlone(kind int, l *launch) {
 	defer close(l.done)
-	warn, err := program.ConfineThread(program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass})
+	confine := program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass, Settings: l.settings}
+	l.attr.Sys.AmbientCaps = confine.AmbientCaps()
+	warn, err := program.ConfineThread(confine)
 	if warn != nil {
 		d.log.Warn("confine copies", "error", warn)
 	}
@@ -27,7 +29,10 @@ func (d *Driver) runWithVolumes(kind int, l *launch) {
 		l.err = fmt.Errorf("confine a thread for starting copies: %w", err)
 		return
 	}
-	if l.err = mountVolumes(l.own, l.volumes); l.err == nil {
+	if len(l.volumes) > 0 {
+		l.err = mountVolumes(l.own, l.volumes)
+	}
+	if l.err == nil {
 		l.run(nil)
 	}
 }

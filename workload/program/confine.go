@@ -5,8 +5,11 @@ package program
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Confinement says which privileges the children of a thread lose.
@@ -15,6 +18,26 @@ type Confinement struct {
 	Privileged bool // the thread is root's: there are capabilities to take away
 	KeepGroups bool // supplementary groups are the copy's already
 	KeepClass  bool // leave them the scheduling class of the thread
+	// Settings gives the umask. With LowPorts, CAP_NET_BIND_SERVICE stays in the bounding set.
+	Settings workload.Settings
+}
+
+// Granted returns s, without LowPorts if this process has no CAP_NET_BIND_SERVICE to pass on.
+// The copy starts anyway, because the host may let any user bind low ports, as containers do.
+func Granted(s workload.Settings) workload.Settings {
+	if s.LowPorts {
+		bound, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_NET_BIND_SERVICE, 0, 0, 0)
+		s.LowPorts = err == nil && bound == 1 && unix.Geteuid() == 0
+	}
+	return s
+}
+
+// AmbientCaps returns the capabilities that a child of the confined thread is started with.
+func (c Confinement) AmbientCaps() []uintptr {
+	if c.Plain || !c.Settings.LowPorts {
+		return nil
+	}
+	return []uintptr{unix.CAP_NET_BIND_SERVICE}
 }
 
 // defaultTimerSlack is the kernel's default, in nanoseconds.
@@ -28,7 +51,7 @@ const defaultTimerSlack = 50_000
 // err.
 func ConfineThread(c Confinement) (warn, err error) {
 	if e := unix.Unshare(unix.CLONE_FS); e == nil {
-		unix.Umask(0o077)
+		unix.Umask(c.Settings.Mask())
 	} else {
 		warn = fmt.Errorf("copies keep the agent's umask: %w", e)
 	}
@@ -50,7 +73,7 @@ func ConfineThread(c Confinement) (warn, err error) {
 		}
 	}
 	if c.Privileged {
-		if e := errors.Join(dropInheritable(), dropBoundingSet()); e != nil {
+		if e := errors.Join(dropInheritable(), dropBoundingSet(c.AmbientCaps())); e != nil {
 			warn = errors.Join(warn, fmt.Errorf("copies keep the capability bounding set: %w", e))
 		}
 	}
@@ -69,8 +92,11 @@ func dropInheritable() error {
 	return unix.Capset(&hdr, &data[0])
 }
 
-func dropBoundingSet() error {
+func dropBoundingSet(keep []uintptr) error {
 	for c := uintptr(0); c < 64; c++ {
+		if slices.Contains(keep, c) {
+			continue
+		}
 		err := unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
 		if errors.Is(err, unix.EINVAL) {
 			return nil // past the last capability of this kernel

@@ -70,7 +70,7 @@ func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) er
 func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...property) (result string, svc service, err error) {
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	n, props := d.checkProps(s, p)
-	if err := d.dirs.writeEnv(unit, d.environ(p.spec, n)); err != nil {
+	if err := d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n)); err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	defer d.dirs.forget(unit)
@@ -107,6 +107,7 @@ func (d *Driver) checkProps(s *slot, p *prepared) (n int, props []property) {
 	if h := s.running(); h != nil {
 		n = h.Instance().Start
 		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the same private /tmp
+		props = append(props, joinRuntimeDir(p.spec)...)
 	}
 	return n, props
 }

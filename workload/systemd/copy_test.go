@@ -75,7 +75,7 @@ func TestEnvironmentIsExact(t *testing.T) {
 	}
 	got := strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
 	slices.Sort(got)
-	want := s.Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
+	want := d.dirs.login(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
 	if !slices.Equal(got, want) {
 		t.Errorf("environment\n%q, want\n%q", got, want)
 	}

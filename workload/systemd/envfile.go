@@ -16,13 +16,13 @@ func encodeEnv(env []string) ([]byte, error) {
 	var b strings.Builder
 	for _, kv := range env {
 		k, v, _ := strings.Cut(kv, "=")
-		if !validEnvName(k) {
-			return nil, fmt.Errorf("environment variable %q: systemd takes letters, digits and underscores only", k)
+		if !validEnvName(alias(k)) {
+			return nil, fmt.Errorf("environment variable %q: a name has letters, digits, underscores and dots only", k)
 		}
 		if !validEnvValue(v) {
 			return nil, fmt.Errorf("environment variable %s: its value is not plain text, which systemd does not pass on", k)
 		}
-		b.WriteString(k)
+		b.WriteString(alias(k))
 		b.WriteString(`="`)
 		for _, c := range []byte(v) {
 			if strings.IndexByte("\"\\`$", c) >= 0 {
@@ -33,6 +33,36 @@ func encodeEnv(env []string) ([]byte, error) {
 		b.WriteString("\"\n")
 	}
 	return []byte(b.String()), nil
+}
+
+// alias returns the name under which PID 1 passes a variable on. PID 1 drops names with dots.
+func alias(name string) string {
+	if !strings.Contains(name, ".") || !validEnvName(strings.ReplaceAll(name, ".", "_")) {
+		return name
+	}
+	return fmt.Sprintf("GANGLION_ENV_%X", name)
+}
+
+// envProgram is env(1) of coreutils 8.30 or later, which has -S.
+const envProgram = "/usr/bin/env"
+
+// restoreNames returns the command that executes path and argv with the real names of env's
+// aliases. env(1) reads the values from its environment, so that no command line shows them.
+// The command is unchanged if env needs no alias.
+func restoreNames(env []string, path string, argv []string) (string, []string, error) {
+	var unset, set []string
+	for _, kv := range env {
+		if name, _, _ := strings.Cut(kv, "="); alias(name) != name {
+			unset, set = append(unset, "-u", alias(name)), append(set, name+"=${"+alias(name)+"}")
+		}
+	}
+	switch {
+	case len(set) == 0:
+		return path, argv, nil
+	case strings.Contains(path, "="): // env(1) would take it for a variable
+		return "", nil, fmt.Errorf("pass variables with dots in their names to %s: the path has an equals sign; rename the program", path)
+	}
+	return envProgram, append([]string{envProgram, "-S", strings.Join(append(unset, set...), " "), path}, argv[1:]...), nil
 }
 
 func validEnvName(k string) bool {

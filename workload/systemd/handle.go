@@ -155,7 +155,7 @@ func (h *handle) setInstance(p proc, start int) {
 		return
 	}
 	// Prepare the start number for a restart by PID 1.
-	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, start+1)); err != nil {
+	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.login(h.spec), start+1)); err != nil {
 		h.d.log.Warn("environment of the next start", "unit", h.unit, "error", err)
 	}
 }

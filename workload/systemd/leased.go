@@ -45,7 +45,8 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 		prop("OOMPolicy", "continue"), // the keeper restarts the copy after an OOM kill
 	}
 	if spec.User != "root" && spec.User != "0" {
-		changed = append(changed, prop("AmbientCapabilities", uint64(keeperCaps)), prop("CapabilityBoundingSet", uint64(keeperCaps)))
+		caps := keeperCaps | capabilities(spec.Settings)
+		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps))
 	}
 	kept := slices.DeleteFunc(slices.Clone(props), func(p property) bool {
 		return slices.ContainsFunc(changed, func(c property) bool { return c.Name == p.Name })
@@ -103,9 +104,9 @@ func (d *Driver) keeperClient(unit string) *keeper.Client {
 // program returns the program for a keeper to run. Its environment bypasses PID 1,
 // so it needs no file.
 func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
-	env := slices.DeleteFunc(d.environ(spec, 0), func(kv string) bool { return kv == "GANGLION_START=0" })
+	env := slices.DeleteFunc(d.environ(spec, p.login, 0), func(kv string) bool { return kv == "GANGLION_START=0" })
 	return keeper.Program{
-		Path: p.path, Argv: spec.Command, Dir: p.dir, Env: env,
+		Path: p.path, Argv: spec.Command, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
 		Plain: spec.User == "root" || spec.User == "0", Grace: unitStopTime - 5*time.Second,
 	}
 }

@@ -101,20 +101,6 @@ func nonce() string {
 	return hex.EncodeToString(b[:])
 }
 
-// maxUserName is the longest name that fits in utmp; systemd refuses longer ones.
-const maxUserName = 31
-
-// dynamicUser names the private user of an app. With a stable name, PID 1 gives
-// the user the same number again, checks can run as the same user, and the app's
-// files keep their owner.
-func dynamicUser(app string) string {
-	if name := "gl-" + app; len(name) <= maxUserName {
-		return name
-	}
-	sum := sha256.Sum256([]byte(app))
-	return "gl_" + hex.EncodeToString(sum[:12]) // no app's name has an underscore
-}
-
 // describe is a unit's description: enough to adopt it if its record is lost.
 func describe(spec workload.Spec, n int) string {
 	return fmt.Sprintf("ganglion copy %s version %s generation %d start %d", spec.ID, spec.Version, spec.Generation, n)

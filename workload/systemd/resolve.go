@@ -4,7 +4,6 @@ package systemd
 
 import (
 	"fmt"
-	"os/user"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -15,10 +14,8 @@ func checkUser(name string) error {
 	if name == "" {
 		return nil
 	}
-	if _, err := user.Lookup(name); err != nil {
-		if _, err := user.LookupId(name); err != nil {
-			return fmt.Errorf("run as user %q: no such user; create it on this host or leave run.user out", name)
-		}
+	if _, err := program.LookupUser(name); err != nil {
+		return fmt.Errorf("run as user %q: no such user; create it on this host or leave run.user out", name)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // Start implements workload.Driver.
@@ -33,6 +34,9 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}
+	}
+	if err := program.CheckRuntimeDir(spec); err != nil {
+		return nil, err
 	}
 	if spec.Lease != nil {
 		return d.startLeased(ctx, s, spec, n)
@@ -84,7 +88,7 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID)
 func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
-	if err := errors.Join(d.dirs.writeEnv(unit, d.environ(p.spec, n)), d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
+	if err := errors.Join(d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n)), d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
 		d.dirs.forget(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}

@@ -65,6 +65,7 @@ type prepared struct {
 	spec   workload.Spec
 	path   string // of the program
 	dir    string
+	login  program.Login
 	props  []property
 	unset  []string // variables that PID 1 would add
 	output [2]string
@@ -98,6 +99,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		prop("StandardErrorFileToAppend", p.output[1]),
 	)
 	p.props = append(p.props, limits(spec)...)
+	p.props = append(p.props, runtimeDir(spec.Settings)...)
 	p.props = append(p.props, restart(spec)...)
 	p.props = append(p.props, retention(spec)...)
 	return p, nil
@@ -109,7 +111,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p := &prepared{spec: spec, dir: program.WorkDir(spec, own)}
+	p := &prepared{spec: spec, dir: program.WorkDir(spec, own), login: d.dirs.login(spec)}
 	var err error
 	if p.path, err = program.Resolve(spec, argv[0], own); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
@@ -117,8 +119,12 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := checkUser(spec.User); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	env := d.environ(spec, 0)
+	env := d.environ(spec, p.login, 0)
 	if _, err := encodeEnv(env); err != nil {
+		return nil, &workload.StartError{ID: spec.ID, Err: err}
+	}
+	path, argv, err := restoreNames(env, p.path, argv)
+	if err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 	manager, err := d.bus.environment(ctx)
@@ -129,14 +135,14 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	p.props = append([]property{
 		prop("Slice", "ganglion.slice"),
 		prop("Type", "exec"), // the start has succeeded when the exec has
-		prop("ExecStart", []execStart{command(p.path, argv, spec)}),
+		prop("ExecStart", []execStart{command(path, argv, spec)}),
 		prop("WorkingDirectory", p.dir),
 		prop("StateDirectory", []string{d.dirs.stateName(spec.ID)}),
 		prop("StateDirectoryMode", uint32(0o700)),
 		prop("UnsetEnvironment", p.unset),
 		prop("KillMode", "control-group"),
-		prop("UMask", uint32(0o077)),
 	}, identity(spec)...)
+	p.props = append(p.props, settings(spec.Settings)...)
 	p.props = append(p.props, volumes(spec, own)...)
 	return p, nil
 }
@@ -163,12 +169,16 @@ func volumes(spec workload.Spec, own string) []property {
 
 // identity returns the properties that set a copy's user and drop its privileges.
 func identity(spec workload.Spec) []property {
-	confined := []property{prop("NoNewPrivileges", true), prop("CapabilityBoundingSet", uint64(0))}
+	caps := capabilities(spec.Settings)
+	confined := []property{prop("NoNewPrivileges", true), prop("CapabilityBoundingSet", caps)}
+	if caps != 0 {
+		confined = append(confined, prop("AmbientCapabilities", caps))
+	}
 	switch spec.User {
 	case "":
 		// Where PrivateTmp= is not set, systemd 257 and later give each process a /tmp of
 		// its own, and a check does not see the files of its copy.
-		return append(confined, prop("DynamicUser", true), prop("User", dynamicUser(spec.ID.App)), prop("PrivateTmp", true))
+		return append(confined, prop("DynamicUser", true), prop("User", program.PrivateUser(spec.ID.App)), prop("PrivateTmp", true))
 	case "root", "0":
 		return []property{prop("User", "root")}
 	}
@@ -215,13 +225,19 @@ func retention(spec workload.Spec) []property {
 
 func usec(t time.Duration) uint64 { return uint64(t / time.Microsecond) }
 
-func (d *Driver) environ(spec workload.Spec, n int) []string {
-	return spec.Environ(d.cfg.Host, n, d.StateDir(spec.ID))
+// login looks up the user of a copy.
+func (d dirs) login(spec workload.Spec) program.Login {
+	return program.LoginOf(spec.User, spec.ID, d.copyDir(spec.ID))
+}
+
+func (d *Driver) environ(spec workload.Spec, login program.Login, n int) []string {
+	return login.AddTo(spec).Environ(d.cfg.Host, n, d.StateDir(spec.ID))
 }
 
 func equalSpecs(a, b *workload.Spec) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
 		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) &&
 		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
-		a.CPU == b.CPU && a.Memory == b.Memory && a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
+		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
+		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
 }

@@ -67,19 +67,6 @@ func TestDescriptionsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDynamicUserNames(t *testing.T) {
-	long := strings.Repeat("a", 63)
-	for _, app := range []string{"web", long, "0day"} {
-		name := dynamicUser(app)
-		if len(name) > maxUserName || name[0] != 'g' {
-			t.Errorf("user of %s: %q", app, name)
-		}
-	}
-	if dynamicUser(long) == dynamicUser(long[:62]+"b") {
-		t.Error("two apps share a user")
-	}
-}
-
 // TestEnvFiles decodes what encodeEnv wrote by systemd's own rules.
 func TestEnvFiles(t *testing.T) {
 	env := []string{"A=", "B=plain", `C="quoted" 'single' \ back`, "D=$HOME ${X} `id`", "E=two\nlines\tand a tab", "F=# no comment", "G=ä=ö", "_h1=  spaces  "}

@@ -71,6 +71,7 @@ func Run(t *testing.T, h Harness) {
 	}
 	if h.KeepsDirs {
 		t.Run("ReplaceDir", func(t *testing.T) { testReplaceDir(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
+		t.Run("Settings", func(t *testing.T) { runSettings(t, h) })
 	}
 	if h.VolumePath != nil {
 		t.Run("Volumes", func(t *testing.T) { testVolumes(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
@@ -285,7 +286,8 @@ func testEnvironment(t *testing.T, b *bench) {
 	want := s.Environ(b.Host, 7, state)
 	for _, l := range lines {
 		name, _, _ := strings.Cut(l, "=")
-		if !slices.Contains(want, l) && (b.Extra == nil || !b.Extra(name)) {
+		login := name == "HOME" || name == "USER" || name == "LOGNAME" // see testLogin
+		if !slices.Contains(want, l) && !login && (b.Extra == nil || !b.Extra(name)) {
 			t.Errorf("the environment has %q", l)
 		}
 	}

@@ -1,0 +1,94 @@
+//go:build linux
+
+package process
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// resolve finds the program of p's command, and sets the command that p executes.
+//
+// The limit of open files belongs to a process and not to a thread, and programs read it as they
+// start. So prlimit(1) sets it, and then executes the program in its own place.
+func (p *prepared) resolve(own string) (err error) {
+	spec, files := p.spec, p.spec.Settings.OpenFiles
+	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
+	if p.argv = spec.Command; files == 0 {
+		return nil
+	}
+	var limit unix.Rlimit
+	if err = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err == nil && uint64(files) > limit.Max {
+		err = fmt.Errorf("the agent's own hard limit is %d; raise it (LimitNOFILE= of its unit, or ulimit -Hn), or lower run.open_files", limit.Max)
+	}
+	prlimit, missing := program.Resolve(spec, "prlimit", "")
+	if err == nil && missing != nil {
+		err = errors.New("prlimit is not installed; install util-linux")
+	}
+	if err != nil {
+		return &workload.StartError{ID: spec.ID, Err: fmt.Errorf("allow %d open files: %w", files, err)}
+	}
+	p.path, p.argv = prlimit, append([]string{prlimit, fmt.Sprintf("--nofile=%d:%d", files, files), "--", p.path}, p.argv[1:]...)
+	return nil
+}
+
+// claimFile is a link among the records of a copy with a runtime directory. It holds the boot id
+// and the directory's path, so that any later agent of this boot can remove the directory.
+const claimFile = "runtime-dir"
+
+// makeRuntimeDir gives a copy that does not run an empty runtime directory.
+func (d dirs) makeRuntimeDir(p *prepared, boot string) error {
+	id, path := p.spec.ID, p.spec.Settings.RuntimePath()
+	if p.user == nil {
+		return &workload.StartError{ID: id, Err: fmt.Errorf(
+			"make the runtime directory %s: this agent is not root; leave run.runtime_dir out, and have the program use STATE_DIR", path)}
+	}
+	if err := d.removeRuntimeDir(id, boot); err != nil {
+		return fmt.Errorf("start %s: %w", id, err)
+	}
+	if err := program.CheckRuntimeDir(p.spec); err != nil {
+		return err
+	}
+	// A link is made in one step, so an agent that dies leaves no partial claim.
+	err := os.Symlink(boot+" "+path, filepath.Join(d.recordDir(id), claimFile))
+	if err == nil {
+		err = program.MountPoint(path)
+	}
+	if err == nil {
+		err = errors.Join(os.Lchown(path, int(p.user.uid), int(p.user.gid)), os.Chmod(path, 0o755))
+	}
+	if err != nil {
+		return fmt.Errorf("start %s: make the runtime directory: %w", id, err)
+	}
+	return nil
+}
+
+// removeRuntimeDir removes the runtime directory of a copy that does not run, if it has one.
+func (d dirs) removeRuntimeDir(id workload.CopyID, boot string) error {
+	file := filepath.Join(d.recordDir(id), claimFile)
+	claim, err := os.Readlink(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if path, ok := strings.CutPrefix(claim, boot+" "); ok && filepath.Dir(path) == "/run" {
+		err = os.RemoveAll(path)
+	}
+	if err == nil {
+		err = os.Remove(file)
+	}
+	if err != nil {
+		return fmt.Errorf("remove the runtime directory: %w", err)
+	}
+	return nil
+}

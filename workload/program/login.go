@@ -1,0 +1,55 @@
+package program
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"os/user"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Login is the user of a copy, as HOME, USER and LOGNAME show it.
+type Login struct{ Name, Home string }
+
+// LoginOf returns the login of the host's user with that name or number. A private user, whose
+// name is empty, is at home in own, the copy's own directory. So is a user that the host does
+// not know.
+func LoginOf(name string, id workload.CopyID, own string) Login {
+	if name != "" {
+		if u, err := LookupUser(name); err == nil {
+			return Login{Name: u.Username, Home: u.HomeDir}
+		}
+	}
+	return Login{Name: PrivateUser(id.App), Home: own}
+}
+
+// LookupUser finds a user of the host by name or number.
+func LookupUser(name string) (*user.User, error) {
+	if u, err := user.Lookup(name); err == nil {
+		return u, nil
+	}
+	return user.LookupId(name)
+}
+
+// AddTo returns spec with HOME, USER and LOGNAME in its Env. Declared values win.
+func (l Login) AddTo(spec workload.Spec) workload.Spec {
+	env := map[string]string{"HOME": l.Home, "USER": l.Name, "LOGNAME": l.Name}
+	maps.Copy(env, spec.Env)
+	spec.Env = env
+	return spec
+}
+
+// maxUserName is the longest name that fits in utmp; systemd refuses longer ones.
+const maxUserName = 31
+
+// PrivateUser names the private user of an app. With a stable name, systemd gives
+// the user the same number again, checks can run as the same user, and the app's
+// files keep their owner.
+func PrivateUser(app string) string {
+	if name := "gl-" + app; len(name) <= maxUserName {
+		return name
+	}
+	sum := sha256.Sum256([]byte(app))
+	return "gl_" + hex.EncodeToString(sum[:12]) // no app's name has an underscore
+}

@@ -1,0 +1,35 @@
+package workload
+
+import "strconv"
+
+// Settings are the attributes of a copy's processes that its app asks for. The zero value is
+// the default of each.
+type Settings struct {
+	Umask      string `json:"umask,omitempty"`       // octal; empty: DefaultUmask
+	OpenFiles  int    `json:"open_files,omitempty"`  // soft and hard limit; 0: the driver's own
+	RuntimeDir string `json:"runtime_dir,omitempty"` // name of the copy's directory in /run; empty: none
+	LowPorts   bool   `json:"low_ports,omitempty"`   // the copy may bind ports below FirstUnprivilegedPort
+}
+
+// DefaultUmask keeps a copy's files from all other users.
+const DefaultUmask = 0o077
+
+// FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
+const FirstUnprivilegedPort = 1024
+
+// Mask returns the umask as a number.
+func (s Settings) Mask() int {
+	mask, err := strconv.ParseUint(s.Umask, 8, 9)
+	if err != nil {
+		return DefaultUmask
+	}
+	return int(mask)
+}
+
+// RuntimePath returns the path of the runtime directory, empty if there is none.
+func (s Settings) RuntimePath() string {
+	if s.RuntimeDir == "" {
+		return ""
+	}
+	return "/run/" + s.RuntimeDir
+}
