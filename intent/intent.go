@@ -48,6 +48,10 @@ type Run struct {
 	Dir      string            `json:"dir,omitempty"`  // working directory; empty: the package, else the copy's own directory
 
 	Timeout Duration `json:"timeout,omitempty"` // of a job: a process that runs longer is stopped, and its run has failed; zero: no limit
+
+	Umask      string `json:"umask,omitempty"`       // octal; empty: 0077
+	OpenFiles  int    `json:"open_files,omitempty"`  // limit of each process; 0: the host's default
+	RuntimeDir string `json:"runtime_dir,omitempty"` // name of a directory in /run for sockets; may hold ${copy.n}
 }
 
 // Resources are the needs of a copy. Zero means unstated.

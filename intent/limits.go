@@ -35,7 +35,7 @@ const (
 var (
 	nameForm   = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 	labelForm  = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
-	envForm    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+	envForm    = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.]*$`)
 	userForm   = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,31}$`)
 	digestForm = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 	limitForm  = regexp.MustCompile(`^[1-9][0-9]{0,4}/([0-9].*)$`)

@@ -21,6 +21,7 @@ func (a App) check(f field) {
 	a.checkKind(f)
 	a = a.WithDefaults()
 	a.Run.check(f.at("run"), a.Ports)
+	checkSettings(f.at("run"), a)
 	checkPorts(f.at("ports"), a.Ports)
 	a.checkVolumes(f.at("volumes"))
 	a.Resources.check(f.at("resources"))

@@ -59,6 +59,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		ID: o.id, Version: p.Version, Generation: p.Generation,
 		User: app.Run.User, Dir: app.Run.Dir, Volumes: volumes(app),
 		CPU: app.Resources.CPU, Memory: int64(app.Resources.Memory),
+		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasLowPort(app)},
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
 		Once:     app.Once || app.Schedule != "",
 	}
@@ -71,6 +72,7 @@ func (o order) filled(cfg *Config) order {
 	o.unfilled, o.checks, o.smokes = "", nil, nil
 	f := filler{cfg: cfg, o: &o}
 	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
+	o.spec.Settings.RuntimeDir = f.one(o.app.Run.RuntimeDir)
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
 		c.Headers = maps.Clone(c.Headers)
@@ -98,6 +100,16 @@ func volumes(app intent.App) (out []workload.Volume) {
 		}
 	}
 	return out
+}
+
+// hasLowPort reports whether the app declares a port that takes a privilege to bind.
+func hasLowPort(app intent.App) bool {
+	for _, p := range app.Ports {
+		if p.Static > 0 && p.Static < workload.FirstUnprivilegedPort {
+			return true
+		}
+	}
+	return false
 }
 
 // filler fills placeholders and keeps the first error.

@@ -45,6 +45,22 @@ func TestPlaceholdersAreFilledEverywhere(t *testing.T) {
 	}
 }
 
+func TestSettingsReachTheDriver(t *testing.T) {
+	m, err := New(newRig(t).cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for static, low := range map[int]bool{0: false, 80: true, 1023: true, 1024: false} {
+		o := newOrder(&m.cfg, assign("web", 7, 1, func(a *topology.Assignment) {
+			a.Spec.Run.Umask, a.Spec.Run.OpenFiles, a.Spec.Run.RuntimeDir = "0027", 4096, "web-${copy.n}"
+			a.Spec.Ports = map[string]intent.Port{"http": {Static: static}, "other": {}}
+		}))
+		if want := (workload.Settings{Umask: "0027", OpenFiles: 4096, RuntimeDir: "web-7", LowPorts: low}); o.fault != nil || o.spec.Settings != want {
+			t.Errorf("port %d: %+v, want %+v (%v)", static, o.spec.Settings, want, o.fault)
+		}
+	}
+}
+
 // A copy that cannot start reports why at once, is retried slowly, and does not affect other
 // copies.
 func TestFaultsAreToldAtOnce(t *testing.T) {

@@ -58,6 +58,10 @@ func ThisRelease() Release {
 
 		"intent.App.TTLAfterFinished":  4,
 		"topology.DeleteApp.DecidedAt": 4,
+
+		"intent.Run.Umask":      4,
+		"intent.Run.OpenFiles":  4,
+		"intent.Run.RuntimeDir": 4,
 	}}
 }
 
@@ -86,6 +90,10 @@ var featureNames = map[string]string{
 	"intent.Run.Timeout":   "run.timeout",
 
 	"intent.App.TTLAfterFinished": "ttl_after_finished",
+
+	"intent.Run.Umask":      "run.umask",
+	"intent.Run.OpenFiles":  "run.open_files",
+	"intent.Run.RuntimeDir": "run.runtime_dir",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -84,6 +84,30 @@ func TestScrapeNeedsLevel3(t *testing.T) {
 	}
 }
 
+func TestSettingsOfRunNeedLevel4(t *testing.T) {
+	for name, run := range map[string]intent.Run{"run.umask": {Umask: "0027"}, "run.open_files": {OpenFiles: 4096}, "run.runtime_dir": {RuntimeDir: "web"}} {
+		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{{Name: "web", Run: run}}}}}
+		before, ok := errors.AsType[*AboveLevelError](ThisRelease().Fits(put, 3))
+		if now := ThisRelease().Fits(put, 4); !ok || featureNames[before.What] != name || now != nil {
+			t.Errorf("%s: at level 3: %v; at level 4: %v", name, before, now)
+		}
+	}
+}
+
+// A surge copy could land on the host of the old copy, which holds the directory.
+func TestNoSurgeIntoARuntimeDir(t *testing.T) {
+	for _, c := range []struct {
+		dir          string
+		static, most int
+	}{{"", 0, 1}, {"web", 0, 0}, {"web", 80, 1}, {"web-${copy.n}", 0, 1}} {
+		web := app("web", 1, declaring(map[string]intent.Port{"http": {Static: c.static}}))
+		web.Run.RuntimeDir = c.dir
+		if got := (App{Spec: web}).surgeLimit(1); got != c.most {
+			t.Errorf("%+v: %d surge copies", c, got)
+		}
+	}
+}
+
 // This release's table of levels names existing fields, and none above its own level.
 func TestThisReleaseKnowsItsFields(t *testing.T) {
 	r := ThisRelease()

@@ -26,8 +26,10 @@ func (a App) blueGreen() bool {
 }
 
 // surges reports whether the app may have surge copies. An app with volumes may not, because a
-// surge copy would lack the data.
-func (a App) surges() bool { return !a.Spec.Singleton && !a.job() && !a.keepsData() }
+// surge copy would lack the data. Nor may an app whose copies would share a runtime directory.
+func (a App) surges() bool {
+	return !a.Spec.Singleton && !a.job() && !a.keepsData() && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports)
+}
 
 // usesSecondSet reports whether a version proves itself in a second set of copies, so
 // that the first set is to stay as it is.

@@ -38,13 +38,16 @@ func decodeApp(b top) intent.App {
 // decodeRunning reads the run, port, volume, resources and place blocks.
 func decodeRunning(b *block, a *intent.App) {
 	b.one("run", func(c *block, body hcl.Body) {
-		c.read(body, []string{"command", "artifact", "digest", "env", "user", "dir", "timeout"}, nil)
+		c.read(body, []string{"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir"}, nil)
 		c.strings("command", &a.Run.Command)
 		c.parsed("timeout", &a.Run.Timeout)
 		c.str("artifact", &a.Run.Artifact)
 		c.str("digest", &a.Run.Digest)
 		c.stringMap("env", &a.Run.Env)
 		c.str("user", &a.Run.User)
+		c.str("umask", &a.Run.Umask)
+		c.whole("open_files", &a.Run.OpenFiles, true)
+		c.str("runtime_dir", &a.Run.RuntimeDir)
 		c.str("dir", &a.Run.Dir)
 	})
 	b.keyed("port", "ports", func(c *block, body hcl.Body) {

@@ -24,6 +24,12 @@ var foreign = map[string]func(written string) string{
 	"user":        inRun("user = \"NAME\""),
 	"working_dir": inRun("dir = \"/PATH\""),
 
+	"umask": inRun("umask = \"0027\""), "UMask": says("write run { umask = \"0027\" }"),
+	"open_files": inRun("open_files = 65536"), "limits": says(openFiles), "ulimit": says(openFiles), "ulimits": says(openFiles),
+	"nofile": says(openFiles), "LimitNOFILE": says(openFiles),
+	"runtime_dir": inRun("runtime_dir = \"NAME\""), "runtime_directory": says(runtimeDir), "RuntimeDirectory": says(runtimeDir),
+	"cap_add": says(capabilities), "AmbientCapabilities": says(capabilities),
+
 	"cron":      func(v string) string { return "write schedule = " + orElse(v, `"0 3 * * *"`) },
 	"periodic":  says("write schedule = \"0 3 * * *\""),
 	"replicas":  func(v string) string { return "write count = " + orElse(v, "3") },
@@ -62,6 +68,12 @@ var foreignTop = map[string]func(written string) string{
 const checks = "write check \"http\" { path = \"/healthz\" }, or check \"exec\" { command = [\"/usr/bin/PROGRAM\"] }"
 
 const services = "write port \"http\" {} and check \"http\" { path = \"/healthz\" } in the app; other apps reach it at ${app.NAME.http}"
+
+const openFiles = "write run { open_files = 65536 }; the limits of CPU and memory stand in resources"
+
+const runtimeDir = "write run { runtime_dir = \"NAME\" } for /run/NAME"
+
+const capabilities = "a copy that declares port \"http\" { static = 80 } may bind low ports; other capabilities need run { user = \"root\" }"
 
 const oneProgram = "an app runs one program: run { command = [\"/usr/bin/PROGRAM\"] }; declare an app for each"
 

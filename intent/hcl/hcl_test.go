@@ -306,6 +306,11 @@ app "all" {
     digest   = "sha256:`+strings.Repeat("ab", 32)+`"
     env      = { A = 1.10, "B" = true, C = "${copy.n}/${host.addr}/${port.p-2}/${port.8080}" }
     user     = "daemon"
+
+    umask       = "0027"
+    open_files  = 4096
+    runtime_dir = "all"
+
     dir      = "sub/dir"
   }
   port "p-2" { static = 8081 }

@@ -30,6 +30,9 @@ func (s section) app(a intent.App) {
 		s.object("env", a.Run.Env)
 		s.text("user", a.Run.User)
 		s.text("dir", a.Run.Dir)
+		s.text("umask", a.Run.Umask)
+		s.whole("open_files", a.Run.OpenFiles)
+		s.text("runtime_dir", a.Run.RuntimeDir)
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
 		s.labelled("port", name, func(s section) {

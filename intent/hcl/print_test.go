@@ -27,8 +27,11 @@ const all = `app "web" {
       MODE  = "50% \"$HOME\""
       "for" = "a\nb"
     }
-    user = "www"
-    dir  = "share"
+    user        = "www"
+    dir         = "share"
+    umask       = "0027"
+    open_files  = 4096
+    runtime_dir = "web-${copy.n}"
   }
   port "admin" {}
   port "dns" {

@@ -1,0 +1,55 @@
+package intent
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The range of run.open_files. The most is Linux's default of fs.nr_open.
+const (
+	minOpenFiles = 128
+	maxOpenFiles = 1 << 20
+)
+
+const copyPlaceholder = "${" + PlaceholderCopy + "}"
+
+var umaskForm = regexp.MustCompile(`^0?[0-7]{3}$`)
+
+// hostsRuntimeDirs are directories in /run that the host needs even while they are empty.
+var hostsRuntimeDirs = []string{"credentials", "dbus", "ganglion", "lock", "log", "mount", "netns", "private", "shm", "sshd", "systemd", "udev", "user"}
+
+// checkSettings validates the umask, the open files and the runtime directory of a.Run.
+func checkSettings(f field, a App) {
+	r := a.Run
+	if r.Umask != "" && !umaskForm.MatchString(r.Umask) {
+		f.at("umask").fail("%s is not a umask; write three or four octal digits, as in \"0027\"", quote(r.Umask))
+	}
+	if r.OpenFiles != 0 {
+		f.at("open_files").count(r.OpenFiles, minOpenFiles, maxOpenFiles)
+	}
+	name := strings.ReplaceAll(r.RuntimeDir, copyPlaceholder, "0")
+	switch dir := f.at("runtime_dir"); {
+	case name == "":
+	case !labelForm.MatchString(name):
+		dir.fail("%s is not a name in /run; write \"web\" for /run/web, with letters, digits, '-', '_', '.' and ${copy.n}", quote(r.RuntimeDir))
+	case slices.Contains(hostsRuntimeDirs, name):
+		dir.fail("/run/%s belongs to the host; choose another name", name)
+	case r.SharesRuntimeDir(a.Ports) && (a.Copies() > 1 || a.Update.Strategy == StrategyBlueGreen):
+		dir.fail("two copies on one host would share /run/%s; write \"%s-${copy.n}\"", name, name)
+	}
+}
+
+// SharesRuntimeDir reports whether two copies with these ports could be placed on one host, and
+// would then need the same runtime directory. A static port keeps copies on separate hosts.
+func (r Run) SharesRuntimeDir(ports map[string]Port) bool {
+	if r.RuntimeDir == "" || strings.Contains(r.RuntimeDir, copyPlaceholder) {
+		return false
+	}
+	for _, p := range ports {
+		if p.Static != 0 {
+			return false
+		}
+	}
+	return true
+}
