@@ -137,9 +137,7 @@ func (c *child) credential() *syscall.Credential {
 // worth ending the copy.
 func (c *child) afterStart() {
 	pid := strconv.Itoa(c.pid)
-	for _, procs := range c.program.Attach {
-		_ = os.WriteFile(procs, []byte(pid), 0)
-	}
+	_ = program.AttachV1(c.program.Attach, c.pid, c.cg)
 	// The keeper has the agent's protection from the OOM killer; the copy must
 	// not.
 	if b, err := os.ReadFile("/proc/self/oom_score_adj"); err == nil && len(b) > 0 && b[0] == '-' {

@@ -4,15 +4,14 @@ package process
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // Attach implements workload.Attacher. The command runs as a check does, with limits of
@@ -47,10 +46,8 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if err != nil {
 		return workload.Exit{}, err
 	}
-	for _, procs := range p.attach {
-		if err := os.WriteFile(procs, []byte(strconv.Itoa(h.inst.Pid)), 0); err != nil && !errors.Is(err, syscall.ESRCH) {
-			d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
-		}
+	if err := program.AttachV1(p.attach, h.inst.Pid, p.cg); err != nil {
+		d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
 	}
 	return h.end(ctx)
 }

@@ -303,10 +303,8 @@ func abandon(pid int) {
 // afterStart does the work that can wait until the copy runs.
 func (d *Driver) afterStart(p *prepared, pid int) {
 	d.resetOOMScore(pid)
-	for _, procs := range p.attach {
-		if err := os.WriteFile(procs, []byte(strconv.Itoa(pid)), 0); err != nil && !errors.Is(err, syscall.ESRCH) {
-			d.log.Warn("limits of a copy are not enforced", "copy", p.spec.ID.String(), "error", err)
-		}
+	if err := program.AttachV1(p.attach, pid, p.cg); err != nil {
+		d.log.Warn("limits of a copy are not enforced", "copy", p.spec.ID.String(), "error", err)
 	}
 	if p.fresh {
 		p.fresh = false

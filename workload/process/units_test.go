@@ -113,6 +113,28 @@ func TestLimitsV1(t *testing.T) {
 	}
 }
 
+// A child that is forked before the driver has moved its parent is under the limit too.
+func TestLimitsV1HoldForEarlyChildren(t *testing.T) {
+	needRoot(t)
+	d := fresh(t, Config{})
+	if d.cg.v1memory == "" {
+		t.Skip("needs the controllers of cgroup v1")
+	}
+	s := shell(1, `sleep 1000 & echo $!; wait`)
+	s.Memory = 64 << 20
+	var child string
+	d.afterFork = func() { child = printed(t, d, s.ID) }
+	h := start(t, d, s, 1)
+	procs, err := os.ReadFile(filepath.Join(d.cg.v1memory, copyName(s.ID), "cgroup.procs"))
+	if err != nil || !strings.Contains("\n"+string(procs), "\n"+child+"\n") {
+		t.Errorf("the group holds %q, and not the child %s: %v", procs, child, err)
+	}
+	stop(t, h, 0)
+	if err := d.Purge(ctxOf(t), s.ID); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestConfig(t *testing.T) {
 	for _, bad := range []Config{
 		{}, {Dir: "relative", Host: "h1"}, {Dir: "/x"}, {Dir: "/x", Host: "h", UIDs: UIDRange{First: 0, Last: 5}},

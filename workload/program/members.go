@@ -1,0 +1,69 @@
+//go:build linux
+
+package program
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// Members returns the processes of the group. It may be called on nil.
+func (g *Cgroup) Members() []int {
+	if g == nil {
+		return nil
+	}
+	return readPids(filepath.Join(g.Path, "cgroup.procs"))
+}
+
+// children returns the children of a process. A kernel without CONFIG_PROC_CHILDREN lists none.
+func children(pid int) (pids []int) {
+	lists, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
+	for _, list := range lists {
+		pids = append(pids, readPids(list)...)
+	}
+	return pids
+}
+
+func readPids(path string) (pids []int) {
+	b, _ := os.ReadFile(path)
+	for field := range strings.FieldsSeq(string(b)) {
+		if pid, err := strconv.Atoi(field); err == nil && pid > 0 { // 0: of another PID namespace
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// attachRounds bounds AttachV1 for a copy that keeps forking.
+const attachRounds = 4
+
+// AttachV1 moves a process that has just started into groups of version 1, given as their
+// cgroup.procs files. Version 1 cannot start a process in a group, so AttachV1 also moves the
+// processes forked meanwhile: the members of cg or, if cg is nil, the descendants of pid.
+func AttachV1(files []string, pid int, cg *Cgroup) error {
+	if len(files) == 0 {
+		return nil
+	}
+	moved := map[int]bool{}
+	for round, found := 0, []int{pid}; round < attachRounds && len(found) > 0; round++ {
+		var fresh []int
+		for _, p := range found {
+			for _, file := range files {
+				if err := os.WriteFile(file, []byte(strconv.Itoa(p)), 0); err != nil && !errors.Is(err, syscall.ESRCH) {
+					return err
+				}
+			}
+			moved[p] = true
+			if cg == nil {
+				fresh = append(fresh, children(p)...)
+			}
+		}
+		found = slices.DeleteFunc(append(fresh, cg.Members()...), func(p int) bool { return moved[p] })
+	}
+	return nil
+}
