@@ -4,6 +4,9 @@ package process
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -43,6 +46,21 @@ func (g *group) kill() error {
 		program.KillExact(pid, start)
 	}
 	return err
+}
+
+// signalDetached signals the members that have left the process group of the first process.
+func (g *group) signalDetached(sig syscall.Signal) {
+	pids := g.cg.Members()
+	if g.cg == nil {
+		_ = g.scan() // the members that are known are signalled anyway
+		pids = slices.Collect(maps.Keys(g.tracked))
+	}
+	for _, pid := range pids {
+		if st, err := program.ReadStat(pid); err == nil && st.Group != g.leader {
+			program.SignalExact(pid, st.Start, sig)
+			program.SignalExact(pid, st.Start, syscall.SIGCONT)
+		}
+	}
 }
 
 // scan scans /proc and updates tracked: it drops ended processes and adds new

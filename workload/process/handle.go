@@ -218,8 +218,8 @@ func (h *handle) Signal(sig syscall.Signal) error {
 }
 
 // Stop implements workload.Handle. The signal goes to the process group of the
-// first process; then all of the group, however it has spread, has the grace to
-// end before it is killed.
+// first process and, once that process has ended, to the members outside of it. All
+// of the group, however it has spread, has the grace to end before it is killed.
 func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	h.mu.Lock()
 	h.stopping = true
@@ -229,7 +229,7 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	h.mu.Unlock()
 	if grace > 0 && sig > 0 && !h.over() {
 		h.signalAll(sig)
-		if err := h.await(ctx, grace); err != nil {
+		if err := h.await(ctx, sig, grace); err != nil {
 			return h.stopError(err)
 		}
 	}
@@ -264,8 +264,9 @@ func (h *handle) stopError(err error) error {
 	return fmt.Errorf("stop %s: %w", h.inst.Spec.ID, err)
 }
 
-// await gives the group up to grace to end by itself. Its error is ctx's.
-func (h *handle) await(ctx context.Context, grace time.Duration) error {
+// await gives the group up to grace to end by itself. Its error is ctx's. Workers outside of the
+// process group get sig only after the first process, which may stop them in its own order.
+func (h *handle) await(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	inTime, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	select {
@@ -273,6 +274,11 @@ func (h *handle) await(ctx context.Context, grace time.Duration) error {
 	case <-inTime.Done():
 		return ctx.Err()
 	}
+	h.mu.Lock()
+	if !h.retired && !h.released {
+		h.group.signalDetached(sig)
+	}
+	h.mu.Unlock()
 	_ = poll(inTime, func() (bool, error) {
 		alive, err := h.groupAlive()
 		return !alive, err

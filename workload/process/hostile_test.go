@@ -103,6 +103,19 @@ func TestGraceIsTheGroups(t *testing.T) {
 	})
 }
 
+// A worker in a session of its own is asked to stop before it is killed.
+func TestDetachedWorkerGetsTheSignal(t *testing.T) {
+	modes(t, func(t *testing.T, cfg Config) {
+		d := fresh(t, cfg)
+		h := start(t, d, shell(1, `setsid sh -c 'trap "echo clean; exit" TERM; echo up; while :; do sleep 0.01; done' & wait`), 1)
+		printed(t, d, h.inst.Spec.ID)
+		stop(t, h, patience)
+		if out := printed(t, d, h.inst.Spec.ID); out != "up\nclean" {
+			t.Errorf("it printed %q", out)
+		}
+	})
+}
+
 func TestSuspendedCopyHeedsTheSignal(t *testing.T) {
 	d := fresh(t, Config{})
 	h := start(t, d, shell(1, "exec sleep 1000"), 1)

@@ -102,13 +102,16 @@ func Pids() ([]int, error) {
 }
 
 // KillExact kills one process if it is still the one that started at start.
-func KillExact(pid int, start uint64) {
+func KillExact(pid int, start uint64) { SignalExact(pid, start, unix.SIGKILL) }
+
+// SignalExact is KillExact with any signal.
+func SignalExact(pid int, start uint64, sig syscall.Signal) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return
 	}
 	defer unix.Close(fd)
 	if st, err := ReadStat(pid); err == nil && st.Start == start {
-		_ = unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
+		_ = unix.PidfdSendSignal(fd, sig, nil, 0)
 	}
 }
