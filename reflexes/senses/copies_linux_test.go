@@ -94,6 +94,24 @@ func TestUsageOfAGroup(t *testing.T) {
 	p.stop()
 }
 
+// In a group without the memory controller, the memory of a child counts too.
+func TestUsageAddsUpAGroupWithoutController(t *testing.T) {
+	c, dir := Copy{ID: "web/1", PID: start(t, "/bin/sleep", "1000").Process.Pid}, t.TempDir()
+	procs := strconv.Itoa(c.PID) + "\n" + strconv.Itoa(os.Getpid()) + "\n" // the test plays the child
+	if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(procs), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	memory := func(d groupDirs) int64 {
+		u := must[*usageFiles](t)(openUsage("/proc", c, d))
+		defer u.close()
+		v, _ := last(must[[]reflexes.Fact](t)(u.look(bootNow(), c, nil)), reflexes.AppMemBytes, "web/1")
+		return v.AsInt()
+	}
+	if first, all := memory(groupDirs{}), memory(groupDirs{v2: dir}); all < first+2<<20 {
+		t.Errorf("the group uses %d bytes, and its first process %d", all, first)
+	}
+}
+
 func readNumberFile(t testing.TB, path string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(path)

@@ -92,8 +92,8 @@ func measureCopy(c Instance, d groupDirs, table func() processTable) (r Reading,
 		}
 		for _, p := range members {
 			r.CPU += p.CPU + p.Reaped
-			r.Memory += int64(p.Resident) * int64(os.Getpagesize())
 		}
+		r.Memory = resident(members)
 	}
 	var err error
 	if u.memory != nil {

@@ -23,7 +23,7 @@ var pageRows = map[string]struct{ from, needs, else_ string }{
 	"load":          {"/proc/loadavg, each 5 s", "", ""},
 	"limits":        {"/proc/sys/fs/file-nr, each 5 s", "", ""},
 	"clocks":        {"boot clock and wall clock, each 500 ms", "", ""},
-	"usage":         {"the copy's control group, of version 2 or 1, each second", "a group of the copy's own; root for app.files of other users' processes", "the first process alone, by /proc"},
+	"usage":         {"the copy's control group, of version 2 or 1, each second", "a group of the copy's own; root for app.files of other users' processes", "the first process alone, by /proc; for memory, the sum over the processes of a group that has no memory controller"},
 	"copy-pressure": {"pressure files of the copy's control group, each second", "a group of version 2 of the copy's own, with or without controllers", "Unknown"},
 	"oom":           {"memory.events (version 2) by inotify, memory.oom_control (version 1) by eventfd", "a memory group of the copy's own", "the kernel's log, which takes root; of the host /proc/vmstat, each 5 s"},
 	"links":         {"rtnetlink, as it changes; all is listed each minute", "", "where the kernel left out changes, all is listed and compared"},

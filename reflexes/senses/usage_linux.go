@@ -98,12 +98,13 @@ type usageFiles struct {
 	cpu    *procfs.File
 	cpuKey string // key of the microseconds in cpu; "" if the file is a number of nanoseconds
 	pids   *procfs.File
-	fds    int // /proc/PID/fd
+	fds    int    // /proc/PID/fd
+	group  string // its group of version 2, whose processes are added up if there is no memory file
 	window *window
 }
 
 func openUsage(proc string, c Copy, d groupDirs) (*usageFiles, error) {
-	u := &usageFiles{target: reflexes.CopyTarget(c.ID), fds: -1, window: newWindow(time.Second, time.Second/4)}
+	u := &usageFiles{target: reflexes.CopyTarget(c.ID), fds: -1, group: d.v2, window: newWindow(time.Second, time.Second/4)}
 	pid := proc + "/" + strconv.Itoa(c.PID)
 	var err error
 	if u.stat, err = procfs.Open(pid+"/stat", 512); err != nil {
@@ -175,6 +176,8 @@ func (u *usageFiles) look(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]refle
 		if memory, err = u.groupMemory(); err != nil {
 			return to, err
 		}
+	} else {
+		memory = max(memory, resident(groupMembers(u.group)))
 	}
 	if u.cpu != nil {
 		if cpu, err = u.groupCPU(); err != nil {
@@ -224,6 +227,14 @@ func (u *usageFiles) groupMemory() (int64, error) {
 	}
 	idle, _ := procfs.Field(text, u.idle)
 	return int64(used - min(used, idle)), nil
+}
+
+// resident adds up the resident memory of processes. Pages that they share count for each.
+func resident(members []procfs.Process) (bytes int64) {
+	for _, p := range members {
+		bytes += int64(p.Resident) * int64(os.Getpagesize())
+	}
+	return bytes
 }
 
 func (u *usageFiles) groupCPU() (time.Duration, error) {
