@@ -5,6 +5,7 @@ package process
 import (
 	"encoding/json"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -95,6 +96,15 @@ func TestNamedUser(t *testing.T) {
 	s.ID.N, s.User = 2, "root"
 	if l := lookAs(t, d, s); !strings.HasPrefix(l.Status["Uid"], "0") || strings.Trim(l.Status["CapEff"], "0") == "" || l.Status["Umask"] != "0077" {
 		t.Errorf("root asked for: ids %q, capabilities %s, umask %s", l.Status["Uid"], l.Status["CapEff"], l.Status["Umask"])
+	}
+}
+
+func TestOpenFilesBeyondTheAgents(t *testing.T) {
+	s := shell(1, "exit 0")
+	s.Settings.OpenFiles = math.MaxInt32
+	_, err := fresh(t, Config{}).Start(ctxOf(t), s, 1)
+	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "LimitNOFILE=") {
+		t.Errorf("start: %v, want a StartError with the remedy", err)
 	}
 }
 
