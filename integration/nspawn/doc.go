@@ -12,7 +12,8 @@
 // It needs root on Linux, systemd-container and debootstrap (installed with
 // apt-get if they are missing and can be), and once a Debian mirror. The image
 // is made once a machine, in $GANGLION_TEST_CACHE or /var/cache/ganglion-test,
-// and never changed: each host writes to an overlay of its own.
+// and never changed: each host writes to an overlay of its own. Options.Packages
+// adds a second image beside it.
 //
 // Where PID 1 of the machine has no cgroup v2 controllers, neither has the host:
 // limits are accepted there and not enforced.

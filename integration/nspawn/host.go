@@ -32,6 +32,9 @@ type Options struct {
 	// version 1. The host then uses version 1. Otherwise it uses version 2, with the controllers
 	// that this machine offers there, possibly none.
 	Quotas bool
+	// Packages of Debian that the host has beyond the image, with their services disabled. The
+	// first boot with a list installs them, into a cached copy of the image.
+	Packages []string
 }
 
 // Host is a booted host. Its methods may be called from any goroutine.
@@ -71,9 +74,9 @@ func skip(t testing.TB, why string) {
 // GANGLION_TEST_REQUIRE is all: then it fails.
 func Boot(t testing.TB, opt Options) *Host {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(opt.Packages))*time.Minute)
 	defer cancel()
-	image, err := Image(ctx)
+	image, err := imageWith(ctx, opt.Packages)
 	if why, ok := errors.AsType[*Unavailable](err); ok {
 		skip(t, "needs hosts with systemd: "+why.Why)
 	}
