@@ -13,7 +13,7 @@ FUZZTIME ?= 20s
 SOAK     ?= 1h
 HISTORY  ?= 3m
 
-.PHONY: build check test race lint fuzz bench demo screenshots soak mutants package packages deps clean
+.PHONY: build check test race lint fuzz bench demo screenshots soak mutants daemons package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 check test lint package packages: export CGO_ENABLED := 0
@@ -71,6 +71,10 @@ soak: deps
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
+
+# Each daemon of the cookbook, with both drivers. The first run installs them into an image.
+daemons: deps
+	$(GO) test -count=1 -v -parallel=4 -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.

@@ -27,7 +27,7 @@ func names(t *testing.T) []string {
 	}
 	var dirs []string
 	for _, e := range entries {
-		if e.IsDir() {
+		if e.IsDir() && e.Name() != "cookbook" { // it has no Go form; integration/nspawn tests it
 			dirs = append(dirs, e.Name())
 		}
 	}
