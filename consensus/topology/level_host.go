@@ -12,11 +12,19 @@ import (
 // level4Field returns the name of a field of spec that only an agent of level 4 carries out,
 // or "".
 func level4Field(spec intent.App) string {
-	if spec.Run.Timeout != 0 {
+	switch {
+	case spec.Run.Timeout != 0:
 		return "run.timeout"
-	}
-	if slices.ContainsFunc(spec.Checks, func(c intent.Check) bool { return c.Scheme != "" || len(c.Headers)+len(c.Status) > 0 }) {
+	case spec.Run.Umask != "":
+		return "run.umask"
+	case spec.Run.OpenFiles != 0:
+		return "run.open_files"
+	case spec.Run.RuntimeDir != "":
+		return "run.runtime_dir"
+	case slices.ContainsFunc(spec.Checks, func(c intent.Check) bool { return c.Scheme != "" || len(c.Headers)+len(c.Status) > 0 }):
 		return "scheme, headers or status of a check"
+	case spec.HasLiteral():
+		return "literal ${"
 	}
 	return ""
 }

@@ -23,8 +23,12 @@ func TestFieldsOfLevel4AvoidEarlierReleases(t *testing.T) {
 		"headers":  {httpChecked(intent.Check{Headers: map[string]string{"Host": "a"}}), true},
 		"status":   {httpChecked(intent.Check{Status: []int{401}}), true},
 		"timeout":  {once("job", func(a *intent.App) { a.Run.Timeout = intent.Hour }), true},
+		"umask":    {app("web", 1, func(a *intent.App) { a.Run.Umask = "0027" }), true},
+		"files":    {app("web", 1, func(a *intent.App) { a.Run.OpenFiles = 4096 }), true},
+		"run dir":  {app("web", 1, func(a *intent.App) { a.Run.RuntimeDir = "web" }), true},
+		"literal":  {app("web", 1, func(a *intent.App) { a.Run.Command = []string{"/bin/sh", "-c", intent.Literal("echo ${HOME}")} }), true},
 	} {
-		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.spec}}}}
+		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.spec}}, Literal: c.spec.HasLiteral()}}
 		if before, now := ThisRelease().Fits(put, 3), ThisRelease().Fits(put, 4); errors.As(before, new(*AboveLevelError)) != c.needs || now != nil {
 			t.Errorf("%s: at level 3: %v; at level 4: %v", name, before, now)
 		}
