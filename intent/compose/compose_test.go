@@ -118,7 +118,7 @@ var cases = []struct{ keys, hcl, note string }{
 	{`environment: {A: "${NEVER:?give it}", B: b}`, `{ B = "b" }`, "NEVER is not set"},
 	{`environment: {A: "${A/b/c}", B: "${B"}`, "", "is invalid"},
 	{`environment: {A: "$${copy.n}", B: b}`, `"$${copy.n}"`, ""},
-	{`environment: {discovery.type: x, B: b}`, `{ B = "b" }`, "not the name of an environment variable"},
+	{`environment: {discovery.type: x, "a b": y}`, `{ "discovery.type" = "x" }`, "not the name of an environment variable"},
 	{`environment: {PORT_HTTP: 80}`, "", "set by the agent"},
 	{`environment: [A: b]`, "", "write - NAME=VALUE"},
 	{`environment: {A: "x$HIDDEN", PASSWORD: $PLAIN, SECRET: written}`, `{ SECRET = "written" }`, "PASSWORD looks like a secret"},
@@ -143,7 +143,8 @@ var cases = []struct{ keys, hcl, note string }{
 
 	{`ports: ["8053:5353/udp", 5353]`, `port "port-5353" { static = 5353 protocol = "tcp+udp" }`, "write static = 8053 and service = 5353"},
 	{`ports: ["[::1]:7000-7001:7000-7001"]`, `static = 7000 } port "port-7001"`, `host address "[::1]"`},
-	{`ports: ["80:80"]`, `static = 80`, "privileged"},
+	{`ports: ["80:80"]`, `static = 80`, ""},
+	{`ulimits: {nofile: 65536}`, "", "run.open_files"},
 	{`ports: [10000-20000, 70000, x]`, "", "a range of at most 32"},
 	{`expose: [5432]`, `static = 5432`, "need different hosts"},
 	{`volumes: ["data:/srv/data/", /srv/cache]`, `volume "cache" { path = "/srv/cache" } volume "data" { path = "/srv/data" }`, "is not shared with app a"},

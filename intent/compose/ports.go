@@ -120,9 +120,6 @@ func addPort(s *service, line int, port intent.Port, label string) string {
 func noteSharing(s *service) {
 	for _, name := range slices.Sorted(maps.Keys(s.app.Ports)) {
 		number, line := s.app.Ports[name].Static, s.portLines[name]
-		if number < 1024 && s.app.Run.User != "root" && s.app.Run.User != "0" {
-			s.note(line, "port %d is privileged: make the program listen on ${port.%s} and replace static by service, or give it the right to bind the port", number, name)
-		}
 		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && portNamed(o, number) != "" })
 		switch remedy := fmt.Sprintf("To share a host, make the program listen on ${port.%s} and replace static by service", name); {
 		case s.app.Copies() > 1:

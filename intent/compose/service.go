@@ -174,6 +174,7 @@ var advice = map[string]string{
 	"devices": hostDevices, "gpus": hostDevices,
 	"platform": noImages, "pull_policy": noImages,
 
+	"ulimits":      "nofile is run.open_files; set other limits in a shell that starts the program",
 	"sysctls":      "set them on the hosts",
 	"tmpfs":        "let the program write to /tmp or $STATE_DIR",
 	"volumes_from": "a volume belongs to one copy",
