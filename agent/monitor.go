@@ -75,7 +75,7 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 	}
 	frozen, sent := m.freeze.View(), m.publisher.Confirmed()
 	s := &metrics.Snapshot{
-		Members: m.pool.Members(), HasLeader: m.router.InContact(), Copies: m.measureCopies(), Leases: m.copies.LeasesLeft(),
+		Members: m.pool.Members(), HasLeader: m.router.InContact(), Copies: measureCopies(m), Leases: m.copies.LeasesLeft(),
 		Frozen: frozen.Whole(), FrozenApps: len(frozen.Apps()),
 		CertExpires: m.self.Identity.Expires(), UnsentEvents: max(m.events.recorder.Last(), sent) - sent,
 	}
@@ -124,7 +124,7 @@ func reflexesOf(a topology.HostAssignments) (out []metrics.Reflex) {
 	return out
 }
 
-func (m *member) measureCopies() []metrics.Copy {
+func measureCopies(m *member) []metrics.Copy {
 	reports := m.copies.Reports()
 	usage := m.usage.Measure(reports)
 	out := make([]metrics.Copy, len(reports))

@@ -19,7 +19,7 @@ func decodeApp(b top) intent.App {
 	}
 	b.boolean("per_host", &a.PerHost)
 	b.boolean("singleton", &a.Singleton)
-	b.schedule(&a.Schedule)
+	decodeSchedule(b.block, &a.Schedule)
 	b.boolean("once", &a.Once)
 	b.parsed("ttl_after_finished", &a.TTLAfterFinished)
 	b.strings("after", &a.After)
@@ -33,6 +33,15 @@ func decodeApp(b top) intent.App {
 		a.Reflexes = append(a.Reflexes, decodeReflex(top{c, body}))
 	})
 	return a
+}
+
+// decodeSchedule reads the schedule of an app. An empty one would turn a job into an app that is
+// restarted for ever.
+func decodeSchedule(b *block, into *string) {
+	b.str("schedule", into)
+	if a := b.attrs["schedule"]; a != nil && *into == "" && !b.failed() {
+		b.addf(a.Expr.Range(), "schedule is empty; write when the job runs, as in \"0 3 * * *\", or leave it out")
+	}
 }
 
 // decodeRunning reads the run, port, volume, resources and place blocks.

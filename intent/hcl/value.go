@@ -92,15 +92,6 @@ func (b *block) str(name string, into *string) {
 	}
 }
 
-// schedule decodes the schedule of an app. An empty one would turn a job into an app that is
-// restarted for ever.
-func (b *block) schedule(into *string) {
-	b.str("schedule", into)
-	if a := b.attrs["schedule"]; a != nil && *into == "" && !b.failed() {
-		b.addf(a.Expr.Range(), "schedule is empty; write when the job runs, as in \"0 3 * * *\", or leave it out")
-	}
-}
-
 // parsed decodes a value that reads itself from text: a duration or a size.
 func (b *block) parsed(name string, into encoding.TextUnmarshaler) {
 	a := b.attrs[name]
