@@ -54,7 +54,7 @@ func TestWrongInput(t *testing.T) {
 		{"units by a pattern", "reflex \"r\" {\n scope = \"unit:nginx*\"\n when = \"unit.state == 'failed'\"\n act = [throttle({ cpu = \"50%\" })]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}", 2, []string{"act[0]", "needs its name"}},
 		{"binary missing", "app \"nobin\" {\n run {\n command = [\"/no/such/binary\"]\n }\n}", 1, []string{"/no/such/binary"}},
 		{"artifact missing", "app \"noart\" {\n run {\n command = [\"./x\"]\n artifact = \"/no/such/dir\"\n }\n}", 2, []string{"/no/such/dir"}},
-		{"no host fits", "app \"nofit\" {\n" + run + " place {\n require = [\"zone == 'mars'\"]\n }\n}", 1, []string{"zone == 'mars'"}},
+		{"no host fits", "app \"nofit\" {\n" + run + " place {\n require = [\"zone == 'mars'\"]\n }\n}", 1, []string{`no host has the label "zone"`}},
 	} {
 		begun, timeout := time.Now(), "20s"
 		if c.what == "no host fits" { // apply waits for a host that fits
@@ -62,6 +62,10 @@ func TestWrongInput(t *testing.T) {
 		}
 		_, errs, code := h.CLI("apply", "--timeout", timeout, h.File(c.what+".hcl", c.hcl))
 		clear(t, c.what, errs, code, c.code, c.want...)
+		if c.what == "no host fits" { // the first line was a warning
+			_, failure, _ := strings.Cut(errs, "\n")
+			clear(t, c.what, failure, code, c.code, "zone == 'mars'")
+		}
 		if took := time.Since(begun); strings.HasSuffix(c.what, "missing") && took > 10*time.Second {
 			t.Errorf("%s: told after %s, want at once", c.what, took)
 		}
