@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/godbus/dbus/v5"
@@ -227,40 +228,51 @@ func (b *bus) unwatch(unit string) {
 	delete(b.watchers, dbus.ObjectPath(objectPath(unit)))
 }
 
-// call calls the manager and stores its answer in out.
-func (b *bus) call(ctx context.Context, method string, args []any, out ...any) error {
-	conn, err := b.get()
-	if err != nil {
-		return err
-	}
+// send calls a method of an object of PID 1 and stores its answer in out. While PID 1 executes
+// itself anew, send waits for it and repeats a call that could not be written.
+func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
 	defer cancel()
-	return conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+method, 0, args...).Store(out...)
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+		conn, err := b.get()
+		if err == nil {
+			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
+			if !errors.Is(err, syscall.EPIPE) {
+				return err
+			}
+		} else if errors.Is(err, ErrClosed) || !b.wasConnected() {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (b *bus) wasConnected() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.conn != nil
+}
+
+// call calls the manager and stores its answer in out.
+func (b *bus) call(ctx context.Context, method string, args []any, out ...any) error {
+	return b.send(ctx, pid1.Manager, pid1.OfManager+method, args, out...)
 }
 
 // getAll reads all properties of a unit, of one interface.
 func (b *bus) getAll(ctx context.Context, unit, iface string) (props map[string]dbus.Variant, err error) {
-	conn, err := b.get()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
-	defer cancel()
 	// The bus answers for any name: a unit that is not there is inactive.
-	err = conn.Object(pid1.Name, dbus.ObjectPath(objectPath(unit))).CallWithContext(ctx, pid1.Properties+"GetAll", 0, iface).Store(&props)
+	err = b.send(ctx, dbus.ObjectPath(objectPath(unit)), pid1.Properties+"GetAll", []any{iface}, &props)
 	return props, err
 }
 
 // environment reads PID 1's own environment, which services inherit.
 func (b *bus) environment(ctx context.Context) (env []string, err error) {
-	conn, err := b.get()
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
-	defer cancel()
 	var v dbus.Variant
-	err = conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.Properties+"Get", 0, strings.TrimSuffix(pid1.OfManager, "."), "Environment").Store(&v)
+	err = b.send(ctx, pid1.Manager, pid1.Properties+"Get", []any{strings.TrimSuffix(pid1.OfManager, "."), "Environment"}, &v)
 	if err != nil {
 		return nil, fmt.Errorf("read PID 1's environment: %w", err)
 	}

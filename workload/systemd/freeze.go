@@ -134,15 +134,8 @@ func (f *freezer) setRestart(ctx context.Context, h *handle, want string) (chang
 
 // restartOf asks whether PID 1 restarts a unit.
 func (b *bus) restartOf(ctx context.Context, unit string) (string, error) {
-	conn, err := b.get()
-	if err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
-	defer cancel()
 	var v dbus.Variant
-	o := conn.Object(pid1.Name, dbus.ObjectPath(objectPath(unit)))
-	if err := o.CallWithContext(ctx, pid1.Properties+"Get", 0, pid1.Service, "Restart").Store(&v); err != nil {
+	if err := b.send(ctx, dbus.ObjectPath(objectPath(unit)), pid1.Properties+"Get", []any{pid1.Service, "Restart"}, &v); err != nil {
 		return "", err
 	}
 	s, _ := v.Value().(string)
