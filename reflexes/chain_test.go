@@ -121,3 +121,19 @@ func TestChainOfACount(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleAnswersEveryChangeOfAFile(t *testing.T) {
+	for _, when := range []string{"sense.count > 0", "sense.subject != ''"} {
+		h := newHost(t, "boot", compile(t, `reflex "reload" {
+  scope = "sense:story"
+  when  = "`+when+`"
+  act   = [run("/usr/sbin/nginx", "-s", "reload")]
+}`))
+		for change := int64(1); change <= 5; change++ {
+			h.now += 15 * time.Second
+			if acted, outcomes := h.hears(change, ""); len(acted) != 1 {
+				t.Fatalf("%s: change %d: %+v", when, change, outcomes)
+			}
+		}
+	}
+}

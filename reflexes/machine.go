@@ -1,6 +1,7 @@
 package reflexes
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -341,6 +342,7 @@ func (m *machine) countNoEffect(now Boot, in *instance) {
 		in.step++
 		in.tries = 0
 	case rung.revives, rung.op.leased, rung.op.class == ClassTell: // they disturb nothing
+	case slices.Equal(in.rule.edges, []VarID{SenseCount}): // the next change of a file, or event, is no sign that the action failed
 	default:
 		in.edges = 0
 		in.enter(now, StateOff)
