@@ -74,7 +74,7 @@ func (u *userSenses) load(sl topology.HostAssignments) {
 func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 	now := func() reflexes.Boot { return u.self.Uptime() }
 	if len(s.Files) > 0 {
-		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Now: now})
+		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Now: now, Logger: u.log})
 		if err != nil {
 			return nil, err
 		}

@@ -23,6 +23,9 @@ type Watcher struct {
 // New returns a Watcher without watches.
 func New() (*Watcher, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	if errors.Is(err, unix.EMFILE) {
+		return nil, fmt.Errorf("inotify_init1: %w; raise the sysctl fs.inotify.max_user_instances", err)
+	}
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}

@@ -2,6 +2,7 @@ package senses
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,7 +10,8 @@ import (
 	"time"
 
 	"github.com/shirou/gopsutil/v3/disk"
-	"github.com/shirou/gopsutil/v3/net"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -80,7 +82,7 @@ type LinkErrorsConfig struct {
 	Interval time.Duration
 }
 
-// LinkErrors reports how many packets were in error or dropped.
+// LinkErrors reports how many packets were in error, or lost for lack of buffers.
 type LinkErrors struct{ cfg LinkErrorsConfig }
 
 // NewLinkErrors returns the sense of errors on links.
@@ -101,21 +103,38 @@ func (l *LinkErrors) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.
 
 // Run implements Sense.
 func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
+	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
+	if err != nil {
+		return fmt.Errorf("read counters of links: %w", err)
+	}
+	defer handle.Close()
 	g := newGrowth(reflexes.LinkErrors)
 	return every(ctx, l.cfg.Now, l.cfg.Interval, func() error {
-		counters, err := net.IOCountersWithContext(ctx, true)
+		links, err := handle.LinkList()
+		if errors.Is(err, netlink.ErrDumpInterrupted) {
+			return nil // links came or went during the read, so some may be missing
+		}
 		if err != nil {
 			return fmt.Errorf("read counters of links: %w", err)
 		}
 		g.begin(l.cfg.Now())
-		for _, c := range counters {
-			g.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: c.Name}, int64(c.Errin+c.Errout+c.Dropin+c.Dropout), func(grown int64, over time.Duration) float64 {
+		for _, link := range links {
+			g.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, faultsOf(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
 				return float64(grown) / over.Seconds()
 			})
 		}
 		emit(g.end())
 		return nil
 	})
+}
+
+// faultsOf leaves out rx_dropped. The kernel counts there the frames of protocols that nobody
+// handles, such as the LLDP and spanning tree of any managed switch.
+func faultsOf(s *netlink.LinkStatistics) int64 {
+	if s == nil {
+		return 0
+	}
+	return int64(s.RxErrors + s.RxMissedErrors + s.TxErrors + s.TxDropped)
 }
 
 // growth turns counters of many targets into one variable of each.

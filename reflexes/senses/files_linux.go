@@ -3,6 +3,7 @@ package senses
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,6 +27,8 @@ type FilesConfig struct {
 	Now Clock
 	// Relook is how often all paths are polled, in addition to inotify. Default: 10 s.
 	Relook time.Duration
+	// Logger; default: discard.
+	Logger *slog.Logger
 }
 
 // maxPaths bounds the paths of one sense.
@@ -33,6 +36,7 @@ const maxPaths = 64
 
 func (c *FilesConfig) validate() error {
 	c.Relook = defaulted(c.Relook, 10*time.Second)
+	c.Logger = loggerOr(c.Logger)
 	switch {
 	case c.Now == nil:
 		return errNoClock
@@ -97,7 +101,7 @@ func fingerprintOf(path string) fingerprint {
 		return fingerprint{}
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-		return fingerprint{exists: true, dir: true, dev: st.Dev, ino: st.Ino} // its entries are reported one by one
+		return fingerprint{exists: true, dir: true, dev: st.Dev, ino: st.Ino, mtime: st.Mtim}
 	}
 	return fingerprint{exists: true, dev: st.Dev, ino: st.Ino, size: st.Size, mtime: st.Mtim, ctime: st.Ctim}
 }
@@ -108,10 +112,11 @@ func (f *Files) reset() { clear(f.seen) }
 // Run implements Sense.
 func (f *Files) Run(ctx context.Context, emit Emit) error {
 	ino, err := inotify.New()
-	if err != nil {
-		return err
-	}
 	r := &filesRun{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, news: make(chan fileNews), done: make(chan struct{})}
+	if err != nil {
+		f.cfg.Logger.Warn("files cannot be watched, so they are polled", "sense", f.cfg.Target, "every", f.cfg.Relook, "error", err)
+		return r.loop(ctx)
+	}
 	var wg sync.WaitGroup
 	wg.Go(r.receive)
 	err = r.loop(ctx)
@@ -125,7 +130,7 @@ func (f *Files) Run(ctx context.Context, emit Emit) error {
 type filesRun struct {
 	*Files
 	emit Emit
-	ino  *inotify.Watcher
+	ino  *inotify.Watcher // nil if the kernel gave none
 	dirs map[int32]string // watched directories
 	news chan fileNews
 	done chan struct{}
@@ -179,6 +184,9 @@ const fileMask = unix.IN_CLOSE_WRITE | unix.IN_CREATE | unix.IN_DELETE | unix.IN
 
 // watch adds the missing watches. A path that cannot be watched is polled and retried later.
 func (r *filesRun) watch() {
+	if r.ino == nil {
+		return
+	}
 	for _, p := range r.cfg.Paths {
 		for _, dir := range []string{filepath.Dir(p), p} {
 			if wd, err := r.ino.Add(dir, fileMask); err == nil {
@@ -261,6 +269,9 @@ func (r *filesRun) look(path string) {
 	now := fingerprintOf(path)
 	was, known := r.seen[path]
 	r.seen[path] = now
+	if now.dir && r.ino != nil {
+		was.mtime = now.mtime // inotify reports its entries one by one
+	}
 	if known && was != now {
 		r.changed(path)
 	}

@@ -66,9 +66,20 @@ type inNetns struct {
 	ns *netns
 }
 
-func (s inNetns) Run(ctx context.Context, emit Emit) error {
+func (s inNetns) Run(ctx context.Context, emit Emit) error { return s.ns.run(ctx, s.Links, emit) }
+
+type errorsInNetns struct {
+	*LinkErrors
+	ns *netns
+}
+
+func (s errorsInNetns) Run(ctx context.Context, emit Emit) error {
+	return s.ns.run(ctx, s.LinkErrors, emit)
+}
+
+func (n *netns) run(ctx context.Context, s Sense, emit Emit) error {
 	end := make(chan error)
-	s.ns.do <- func() { end <- s.Links.Run(ctx, emit) }
+	n.do <- func() { end <- s.Run(ctx, emit) }
 	return <-end
 }
 
@@ -322,4 +333,43 @@ func dropped(t *testing.T, sockets string) (n int) {
 		n += count
 	}
 	return n
+}
+
+// A managed switch sends LLDP frames all the time, and the kernel counts them as dropped.
+func TestUnknownProtocolsAreNoLinkErrors(t *testing.T) {
+	ns := newNetns(t)
+	host, port := ns.cable(t, "host", "switch")
+	sock := make(chan int)
+	ns.do <- func() {
+		fd, _ := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+		sock <- fd
+	}
+	fd := <-sock
+	defer unix.Close(fd)
+	send := func(from netlink.Link) error {
+		lldp := append([]byte{1, 0x80, 0xc2, 0, 0, 0x0e, 2, 0, 0, 0, 0, 1, 0x88, 0xcc}, make([]byte, 50)...)
+		return unix.Sendto(fd, lldp, 0, &unix.SockaddrLinklayer{Ifindex: from.Attrs().Index})
+	}
+	faults := func() (dropped uint64, counted int64) {
+		s := must[netlink.Link](t)(ns.LinkByName("host")).Attrs().Statistics
+		return s.RxDropped, faultsOf(s)
+	}
+	eventually(t, "a frame of an unknown protocol", func() bool {
+		_ = send(port) // fails until the link has a carrier
+		dropped, _ := faults()
+		return dropped > 0
+	})
+	if _, counted := faults(); counted != 0 {
+		t.Errorf("a healthy link has %d errors", counted)
+	}
+
+	e := listen(t, errorsInNetns{must[*LinkErrors](t)(NewLinkErrors(LinkErrorsConfig{Now: bootNow, Interval: 20 * time.Millisecond})), ns})
+	e.waitFor(reflexes.LinkErrors, "host", known)
+	ns.down(t, port)
+	eventually(t, "a frame that cannot be sent", func() bool {
+		_ = send(host)
+		_, counted := faults()
+		return counted > 0
+	})
+	e.waitFor(reflexes.LinkErrors, "host", func(v reflexes.Value) bool { return v.AsFloat() > 0 })
 }

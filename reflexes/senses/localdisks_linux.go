@@ -119,11 +119,26 @@ func (d *localDisk) statfs(st *unix.Statfs_t) error {
 		return err
 	}
 	fd, err := unix.Openat2(root, rest, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_XDEV})
+	if errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EPERM) { // Linux before 5.6, or a seccomp filter of that time
+		fd, err = openWithoutLinks(root, rest)
+	}
 	if err != nil {
 		return err
 	}
 	defer unix.Close(fd)
 	return retryEINTR(func() error { return unix.Fstatfs(fd, st) })
+}
+
+// openWithoutLinks opens a directory below root, and refuses every symbolic link on the way.
+func openWithoutLinks(root int, path string) (int, error) {
+	const flags = unix.O_PATH | unix.O_CLOEXEC | unix.O_NOFOLLOW | unix.O_DIRECTORY
+	first, rest, deeper := strings.Cut(path, "/")
+	fd, err := unix.Openat(root, first, flags, 0)
+	if err != nil || !deeper {
+		return fd, err
+	}
+	defer unix.Close(fd)
+	return openWithoutLinks(fd, rest)
 }
 
 // retryEINTR calls do until no signal interrupts it.

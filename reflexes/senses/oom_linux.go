@@ -86,7 +86,7 @@ func (o *OOM) reset() {
 func (o *OOM) Run(ctx context.Context, emit Emit) error {
 	r := &oomRun{o: o, emit: emit, news: newOOMNews(), victims: map[int]string{}, reported: map[string]bool{}}
 	var err error
-	if r.watch, err = newOOMWatch(r.news); err != nil {
+	if r.watch, err = newOOMWatch(r.news, o.cfg.Logger); err != nil {
 		return err
 	}
 	defer r.watch.close()

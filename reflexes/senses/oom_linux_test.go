@@ -151,7 +151,7 @@ func TestOOMOfVersion2(t *testing.T) {
 	write := func(kills int) { writeEvents(t, dir, 9, 1, kills) }
 	write(0)
 	news := newOOMNews()
-	w, err := newOOMWatch(news)
+	w, err := newOOMWatch(news, loggerOr(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +184,7 @@ func TestOOMOfVersion2(t *testing.T) {
 func TestAtTheLimit(t *testing.T) {
 	dir := t.TempDir()
 	writeEvents(t, dir, 9, 1, 0)
-	w := must[*oomWatch](t)(newOOMWatch(newOOMNews()))
+	w := must[*oomWatch](t)(newOOMWatch(newOOMNews(), loggerOr(nil)))
 	defer w.close()
 	now := time.Hour
 	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Boot { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))

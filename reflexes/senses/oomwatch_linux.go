@@ -2,6 +2,7 @@ package senses
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"time"
@@ -33,23 +34,22 @@ type oomCounter struct {
 // oomWatch waits for signals of memory groups, and for the time of the next poll.
 type oomWatch struct {
 	news  *oomNews
-	ino   *inotify.Watcher
+	ino   *inotify.Watcher // nil if the kernel gave none
 	alarm *alarm
 	wg    sync.WaitGroup
 }
 
-func newOOMWatch(news *oomNews) (*oomWatch, error) {
-	ino, err := inotify.New()
-	if err != nil {
-		return nil, err
-	}
+func newOOMWatch(news *oomNews, log *slog.Logger) (*oomWatch, error) {
 	alarm, err := newAlarm()
 	if err != nil {
-		ino.Close()
 		return nil, err
 	}
-	w := &oomWatch{news: news, ino: ino, alarm: alarm}
-	w.wg.Go(w.read)
+	w := &oomWatch{news: news, alarm: alarm}
+	if w.ino, err = inotify.New(); err == nil {
+		w.wg.Go(w.read)
+	} else {
+		log.Warn("memory groups cannot be watched, so their OOM kills are polled", "every", lookAgain, "error", err)
+	}
 	w.wg.Go(func() {
 		for w.alarm.wait() == nil {
 			w.news.add(func(*oomBatch) {})
@@ -73,7 +73,9 @@ func (w *oomWatch) read() {
 }
 
 func (w *oomWatch) close() {
-	w.ino.Close()
+	if w.ino != nil {
+		w.ino.Close()
+	}
 	w.alarm.close()
 	w.wg.Wait()
 }
@@ -85,7 +87,7 @@ func (w *oomWatch) open(_ Copy, d groupDirs) (*oomCounter, error) {
 		if f, err := procfs.Open(d.v2+"/memory.events", 256); err == nil {
 			c.file = f
 			c.group, err = f.Inode()
-			if err == nil {
+			if err == nil && w.ino != nil {
 				c.watch, err = w.ino.Add(f.Path(), unix.IN_MODIFY)
 			}
 			if err != nil {
@@ -186,7 +188,7 @@ func (c *oomCounter) close() {
 	if c.eventfd != nil {
 		c.eventfd.Close()
 		c.wg.Wait()
-	} else {
+	} else if c.watch != 0 {
 		c.owner.ino.Remove(c.watch)
 	}
 	_ = c.file.Close()

@@ -27,13 +27,13 @@ var pageRows = map[string]struct{ from, needs, else_ string }{
 	"copy-pressure": {"pressure files of the copy's control group, each second", "a group of version 2 of the copy's own, with or without controllers", "Unknown"},
 	"oom":           {"memory.events (version 2) by inotify, memory.oom_control (version 1) by eventfd", "a memory group of the copy's own", "the kernel's log, which takes root; of the host /proc/vmstat, each 5 s"},
 	"links":         {"rtnetlink, as it changes; all is listed each minute", "", "where the kernel left out changes, all is listed and compared"},
-	"link-errors":   {"/proc/net/dev, each 2 s", "", ""},
+	"link-errors":   {"rtnetlink, each 2 s", "", ""},
 	"units":         {"systemd's own socket (D-Bus), as it changes; all is listed each minute", "systemd as PID 1, and root", "Unknown"},
 	"disks":         {"statfs of local file systems and of paths that rules name, each 2 s", "", ""},
 	"disk-busy":     {"/proc/diskstats, each 2 s", "a block device", "Unknown"},
 	"command:NAME":  {"a command of your own, each 1 s to 1 min, while a rule is about it; its first line", "cgroup v2, to end all that it leaves behind", "ends only its process group"},
 	"events:NAME":   {"NATS, over one connection for all such senses", "a NATS server that is reached", "Unknown; events in that time are missed"},
-	"files:NAME":    {"inotify on the directories of the files", "", "paths that cannot be watched are polled each 10 s"},
+	"files:NAME":    {"inotify on the directories of the files", "", "paths that cannot be watched are polled each 10 s; that misses writes to the files within a named directory"},
 }
 
 // sensesTable is the table of docs/reflexes/variables.md.
