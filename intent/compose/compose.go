@@ -15,10 +15,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // MaxFile is the size limit of a Compose file and of each env file, in bytes.
@@ -71,7 +71,7 @@ func (e *Error) Error() string {
 }
 
 func refuse(line int, format string, args ...any) error {
-	return &Error{line, printable(fmt.Sprintf(format, args...))}
+	return &Error{line, textfile.Escaped(fmt.Sprintf(format, args...))}
 }
 
 func tooLarge() error {
@@ -252,7 +252,7 @@ func (l *notes) full() bool { return *l.total > maxNotes }
 
 func (l *notes) note(line int, format string, args ...any) {
 	if *l.total++; !l.full() {
-		l.list = append(l.list, Note{Line: line, Text: printable(fmt.Sprintf(format, args...))})
+		l.list = append(l.list, Note{Line: line, Text: textfile.Escaped(fmt.Sprintf(format, args...))})
 	}
 }
 
@@ -267,19 +267,6 @@ func reason(err error) string {
 		return invalid.Problems[0].Why
 	}
 	return err.Error()
-}
-
-// printable escapes the characters that could end a comment or control a terminal.
-func printable(s string) string {
-	var out strings.Builder
-	for _, r := range s {
-		if unicode.IsPrint(r) {
-			out.WriteRune(r)
-		} else {
-			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return out.String()
 }
 
 // clip shortens the user's text for a note.
