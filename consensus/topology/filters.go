@@ -24,6 +24,7 @@ type need struct {
 	busy    bool           // set by choose if it skipped such a host
 	home    *Home          // the host that has its data; nil: it may have any
 	goal    string         // the host to which a user moves it; empty: any
+	level4  *string        // see level4Field; nil: not computed yet
 }
 
 func (a *appPlan) need(key CopyKey, version string, keep map[string]int) *need {
@@ -101,9 +102,9 @@ var capacityFilters = []filter{
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
-		check: func(n *need, h *hostPlan) bool { return !h.obs.BelowLevel4 || level4Field(n.spec) == "" },
+		check: func(n *need, h *hostPlan) bool { return !h.obs.BelowLevel4 || n.level4Field() == "" },
 		explain: func(n *need, _ *hostPlan) string {
-			return "with an agent of an earlier release, which knows no " + level4Field(n.spec)
+			return "with an agent of an earlier release, which knows no " + n.level4Field()
 		},
 	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },

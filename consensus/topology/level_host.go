@@ -9,6 +9,14 @@ import (
 // The level of the mesh covers only voters. Any other host may run an earlier release, whose
 // agent ignores the fields that it does not know. The scheduler keeps such apps off it.
 
+// level4Field is computed once for all hosts, because HasLiteral encodes the whole spec.
+func (n *need) level4Field() string {
+	if n.level4 == nil {
+		n.level4 = new(level4Field(n.spec))
+	}
+	return *n.level4
+}
+
 // level4Field returns the name of a field of spec that only an agent of level 4 carries out,
 // or "".
 func level4Field(spec intent.App) string {
