@@ -3,13 +3,12 @@
 package program
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -121,16 +120,4 @@ func (g *Cgroup) KillAll() error {
 }
 
 // Holds reports whether a process is in the group.
-func (g *Cgroup) Holds(pid int) bool {
-	f, err := os.Open(filepath.Join(g.Path, "cgroup.procs"))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	for sc := bufio.NewScanner(f); sc.Scan(); {
-		if sc.Text() == strconv.Itoa(pid) {
-			return true
-		}
-	}
-	return false
-}
+func (g *Cgroup) Holds(pid int) bool { return slices.Contains(g.Members(), pid) }
