@@ -75,9 +75,8 @@ func (o order) filled(cfg *Config) order {
 	o.spec.Settings.RuntimeDir = f.one(o.app.Run.RuntimeDir)
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
-		c.Headers = maps.Clone(c.Headers)
-		for _, name := range slices.Sorted(maps.Keys(c.Headers)) {
-			c.Headers[name] = f.one(c.Headers[name])
+		if c.Headers != nil {
+			c.Headers = f.values(c.Headers)
 		}
 		o.checks = append(o.checks, c)
 	}
@@ -137,12 +136,19 @@ func (f *filler) all(in []string) []string {
 
 // env adds PORT_<NAME> to the declared environment.
 func (f *filler) env(in map[string]string) map[string]string {
-	out := make(map[string]string, len(in)+len(f.o.ports))
-	for _, name := range slices.Sorted(maps.Keys(in)) {
-		out[name] = f.one(in[name])
-	}
+	out := f.values(in)
 	for name, port := range f.o.ports {
 		out["PORT_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = strconv.Itoa(port)
+	}
+	return out
+}
+
+// values fills the values of a map, in the order of their keys, so that the first error is
+// always the same.
+func (f *filler) values(in map[string]string) map[string]string {
+	out := make(map[string]string, len(in))
+	for _, name := range slices.Sorted(maps.Keys(in)) {
+		out[name] = f.one(in[name])
 	}
 	return out
 }
