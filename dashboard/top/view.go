@@ -161,29 +161,45 @@ const maxName = 28
 
 func (m *model) table(section int, columns []string) (b block) {
 	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool { return r.section != section })
+	widths := columnWidths(columns, rows, m.width)
+	b.head = []line{{text: "  " + padCells(columns, widths), style: bold}}
+	if section == sectionApps && m.mesh.Stale {
+		b.head[0].text = "  APPS, AS LAST SEEN"
+	}
+	for _, r := range rows {
+		b.lines = append(b.lines, m.lineOf(r, padCells(r.cells, widths)))
+	}
+	return b
+}
+
+// columnWidths returns the widths of the columns that fit on the screen.
+func columnWidths(columns []string, rows []row, screen int) []int {
 	widths := make([]int, len(columns))
 	for _, r := range append(rows, row{cells: columns}) {
 		for i, cell := range r.cells {
 			widths[i] = max(widths[i], ansi.StringWidth(cell))
 		}
 	}
-	widths[0], widths[len(widths)-1] = min(widths[0], maxName), len(columns[len(columns)-1]) // the last one is cut by the screen
-	format := func(cells []string) string {
-		var text strings.Builder
-		for i, used := 0, 2; i < len(cells) && used+widths[i] <= m.width; i, used = i+1, used+widths[i]+2 {
-			cell := cells[i]
-			if i == 0 {
-				cell = ansi.Truncate(cell, maxName, "…")
-			}
-			text.WriteString(cell + strings.Repeat(" ", max(widths[i]-ansi.StringWidth(cell), 0)+2))
+	last := len(columns) - 1
+	widths[0], widths[last] = min(widths[0], maxName), len(columns[last]) // the screen cuts the last column
+	used := 0
+	for i, width := range widths {
+		if used += 2 + width; used > screen {
+			return widths[:i]
 		}
-		return strings.TrimRight(text.String(), " ")
 	}
-	if b.head = []line{{text: "  " + format(columns), style: bold}}; section == sectionApps && m.mesh.Stale {
-		b.head[0].text = "  APPS, AS LAST SEEN"
+	return widths
+}
+
+// padCells joins the cells that have a width.
+func padCells(cells []string, widths []int) string {
+	var text strings.Builder
+	for i, width := range widths {
+		cell := cells[i]
+		if i == 0 {
+			cell = ansi.Truncate(cell, maxName, "…")
+		}
+		text.WriteString(cell + strings.Repeat(" ", max(width-ansi.StringWidth(cell), 0)+2))
 	}
-	for _, r := range rows {
-		b.lines = append(b.lines, m.lineOf(r, format(r.cells)))
-	}
-	return b
+	return strings.TrimRight(text.String(), " ")
 }

@@ -27,12 +27,7 @@ func Run(ctx context.Context, client *api.Client, show func(overview.Overview)) 
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	parts.Go(func() { w.followState(ctx) })
-	for first := true; ; first = false {
-		select {
-		case <-ctx.Done():
-			return
-		case <-w.changed:
-		}
+	for first := true; awaitSignal(ctx, w.changed); first = false {
 		show(w.build())
 		if first { // the replay of events must not delay the first overview
 			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followOutputs, w.followRisks} {
