@@ -143,9 +143,12 @@ func measureCopies(m *member) []metrics.Copy {
 func (m *member) targets() []api.TargetGroup {
 	var agents []metrics.Agent
 	for _, h := range m.pool.Members() {
-		bound, unset := netip.ParseAddrPort(h.Tags[mesh.TagHTTP])
+		bound, err := netip.ParseAddrPort(h.Tags[mesh.TagHTTP])
+		if err != nil {
+			continue // its http is off
+		}
 		addr, err := netip.ParseAddr(h.Addr)
-		if unset == nil && err == nil && h.Status != gossip.StatusLeft && !m.roster.Revoked(h.Tags[mesh.TagHostID]) {
+		if err == nil && h.Status != gossip.StatusLeft && !m.roster.Revoked(h.Tags[mesh.TagHostID]) {
 			agents = append(agents, metrics.Agent{Name: h.Name, Addr: addr.Unmap(), HTTP: bound})
 		}
 	}
