@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -72,12 +73,18 @@ func runTests(t testing.TB, h *Host, pkg, ran string, args ...string) string {
 	out, err := h.Command(ctx, append([]string{"/opt/test", "-test.timeout=9m"}, args...)...).CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
-		t.Errorf("tests of %s on %s: %v", pkg, h.Name, err)
+		t.Errorf("tests of %s on %s: %v\n%s", pkg, h.Name, err, failures(string(out)))
 	}
 	if ran != "" && *driverRun == "" && !strings.Contains(string(out), "--- PASS: "+ran) {
 		t.Errorf("%s did not run", ran)
 	}
 	return string(out)
+}
+
+// failures returns the lines of verbose test output that name a failed test or come from a
+// t.Error, so that the end of a long log has the cause.
+func failures(out string) string {
+	return strings.Join(regexp.MustCompile(`(?m)^ *(--- FAIL|\w+\.go:\d+: |panic: ).*$`).FindAllString(out, 60), "\n")
 }
 
 // BenchmarkSystemdDriver runs the benchmarks of workload/systemd on a host.

@@ -50,7 +50,8 @@ type handle struct {
 
 func (d *Driver) newHandle(unit string, spec workload.Spec, n int) *handle {
 	return &handle{
-		d: d, unit: unit, spec: spec, track: tracker{first: n, heals: spec.SelfHeal},
+		d: d, unit: unit, spec: spec,
+		track:   tracker{first: n, heals: spec.SelfHeal, cleans: spec.Settings.RuntimeDir != ""},
 		inst:    workload.Instance{Spec: spec, Start: n},
 		exited:  make(chan workload.Exit, exitBuffer),
 		ended:   make(chan struct{}),

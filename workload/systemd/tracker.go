@@ -75,6 +75,7 @@ type proc struct {
 type tracker struct {
 	first    int  // start number of the unit's first process
 	heals    bool // PID 1 restarts it
+	cleans   bool // it has a runtime directory, which PID 1 removes after it has announced the end
 	svc      service
 	unit     unitState
 	cur      proc
@@ -137,7 +138,7 @@ func (t *tracker) seeUnit(u unitState, now time.Time) *report {
 		return nil // before the first start has succeeded
 	}
 	switch {
-	case u.ended() && !t.heals:
+	case !t.heals && (u.exited() || u.over() && !t.cleans):
 		return t.end(now)
 	case u.active == "active" && t.svc.mainPID != 0 && (proc{t.svc.mainPID, t.svc.startUSec}) != t.cur:
 		r := &report{exit: t.takeExit(now), successor: proc{t.svc.mainPID, t.svc.startUSec}, start: t.start()}
@@ -157,9 +158,9 @@ func (t *tracker) end(now time.Time) *report {
 }
 
 // uncertain reports whether the unit may have ended. PID 1 reports the same state
-// on the way to a restart.
+// on the way to a restart, and before it removes the runtime directory.
 func (t *tracker) uncertain() bool {
-	return t.heals && !t.finished && t.cur.pid != 0 && t.unit.over()
+	return (t.heals || t.cleans) && !t.finished && t.cur.pid != 0 && t.unit.over()
 }
 
 func (t *tracker) takeExit(now time.Time) workload.Exit {

@@ -253,6 +253,21 @@ func TestTrackerWithoutHealing(t *testing.T) {
 	}
 }
 
+// PID 1 announces the end of a unit before it removes the runtime directory.
+func TestTrackerWaitsForTheRuntimeDirectory(t *testing.T) {
+	now := time.Now()
+	tr := new(Driver).newHandle("unit", workload.Spec{Settings: workload.Settings{RuntimeDir: "web"}}, 1).track
+	tr.seeService(service{mainPID: 7, lastPID: 7, startUSec: 10}, now)
+	tr.begin()
+	tr.seeService(service{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)
+	if r := tr.seeUnit(unitState{active: "failed", sub: "failed", changedUSec: 12}, now); r != nil || !tr.uncertain() {
+		t.Fatalf("the exit is reported before PID 1 confirms the end: %+v", r)
+	}
+	if r := tr.end(now); r == nil || r.exit.Code != 4 {
+		t.Errorf("report %+v", r)
+	}
+}
+
 // TestWrappedCommands runs wrapped commands by this machine's shell.
 func TestWrappedCommands(t *testing.T) {
 	args := []string{"$HOME", "a;b", `it's "q" \ back\n`, "two\nlines\n", "", "%s", "ä\x01", "`id`", "-n", "end\n"}
