@@ -78,6 +78,9 @@ type Text struct {
 // Of puts an event into words. A kind of a later release is named as it is.
 func Of(e events.Event) Text {
 	f, phrase := fieldsOf(e), cmp.Or(phrases[e.Kind()], "${it}: ${type}")
+	if strings.HasPrefix(f["reason"], "its run ") { // the leader emits the end of a run, wherever that was
+		phrase = "${it}"
+	}
 	text := fill(phrase, f)
 	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") { // that one only repeats the phrase
 		text += ": " + why
