@@ -55,7 +55,7 @@ func TestOneShotGivesUpAfterItsLimit(t *testing.T) {
 		w.wantOnce(7)
 		w.run(24 * time.Hour)
 		st := w.s.Status()
-		if len(w.starts) != 6 || st.State != StateFailed || !st.Failed || st.Completed != 0 || !strings.Contains(st.Why, ", 6 runs") {
+		if len(w.starts) != 6 || st.State != StateFailed || !st.Failed || st.Completed != 0 || !strings.Contains(st.Why, ", 6 starts") {
 			t.Fatalf("%s: %d starts, %+v", name, len(w.starts), st)
 		}
 		if w.count(NoteNeedsHuman) != 1 || !w.wake.IsZero() {

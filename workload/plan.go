@@ -57,7 +57,7 @@ func Plan(desired []Desired, observed []Observed) []Op {
 	}
 	for id, rest := range running {
 		for _, o := range rest {
-			ops = append(ops, Op{Kind: OpStop, ID: id, Pid: o.Pid, Why: "no longer placed on this host"})
+			ops = append(ops, Op{Kind: OpStop, ID: id, Pid: o.Pid, Why: "the leader has moved or removed it"})
 		}
 	}
 	slices.SortStableFunc(ops, func(a, b Op) int {

@@ -25,7 +25,7 @@ func TestPlan(t *testing.T) {
 		{ID: CopyID{App: "old", N: 0}, Version: "v1", Generation: 1, Pid: 9},
 	}
 	want := []Op{
-		{Kind: OpStop, ID: CopyID{App: "old", N: 0}, Pid: 9, Why: "no longer placed on this host"},
+		{Kind: OpStop, ID: CopyID{App: "old", N: 0}, Pid: 9, Why: "the leader has moved or removed it"},
 		{Kind: OpStart, ID: web(0), Why: "not running"},
 		{Kind: OpReplace, ID: web(1), Pid: 11, Why: "runs version v1, not v2"},
 		{Kind: OpStop, ID: web(2), Pid: 12, Why: "asked to stop"},

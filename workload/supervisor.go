@@ -308,7 +308,7 @@ func (s *Supervisor) countFailure(now time.Time, out *Output) {
 	switch {
 	case p.Once && s.tries > p.Limit:
 		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
-		s.why = counted(s.why, times(s.tries, "run"))
+		s.why = counted(s.why, times(s.tries, "start"))
 		s.needsHuman(now, out)
 	case p.Once:
 	case over:
@@ -428,7 +428,7 @@ func (s *Supervisor) onUnhealthy(now time.Time, a checkFailure, out *Output) {
 func (s *Supervisor) stopReason() string {
 	switch spec := s.inst.Spec; {
 	case s.want == nil:
-		return "no longer placed on this host"
+		return "the leader has moved or removed it"
 	case s.want.Stopped != "":
 		return s.want.Stopped
 	case spec.Version != s.want.Version:
