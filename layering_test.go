@@ -100,7 +100,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause", "internal/textfile"}, why: "a client of the API and a shell around agent"},
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/signature", "internal/durable", "internal/pause", "internal/textfile"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

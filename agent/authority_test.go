@@ -176,6 +176,8 @@ var endpoints = []struct {
 	{"GET /v1/why/{name}", "/v1/why/none", nil, anyMember},
 	{"GET /v1/local/why", "/v1/local/why?about=app/none/", nil, anyMember},
 	{"GET /v1/logs/{app}", "/v1/logs/none", nil, anyMember},
+	{"GET /v1/runs/{app}", "/v1/runs/none", nil, anyMember},
+	{"GET /v1/local/runs/{app}", "/v1/local/runs/none", nil, anyMember},
 	{"GET /v1/local/logs/{app}", "/v1/local/logs/none", nil, anyMember},
 	{"GET /v1/local/logs/{app}/{n}", "/v1/local/logs/none/0", nil, anyMember},
 	{"POST /v1/exec/{app}", "/v1/exec/none", nil, "handed-on operator local"},

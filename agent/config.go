@@ -61,7 +61,10 @@ type Config struct {
 	Version string
 	Built   time.Time // when the program was built: no mesh is created by a clock that shows an earlier time
 	Logger  *slog.Logger
-	Seams   Seams
+	// Collector is the command line of the process that collects the output of copies: the ganglion
+	// binary and "collector". Empty: copies write to files themselves, and can truncate them.
+	Collector []string
+	Seams     Seams
 
 	roams   bool        // Advertise was found by the agent, and may change while it runs
 	natsTLS *tls.Config // from NATSCA

@@ -42,8 +42,16 @@ func (c *copyEvents) markOutput(e copies.Event) {
 		return
 	}
 	switch d := e.Data.(type) {
-	case events.AppExited, events.AppFenced, events.AppStopped:
-		c.driver.outputs.Ended(e.Copy)
+	case events.AppExited:
+		exit := cmp.Or(d.Signal, "unknown")
+		if d.Code != nil {
+			exit = strconv.Itoa(*d.Code)
+		}
+		c.driver.outputs.Ended(e.Copy, exit)
+	case events.AppFenced:
+		c.driver.outputs.Ended(e.Copy, "fenced")
+	case events.AppStopped:
+		c.driver.outputs.Ended(e.Copy, "stopped")
 	case events.AppStarted:
 		c.driver.outputs.Began(e.Copy, d.Start, e.Version)
 	case events.AppRestarted:

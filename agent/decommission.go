@@ -143,6 +143,9 @@ func copiesIn(dir string) ([]workload.CopyID, error) {
 	}
 	var ids []workload.CopyID
 	for _, app := range apps {
+		if app.Type() == fs.ModeNamedPipe { // the collector's
+			continue
+		}
 		copies, err := os.ReadDir(filepath.Join(dir, app.Name()))
 		if err != nil {
 			return ids, err

@@ -154,28 +154,35 @@ func resident(b testing.TB, pid int, field string) float64 {
 
 // BenchmarkRestartByAgent measures the restart as a user sees it: from the SIGKILL of a copy
 // to the new process executing, through a whole agent with its supervision, events and checks,
-// beside the C floor in the same run.
+// beside the C floor and an earlier agent in the same run. That is the first release, or the binary
+// that GANGLION_TEST_BEFORE names.
 func BenchmarkRestartByAgent(b *testing.B) {
 	const copies, rounds = 110, 2
 	stamp, floor := compileC(b, "stamp"), compileC(b, "floor")
-	r := rig.New(b, 1)
-	h := r.Hosts[0]
-	h.StartAgent()
-	h.Must("init", "--name", "bench")
-	h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
+	r := rig.New(b, 2)
+	if r.Hosts[1].Binary = os.Getenv("GANGLION_TEST_BEFORE"); r.Hosts[1].Binary == "" {
+		r.Hosts[1].Binary = rig.Released(b)
+	}
+	for _, h := range r.Hosts { // a mesh each
+		h.StartAgent()
+		h.Must("init", "--name", "bench")
+		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
+	}
 	base := startFloor(b, floor, stamp)
-	var agent, bare []time.Duration
+	var agents [2][]time.Duration
+	var bare []time.Duration
 	for b.Loop() {
 		for range rounds {
 			time.Sleep(12 * time.Second) // after this uptime a copy counts as stable again
 			for n := range copies {
-				path := filepath.Join(h.DataDir(), "output", "bench", strconv.Itoa(n), "stdout.log")
-				agent = append(agent, killAndTime(b, path))
-				bare = append(bare, killAndTime(b, base))
+				for i, h := range r.Hosts {
+					agents[i] = append(agents[i], killAndTime(b, filepath.Join(h.DataDir(), "output", "bench", strconv.Itoa(n), "stdout.log")))
+					bare = append(bare, killAndTime(b, base))
+				}
 			}
 		}
 	}
-	slices.Sort(agent)
+	agent, before := slices.Sorted(slices.Values(agents[0])), slices.Sorted(slices.Values(agents[1]))
 	slices.Sort(bare)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(len(agent)), "kills")
@@ -184,6 +191,7 @@ func BenchmarkRestartByAgent(b *testing.B) {
 	b.ReportMetric(micros(bare, .5), "floor-p50-µs")
 	b.ReportMetric(micros(bare, .99), "floor-p99-µs")
 	b.ReportMetric(micros(agent, .5)/micros(bare, .5), "p50/floor")
+	b.ReportMetric(micros(before, .5)/micros(bare, .5), "before-p50/floor")
 }
 
 // micros returns a quantile of the sorted durations d, in microseconds.

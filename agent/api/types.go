@@ -503,4 +503,24 @@ type LogChunk struct {
 	Time    time.Time `json:"time,omitzero"`     // when it was written, to a tenth of a second
 	Start   int       `json:"start,omitempty"`   // of the copy: 1, 2, … within a placement
 	Version string    `json:"version,omitempty"` // of the copy at that start
+	Began   time.Time `json:"began,omitzero"`    // of that start
+	Ended   time.Time `json:"ended,omitzero"`    // of that start, if it had ended when the line was read
+	Exit    string    `json:"exit,omitempty"`    // of that start, as in Run
+}
+
+// Run is an element of GET /v1/runs: one placement of a copy whose output a host has. For a job
+// that is one run with its tries.
+type Run struct {
+	Copy    string    `json:"copy"`
+	Host    string    `json:"host"`
+	Version string    `json:"version"`
+	Starts  int       `json:"starts"`
+	Began   time.Time `json:"began"`
+	Ended   time.Time `json:"ended,omitzero"`
+	// Exit is how the last start ended: the exit code, the name of a signal, or stopped, fenced or
+	// unknown. It is empty while the copy runs, and if no agent saw the end.
+	Exit  string `json:"exit,omitempty"`
+	Bytes int64  `json:"bytes"` // that it wrote
+	From  string `json:"from"`  // ?from= and ?until= of GET /v1/logs, for its output
+	Until string `json:"until"`
 }

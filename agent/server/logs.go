@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,13 +57,23 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 		}
 		opt.Since = time.Now().Add(-d)
 	}
-	if at := q.Get("after"); at != "" {
+	if q.Get("after") != "" {
 		opt.Tail, opt.Since = 0, time.Time{}
-		if _, err := fmt.Sscanf(at, logPlace, &opt.From.Stdout, &opt.From.Stderr); err != nil {
-			return opt, api.Errorf(api.CodeInvalid, "after %q: want the next of a line", clip.Text(at))
+	}
+	if q.Get("until") != "" {
+		opt.Until = new(output.Cursor)
+	}
+	return opt, cmp.Or(parsePlace(q, "from", &opt.From), parsePlace(q, "after", &opt.From), parsePlace(q, "until", opt.Until))
+}
+
+// parsePlace reads the parameter key into to, if it is given.
+func parsePlace(q url.Values, key string, to *output.Cursor) error {
+	if at := q.Get(key); at != "" {
+		if _, err := fmt.Sscanf(at, logPlace, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
+			return api.Errorf(api.CodeInvalid, "%s %q: want the next of a line, or the from or until of a run", key, clip.Text(at))
 		}
 	}
-	return opt, nil
+	return nil
 }
 
 // getLocalLogs streams the output of one copy that is or was on this host.
@@ -90,10 +101,9 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 		return nil // this driver keeps none
 	}
 	err := s.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
-		next := fmt.Sprintf(logPlace, c.Next.Stdout, c.Next.Stderr)
 		if !yield(api.LogChunk{
-			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: string(c.Data), Next: next,
-			Time: c.Time.UTC(), Start: c.Start, Version: c.Version,
+			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: string(c.Data), Next: formatPlace(c.Next),
+			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
 		}) {
 			return io.ErrClosedPipe
 		}
@@ -109,24 +119,43 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 const locateEvery = time.Second
 
 // getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes
-// first, merged by time. A follower then gets new output, also after a copy moves.
+// first, from all hosts that have some, merged by time. A follower then gets new output, also after
+// a copy moves.
 func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	if _, err := logOptions(r.URL.Query()); err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	copies, cursor, err := s.whereIs(r, "")
+	var places []topology.CopyStatus
+	if err == nil {
+		places, err = s.placesOf(r, copies)
+	}
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	out := newLines(w)
-	past := s.pastLogs(r, copies)
+	past := s.pastLogs(r, places)
 	out.replay = true
 	next, there := past.write(r.Context(), out)
 	if out.endReplay() && past.follow && there {
 		s.followLogs(r, copies, cursor, next, out)
 	}
+}
+
+// placesOf returns the copies and hosts whose past output a request wants.
+func (s *outputAPI) placesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
+	app := r.PathValue("app")
+	n, _ := copyNumber(r) // it was checked
+	places := s.withFormerHosts(r.Context(), app, n, copies)
+	if n != nil && len(places) == 0 {
+		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
+	}
+	if host := r.URL.Query().Get("host"); host != "" {
+		places = slices.DeleteFunc(places, func(c topology.CopyStatus) bool { return c.Host != host })
+	}
+	return places, nil
 }
 
 // followLogs streams new output. next holds the positions of the copies that were already read.
@@ -195,31 +224,16 @@ const locateTimeout = 6 * time.Second
 
 // seenBy asks every reachable host for its copies of an app, for use without a leader.
 func (s *outputAPI) seenBy(ctx context.Context, app string) []topology.CopyStatus {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	var mu sync.Mutex
-	var wg sync.WaitGroup
 	var all []topology.CopyStatus
-	for _, m := range s.pool.Members() {
-		if m.Status != gossip.StatusAlive || m.Tags[mesh.TagMesh] == "" {
-			continue
+	answers, _ := askHosts[[]topology.AppStatus](ctx, s, "/v1/local/status", url.Values{"app": {app}})
+	for host, list := range answers {
+		for _, st := range list {
+			for _, c := range st.Copies {
+				c.Host = host
+				all = append(all, c)
+			}
 		}
-		wg.Go(func() {
-			var list []topology.AppStatus
-			if s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/status", url.Values{"app": {app}}, &list) != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for _, st := range list {
-				for _, c := range st.Copies {
-					c.Host = m.Name
-					all = append(all, c)
-				}
-			}
-		})
 	}
-	wg.Wait()
 	return all
 }
 
@@ -252,10 +266,5 @@ func (s *outputAPI) whereIs(r *http.Request, after string) (copies []topology.Co
 		return st.Copies, cursor, nil
 	}
 	want := workload.CopyID{App: app, N: *n}.String()
-	for _, c := range st.Copies {
-		if c.ID == want {
-			return []topology.CopyStatus{c}, cursor, nil
-		}
-	}
-	return nil, "", api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", want, app, app)
+	return slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID != want }), cursor, nil
 }

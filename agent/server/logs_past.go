@@ -87,7 +87,7 @@ func (s *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := newPastLogs(r.URL.Query())
-	for _, id := range s.copies.Of(r.PathValue("app")) {
+	for _, id := range s.storedCopies(r.PathValue("app")) {
 		p.add(topology.CopyStatus{ID: id.String(), Host: s.self.Name}, func(ctx context.Context, yield func(api.LogChunk) bool) error {
 			return s.readOutput(ctx, id, opt, yield)
 		})

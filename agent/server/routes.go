@@ -112,6 +112,8 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/logs/{app}", logs.getLogs)
 	s.mux.HandleFunc("GET /v1/local/logs/{app}", logs.getLocalAppLogs)
 	s.mux.HandleFunc("GET /v1/local/logs/{app}/{n}", logs.getLocalLogs)
+	s.mux.HandleFunc("GET /v1/runs/{app}", logs.getRuns)
+	s.mux.HandleFunc("GET /v1/local/runs/{app}", logs.getLocalRuns)
 	s.mux.HandleFunc("POST /v1/exec/{app}", logs.postExec)
 	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", logs.postLocalExec)
 }

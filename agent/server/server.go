@@ -127,7 +127,6 @@ type Services interface {
 // Copies runs the copies of this host.
 type Copies interface {
 	Reports() []copies.CopyReport
-	Of(app string) []workload.CopyID
 	StopLocal(workload.CopyID) error
 	StartLocal(workload.CopyID) error
 	RestartLocal(workload.CopyID) error

@@ -71,18 +71,21 @@ func printHostData(ctx context.Context, c *cli, host string) (copies []string) {
 
 // dataSize formats a size in decimal units.
 func dataSize(d topology.AppData) string {
-	size, unit := float64(d.Bytes), "B"
+	if d.More {
+		return "more than " + bytesText(d.Bytes)
+	}
+	return bytesText(d.Bytes)
+}
+
+func bytesText(n int64) string {
+	size, unit := float64(n), "B"
 	for _, next := range []string{"kB", "MB", "GB", "TB"} {
 		if size < 1000 {
 			break
 		}
 		size, unit = size/1000, next
 	}
-	text := fmt.Sprintf("%.3g %s", size, unit)
-	if d.More {
-		text = "more than " + text
-	}
-	return text
+	return fmt.Sprintf("%.3g %s", size, unit)
 }
 
 // findData returns the app data in the mesh that picks selects. It is best effort and

@@ -19,6 +19,9 @@ import (
 // maxPart bounds how much of a line without an end is held back.
 const maxPart = 64 << 10
 
+// mostRuns is how far back --run reaches.
+const mostRuns = 1000
+
 // logsCmd is one logs command.
 type logsCmd struct {
 	cli    *cli
@@ -29,6 +32,8 @@ type logsCmd struct {
 	since  time.Duration
 	times  bool
 	only   string // a version
+	runs   bool   // list the runs
+	nth    int    // only this run, 1 is the latest; 0: all
 	format *format
 	client *api.Client
 	prefix bool                    // lines begin with the name of their copy
@@ -42,8 +47,11 @@ func logsCommand(c *cli) *cobra.Command {
 	v := &logsCmd{cli: c, part: map[string][]byte{}, begun: map[string]api.LogChunk{}}
 	cmd := &cobra.Command{
 		Use: "logs APP[/COPY] [-f]", Short: "Print the output of copies, wherever they run",
-		Long: `Prints the stdout and stderr of an app's copies, in the order of writing. A line
-on stderr marks each new start or version of a copy.`,
+		Long: `Prints the stdout and stderr of an app's copies, in the order of writing, also from
+hosts that they have left. A line on stderr marks each start and end of a copy.
+
+--runs lists the runs of a job, or the placements of another app's copies, with
+time, host and exit code. --run N prints the output of one of them.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing new output")
@@ -52,17 +60,16 @@ on stderr marks each new start or version of a copy.`,
 	cmd.Flags().BoolVar(&v.times, "time", false, "print before each line when it was written")
 	cmd.Flags().StringVar(&v.only, "version", "", "only the output of this version (ganglion history APP)")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
+	cmd.Flags().BoolVar(&v.runs, "runs", false, "list the last 20 runs, or as many as --tail says")
+	cmd.Flags().IntVar(&v.nth, "run", 0, "only the output of this run; 1 is the latest")
 	v.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var err error
 		if v.target, err = parseTarget("logs", args[0]); err != nil {
 			return err
 		}
-		if v.tail < 0 {
-			return usagef("logs: --tail %d: want a number of lines", v.tail)
-		}
-		if v.since < 0 {
-			return usagef("logs: --since %s: want how far back, such as 10m", v.since)
+		if err := v.checkFlags(cmd.Flags().Changed("run")); err != nil {
+			return err
 		}
 		if v.client, err = c.dial(); err != nil {
 			return err
@@ -71,6 +78,22 @@ on stderr marks each new start or version of a copy.`,
 		return v.run(cmd.Context())
 	}
 	return cmd
+}
+
+func (v *logsCmd) checkFlags(oneRun bool) error {
+	switch {
+	case v.tail < 0:
+		return usagef("logs: --tail %d: want a number of lines", v.tail)
+	case v.since < 0:
+		return usagef("logs: --since %s: want how far back, such as 10m", v.since)
+	case oneRun && (v.nth < 1 || v.nth > mostRuns):
+		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", v.nth)
+	case v.runs && (oneRun || v.follow || v.since > 0 || v.only != ""):
+		return usagef("logs: --runs prints a list, and takes no --run, --follow, --since or --version; leave out --runs to get output")
+	case oneRun && v.follow:
+		return usagef("logs: --run prints past output; leave it out to follow")
+	}
+	return nil
 }
 
 func (v *logsCmd) run(ctx context.Context) error {
@@ -92,14 +115,22 @@ func (v *logsCmd) run(ctx context.Context) error {
 	if v.only != "" {
 		query.Set("version", v.only)
 	}
-	if v.local {
+	switch {
+	case v.runs:
+		return v.printRuns(ctx)
+	case v.nth > 0:
+		err = v.printRun(ctx, query)
+	case v.local:
 		err = v.streamLocal(ctx, list, query)
-	} else {
+	default:
 		err = v.client.Stream(ctx, "/v1/logs/"+v.target.app, query, v.take)
 	}
 	v.flush()
 	if ctx.Err() != nil {
 		return nil
+	}
+	for _, id := range sortedKeys(v.begun) {
+		v.markEnd(v.begun[id])
 	}
 	if err == nil {
 		err = v.failed
@@ -124,6 +155,9 @@ func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
 		if cp.ID == v.target.String() {
 			return []topology.CopyStatus{cp}, nil
 		}
+	}
+	if !v.local {
+		return nil, nil // a host may have the output of a copy that is gone
 	}
 	return nil, api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", v.target, v.target.app, v.target.app)
 }
@@ -204,23 +238,6 @@ func (v *logsCmd) before(c api.LogChunk) string {
 		text += c.Copy + "  "
 	}
 	return v.cli.colour(v.cli.outTerm, dim, text)
-}
-
-// markStart marks where the output of a new start of a copy begins. It writes to stderr,
-// so that stdout holds only the output of copies.
-func (v *logsCmd) markStart(c api.LogChunk) {
-	was, known := v.begun[c.Copy]
-	c.Data = ""
-	v.begun[c.Copy] = c
-	if !known || c.Start == 0 || was.Start == c.Start && was.Version == c.Version && was.Host == c.Host {
-		return
-	}
-	v.flush() // end the unfinished line of the previous start
-	what := fmt.Sprintf("start %d", c.Start)
-	if was.Version != c.Version && c.Version != "" {
-		what = "version " + c.Version
-	}
-	fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, fmt.Sprintf("--- %s on %s: %s begins, %s", c.Copy, c.Host, what, c.Time.Local().Format(time.DateTime))))
 }
 
 // miss records that a copy's output is unavailable. With --follow the output arrives

@@ -16,12 +16,15 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
 		os.Exit(runWorkload(os.Stderr))
 	}
-	// The same holds for the keeper of a singleton and the forwarder, which must stay small.
+	// The same holds for the keeper of a singleton, the forwarder and the collector, which must stay small.
 	if len(os.Args) == 2 && os.Args[1] == keeperCommand {
 		os.Exit(runKeeper(os.Stderr))
 	}
 	if len(os.Args) == 3 && os.Args[1] == forwarderCommand {
 		os.Exit(runForwarder(os.Args[2]))
+	}
+	if len(os.Args) == 3 && os.Args[1] == collectorCommand {
+		os.Exit(runCollector(os.Args[2], os.Stderr))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	code := newCLI().run(ctx, os.Args[1:])

@@ -24,6 +24,11 @@ const forwarderCommand = "forwarder"
 
 func runForwarder(string) int { return exitUsage }
 
+// collectorCommand does not exist here either.
+const collectorCommand = "collector"
+
+func runCollector(string, io.Writer) int { return exitUsage }
+
 func agentCommand(c *cli) *cobra.Command { return onLinux("agent", "Run this host's agent") }
 func releaseCommand(c *cli) *cobra.Command {
 	cmd := onLinux("release-units", "End the throttles of systemd's units")

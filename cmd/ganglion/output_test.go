@@ -216,10 +216,11 @@ func TestLogs(t *testing.T) {
 	f.answer("/v1/status", webStatus())
 	f.answer("/v1/logs/web", lines{text: []string{chunk("web/0", "one\ntw"), chunk("web/1", "first\n"), chunk("web/0", "o\nend")}})
 	want(t, "several copies", f.run("logs", "web", "--tail", "5").out, "web/0  one\nweb/1  first\nweb/0  two\nweb/0  end\n")
+	f.answer("/v1/local/status", []topology.AppStatus{webStatus()})
 	r, _ := f.request("/v1/logs/web")
 	want(t, "query", r.URL.RawQuery, "tail=5")
 	want(t, "one copy", f.run("logs", "web/0").out, "one\ntwfirst\no\nend")
-	if got := f.run("logs", "web/9"); got.code != 1 || !strings.Contains(got.firstLine(), "no such copy") {
+	if got := f.run("logs", "web/9", "--local"); got.code != 1 || !strings.Contains(got.firstLine(), "no such copy") {
 		t.Errorf("unknown copy: %+v", got)
 	}
 	f2 := newFakeAgent(t)
@@ -291,7 +292,7 @@ func TestRestartOfAScheduleTellsHowItsRunEnded(t *testing.T) {
 		text string
 	}{
 		{status(9, topology.RunDone, "exit 0 after 1s"), 0, "web: restarted; its run is done: exit 0 after 1s\n"},
-		{status(9, topology.RunFailed, "no db (exit 1, 6 runs)"), 1, "restart web: its run has failed: no db (exit 1, 6 runs)\n"},
+		{status(9, topology.RunFailed, "no db (exit 1, 6 starts)"), 1, "restart web: its run has failed: no db (exit 1, 6 starts)\n"},
 		{status(0, topology.RunDone, ""), 0, "web: restarted\n"}, // a leader of an earlier release
 	} {
 		f := newFakeAgent(t)

@@ -18,8 +18,8 @@ import (
 )
 
 // processesBelow lists the processes that belong to a directory of a localMesh. It finds
-// copies and their children by STATE_DIR, and agents and forwarders by their data directory.
-// It skips processes that it cannot inspect.
+// copies and their children by STATE_DIR, and agents, forwarders and collectors by their data
+// directory. It skips processes that it cannot inspect.
 func processesBelow(dir string) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -46,7 +46,7 @@ func belongsTo(pid int, dir string) bool {
 		return false
 	}
 	argv := strings.Split(string(cmdline), "\x00")
-	if len(argv) > 2 && argv[1] == forwarderCommand {
+	if len(argv) > 2 && (argv[1] == forwarderCommand || argv[1] == collectorCommand) {
 		return strings.HasPrefix(argv[2], dir+"/")
 	}
 	i := slices.Index(argv, "--data-dir")

@@ -72,7 +72,10 @@ func TestEveryKeyParses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Logger = nil
+	if len(cfg.Collector) != 2 || cfg.Collector[1] != collectorCommand {
+		t.Errorf("the collector is %q", cfg.Collector)
+	}
+	cfg.Logger, cfg.Collector = nil, nil
 	wanted := agent.Config{
 		Name: "file", DataDir: "/d", Socket: "/s", Bind: "127.0.0.1", Advertise: "10.0.0.1", Init: true,
 		Seeds: []string{"a", "b:1"}, TokenFile: "/t", Labels: map[string]string{"zone": "a", "rack": "7,8"}, Voter: "never",

@@ -46,15 +46,18 @@ func BenchmarkWrite(b *testing.B) {
 // BenchmarkEnded measures how long a restart waits to record where the output of the next
 // start begins.
 func BenchmarkEnded(b *testing.B) {
-	s := store(b, 1<<30)
+	s := piped(b, Config{})
+	running(b, s)
 	out, _ := opened(b, s)
 	if _, err := out.WriteString("ready\n"); err != nil {
 		b.Fatal(err)
 	}
+	filed(b, s, "ready\n")
+	time.Sleep(timeGrain) // until the listing of the directory is kept
 	const times = 10_000
 	begun := time.Now()
 	for range times {
-		s.Ended(web)
+		s.Ended(web, "1")
 	}
 	took := time.Since(begun) / times
 	b.ReportMetric(float64(took.Nanoseconds()), "ns/end")

@@ -23,8 +23,9 @@ const (
 	turnBytes  = 64 << 10               // most new output that is read to order its lines
 	heldMarks  = 1 << 14                // that are kept in memory before they are written
 	justEnded  = 5 * time.Second
-	orderBytes = 1 << 20 // of orderFile, before old parts of it become coarser
-	keptRuns   = 500
+	orderBytes = 1 << 20   // of orderFile, before old parts of it become coarser
+	runsBytes  = 256 << 10 // of runsFile, before all but keptRuns starts are dropped
+	keptRuns   = 1000
 	sizeReads  = 4 // most reads of the sizes in one update
 )
 
@@ -59,7 +60,7 @@ type ledger struct {
 }
 
 func newLedger(s *Store, id workload.CopyID) *ledger {
-	l := &ledger{id: id, dir: filepath.Join(s.cfg.Dir, dirOf(id)), grew: -1}
+	l := &ledger{id: id, dir: s.Dir(id), grew: -1}
 	for i, name := range names {
 		l.streams[i] = s.stream(id, name)
 	}
@@ -205,11 +206,15 @@ func (l *ledger) opened() {
 }
 
 // ended notes that the copy has ended. It is called between an end and a restart.
-func (l *ledger) ended() {
+func (l *ledger) ended(exit string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cut()
 	l.over, l.overAt, l.overRun = l.fence.at, l.fence.when, l.run.at
+	if l.run.start > 0 && l.run.Exit == "" {
+		l.run.End = End{Exit: exit, Ended: l.fence.when}
+		l.runs = append(l.runs, l.run)
+	}
 }
 
 // cut is called with mu held.
@@ -257,7 +262,10 @@ func (l *ledger) flush() error {
 		for _, r := range runs {
 			b = r.appendTo(b)
 		}
-		_, err = appendLines(filepath.Join(l.dir, runsFile), b)
+		var size int64
+		if size, err = appendLines(filepath.Join(l.dir, runsFile), b); size > runsBytes {
+			err = errors.Join(err, l.dropRuns())
+		}
 	}
 	if len(marks) == 0 {
 		return err
@@ -268,7 +276,7 @@ func (l *ledger) flush() error {
 	}
 	size, orderErr := appendLines(filepath.Join(l.dir, orderFile), b)
 	if l.size = size; l.size > orderBytes {
-		orderErr = errors.Join(orderErr, l.thin(), l.dropRuns())
+		orderErr = errors.Join(orderErr, l.thin())
 	}
 	if errors.Is(orderErr, fs.ErrNotExist) { // the copy has just been purged
 		orderErr = nil

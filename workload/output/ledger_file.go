@@ -128,7 +128,7 @@ func (l *ledger) dropRuns() error {
 	path := filepath.Join(l.dir, runsFile)
 	b, err := os.ReadFile(path)
 	runs := parseRuns(b)
-	if err != nil || len(runs) <= 2*keptRuns {
+	if err != nil || len(runs) <= keptRuns {
 		return err
 	}
 	var out []byte

@@ -62,8 +62,22 @@ func (s *ledgerSet) remove(l *ledger) {
 	delete(s.byCopy, l.id)
 }
 
-// poll polls the copies that are not watched, and flushes all ledgers.
-func (s *ledgerSet) poll() {
+// rewatch moves the watches of a copy to the paths that it writes to now.
+func (s *ledgerSet) rewatch(l *ledger) {
+	s.drainEvents()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.watched {
+		s.dropWatches(l, len(names))
+	}
+	if s.byCopy[l.id] == l {
+		s.addWatches(l)
+	}
+}
+
+// poll polls the copies that are not watched, and flushes all ledgers. With every it polls all
+// copies, since older kernels report no event for a splice into a pipe.
+func (s *ledgerSet) poll(every bool) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Values(s.byCopy))
 	unwatched := map[*ledger]bool{}
@@ -72,6 +86,9 @@ func (s *ledgerSet) poll() {
 	}
 	s.mu.Unlock()
 	for _, l := range all {
+		if every && !unwatched[l] {
+			s.drainEvents(l)
+		}
 		if unwatched[l] && l.update() < calmBytes {
 			s.mu.Lock()
 			if s.byCopy[l.id] == l {

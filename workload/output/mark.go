@@ -2,6 +2,7 @@ package output
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ type run struct {
 	mark
 	start   int // 1, 2, … within a placement
 	version string
+	End
 }
 
 func (c Cursor) of(i int) int64 {
@@ -62,12 +64,16 @@ func (m mark) appendTo(b []byte) []byte {
 	return append(b, '\n')
 }
 
+// appendTo writes a start as one line: its mark, number and version, then the time and kind of its end.
 func (r run) appendTo(b []byte) []byte {
 	b = r.mark.appendTo(b)
 	b = append(b[:len(b)-1], ' ')
 	b = strconv.AppendInt(b, int64(r.start), 10)
 	if r.version != "" {
 		b = append(append(b, ' '), r.version...)
+	}
+	if r.version != "" && r.Exit != "" {
+		b = fmt.Appendf(b, " %d %s", r.Ended.UnixMilli(), r.Exit)
 	}
 	return append(b, '\n')
 }
@@ -95,14 +101,23 @@ func parseRun(line string) (r run, ok bool) {
 	if len(fields) > 4 {
 		r.version = fields[4]
 	}
+	if len(fields) > 6 {
+		if ms, err := strconv.ParseInt(fields[5], 10, 64); err == nil {
+			r.End = End{Exit: fields[6], Ended: time.UnixMilli(ms)}
+		}
+	}
 	return r, true
 }
 
-// parseRuns reads lines, and leaves out those that are damaged or go back.
+// parseRuns reads lines, and leaves out those that are damaged or go back. A line that repeats
+// a start with its end replaces the line before it.
 func parseRuns(b []byte) (runs []run) {
 	var last Cursor
 	for line := range strings.Lines(string(b)) {
 		if r, ok := parseRun(line); ok && strings.HasSuffix(line, "\n") && r.at.beyond(last) == r.at {
+			if n := len(runs) - 1; n >= 0 && r.Exit != "" && runs[n].Exit == "" && runs[n].start == r.start && runs[n].when.Equal(r.when) {
+				runs = runs[:n]
+			}
 			runs, last = append(runs, r), r.at
 		}
 	}

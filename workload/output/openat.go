@@ -1,6 +1,7 @@
 package output
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -23,4 +24,21 @@ func openat(dir *os.File, name string, flag int, perm uint32) (*os.File, error) 
 		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
 	}
 	return os.NewFile(uintptr(fd), path), nil
+}
+
+// openKind is openat for a file that must be of one kind: regular (0), or a pipe.
+func openKind(dir *os.File, name string, flag int, kind fs.FileMode) (*os.File, error) {
+	f, err := openat(dir, name, flag, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err == nil && info.Mode().Type() != kind {
+		err = &fs.PathError{Op: "open", Path: f.Name(), Err: errors.New("another kind of file has this name; remove it")}
+	}
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
 }

@@ -1,7 +1,6 @@
 package output
 
 import (
-	"os"
 	"path/filepath"
 	"time"
 
@@ -18,21 +17,16 @@ type order struct {
 	runs    []run  // all
 }
 
-// orderOf reads the current order of a copy's output; see reader.refresh.
-func (s *Store) orderOf(id workload.CopyID, streams [len(names)]*stream, waits bool) *order {
-	dir := filepath.Join(s.cfg.Dir, dirOf(id))
+// orderOf reads the current order of a copy's output.
+func (s *Store) orderOf(id workload.CopyID, streams [len(names)]*stream) *order {
+	dir := s.Dir(id)
 	o := &order{path: filepath.Join(dir, orderFile), streams: streams}
-	s.ledgers.drainEvents()
 	o.ledger, o.watched = s.ledgers.lookup(id)
 	if l := o.ledger; l != nil {
-		if !o.watched || !waits {
-			l.update()
-		}
+		s.ledgers.drainEvents(l)
 		_ = l.flush() // a full disk costs the order, not the output
 	}
-	if b, err := os.ReadFile(filepath.Join(filepath.Dir(o.path), runsFile)); err == nil {
-		o.runs = parseRuns(b)
-	}
+	o.runs = readStarts(dir)
 	return o
 }
 

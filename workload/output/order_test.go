@@ -140,7 +140,7 @@ func TestStartsAreToldApart(t *testing.T) {
 		s.Began(web, start, version)
 		fmt.Fprintf(errs, "%s.%d bad\n", version, start)
 		fmt.Fprintf(out, "%s.%d", version, start) // the last line has no end
-		s.Ended(web)
+		s.Ended(web, "1")
 	}
 	write(1, "a")
 	write(2, "a")
@@ -199,10 +199,10 @@ func TestNoByteIsLostOrDoubled(t *testing.T) {
 			case 1:
 				read(ReadOptions{})
 			case 2:
-				s.Ended(web)
+				s.Ended(web, "1")
 				s.Began(web, step+1, "v")
 			case 3:
-				s.ledgers.poll()
+				s.ledgers.poll(false)
 			default:
 				i := rnd.IntN(2)
 				text := strings.Repeat(fmt.Sprint(step), rnd.IntN(40)) + []string{"", "\n", "\n\n"}[rnd.IntN(3)]
@@ -266,5 +266,52 @@ func TestOldMarksBecomeCoarser(t *testing.T) {
 	text, _ := merged(t, s, web, ReadOptions{})
 	if len(text) != 4*lines {
 		t.Errorf("read %d bytes of %d", len(text), 4*lines)
+	}
+}
+
+// Starts are grouped to runs with their ends, also by the store of the next agent process.
+func TestRunsAndTheirEnds(t *testing.T) {
+	s := store(t, 0)
+	out, _ := opened(t, s)
+	for _, st := range []struct {
+		n    int
+		exit string
+	}{{1, "3"}, {2, "SIGKILL"}, {1, "0"}, {1, ""}} {
+		s.Began(web, st.n, "v")
+		fmt.Fprintln(out, "until", st.exit)
+		if st.exit != "" {
+			s.Ended(web, st.exit)
+		}
+	}
+	s.Release(web)
+	again, err := New(s.cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer again.Close()
+	again.Ended(web, "unknown")
+	var got []string
+	for _, r := range again.Runs(web) {
+		text, chunks := merged(t, again, web, ReadOptions{From: r.From, Until: &r.Until})
+		got = append(got, fmt.Sprintf("%d %s %s %q", r.Starts, r.Exit, chunks[0].Exit, text))
+	}
+	if want := []string{`2 SIGKILL 3 "until 3\nuntil SIGKILL\n"`, `1 0 0 "until 0\n"`, `1 unknown unknown "until \n"`}; !slices.Equal(got, want) {
+		t.Errorf("runs %q, want %q", got, want)
+	}
+}
+
+// A copy that restarts without end and writes nothing leaves a bounded file of starts.
+func TestStartsAreBounded(t *testing.T) {
+	s := store(t, 0)
+	opened(t, s)
+	for n := 1; n <= 10_000; n++ {
+		s.Began(web, n, "0123456789ab")
+		if s.Ended(web, "1"); n%100 == 0 {
+			s.ledgers.poll(false)
+		}
+	}
+	info, err := os.Stat(filepath.Join(s.Dir(web), runsFile))
+	if runs := s.Runs(web); err != nil || info.Size() > runsBytes || len(runs) != 1 || runs[0].Starts != 10_000 {
+		t.Errorf("file %v, %v; runs %+v", info, err, runs)
 	}
 }

@@ -1,14 +1,13 @@
-// Package output keeps the output of copies: for each copy two files, stdout and
-// stderr, that the agent opens for appending in a directory that no copy can
-// write, so that a copy never notices the agent's death and can never lead the
-// agent elsewhere with a link. The files are bounded by copy-and-truncate and
-// read, also while they rotate, by absolute offsets.
+// Package output keeps the output of copies. A copy writes stdout and stderr to two named pipes,
+// and the collector, one process a host that outlives the agent, moves them into bounded files.
+// Both lie in a directory that no copy can write. The files are read, also while they rotate, by
+// absolute offsets.
 //
-// Beside them the store notes in which order the two grow, and where each start of the
-// copy begins (see DESIGN.md).
+// A store without a collector gives copies the files themselves, opened for appending, and bounds
+// them by copy-and-truncate. So it does for copies that an earlier release has started.
 //
-// Both drivers share it: the process driver passes the open files, the systemd
-// driver passes the paths (StandardOutput=append:PATH).
+// Beside the files the store notes in which order the two grow, and where each start of the copy
+// begins (see DESIGN.md). Both drivers share it.
 package output
 
 import (
@@ -19,9 +18,13 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -44,6 +47,9 @@ type Config struct {
 	Keep     int           // files a stream, the one being written included; at least 2, default 3
 	Interval time.Duration // between checks of the sizes; default 1s
 	Logger   *slog.Logger  // default: none
+	// StartCollector starts a process that outlives the caller and runs Collect with the same Dir,
+	// MaxBytes and Keep. Nil: copies write to files.
+	StartCollector func(context.Context) error
 }
 
 func (c *Config) validate() error {
@@ -69,13 +75,16 @@ func (c *Config) validate() error {
 }
 
 // Store is the output of all copies of one host. It must be the only Store of
-// its directory: reading and rotation exclude each other by its locks. All
-// methods may be called concurrently.
+// its directory. All methods may be called concurrently.
 type Store struct {
 	cfg  Config
 	root *os.Root
 
-	ledgers *ledgerSet
+	ledgers   *ledgerSet
+	collector *link
+
+	tracking sync.Mutex               // held while a copy becomes tracked or released; taken first
+	released map[workload.CopyID]bool // tracked until their pipes are empty
 
 	mu      sync.Mutex
 	streams map[key]*stream // those that this agent process has used
@@ -100,7 +109,10 @@ func New(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open output: %w", err)
 	}
-	return &Store{cfg: cfg, root: root, ledgers: newLedgerSet(cfg.Logger), streams: map[key]*stream{}, used: make(chan struct{})}, nil
+	return &Store{
+		cfg: cfg, root: root, ledgers: newLedgerSet(cfg.Logger), collector: &link{cfg: cfg},
+		released: map[workload.CopyID]bool{}, streams: map[key]*stream{}, used: make(chan struct{}),
+	}, nil
 }
 
 // Close releases the store's own descriptors. Files given out stay open.
@@ -108,31 +120,44 @@ func (s *Store) Close() error {
 	if s.ledgers.watcher != nil {
 		s.ledgers.watcher.close()
 	}
+	s.collector.close()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, st := range s.streams {
+		st.dropPipe()
+	}
+	clear(s.streams)
 	return s.root.Close()
 }
 
-// Run bounds the files, and notes in which order copies write, until ctx ends.
+// slowTicks is the number of intervals between the checks for rare trouble.
+const slowTicks = 5
+
+// Run keeps a collector running, bounds the files, and notes in which order copies write, until
+// ctx ends.
 func (s *Store) Run(ctx context.Context) error {
 	select { // nothing grows before the first copy has its files
 	case <-ctx.Done():
 		return nil
 	case <-s.used:
 	}
-	var watching sync.WaitGroup
-	defer watching.Wait()
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	helpers.Go(func() { s.collector.run(ctx) })
 	if s.ledgers.watcher != nil {
-		watching.Go(func() { s.ledgers.watch(ctx) })
+		helpers.Go(func() { s.ledgers.watch(ctx) })
 	}
 	tick := time.NewTicker(s.cfg.Interval)
 	defer tick.Stop()
-	for {
-		s.ledgers.poll()
+	for n := 1; ; n++ {
+		s.ledgers.poll(n%slowTicks == 0)
+		s.release()
 		select {
 		case <-ctx.Done():
-			s.ledgers.poll()
+			s.ledgers.poll(false)
 			return nil
 		case <-tick.C:
-			if err := s.Rotate(); err != nil {
+			if err := s.rotate(n%slowTicks == 0); err != nil {
 				s.cfg.Logger.Warn("rotate output", "error", err)
 			}
 		}
@@ -148,43 +173,61 @@ type Owner struct {
 // Self leaves the files to the agent's own user.
 var Self = Owner{UID: -1, GID: -1}
 
-// Open makes the files of a copy if they do not exist and opens both for
-// appending. The caller closes them.
+// Open returns stdout and stderr for a new start of a copy. The caller closes them. They are
+// pipes that are also open for reading, so that a copy never gets SIGPIPE. Without a collector,
+// or on a file system without pipes, they are the files, which own then owns.
 func (s *Store) Open(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
+	return s.open(id, own, s.cfg.StartCollector != nil)
+}
+
+// Reopen is Open for a copy that is running. One that writes to the files gets them again.
+func (s *Store) Reopen(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
+	_, noFile := s.root.Lstat(filepath.Join(dirOf(id), live(Stdout)))
+	_, noPipe := s.root.Lstat(filepath.Join(dirOf(id), pipeName(Stdout)))
+	return s.open(id, own, s.cfg.StartCollector != nil && (noPipe == nil || noFile != nil))
+}
+
+func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr *os.File, err error) {
 	dir, err := s.makeDir(id)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 	}
 	defer dir.Close()
-	var files [2]*os.File
-	for i, name := range names {
-		if files[i], err = openLive(dir, name, own); err != nil {
-			if i == 1 {
-				files[0].Close()
-			}
+	var both [len(names)]*os.File
+	if piped {
+		if both, err = s.collector.openPipes(dir, id); err != nil {
+			s.cfg.Logger.Warn("the copy writes its output to files itself", "copy", id.String(), "error", err)
+		}
+	}
+	if !piped || err != nil {
+		if both, err = openBoth(func(name string) (*os.File, error) { return openLive(dir, name, own) }); err != nil {
 			return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 		}
 	}
-	s.track(id).opened()
-	return files[0], files[1], nil
+	s.follow(id).opened()
+	return both[0], both[1], nil
 }
 
-// Track makes Run look after a copy's files, for copies whose files an earlier
-// agent process has opened.
-func (s *Store) Track(id workload.CopyID) { s.track(id).load() }
-
-func (s *Store) track(id workload.CopyID) *ledger {
-	if l := s.ledgers.get(id); l != nil {
-		return l
+// openBoth opens both streams, or none.
+func openBoth(open func(name string) (*os.File, error)) (both [len(names)]*os.File, err error) {
+	if both[0], err = open(Stdout); err != nil {
+		return both, err
 	}
-	return s.ledgers.add(newLedger(s, id))
+	if both[1], err = open(Stderr); err != nil {
+		both[0].Close()
+	}
+	return both, err
 }
 
-// Ended notes that a copy has ended: later output belongs to its next start. It
-// costs microseconds, so that it may be called before a restart.
-func (s *Store) Ended(id workload.CopyID) {
+// Ended notes that a copy has ended: later output belongs to its next start. exit is one word: the
+// exit code, the name of a signal, or stopped, fenced or unknown. It costs microseconds, so that it
+// may be called before a restart.
+func (s *Store) Ended(id workload.CopyID, exit string) {
 	if l := s.ledgers.get(id); l != nil {
-		l.ended()
+		l.ended(exit)
+	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // it has ended while no agent ran
+		s.Track(id)
+		s.track(id).ended(exit)
 	}
 }
 
@@ -198,9 +241,12 @@ func (s *Store) Began(id workload.CopyID, start int, version string) {
 
 // Paths returns the absolute paths of the live files, whether they exist or not.
 func (s *Store) Paths(id workload.CopyID) (stdout, stderr string) {
-	dir := filepath.Join(s.cfg.Dir, dirOf(id))
+	dir := s.Dir(id)
 	return filepath.Join(dir, live(Stdout)), filepath.Join(dir, live(Stderr))
 }
+
+// Dir returns the absolute path of the directory with a copy's files and pipes.
+func (s *Store) Dir(id workload.CopyID) string { return filepath.Join(s.cfg.Dir, dirOf(id)) }
 
 // Purge removes all output of a copy that does not run.
 func (s *Store) Purge(id workload.CopyID) error {
@@ -212,17 +258,33 @@ func (s *Store) Purge(id workload.CopyID) error {
 		st.mu.Lock()
 		defer st.mu.Unlock()
 	}
-	if err := s.root.RemoveAll(dirOf(id)); err != nil {
+	err := s.root.RemoveAll(dirOf(id))
+	if errors.Is(err, unix.ENOTEMPTY) { // the collector has just written the last output
+		err = s.root.RemoveAll(dirOf(id))
+	}
+	if err != nil {
 		return fmt.Errorf("purge output of %s: %w", id, err)
 	}
 	_ = s.root.Remove(id.App) // fails, as it should, while other copies have output
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, name := range names {
-		delete(s.streams, key{id, name})
-	}
-	s.ledgers.remove(l)
+	s.untrack(l)
 	return nil
+}
+
+// Copies lists the copies of an app that have output here, whether they are placed here or not.
+func (s *Store) Copies(app string) []workload.CopyID { return copiesIn(s.root, app) }
+
+func copiesIn(root *os.Root, app string) (ids []workload.CopyID) {
+	if _, err := workload.ParseCopyID(app + "/0"); err != nil || strings.HasPrefix(app, ".") {
+		return nil
+	}
+	copies, _ := fs.ReadDir(root.FS(), app) // no directory: no output
+	for _, n := range copies {
+		if id, err := workload.ParseCopyID(app + "/" + n.Name()); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	slices.SortFunc(ids, func(a, b workload.CopyID) int { return a.N - b.N })
+	return ids
 }
 
 func (s *Store) stream(id workload.CopyID, name string) *stream {
@@ -249,21 +311,14 @@ func dirOf(id workload.CopyID) string { return filepath.Join(id.App, strconv.Ito
 
 func live(name string) string { return name + ".log" }
 
-// openLive opens the file that is being written. It follows no link and takes
-// nothing but a regular file.
+// openLive opens the live file for a copy that writes to it itself.
 func openLive(dir *os.File, name string, own Owner) (*os.File, error) {
-	f, err := openat(dir, live(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
+	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // a pipe would say that the copy writes there
+	f, err := openKind(dir, live(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
+	if err != nil || own == Self {
+		return f, err
 	}
-	info, err := f.Stat()
-	if err == nil && !info.Mode().IsRegular() {
-		err = &fs.PathError{Op: "open", Path: f.Name(), Err: errors.New("not a regular file")}
-	}
-	if err == nil && own != Self {
-		err = f.Chown(own.UID, own.GID)
-	}
-	if err != nil {
+	if err := f.Chown(own.UID, own.GID); err != nil {
 		f.Close()
 		return nil, err
 	}

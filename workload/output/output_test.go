@@ -19,7 +19,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if len(os.Args) > 2 && os.Args[1] == Command {
+		if playCollector(os.Args[2:]) != nil {
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 var web = workload.CopyID{App: "web", N: 1}
 

@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -39,14 +36,17 @@ type Chunk struct {
 	Data    []byte // valid until the callback returns
 	Next    Cursor // to go on after this chunk
 	Time    time.Time
-	Start   int    // 1, 2, … within a placement; 0: not known
-	Version string // of the copy at that start; empty: not known
+	Start   int       // 1, 2, … within a placement; 0: not known
+	Version string    // of the copy at that start; empty: not known
+	Began   time.Time // of that start
+	End               // of that start
 }
 
 // ReadOptions says what to read. Without Tail and Since it begins at From; the zero From
 // is the oldest byte kept.
 type ReadOptions struct {
 	From    Cursor
+	Until   *Cursor   // nil: the end
 	Since   time.Time // only output from this time on
 	Version string    // only output of this version of the copy
 	Tail    int       // only the last lines (within the last MiB of each stream)
@@ -59,8 +59,15 @@ type ReadOptions struct {
 // here is fs.ErrNotExist.
 func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, fn func(Chunk) error) error {
 	r := s.newReader(id, opt, fn)
-	r.refresh(false)
+	r.refresh()
+	r.until, _ = ends(r.order.streams, opt.From) // a copy may write faster than fn takes it
+	if opt.Until != nil {
+		r.until = r.until.within(*opt.Until)
+	}
 	for err := r.begin(opt); ; err = nil {
+		if opt.Follow && opt.Until == nil {
+			r.until = everything
+		}
 		if err == nil {
 			err = r.pass(ctx)
 		}
@@ -70,7 +77,7 @@ func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, f
 		if !opt.Follow || !pause.For(ctx, followEvery) {
 			return nil
 		}
-		r.refresh(true)
+		r.refresh()
 	}
 }
 
@@ -82,7 +89,7 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 		last = append(last, c.Data...)
 		return nil
 	})
-	r.refresh(false)
+	r.refresh()
 	if l := r.order.ledger; l != nil {
 		r.at, r.until = l.lastRun()
 	}
@@ -151,73 +158,4 @@ func (s *Store) peek(id workload.CopyID, name string) *stream {
 		return st
 	}
 	return s.newStream(id, name)
-}
-
-// end is the position after the last byte.
-func (s *stream) end() (int64, error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	ps, err := s.pieces()
-	if err != nil {
-		return 0, err
-	}
-	info, err := s.root.Lstat(filepath.Join(s.dir, live(s.name)))
-	if err != nil {
-		return 0, err
-	}
-	return base(ps) + info.Size(), nil
-}
-
-// readAt reads at an absolute position and returns where it really read: later, if
-// that is no longer kept; at the end, if the copy has truncated its own file.
-func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	ps, err := s.pieces()
-	if err != nil {
-		return 0, pos, err
-	}
-	for _, p := range ps {
-		if pos < p.start+p.size {
-			pos = max(pos, p.start)
-			n, err = s.readFile(p.file, buf, pos-p.start)
-			return n, pos, err
-		}
-	}
-	off := pos - base(ps)
-	size, err := s.size(live(s.name))
-	if err != nil {
-		return 0, pos, err
-	}
-	if off > size {
-		return 0, base(ps) + size, nil
-	}
-	n, err = s.readFile(live(s.name), buf, off)
-	return n, pos, err
-}
-
-func (s *stream) size(file string) (int64, error) {
-	info, err := s.root.Lstat(filepath.Join(s.dir, file))
-	if err != nil {
-		return 0, err
-	}
-	return info.Size(), nil
-}
-
-func (s *stream) readFile(file string, buf []byte, off int64) (int, error) {
-	dir, err := s.root.Open(s.dir)
-	if err != nil {
-		return 0, err
-	}
-	defer dir.Close()
-	f, err := openat(dir, file, os.O_RDONLY, 0)
-	if err != nil {
-		return 0, err
-	}
-	defer f.Close()
-	n, err := f.ReadAt(buf, off)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return n, err
 }

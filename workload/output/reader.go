@@ -31,15 +31,14 @@ func (s *Store) newReader(id workload.CopyID, opt ReadOptions, fn func(Chunk) er
 	return &reader{store: s, id: id, fn: fn, at: opt.From, until: everything, version: opt.Version, follow: opt.Follow, mid: -1}
 }
 
-// refresh refreshes the reader's streams and order. With waits, output that the
-// watcher is about to put in order is left for later.
-func (r *reader) refresh(waits bool) {
+// refresh refreshes the reader's streams and order.
+func (r *reader) refresh() {
 	var streams [len(names)]*stream
 	for i, name := range names {
 		streams[i] = r.store.peek(r.id, name)
 		r.feeds[i].stream = streams[i]
 	}
-	r.order, r.run = r.store.orderOf(r.id, streams, waits), -1
+	r.order, r.run = r.store.orderOf(r.id, streams), -1
 }
 
 // begin goes to where reading is to begin and reads the last lines, if only these are
@@ -57,7 +56,7 @@ func (r *reader) begin(opt ReadOptions) error {
 			return err
 		}
 		if opt.Version == "" { // else its last lines may lie anywhere
-			r.at.set(i, max(r.at.of(i), st.tail(end, opt.Tail)))
+			r.at.set(i, max(r.at.of(i), st.tail(min(end, r.until.of(i)), opt.Tail)))
 		}
 	}
 	last, fn, follow := lastLines{most: opt.Tail}, r.fn, r.follow
@@ -116,7 +115,8 @@ func (r *reader) pass(ctx context.Context) error {
 
 func (r *reader) give(c Chunk) error {
 	if r.run >= 0 {
-		c.Start, c.Version = r.order.runs[r.run].start, r.order.runs[r.run].version
+		run := r.order.runs[r.run]
+		c.Start, c.Version, c.Began, c.End = run.start, run.version, run.when, run.End
 	}
 	if r.version != "" && r.version != c.Version {
 		return nil

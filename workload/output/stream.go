@@ -15,53 +15,236 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// stream is one of the two files of a copy and its rotated pieces. A position in
-// it is absolute: the number of bytes the copy has written before, so that it
-// stays valid when the file rotates. Each piece carries in its name the position
-// of its first byte (stdout.00000000000000000000.log); the live file begins
-// where the last piece ends.
+// stream is stdout or stderr of a copy: its rotated pieces, then the live file, then the bytes
+// that wait in its pipe. A position in it is absolute: the number of bytes the copy has written
+// before, so that it stays valid when the file rotates. Each piece carries in its name the
+// position of its first byte (stdout.00000000000000000000.log); the live file begins where the
+// last piece ends.
 //
-// mu is held for reading by each read of a chunk and for writing by a rotation,
-// so that no reader sees half of one.
+// The collector appends and rotates in another process, so each read is checked afterwards, and
+// repeated if the files have changed under it. mu is held for reading by each read and for
+// writing by the store's own rotation.
 type stream struct {
-	root *os.Root
-	dir  string
-	name string
-	path string // of the live file
-	mu   sync.RWMutex
-	live atomic.Int64 // 1 + the position of the live file's first byte; 0: not known
+	files
+	mu     sync.RWMutex
+	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
+	listed atomic.Pointer[listing]
+
+	growth  sync.Mutex // guards the next two
+	written int64      // the end of the live file at the last call of grown
+	reached int64      // the result of that call
 }
 
-func (s *Store) newStream(id workload.CopyID, name string) *stream {
-	return &stream{root: s.root, dir: dirOf(id), name: name, path: filepath.Join(s.cfg.Dir, dirOf(id), live(name))}
+// files names the files of a stream.
+type files struct {
+	root *os.Root
+	dir  string // below root
+	name string
 }
+
+func (f files) path(file string) string { return filepath.Join(f.root.Name(), f.dir, file) }
+
+func (s *Store) newStream(id workload.CopyID, name string) *stream {
+	return &stream{files: files{s.root, dirOf(id), name}}
+}
+
+// listing is the position of the live file's first byte. It holds until the directory changes.
+type listing struct {
+	base    int64
+	changed time.Time // of the directory
+}
+
+// timeGrain is the coarsest precision of a file system's times. A younger time of a directory
+// does not show the next change.
+const timeGrain = 2 * time.Second
+
+// extent is a stream at one moment.
+type extent struct {
+	base  int64 // the position of the live file's first byte
+	size  int64 // of the live file
+	piped int64 // bytes in the pipe
+	wrote time.Time
+}
+
+func (e extent) written() int64 { return e.base + e.size }
+func (e extent) end() int64     { return e.written() + e.piped }
+
+// tries bounds the repetitions of a read while the collector moves output.
+const tries = 16
 
 var errRotates = errors.New("the file rotates")
 
-// grown returns the position after the last byte, and when that was written. It
-// does not wait for a rotation.
+// grown returns the position after the last byte, and when that was written. It does not wait for
+// a rotation. The position goes back only if the file was truncated, not if the collector had to
+// drop output.
 func (s *stream) grown() (pos int64, wrote time.Time, err error) {
 	if !s.mu.TryRLock() {
 		return 0, time.Time{}, errRotates
 	}
 	defer s.mu.RUnlock()
-	info, err := os.Lstat(s.path)
+	s.growth.Lock()
+	defer s.growth.Unlock()
+	e, err := s.measure()
 	if err != nil {
 		return 0, time.Time{}, err
 	}
-	begin := s.live.Load() - 1
-	if begin < 0 {
-		ps, err := s.pieces()
-		if err != nil {
-			return 0, time.Time{}, err
-		}
-		begin = base(ps)
-		s.live.Store(begin + 1)
+	if e.written() < s.written {
+		s.reached = 0
 	}
-	return begin + info.Size(), info.ModTime(), nil
+	s.written, s.reached = e.written(), max(s.reached, e.end())
+	return s.reached, e.wrote, nil
+}
+
+// end is the position after the last byte.
+func (s *stream) end() (int64, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	e, err := s.measure()
+	return e.end(), err
+}
+
+// measure returns the extent. The collector moves bytes by splice, which holds the pipe's lock
+// until they are in the file. So the file's size and the pipe's count add up, if the size is the
+// same before and after the count.
+func (s *stream) measure() (e extent, err error) {
+	var piped int64
+	var pipe unix.Stat_t
+	s.withPipe(func(fd int) { piped, _ = unread(fd), unix.Fstat(fd, &pipe) })
+	e, err = s.measureFile()
+	for try := 0; err == nil && piped > 0 && try < tries; try++ {
+		before := e
+		piped = s.piped()
+		if e, err = s.measureFile(); err == nil && e.written() == before.written() && piped > 0 {
+			e.piped = piped
+			break
+		}
+	}
+	if pipe.Mtim.Sec > 0 { // the file has the time of the collector
+		e.wrote = time.Unix(pipe.Mtim.Unix())
+	}
+	return e, err
+}
+
+// piped returns the number of bytes in the pipe.
+func (s *stream) piped() (n int64) {
+	s.withPipe(func(fd int) { n = unread(fd) })
+	return n
+}
+
+// withPipe calls do with a read end of the stream's pipe, if it has one.
+func (s *stream) withPipe(do func(fd int)) {
+	if held := s.pipe.Load(); held != nil && control(held, do) {
+		return
+	}
+	if fd, err := readEnd(s.path(pipeName(s.name))); err == nil {
+		do(fd)
+		unix.Close(fd)
+	}
+}
+
+// holdPipe opens the stream's pipe until dropPipe, if it has one.
+func (s *stream) holdPipe() {
+	var held *os.File
+	if dir, err := s.root.Open(s.dir); err == nil {
+		held, _ = openKind(dir, pipeName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without one the copy writes to the file
+		dir.Close()
+	}
+	s.pipe.Swap(held).Close() // closing nil does nothing
+}
+
+func (s *stream) dropPipe() { s.pipe.Swap(nil).Close() }
+
+// source is the path that the copy writes to.
+func (s *stream) source() string {
+	if s.pipe.Load() != nil {
+		return s.path(pipeName(s.name))
+	}
+	return s.path(live(s.name))
+}
+
+// measureFile returns the extent without the pipe.
+func (s *stream) measureFile() (extent, error) {
+	if l := s.listed.Load(); l != nil {
+		info, err := os.Lstat(s.path(live(s.name)))
+		if dir, dirErr := os.Lstat(s.path("")); err == nil && dirErr == nil && dir.ModTime().Equal(l.changed) {
+			return extent{base: l.base, size: info.Size(), wrote: info.ModTime()}, nil
+		}
+	}
+	dir, err := os.Lstat(s.path(""))
+	if err != nil {
+		return extent{}, err
+	}
+	settled := time.Since(dir.ModTime()) > timeGrain
+	e, err := s.list()
+	if err == nil && settled {
+		s.listed.Store(&listing{e.base, dir.ModTime()})
+	}
+	return e, err
+}
+
+// list is measureFile by the names in the directory.
+func (f files) list() (extent, error) {
+	before, err := f.pieces()
+	for try := 0; err == nil; try++ {
+		info, liveErr := os.Lstat(f.path(live(f.name)))
+		var ps []piece
+		switch ps, err = f.pieces(); {
+		case err != nil:
+		case base(ps) != base(before) && try == tries:
+			err = errRotates
+		case base(ps) != base(before):
+			before = ps
+		case liveErr == nil:
+			return extent{base: base(ps), size: info.Size(), wrote: info.ModTime()}, nil
+		case errors.Is(liveErr, fs.ErrNotExist) && len(ps) > 0: // in the middle of a rotation
+			return extent{base: base(ps)}, nil
+		default:
+			err = liveErr
+		}
+	}
+	return extent{}, err
+}
+
+// readAt reads at an absolute position and returns where it really read: later, if
+// that is no longer kept; at the end, if the file was truncated.
+func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for range tries {
+		var e, after extent
+		if e, err = s.measure(); err != nil {
+			return 0, pos, err
+		}
+		n, at, err = s.readIn(e, buf, pos)
+		if after, _ = s.measureFile(); after.base != e.base {
+			continue
+		}
+		if pos < e.written() || e.piped == 0 || after.size == e.size {
+			return n, at, err
+		}
+	}
+	return 0, pos, errRotates
+}
+
+// readIn is readAt for a stream that keeps the extent e meanwhile.
+func (s *stream) readIn(e extent, buf []byte, pos int64) (n int, at int64, err error) {
+	switch {
+	case pos < e.base:
+		return s.readPiece(buf, pos)
+	case pos < e.written():
+		n, err = s.readFile(live(s.name), buf, pos-e.base)
+	case pos < e.end():
+		s.withPipe(func(fd int) {
+			waiting := peekPipe(fd)
+			n = copy(buf, waiting[min(pos-e.written(), int64(len(waiting))):])
+		})
+	}
+	return n, min(pos, e.end()), err
 }
 
 type piece struct {
@@ -72,14 +255,14 @@ type piece struct {
 func pieceName(name string, start int64) string { return fmt.Sprintf("%s.%020d.log", name, start) }
 
 // pieces lists the rotated pieces, oldest first.
-func (s *stream) pieces() ([]piece, error) {
-	entries, err := fs.ReadDir(s.root.FS(), filepath.ToSlash(s.dir))
+func (f files) pieces() ([]piece, error) {
+	entries, err := fs.ReadDir(f.root.FS(), filepath.ToSlash(f.dir))
 	if err != nil {
 		return nil, err
 	}
 	var ps []piece
 	for _, e := range entries {
-		num, ok := strings.CutPrefix(e.Name(), s.name+".")
+		num, ok := strings.CutPrefix(e.Name(), f.name+".")
 		num, ok2 := strings.CutSuffix(num, ".log")
 		start, err := strconv.ParseInt(num, 10, 64)
 		if !ok || !ok2 || len(num) != 20 || err != nil {
@@ -101,100 +284,40 @@ func base(ps []piece) int64 {
 	return last.start + last.size
 }
 
-// Rotate bounds every stream that has grown over the limit. An error about one
-// stream does not keep the others from being bounded.
-func (s *Store) Rotate() error {
-	s.mu.Lock()
-	all := make([]*stream, 0, len(s.streams))
-	for _, st := range s.streams {
-		all = append(all, st)
-	}
-	s.mu.Unlock()
-	var errs []error
-	for _, st := range all {
-		if err := st.rotate(s.cfg.MaxBytes, s.cfg.Keep); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			errs = append(errs, fmt.Errorf("rotate %s of %s: %w", st.name, st.dir, err))
+// readPiece reads from the first piece that ends after pos.
+func (f files) readPiece(buf []byte, pos int64) (n int, at int64, err error) {
+	ps, err := f.pieces()
+	for _, p := range ps {
+		if pos >= p.start+p.size {
+			continue
+		}
+		at = max(pos, p.start)
+		if n, err = f.readFile(p.file, buf, at-p.start); !errors.Is(err, fs.ErrNotExist) { // else it was just dropped
+			return n, at, err
 		}
 	}
-	return errors.Join(errs...)
+	return 0, pos, err
 }
 
-// rotate copies the live file to a new piece and truncates it, if it is larger
-// than limit. Output written between the last read and the truncation is lost
-// (microseconds). Output more than twice limit before the end is skipped, so that
-// a copy that makes a file of a terabyte of holes costs no more than any other. If
-// the disk is full the output is dropped rather than left to grow.
-func (s *stream) rotate(limit int64, keep int) error {
-	info, err := s.root.Lstat(filepath.Join(s.dir, live(s.name)))
-	if err != nil || info.Size() <= limit {
-		return err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	defer s.live.Store(0)
-	dir, err := s.root.Open(s.dir)
+func (f files) readFile(file string, buf []byte, off int64) (int, error) {
+	from, err := f.open(file, os.O_RDONLY)
 	if err != nil {
-		return err
+		return 0, err
+	}
+	defer from.Close()
+	n, err := from.ReadAt(buf, off)
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return n, err
+}
+
+// open opens a regular file in the stream's directory.
+func (f files) open(file string, flag int) (*os.File, error) {
+	dir, err := f.root.Open(f.dir)
+	if err != nil {
+		return nil, err
 	}
 	defer dir.Close()
-	src, err := openat(dir, live(s.name), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	ps, err := s.pieces()
-	if err != nil {
-		return err
-	}
-	copyErr := s.copyOut(dir, src, base(ps), limit)
-	if err := src.Truncate(0); err != nil {
-		return errors.Join(copyErr, err)
-	}
-	if copyErr != nil {
-		return fmt.Errorf("output is lost: %w", copyErr)
-	}
-	return s.drop(keep)
-}
-
-func (s *stream) copyOut(dir, src *os.File, base, limit int64) error {
-	info, err := src.Stat()
-	if err != nil {
-		return err
-	}
-	from := max(0, info.Size()-2*limit)
-	tmp := filepath.Join(s.dir, "."+s.name+".tmp")
-	if err := s.root.RemoveAll(tmp); err != nil {
-		return err
-	}
-	dst, err := openat(dir, filepath.Base(tmp), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer dst.Close()
-	// Read to the current end, with a bound, because the copy may still be writing.
-	rest := io.NewSectionReader(src, from, 3*limit)
-	if _, err := io.Copy(dst, rest); err != nil {
-		return errors.Join(err, s.root.Remove(tmp))
-	}
-	if err := s.root.Rename(tmp, filepath.Join(s.dir, pieceName(s.name, base+from))); err != nil {
-		return err
-	}
-	// The rename can take long. Copy the output that came meanwhile, just before the
-	// truncation.
-	_, err = io.Copy(dst, rest)
-	return err
-}
-
-// drop removes the oldest pieces over keep files, the live one counted.
-func (s *stream) drop(keep int) error {
-	ps, err := s.pieces()
-	if err != nil {
-		return err
-	}
-	var errs []error
-	for len(ps) > keep-1 {
-		errs = append(errs, s.root.Remove(filepath.Join(s.dir, ps[0].file)))
-		ps = ps[1:]
-	}
-	return errors.Join(errs...)
+	return openKind(dir, file, flag, 0)
 }

@@ -231,7 +231,7 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		s.mu.Lock()
 		s.live = h
 		s.starts.Store(int64(h.inst.Start))
-		if p, err := a.d.prepare(h.inst.Spec); err == nil {
+		if p, err := a.d.prepare(h.inst.Spec, a.d.out.Reopen); err == nil {
 			s.prep = p
 			if h.group.cg != nil && p.cg != nil && h.group.cg.Path == p.cg.Path {
 				h.group.cg.Close()

@@ -12,6 +12,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -32,6 +33,9 @@ type Config struct {
 	Output    *output.Store // default: one of the driver's own, under Dir/output
 	NoCgroups bool          // make no cgroups: groups are found by session and mark alone
 	Keeper    []string      // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
+	// Collector is the command line of an output collector (output.RunCollector), without the
+	// directory. Empty: copies write to files themselves.
+	Collector []string
 	// InUse reports whether an agent runs with a data_dir. Nil: none does.
 	InUse  func(dir string) bool
 	Logger *slog.Logger // default: none
@@ -149,6 +153,9 @@ func (d *Driver) acquire() (err error) {
 	if d.out == nil {
 		d.ownOut = true
 		cfg := output.Config{Dir: filepath.Join(d.cfg.Dir, "output"), Logger: d.log}
+		if len(d.cfg.Collector) > 0 {
+			cfg.StartCollector = output.Spawn(append(slices.Clone(d.cfg.Collector), cfg.Dir))
+		}
 		if d.out, err = output.New(cfg); err != nil {
 			return err
 		}

@@ -223,7 +223,7 @@ func TestLeaseOutlivesNoAgent(t *testing.T) {
 func TestKeeperWithoutOrders(t *testing.T) {
 	d := fresh(t, Config{})
 	s := leasedShell(1, "exec sleep 1000", time.Hour)
-	p, err := d.prepare(s)
+	p, err := d.prepare(s, d.out.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

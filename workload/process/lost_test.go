@@ -139,7 +139,7 @@ func TestMovedDataDir(t *testing.T) {
 func TestCheckIsNoCopy(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := sleeper("web", 5)
-	p, err := d.prepare(s)
+	p, err := d.prepare(s, d.out.Open)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -51,8 +52,11 @@ func (p *prepared) close() {
 	p.cg.Remove() // not while a copy lives in it: the kernel refuses
 }
 
+// openOutput is Open or Reopen of the output store.
+type openOutput func(workload.CopyID, output.Owner) (stdout, stderr *os.File, err error)
+
 // prepare makes everything a spec needs.
-func (d *Driver) prepare(spec workload.Spec) (p *prepared, err error) {
+func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err error) {
 	p = &prepared{spec: cloneSpec(spec), fresh: true}
 	defer func() {
 		if err != nil {
@@ -82,7 +86,7 @@ func (d *Driver) prepare(spec workload.Spec) (p *prepared, err error) {
 		return p, err
 	}
 	p.env = d.environ(spec)
-	if p.out[0], p.out[1], err = d.out.Open(spec.ID, p.user.owner()); err != nil {
+	if p.out[0], p.out[1], err = open(spec.ID, p.user.owner()); err != nil {
 		return p, err
 	}
 	d.cg.prepareGroup(p)
@@ -195,7 +199,7 @@ func (d *Driver) reprepare(ctx context.Context, s *slot, spec workload.Spec) err
 	if err := d.dirs.removeRuntimeDir(spec.ID, d.boot); err != nil { // of an earlier spec
 		return fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	p, err := d.prepare(spec)
+	p, err := d.prepare(spec, d.out.Open)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -27,6 +28,12 @@ import (
 const patience = 20 * time.Second
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 3 && os.Args[1] == output.Command {
+		if output.RunCollector(os.Args[2]) != nil {
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
 	if len(os.Args) == 2 && os.Args[1] == "keeper" {
 		if err := keeper.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -73,12 +80,22 @@ func open(t testing.TB, cfg Config) *Driver {
 	if cfg.Keeper == nil {
 		cfg.Keeper = ownKeeper(t)
 	}
+	if cfg.Collector == nil {
+		cfg.Collector = []string{ownKeeper(t)[0], output.Command}
+	}
 	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))
 	d, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { d.Close() })
+	ctx, cancel := context.WithCancel(context.Background())
+	var storing sync.WaitGroup
+	storing.Go(func() { _ = d.out.Run(ctx) })
+	t.Cleanup(func() {
+		cancel()
+		storing.Wait()
+		d.Close()
+	})
 	return d
 }
 
@@ -249,10 +266,15 @@ func until(t testing.TB, what string, cond func() bool) {
 // printed waits until a copy has printed something that ends in a newline.
 func printed(t testing.TB, d *Driver, id workload.CopyID) string {
 	t.Helper()
-	path, _ := d.out.Paths(id)
 	var b []byte
 	until(t, "output of "+id.String(), func() bool {
-		b, _ = os.ReadFile(path)
+		b = nil
+		_ = d.out.Read(context.Background(), id, output.ReadOptions{}, func(c output.Chunk) error {
+			if c.Stream == output.Stdout {
+				b = append(b, c.Data...)
+			}
+			return nil
+		})
 		return strings.HasSuffix(string(b), "\n")
 	})
 	return strings.TrimSuffix(string(b), "\n")

@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Release implements workload.Releaser. It closes the files of the prepared start and removes
-// the control group. The last handle stays, which spares the next start a search for processes.
+// Release implements workload.Releaser. It closes the files of the prepared start and of the output,
+// and removes the control group. The last handle stays, which spares the next start a search for processes.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	s, err := d.slot(id)
 	if err != nil {
@@ -24,5 +24,6 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	if err := d.clearSlot(ctx, s); err != nil {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
+	d.out.Release(id)
 	return s.unprepare(nil)
 }

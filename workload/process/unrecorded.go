@@ -167,8 +167,7 @@ func (d *Driver) runsAs(spec *workload.Spec, pid int, rebuilt bool) bool {
 
 // home returns the expected paths of a copy's files.
 func (d *Driver) home(id workload.CopyID) program.Home {
-	stdout, stderr := d.out.Paths(id)
-	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: [2]string{stdout, stderr}}
+	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
 func (d *Driver) noteDisplaced(id workload.CopyID, pid int) {

@@ -13,9 +13,9 @@ import (
 
 // Home has the expected paths of a copy's files.
 type Home struct {
-	DataDir string    // the agent's
-	State   string    // STATE_DIR
-	Output  [2]string // stdout, stderr: DataDir/output/<app>/<n>/<name>
+	DataDir string // the agent's
+	State   string // STATE_DIR
+	Output  string // the directory with its output files and pipes: DataDir/output/<app>/<n>
 }
 
 // Displaced returns why a process that was started as the copy writes elsewhere: data_dir was
@@ -29,9 +29,9 @@ func (h Home) Displaced(pid int) string {
 			return fmt.Sprintf("its STATE_DIR is %s, and no longer %s", dir, h.State)
 		}
 	}
-	for fd, path := range h.Output {
-		open := proc + "/fd/" + strconv.Itoa(fd+1)
-		if link, tail := openedAs(open), h.inDataDir(path); strings.HasSuffix(link, tail) && !same(open, path) {
+	for _, open := range []string{proc + "/fd/1", proc + "/fd/2"} {
+		link := openedAs(open)
+		if path := filepath.Join(h.Output, filepath.Base(link)); h.dataDirOf(link) != "" && !same(open, path) {
 			return fmt.Sprintf("its output goes to %s, and no longer to %s", link, path)
 		}
 	}
@@ -41,15 +41,18 @@ func (h Home) Displaced(pid int) string {
 // OpenedBy returns the data_dir of the agent that opened the output of a process, empty if
 // the process has redirected it.
 func (h Home) OpenedBy(pid int) string {
-	dir, ok := strings.CutSuffix(openedAs("/proc/"+strconv.Itoa(pid)+"/fd/1"), h.inDataDir(h.Output[0]))
+	return h.dataDirOf(openedAs("/proc/" + strconv.Itoa(pid) + "/fd/1"))
+}
+
+// dataDirOf returns the data_dir in which path is an output file or pipe of the copy, empty if
+// there is none.
+func (h Home) dataDirOf(path string) string {
+	dir, ok := strings.CutSuffix(filepath.Dir(path), strings.TrimPrefix(h.Output, h.DataDir))
 	if !ok {
 		return ""
 	}
 	return dir
 }
-
-// inDataDir returns the part of an output file's path after data_dir.
-func (h Home) inDataDir(path string) string { return strings.TrimPrefix(path, h.DataDir) }
 
 // openedAs returns the name by which a descriptor was opened.
 func openedAs(fd string) string {

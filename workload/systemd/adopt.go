@@ -160,7 +160,7 @@ func (d *Driver) vacate(ctx context.Context, s *slot, id workload.CopyID) error 
 	if err := d.endStaleUnits(ctx, s, id); err != nil {
 		return err
 	}
-	s.prep, s.uid = nil, 0
+	s.prep = nil
 	s.setLive(nil)
 	return nil
 }

@@ -25,6 +25,9 @@ type Config struct {
 	Host   string        // GANGLION_HOST
 	Keeper []string      // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
 	Output *output.Store // default: one of the driver's own, under Dir/output
+	// Collector is the command line of an output collector (output.RunCollector), without the
+	// directory. Empty: copies write to files themselves.
+	Collector []string
 	// InUse reports whether an agent runs with a data_dir. Nil: none does.
 	InUse  func(dir string) bool
 	Logger *slog.Logger // default: none
@@ -79,7 +82,7 @@ type slot struct {
 	prep    *prepared
 	live    *handle
 	unknown []string // units of starts with unknown outcome; ended before the next start
-	uid     int      // owner of the output files; 0: not known
+	piped   bool     // the copy writes to pipes
 
 	current atomic.Pointer[handle] // same as live, for checks, which must not wait for a Start
 }
@@ -125,7 +128,11 @@ func New(cfg Config) (*Driver, error) {
 	d.findPlaces()
 	if d.out == nil {
 		d.ownOut = true
-		if d.out, err = output.New(output.Config{Dir: filepath.Join(cfg.Dir, "output"), Logger: d.log}); err != nil {
+		out := output.Config{Dir: filepath.Join(cfg.Dir, "output"), Logger: d.log}
+		if len(cfg.Collector) > 0 {
+			out.StartCollector = collector{d.bus, cfg.Collector, out.Dir, d.tag}.start
+		}
+		if d.out, err = output.New(out); err != nil {
 			return nil, fmt.Errorf("open systemd driver: %w", err)
 		}
 	}

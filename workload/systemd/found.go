@@ -57,8 +57,7 @@ func userEnv(pid int) map[string]string {
 
 // home returns the expected paths of a copy's files.
 func (d *Driver) home(id workload.CopyID) program.Home {
-	stdout, stderr := d.out.Paths(id)
-	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: [2]string{stdout, stderr}}
+	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
 // ofOtherAgent reports whether a unit belongs to another running agent, whose data_dir

@@ -86,7 +86,7 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 	watch, st, err := d.keeperClient(unit).Begin(ctx, d.program(p, spec), spec.LeaseNow, n)
 	if err == nil {
 		s.setLive(h)
-		d.ownOutput(s, st.Pid)
+		s.ownOutput(d, st.Pid)
 		return d.follow(h, spec, watch, st), nil
 	}
 	d.abandon(ctx, s, h)

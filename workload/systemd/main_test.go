@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -18,11 +19,18 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
 const patience = 20 * time.Second
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 3 && os.Args[1] == output.Command {
+		if output.RunCollector(os.Args[2]) != nil {
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
 	if len(os.Args) == 2 && os.Args[1] == keeper.Command {
 		if err := keeper.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -70,11 +78,19 @@ func open(t testing.TB, dir string) *Driver {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, err := New(Config{Dir: dir, Host: "h1", Keeper: []string{exe, keeper.Command}, Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))})
+	d, err := New(Config{
+		Dir: dir, Host: "h1", Keeper: []string{exe, keeper.Command}, Collector: []string{exe, output.Command},
+		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var storing sync.WaitGroup
+	storing.Go(func() { _ = d.out.Run(ctx) })
 	t.Cleanup(func() {
+		cancel()
+		storing.Wait()
 		if err := d.Close(); err != nil {
 			t.Error(err)
 		}

@@ -4,6 +4,7 @@ package systemd
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -37,8 +38,8 @@ func TestMovedDataDir(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(elsewhere, os.DirFS(filepath.Join(dir, "."))); err != nil && !strings.Contains(err.Error(), "apps") { // links out of it
-		t.Fatal(err)
+	if out, err := exec.Command("cp", "-a", dir, elsewhere).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
 	twin, err := New(Config{Dir: elsewhere, Host: "h1", InUse: func(used string) bool { return used == dir }})
 	if err != nil {

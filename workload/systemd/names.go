@@ -14,11 +14,13 @@ import (
 )
 
 const (
-	unitPrefix  = "ganglion-"
-	checkPrefix = "ganglion.check-" // no app's name has a dot: never taken for a copy
-	unitSuffix  = ".service"
-	tagLen      = 8
-	nonceLen    = 8
+	unitPrefix      = "ganglion-"
+	checkPrefix     = "ganglion.check-" // no app's name has a dot: never taken for a copy
+	collectorPrefix = "ganglion.collector-"
+	copySlice       = "ganglion.slice"
+	unitSuffix      = ".service"
+	tagLen          = 8
+	nonceLen        = 8
 )
 
 // unitName is ganglion-<app>-<n>-<version8>-<incarnation>.service. The

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -46,7 +45,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, err
 	}
 	s.setLive(h)
-	d.ownOutput(s, h.Instance().Pid)
+	s.ownOutput(d, h.Instance().Pid)
 	return h, nil
 }
 
@@ -105,9 +104,15 @@ func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 // startUnit launches a unit that is recorded.
 func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workload.Spec, n int, props []property) (*handle, error) {
 	p := s.prep
+	streams, closeStreams, err := s.openOutput(d, unit)
+	if err != nil {
+		d.dirs.forget(unit)
+		return nil, err
+	}
+	defer closeStreams()
 	h := d.newHandle(unit, spec, n)
 	d.bus.watch(unit, h)
-	result, err := d.bus.launch(ctx, unit, props, h.started)
+	result, err := d.bus.launch(ctx, unit, append(props, streams...), h.started)
 	if err == nil && (result == "done" || h.service().ran()) {
 		if err = h.begin(ctx); err == nil {
 			return h, nil
@@ -134,21 +139,4 @@ func (d *Driver) abandon(ctx context.Context, s *slot, h *handle) {
 	}
 	d.bus.unwatch(h.unit)
 	h.release()
-}
-
-// ownOutput gives the output files to the copy's user, so that it can open
-// /dev/stdout again. A private user is known only once it runs.
-func (d *Driver) ownOutput(s *slot, pid int) {
-	uid, gid, ok := ownerOf(pid)
-	if !ok || uid == s.uid {
-		return
-	}
-	stdout, stderr, err := d.out.Open(s.prep.spec.ID, output.Owner{UID: uid, GID: gid})
-	if err != nil {
-		d.log.Warn("output of a copy stays root's", "copy", s.prep.spec.ID.String(), "error", err)
-		return
-	}
-	stdout.Close()
-	stderr.Close()
-	s.uid = uid
 }

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -62,13 +61,12 @@ type exitSet struct {
 
 // prepared has the parts of a start that are the same for each start of one Spec.
 type prepared struct {
-	spec   workload.Spec
-	path   string // of the program
-	dir    string
-	login  program.Login
-	props  []property
-	unset  []string // variables that PID 1 would add
-	output [2]string
+	spec  workload.Spec
+	path  string // of the program
+	dir   string
+	login program.Login
+	props []property
+	unset []string // variables that PID 1 would add
 }
 
 // prepare makes everything a spec needs.
@@ -84,20 +82,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 	if err := d.dirs.prepareState(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
-	stdout, stderr, err := d.out.Open(spec.ID, output.Self)
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(stdout.Close(), stderr.Close()); err != nil {
-		return nil, err
-	}
-	p.output[0], p.output[1] = d.out.Paths(spec.ID)
-	p.props = append(p.props,
-		prop("KillSignal", int32(unitStopSignal)),
-		prop("TimeoutStopUSec", usec(unitStopTime)),
-		prop("StandardOutputFileToAppend", p.output[0]),
-		prop("StandardErrorFileToAppend", p.output[1]),
-	)
+	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
 	p.props = append(p.props, limits(spec)...)
 	p.props = append(p.props, runtimeDir(spec.Settings)...)
 	p.props = append(p.props, restart(spec)...)
@@ -133,7 +118,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	}
 	p.unset = unwanted(env, manager)
 	p.props = append([]property{
-		prop("Slice", "ganglion.slice"),
+		prop("Slice", copySlice),
 		prop("Type", "exec"), // the start has succeeded when the exec has
 		prop("ExecStart", []execStart{command(path, argv, spec)}),
 		prop("WorkingDirectory", p.dir),

@@ -37,7 +37,8 @@ type Harness struct {
 	VolumePath func(t *testing.T) string
 	// Attaches says that the driver runs commands of users beside copies.
 	Attaches bool
-	// KeepsDirs says that copies have directories on disk: the driver is a workload.Dirs.
+	// KeepsDirs says that copies have directories and output on disk: the driver is a workload.Dirs,
+	// and its output store runs with a collector.
 	KeepsDirs bool
 	// Extra reports whether the driver may add a variable to the environment.
 	Extra func(name string) bool
@@ -71,6 +72,7 @@ func Run(t *testing.T, h Harness) {
 	}
 	if h.KeepsDirs {
 		t.Run("ReplaceDir", func(t *testing.T) { testReplaceDir(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
+		t.Run("Output", func(t *testing.T) { testOutput(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 		t.Run("Settings", func(t *testing.T) { runSettings(t, h) })
 	}
 	if h.VolumePath != nil {

@@ -62,7 +62,7 @@ func (s *ledgerSet) addWatches(l *ledger) {
 		return
 	}
 	for i, st := range l.streams {
-		wd, err := s.watcher.ino.Add(st.path, unix.IN_MODIFY|unix.IN_DONT_FOLLOW)
+		wd, err := s.watcher.ino.Add(st.source(), unix.IN_MODIFY|unix.IN_DONT_FOLLOW)
 		if err != nil {
 			s.dropWatches(l, i)
 			return
@@ -91,14 +91,21 @@ func (s *ledgerSet) watch(ctx context.Context) {
 	}
 }
 
-// drainEvents updates the ledgers of the copies that have written.
-func (s *ledgerSet) drainEvents() {
+// drainEvents updates the ledgers of the copies that have written, and those of also. A watched
+// ledger is updated only here, so that no output is noted without the order of its events.
+func (s *ledgerSet) drainEvents(also ...*ledger) {
 	w := s.watcher
 	if w == nil {
+		for _, l := range also {
+			l.update()
+		}
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	for _, l := range also {
+		w.turns[l] = nil
+	}
 	s.collect()
 	for _, l := range slices.Collect(maps.Keys(w.turns)) {
 		late := false // events were read after the last read of the sizes

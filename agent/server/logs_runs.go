@@ -1,0 +1,166 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/output"
+)
+
+// The number of runs that a request gets of each copy on each host: by default, and at most.
+const (
+	usualRuns = 20
+	mostRuns  = 1000
+)
+
+// runsQuery holds the parameters of a request for runs.
+type runsQuery struct {
+	app  string
+	copy *int
+	last int
+}
+
+func parseRunsQuery(r *http.Request) (q runsQuery, err error) {
+	q = runsQuery{app: r.PathValue("app"), last: usualRuns}
+	if text := r.URL.Query().Get("last"); text != "" {
+		if q.last, err = strconv.Atoi(text); err != nil || q.last < 1 || q.last > mostRuns {
+			return q, api.Errorf(api.CodeInvalid, "last %q: want a number of runs from 1 to %d", clip.Text(text), mostRuns)
+		}
+	}
+	q.copy, err = copyNumber(r)
+	return q, err
+}
+
+// getLocalRuns lists the runs whose output this host has, also of copies that have left it.
+func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
+	q, err := parseRunsQuery(r)
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	list := []api.Run{}
+	for _, id := range s.storedCopies(q.app) {
+		if q.copy != nil && id.N != *q.copy {
+			continue
+		}
+		runs := s.outputs.Runs(id)
+		for _, run := range runs[max(0, len(runs)-q.last):] {
+			list = append(list, api.Run{
+				Copy: id.String(), Host: s.self.Name, Version: run.Version, Starts: run.Starts,
+				Began: run.Began.UTC(), Ended: run.Ended.UTC(), Exit: run.Exit,
+				From: formatPlace(run.From), Until: formatPlace(run.Until),
+				Bytes: run.Until.Stdout + run.Until.Stderr - run.From.Stdout - run.From.Stderr,
+			})
+		}
+	}
+	api.WriteJSON(w, http.StatusOK, newestFirst(list))
+}
+
+// storedCopies lists the copies of an app whose output this host has.
+func (s *outputAPI) storedCopies(app string) []workload.CopyID {
+	if s.outputs == nil {
+		return nil // this driver keeps none
+	}
+	return s.outputs.Copies(app)
+}
+
+func formatPlace(c output.Cursor) string { return fmt.Sprintf(logPlace, c.Stdout, c.Stderr) }
+
+func newestFirst(list []api.Run) []api.Run {
+	slices.SortFunc(list, func(a, b api.Run) int {
+		return cmp.Or(b.Began.Compare(a.Began), cmp.Compare(a.Copy, b.Copy), cmp.Compare(a.Host, b.Host))
+	})
+	return list
+}
+
+// getRuns lists the last runs of an app on all hosts. It needs no leader.
+func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
+	q, err := parseRunsQuery(r)
+	if err != nil {
+		api.WriteError(w, err)
+		return
+	}
+	list, missing := s.runsOf(r.Context(), q)
+	for _, host := range missing {
+		w.Header().Add(api.HeaderMissing, host)
+	}
+	api.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
+}
+
+// runsOf asks all hosts for the last runs of each copy, and names the hosts that give no list.
+func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, missing []string) {
+	query := url.Values{"last": {strconv.Itoa(q.last)}}
+	if q.copy != nil {
+		query.Set("copy", strconv.Itoa(*q.copy))
+	}
+	lists, missing := askHosts[[]api.Run](ctx, s, "/v1/local/runs/"+url.PathEscape(q.app), query)
+	all = []api.Run{}
+	for _, list := range lists {
+		all = append(all, list...)
+	}
+	return newestFirst(all), missing
+}
+
+// withFormerHosts adds to copies the other places that have output of the app, or of its copy n:
+// hosts that a copy has left, and copies that are gone.
+func (s *outputAPI) withFormerHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
+	runs, _ := s.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
+	known := map[string]bool{}
+	for _, c := range copies {
+		known[placeOf(c)] = true
+	}
+	var former []topology.CopyStatus
+	for _, run := range slices.Backward(runs) {
+		if c := (topology.CopyStatus{ID: run.Copy, Host: run.Host}); !known[placeOf(c)] {
+			former = append(former, c)
+		}
+	}
+	return append(former, copies...)
+}
+
+// askTime is how long all hosts together have to answer askHosts.
+const askTime = 3 * time.Second
+
+// askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the
+// names of the other members.
+func askHosts[T any](ctx context.Context, s *outputAPI, path string, query url.Values) (answers map[string]T, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	answers = map[string]T{}
+	members := s.pool.Members()
+	for _, m := range members {
+		if m.Status != gossip.StatusAlive || m.Tags[mesh.TagMesh] == "" {
+			continue
+		}
+		asking.Go(func() {
+			var answer T
+			if s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, path, query, &answer) == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				answers[m.Name] = answer
+			}
+		})
+	}
+	asking.Wait()
+	for _, m := range members {
+		if _, ok := answers[m.Name]; !ok && m.Status != gossip.StatusLeft {
+			missing = append(missing, m.Name)
+		}
+	}
+	return answers, missing
+}

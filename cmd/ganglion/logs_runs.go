@@ -1,0 +1,134 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// listRuns asks for the last runs of the target, the newest first; 0: the usual number.
+func (v *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
+	path, query := "/v1/runs/", v.target.query()
+	if v.local {
+		path = "/v1/local/runs/"
+	}
+	if last > 0 {
+		query.Set("last", strconv.Itoa(last))
+	}
+	var list []api.Run
+	head, err := v.client.GetWithHeader(ctx, path+v.target.app, query, &list)
+	if isCode(err, api.CodeNotFound) {
+		return nil, fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", v.target)
+	}
+	for _, host := range head.Values(api.HeaderMissing) {
+		fmt.Fprintf(v.cli.errs, "host %s gave no list, so its runs are missing (ganglion hosts)\n", host)
+	}
+	return list, err
+}
+
+// printRuns carries out --runs.
+func (v *logsCmd) printRuns(ctx context.Context) error {
+	list, err := v.listRuns(ctx, v.tail)
+	switch {
+	case err != nil:
+		return err
+	case v.format.json():
+		return v.cli.printJSON(list)
+	case len(list) == 0:
+		fmt.Fprintf(v.cli.errs, "%s has not run yet\n", v.target)
+		return nil
+	}
+	t := newTable("RUN", "BEGAN", "COPY", "HOST", "VERSION", "STARTS", "TOOK", "OUTPUT", "END")
+	for i, r := range list {
+		took := "-"
+		if !r.Ended.IsZero() {
+			took = r.Ended.Sub(r.Began).Round(100 * time.Millisecond).String()
+		}
+		t.row(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version,
+			strconv.Itoa(r.Starts), took, bytesText(r.Bytes), exitText(r.Exit))
+	}
+	v.cli.printTable(t)
+	return nil
+}
+
+// printRun carries out --run.
+func (v *logsCmd) printRun(ctx context.Context, query url.Values) error {
+	list, err := v.listRuns(ctx, v.nth)
+	if err != nil {
+		return err
+	}
+	if len(list) < v.nth {
+		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", v.nth, v.target, len(list), v.target)
+	}
+	r := list[v.nth-1]
+	query.Set("from", r.From)
+	query.Set("until", r.Until)
+	path := "/v1/local/logs/" + r.Copy
+	if !v.local {
+		run, _ := parseTarget("logs", r.Copy) // an agent has written it
+		path = "/v1/logs/" + v.target.app
+		query.Set("copy", run.copy)
+		query.Set("host", r.Host)
+	}
+	v.prefix = false
+	v.mark(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", v.nth, r.Version), r.Began)
+	err = v.client.Stream(ctx, path, query, v.take)
+	v.flush()
+	if err == nil && v.first == "" && r.Bytes > 0 && v.failed == nil && v.since == 0 && v.only == "" && !v.format.json() {
+		v.mark(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
+	}
+	v.begun = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // its last start may have written nothing
+	return err
+}
+
+// exitText words the end of a start.
+func exitText(exit string) string {
+	_, notCode := strconv.Atoi(exit)
+	switch {
+	case exit == "":
+		return "-"
+	case notCode == nil:
+		return "exit code " + exit
+	case exit == "unknown":
+		return "exit code unknown"
+	}
+	return exit
+}
+
+// markStart marks where the output of a new start of a copy begins, and how the start before it ended.
+func (v *logsCmd) markStart(c api.LogChunk) {
+	was, known := v.begun[c.Copy]
+	c.Data = ""
+	if known && c.Start != 0 && (was.Start != c.Start || was.Version != c.Version || was.Host != c.Host || !was.Began.Equal(c.Began)) {
+		v.flush() // end the unfinished line of the previous start
+		v.markEnd(was)
+		what := fmt.Sprintf("start %d", c.Start)
+		if was.Version != c.Version && c.Version != "" {
+			what = "version " + c.Version
+		}
+		v.mark(c.Copy, c.Host, what+" begins", c.Time)
+	}
+	v.begun[c.Copy] = c
+}
+
+// markEnd marks the end of the start that has written c, if it is known.
+func (v *logsCmd) markEnd(c api.LogChunk) {
+	if c.Exit != "" {
+		v.mark(c.Copy, c.Host, exitText(c.Exit), c.Ended)
+	}
+}
+
+// mark writes a line about a copy to stderr, so that stdout holds only the output of copies.
+func (v *logsCmd) mark(id, host, what string, at time.Time) {
+	if v.format.json() {
+		return
+	}
+	if !at.IsZero() {
+		what += ", " + at.Local().Format(time.DateTime)
+	}
+	fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, fmt.Sprintf("--- %s on %s: %s", id, host, what)))
+}

@@ -1,0 +1,270 @@
+package output
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Command is the argument that makes the ganglion binary the collector. The store's directory
+// follows it.
+const Command = "collector"
+
+// quitSignal ends a collector although copies run. The usual signals do not: at a shutdown it
+// must outlast the copies, and it ends by itself after them.
+const quitSignal = unix.SIGUSR1
+
+// rest is the pause after a round in which no pipe was half full. It bounds how often a copy that
+// writes line by line wakes the collector.
+const rest = 2 * time.Millisecond
+
+const revisitEvery = 500 * time.Millisecond
+
+// largestPipe is the size to which an unprivileged copy may enlarge its pipe.
+const largestPipe = 1 << 20
+
+// RunCollector is the main function of a collector's process.
+func RunCollector(dir string) error {
+	signal.Ignore(unix.SIGTERM, unix.SIGINT, unix.SIGHUP)
+	ctx, stop := signal.NotifyContext(context.Background(), quitSignal)
+	defer stop()
+	return Collect(ctx, Config{Dir: dir})
+}
+
+// Collect moves the output of copies from their pipes into bounded files. It returns when ctx
+// ends, when neither a store nor a copy has a pipe open, or at once if another collector runs.
+func Collect(ctx context.Context, cfg Config) error {
+	if err := cfg.validate(); err != nil {
+		return err
+	}
+	c := &collector{
+		cfg: cfg, poll: -1, control: -1, buf: make([]byte, chunkBytes),
+		sources: map[int32]*source{}, pipes: map[uint64]bool{}, waiting: map[*source]bool{},
+	}
+	defer c.close()
+	err := c.open()
+	if err == nil {
+		err = c.run(ctx)
+	}
+	if err != nil && !errors.Is(err, unix.EWOULDBLOCK) {
+		return fmt.Errorf("collect output in %s: %w", cfg.Dir, err)
+	}
+	return nil
+}
+
+// collector has the state of Collect. One goroutine uses it.
+type collector struct {
+	cfg     Config
+	root    *os.Root
+	poll    int    // an epoll instance
+	control int    // the read end of controlPipe
+	line    []byte // its unfinished line
+	sources map[int32]*source
+	pipes   map[uint64]bool // the inodes of the sources
+	buf     []byte
+	journal journalQueue
+	waiting map[*source]bool // sources that are vacant, or whose lines have a due time
+	visited time.Time        // when revisit last went through them
+}
+
+// open takes the locks on the control pipe: one against other collectors, and one that gives the
+// store this process's id.
+func (c *collector) open() (err error) {
+	if c.root, err = os.OpenRoot(c.cfg.Dir); err != nil {
+		return err
+	}
+	if c.control, err = readEnd(filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
+		return fmt.Errorf("open %s: %w", controlPipe, err)
+	}
+	if err := unix.Flock(c.control, unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		return err
+	}
+	_ = unix.FcntlFlock(uintptr(c.control), unix.F_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}) // without it the store cannot replace this collector
+	if c.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
+		return err
+	}
+	return c.watch(c.control, unix.EPOLLIN|unix.EPOLLET) // it reports a hang-up for as long as no store runs
+}
+
+func (c *collector) watch(fd int, events uint32) error {
+	return unix.EpollCtl(c.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: int32(fd)})
+}
+
+func (c *collector) close() {
+	for _, src := range c.sources {
+		c.remove(src)
+	}
+	c.journal.wait()
+	unix.Close(c.poll)
+	unix.Close(c.control)
+	if c.root != nil {
+		c.root.Close()
+	}
+}
+
+func (c *collector) run(ctx context.Context) error {
+	woken, wake, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer woken.Close()
+	defer wake.Close()
+	defer context.AfterFunc(ctx, func() { wake.Close() })()
+	if err := c.watch(int(woken.Fd()), unix.EPOLLIN); err != nil {
+		return err
+	}
+	apps, err := fs.ReadDir(c.root.FS(), ".")
+	if err != nil {
+		return err
+	}
+	for _, app := range apps {
+		for _, id := range copiesIn(c.root, app.Name()) {
+			c.add(id)
+		}
+	}
+	events := make([]unix.EpollEvent, 256)
+	for store := c.readControl(); ctx.Err() == nil && (store || len(c.sources) > 0); {
+		n, err := unix.EpollWait(c.poll, events, c.timeout())
+		if err != nil && !errors.Is(err, unix.EINTR) {
+			return err
+		}
+		most := 0
+		for _, e := range events[:max(n, 0)] {
+			if src := c.sources[e.Fd]; src != nil {
+				most = max(most, c.drain(src))
+			} else if int(e.Fd) == c.control {
+				store = c.readControl()
+			}
+		}
+		c.revisit()
+		if most > 0 && most < chunkBytes/2 {
+			pause.For(ctx, rest)
+		}
+		if !store && len(c.sources) == 0 {
+			store = c.readControl() // a new store sends no event until it writes
+		}
+	}
+	return nil
+}
+
+// readControl opens the pipes that the store has announced, and reports whether a store runs.
+func (c *collector) readControl() (store bool) {
+	for {
+		var buf [4096]byte
+		n, err := unix.Read(c.control, buf[:])
+		if n <= 0 {
+			return err != nil // nothing to read, but no end either
+		}
+		lines := bytes.Split(append(c.line, buf[:n]...), []byte("\n"))
+		c.line = lines[len(lines)-1]
+		for _, name := range lines[:len(lines)-1] {
+			if id, err := workload.ParseCopyID(string(name)); err == nil {
+				c.add(id)
+			}
+		}
+	}
+}
+
+// add opens the pipes of a copy, unless they are open.
+func (c *collector) add(id workload.CopyID) {
+	for _, name := range names {
+		src := &source{files: files{c.root, dirOf(id), name}, id: id, why: io.ErrShortWrite}
+		var err error
+		if src.fd, err = readEnd(src.path(pipeName(name))); err != nil {
+			continue // it was purged meanwhile
+		}
+		var st unix.Stat_t
+		if unix.Fstat(src.fd, &st) != nil || c.pipes[st.Ino] || c.watch(src.fd, unix.EPOLLIN) != nil {
+			unix.Close(src.fd)
+			continue
+		}
+		src.inode = st.Ino
+		c.sources[int32(src.fd)], c.pipes[st.Ino] = src, true
+		// A pipe that had no writer when it was opened reports no hang-up, so look for its end.
+		for i := 0; i <= largestPipe/chunkBytes && c.drain(src) > 0; i++ {
+		}
+	}
+}
+
+func (c *collector) remove(src *source) {
+	c.send(src, src.lines.expire(time.Now().Add(journalWindow)))
+	_ = unix.EpollCtl(c.poll, unix.EPOLL_CTL_DEL, src.fd, nil) // a fork may share the descriptor for a moment
+	unix.Close(src.fd)
+	delete(c.sources, int32(src.fd))
+	delete(c.pipes, src.inode)
+	delete(c.waiting, src)
+}
+
+// drain moves one chunk of a source, and returns its size. It closes a pipe without writers, unless
+// PID 1 may restart the copy's unit: PID 1 then opens the pipe, which needs a reader.
+func (c *collector) drain(src *source) int {
+	n, err := src.drain(c.buf, c.cfg)
+	vacant := err != nil
+	if vacant && !src.unitIsLoaded() {
+		c.remove(src)
+		return 0
+	}
+	if vacant != src.vacant {
+		src.vacant = vacant
+		event := unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(src.fd)}
+		if vacant {
+			event.Events |= unix.EPOLLET // or the hang-up is reported without end
+		}
+		_ = unix.EpollCtl(c.poll, unix.EPOLL_CTL_MOD, src.fd, &event) // it cannot fail for a watched descriptor
+	}
+	var messages []string
+	if src.unit != "" {
+		messages = src.lines.take(c.buf[:n], time.Now())
+	}
+	c.send(src, messages)
+	return n
+}
+
+// send queues messages of a source for the journal, and notes whether the source needs a visit.
+func (c *collector) send(src *source, messages []string) {
+	if len(messages) > 0 && !c.journal.add(journalBatch{src.id, src.name, src.unit, messages}) {
+		src.lines.skipped += len(messages)
+	}
+	if delete(c.waiting, src); src.vacant || !src.lines.due().IsZero() {
+		c.waiting[src] = true
+	}
+}
+
+// revisit sends the messages that are due and checks vacant pipes, once in revisitEvery.
+func (c *collector) revisit() {
+	now := time.Now()
+	if now.Sub(c.visited) < revisitEvery {
+		return
+	}
+	c.visited = now
+	for _, src := range slices.Collect(maps.Keys(c.waiting)) {
+		if due := src.lines.due(); !due.IsZero() && !now.Before(due) {
+			c.send(src, src.lines.expire(now))
+		}
+		if src.vacant {
+			c.drain(src)
+		}
+	}
+}
+
+// timeout returns how many milliseconds the collector may wait for events; -1: without end.
+func (c *collector) timeout() int {
+	if len(c.waiting) == 0 {
+		return -1
+	}
+	return int(revisitEvery.Milliseconds())
+}

@@ -1,0 +1,66 @@
+package output
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// pipeName is the named pipe of a stream. It is hidden, because `cat *` would wait for it and
+// take output out of it.
+func pipeName(name string) string { return "." + name + ".pipe" }
+
+// openPipe makes a named pipe in dir if it is missing, and opens it. Its mode lets a copy open
+// /dev/stdout under any user, also after the copy has dropped privileges. Nobody else reaches it:
+// the directory is the agent's.
+func openPipe(dir *os.File, name string, flag int) (*os.File, error) {
+	if err := unix.Mkfifoat(int(dir.Fd()), name, 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, &fs.PathError{Op: "mkfifo", Path: filepath.Join(dir.Name(), name), Err: err}
+	}
+	f, err := openKind(dir, name, flag, fs.ModeNamedPipe)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Chmod(0o666); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// readEnd opens the pipe at path for reading. Reads from it do not wait.
+func readEnd(path string) (fd int, err error) {
+	return unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+}
+
+// control calls do with the descriptor of f, and reports whether f is still open.
+func control(f *os.File, do func(fd int)) bool {
+	raw, err := f.SyscallConn()
+	return err == nil && raw.Control(func(fd uintptr) { do(int(fd)) }) == nil
+}
+
+// unread returns the number of bytes in a pipe.
+func unread(fd int) int64 {
+	n, _ := unix.IoctlGetUint32(fd, unix.TIOCINQ) // not a pipe: 0
+	return int64(n)
+}
+
+// peekPipe returns the first bytes of a pipe, and leaves them in it.
+func peekPipe(fd int) []byte {
+	var scratch [2]int
+	if unix.Pipe2(scratch[:], unix.O_CLOEXEC|unix.O_NONBLOCK) != nil {
+		return nil
+	}
+	defer unix.Close(scratch[0])
+	defer unix.Close(scratch[1])
+	size, err := unix.Tee(fd, scratch[1], chunkBytes, unix.SPLICE_F_NONBLOCK)
+	if err != nil {
+		return nil
+	}
+	buf := make([]byte, size)
+	n, _ := unix.Read(scratch[0], buf)
+	return buf[:max(n, 0)]
+}

@@ -1,0 +1,54 @@
+package output
+
+import (
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Run is one placement of a copy: its first start and the restarts after it. For a job that is one
+// run with its tries.
+type Run struct {
+	Version     string
+	Starts      int
+	Began       time.Time
+	End         // of the last start
+	From, Until Cursor
+}
+
+// End is how and when a start ended. It is zero while that is not known.
+type End struct {
+	Exit  string // one word: see Store.Ended
+	Ended time.Time
+}
+
+// Runs lists the runs of a copy, oldest first. It is empty for output of a release that noted no starts.
+func (s *Store) Runs(id workload.CopyID) []Run {
+	r := s.newReader(id, ReadOptions{}, nil)
+	r.refresh()
+	end, _ := ends(r.order.streams, Cursor{})
+	return groupStarts(r.order.runs, end)
+}
+
+// groupStarts puts starts together to runs. A run begins where the start number does not grow.
+func groupStarts(starts []run, end Cursor) (runs []Run) {
+	for i, st := range starts {
+		if i == 0 || st.start <= starts[i-1].start || st.version != starts[i-1].version {
+			if i > 0 {
+				runs[len(runs)-1].Until = st.at
+			}
+			runs = append(runs, Run{Version: st.version, Began: st.when, From: st.at, Until: end.beyond(st.at)})
+		}
+		last := &runs[len(runs)-1]
+		last.Starts, last.End = max(st.start, 1), st.End
+	}
+	return runs
+}
+
+// readStarts reads the file of starts in a copy's directory; nil if there is none.
+func readStarts(dir string) []run {
+	b, _ := os.ReadFile(filepath.Join(dir, runsFile))
+	return parseRuns(b)
+}

@@ -1,0 +1,68 @@
+package output
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Track makes Run look after a copy's files, for copies whose files an earlier
+// agent process has opened.
+func (s *Store) Track(id workload.CopyID) { s.follow(id).load() }
+
+// follow tracks a copy, and watches the pipes or the files that it has now.
+func (s *Store) follow(id workload.CopyID) *ledger {
+	s.tracking.Lock()
+	defer s.tracking.Unlock()
+	delete(s.released, id)
+	l := s.track(id)
+	for _, st := range l.streams {
+		st.holdPipe()
+	}
+	s.ledgers.rewatch(l)
+	return l
+}
+
+func (s *Store) track(id workload.CopyID) *ledger {
+	if l := s.ledgers.get(id); l != nil {
+		return l
+	}
+	return s.ledgers.add(newLedger(s, id))
+}
+
+// Release frees the memory, descriptors and watches of a copy that does not run. Its output can
+// still be read.
+func (s *Store) Release(id workload.CopyID) {
+	s.tracking.Lock()
+	s.released[id] = true
+	s.tracking.Unlock()
+	s.release()
+}
+
+// release untracks the released copies whose pipes are empty. The others wait for the collector:
+// a pipe loses its content when the last process closes it.
+func (s *Store) release() {
+	s.tracking.Lock()
+	defer s.tracking.Unlock()
+	for id := range s.released {
+		l := s.ledgers.get(id)
+		if l != nil && slices.ContainsFunc(l.streams[:], func(st *stream) bool { return st.piped() > 0 }) {
+			continue
+		}
+		if delete(s.released, id); l != nil {
+			s.ledgers.drainEvents(l)
+			_ = l.flush() // a full disk costs the order, not the output
+			s.untrack(l)
+		}
+	}
+}
+
+func (s *Store) untrack(l *ledger) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, st := range l.streams {
+		st.dropPipe()
+		delete(s.streams, key{l.id, st.name})
+	}
+	s.ledgers.remove(l)
+}

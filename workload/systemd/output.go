@@ -1,0 +1,110 @@
+//go:build linux
+
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/output"
+)
+
+// openOutput returns the properties that give a unit the stdout and stderr of the slot's copy, and
+// a function to call after the launch. PID 1 prefers the descriptors of pipes, which are open for
+// reading too. Systemd 252 closes them at the first exit, and opens the paths for each restart.
+func (s *slot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
+	id := s.prep.spec.ID
+	stdout, stderr, err := d.out.Open(id, output.Self)
+	if err != nil {
+		return nil, nil, err
+	}
+	done = func() { _ = errors.Join(stdout.Close(), stderr.Close()) } // nothing was written
+	props = []property{prop("StandardOutputFileToAppend", stdout.Name()), prop("StandardErrorFileToAppend", stderr.Name())}
+	info, err := stdout.Stat()
+	if s.piped = err == nil && info.Mode().Type() == fs.ModeNamedPipe; !s.piped {
+		return props, done, nil
+	}
+	if err := d.out.SetUnit(id, filepath.Join(transientUnits, unit)); err != nil {
+		d.log.Warn("the output of a copy does not go to the journal", "copy", id.String(), "error", err)
+	}
+	return append(props,
+		prop("StandardOutputFileDescriptor", dbus.UnixFD(stdout.Fd())),
+		prop("StandardErrorFileDescriptor", dbus.UnixFD(stderr.Fd())),
+	), done, nil
+}
+
+// ownOutput gives output files to the copy's user, so that it can open /dev/stdout again. A private
+// user is known only once it runs. Pipes need no owner.
+func (s *slot) ownOutput(d *Driver, pid int) {
+	uid, gid, ok := ownerOf(pid)
+	if !ok || s.piped {
+		return
+	}
+	stdout, stderr, err := d.out.Reopen(s.prep.spec.ID, output.Owner{UID: uid, GID: gid})
+	if err != nil {
+		d.log.Warn("output of a copy stays root's", "copy", s.prep.spec.ID.String(), "error", err)
+		return
+	}
+	stdout.Close()
+	stderr.Close()
+}
+
+// Release implements workload.Releaser.
+func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
+	s, err := d.slot(id)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.live == nil || s.live.over() {
+		s.prep = nil
+		d.out.Release(id)
+	}
+	return nil
+}
+
+// collector starts the output collector as a unit, so that PID 1 heals it while no agent runs.
+type collector struct {
+	bus      *bus
+	argv     []string
+	dir, tag string
+}
+
+// collectorStopTime is how long a shutdown waits for the collector, which ends after the agent and
+// the last copy.
+const collectorStopTime = 5 * time.Second
+
+func (c collector) start(ctx context.Context) error {
+	argv := append(slices.Clone(c.argv), c.dir)
+	started := make(chan string, 1)
+	started <- "" // the store sees when the collector runs
+	_, err := c.bus.launch(ctx, collectorPrefix+c.tag+nonce()+unitSuffix, []property{
+		prop("Description", "ganglion output collector"),
+		prop("ExecStart", []execStart{command(argv[0], argv, workload.Spec{})}),
+		prop("Restart", "on-failure"),
+		prop("CollectMode", "inactive-or-failed"),
+		prop("Before", []string{copySlice}), // so it stops after all copies
+		prop("RequiresMountsFor", []string{c.dir}),
+		prop("TimeoutStopUSec", usec(collectorStopTime)),
+		prop("OOMScoreAdjust", int32(-900)),
+		prop("NoNewPrivileges", true),
+		prop("CapabilityBoundingSet", uint64(1<<unix.CAP_DAC_OVERRIDE)), // earlier releases gave the files to copies
+		prop("LogRateLimitIntervalUSec", usec(time.Second)),
+		prop("LogRateLimitBurst", uint32(math.MaxInt32>>4)), // the collector limits each copy by itself
+	}, started)
+	if err != nil {
+		return fmt.Errorf("start a unit: %w", err)
+	}
+	return nil
+}
