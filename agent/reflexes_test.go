@@ -4,6 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -472,4 +475,35 @@ func TestReflexesAreMutedAndReset(t *testing.T) {
 	if fired := h.fired(t, "heal"); fired.Result != "ok" {
 		t.Errorf("unmuted: %+v", fired)
 	}
+}
+
+// A rule knows the name and the labels of its host. Its webhook posts a body of its own, and the
+// event of a refusal has the receiver's answer.
+func TestReflexPostsItsOwnBody(t *testing.T) {
+	bodies := make(chan string, 1)
+	chat := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		bodies <- r.Header.Get("Content-Type") + " " + string(body)
+		http.Error(w, "channel_not_found", http.StatusNotFound)
+	}))
+	defer chat.Close()
+	h := startHost(t, "h1", func(c *Config) { c.Labels = map[string]string{"role": "db", "rack": "7,8"} })
+	h.init(t)
+	tell := []intent.Action{{Op: "webhook", Target: chat.URL, Args: map[string]string{"text": "\"${reflex.name}\" on ${host.name}:\n${reflex.facts}"}}}
+	h.declare(t,
+		intent.Reflex{Name: "other", When: "host.labels['role'] == 'web' || host.labels['zone'] != '' || host.name == 'h2'", Act: tell},
+		intent.Reflex{Name: "mine", When: "host.labels['rack'] == '7,8' && host.name == 'h1'", Act: tell})
+	h.fired(t, "mine")
+	want := `application/json {"text":"\"mine\" on h1:\nhost.labels = \"rack=7,,8,role=db\", host.name = \"h1\""}`
+	if got := <-bodies; got != want {
+		t.Errorf("posted %s, want %s", got, want)
+	}
+	await(t, 20*time.Second, "the event of the refusal", func() error {
+		var all string
+		err := h.Stream(t.Context(), "/v1/local/events", nil, func(line []byte) bool { all += string(line); return true })
+		if err == nil && (!strings.Contains(all, `404 Not Found: \"channel_not_found\"`) || strings.Contains(all, `"rule":"other"`)) {
+			err = errors.New(all)
+		}
+		return err
+	})
 }

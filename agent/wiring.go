@@ -79,7 +79,7 @@ func (m *member) openWork() error {
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Logger: m.log,
-		AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses,
+		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			notify.Send(m.reportNow)

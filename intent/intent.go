@@ -104,6 +104,9 @@ type Restart struct {
 	Limit      int      `json:"limit,omitempty"`       // restarts within Window before an event reports needs_human; default 5
 	Window     Duration `json:"window,omitempty"`      // default 10m
 	BackoffMax Duration `json:"backoff_max,omitempty"` // default 60s
+	// Never makes a job start at most once in each run: it is not tried again after a failure, a reboot or the
+	// loss of its host. HCL writes it limit = 0.
+	Never bool `json:"never,omitempty"`
 }
 
 // The update strategies and the reactions to a failed one.

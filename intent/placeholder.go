@@ -45,6 +45,10 @@ func Placeholders(s string) ([]string, error) {
 // Expand replaces each placeholder in s by the result of value for its name. Results are
 // not expanded again.
 func Expand(s string, value func(name string) (string, error)) (string, error) {
+	return expand(s, CheckPlaceholder, value)
+}
+
+func expand(s string, check func(name string) error, value func(name string) (string, error)) (string, error) {
 	var out strings.Builder
 	for {
 		head, rest, found := strings.Cut(s, "${")
@@ -61,7 +65,7 @@ func Expand(s string, value func(name string) (string, error)) (string, error) {
 		if !closed {
 			return "", fmt.Errorf("the placeholder %s has no closing }", quote("${"+rest))
 		}
-		if err := CheckPlaceholder(name); err != nil {
+		if err := check(name); err != nil {
 			return "", err
 		}
 		v, err := value(name)

@@ -50,6 +50,13 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
+// ParseDuration reads a duration as Duration.UnmarshalText does.
+func ParseDuration(s string) (time.Duration, error) {
+	var d Duration
+	err := d.UnmarshalText([]byte(s))
+	return d.Std(), err
+}
+
 var durationPart = regexp.MustCompile(`([0-9.]+)\s*([a-z]+)\s*`)
 
 // inGoUnits rewrites one number and its unit. Days are repeated hours, so that

@@ -182,6 +182,9 @@ func (p Place) check(f field) {
 // checkLife validates how an app is kept, changed and stopped.
 func (a App) checkLife(f field) {
 	f.at("restart.limit").count(a.Restart.Limit, 1, 10000)
+	if a.Restart.Never && !a.Once && a.Schedule == "" {
+		f.at("restart.limit").fail("0 is for jobs, and a service is always restarted; add once = true, or write at least 1")
+	}
 	f.at("restart.window").span(a.Restart.Window)
 	f.at("restart.backoff_max").span(a.Restart.BackoffMax)
 	f.at("update.strategy").word(a.Update.Strategy, StrategyRolling, StrategyBlueGreen)

@@ -2,6 +2,7 @@ package intent
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -89,7 +90,11 @@ func (a Action) check(f field) {
 	}
 	for _, k := range sortedKeys(a.Args) {
 		args.text(k, MaxName)
-		args.text(a.Args[k], MaxText)
+		if a.Op == "webhook" {
+			args.text(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a message has lines and placeholders
+		} else {
+			args.text(a.Args[k], MaxText)
+		}
 	}
 	switch a.Op {
 	case "signal":
@@ -97,6 +102,8 @@ func (a Action) check(f field) {
 	case "webhook":
 		_, err := a.Webhook()
 		f.at("target").failIf(err)
+		_, err = a.Body(nil)
+		args.failIf(err)
 	case "run":
 		_, err := a.Hook()
 		f.failIf(err)

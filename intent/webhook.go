@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"slices"
+	"strings"
 )
 
 // Webhook reads a webhook action: where an event is sent to. That is over https,
 // or over http to the host itself.
 func (a Action) Webhook() (*url.URL, error) {
-	if err := a.known(); err != nil {
-		return nil, err
-	}
 	u, err := url.Parse(a.Target)
 	switch {
 	case err != nil || u.Host == "" || u.Opaque != "":
@@ -29,4 +28,39 @@ func (a Action) Webhook() (*url.URL, error) {
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && addr.IsLoopback()
+}
+
+// The placeholders in the body of a webhook, besides PlaceholderHostName.
+const (
+	PlaceholderReflexName   = "reflex.name"
+	PlaceholderReflexTarget = "reflex.target" // such as copy:web/2, or host
+	PlaceholderReflexFacts  = "reflex.facts"  // the values that the condition read
+	PlaceholderReflexResult = "reflex.result" // of the action before the webhook: ok, or the error
+)
+
+// CheckBodyPlaceholder is CheckPlaceholder for the body of a webhook.
+func CheckBodyPlaceholder(name string) error {
+	names := []string{PlaceholderHostName, PlaceholderReflexName, PlaceholderReflexTarget, PlaceholderReflexFacts, PlaceholderReflexResult}
+	if slices.Contains(names, name) {
+		return nil
+	}
+	return fmt.Errorf("unknown placeholder %s: the body of a webhook has ${%s}", quote("${"+name+"}"), strings.Join(names, "}, ${"))
+}
+
+// Body returns the fields of the JSON object that a webhook action posts: its Args, with each
+// placeholder replaced by its entry in values. Without Args it is empty, and the event is posted.
+func (a Action) Body(values map[string]string) (map[string]string, error) {
+	body := map[string]string{}
+	for _, k := range sortedKeys(a.Args) {
+		var err error
+		if body[k], err = expand(a.Args[k], CheckBodyPlaceholder, func(name string) (string, error) { return values[name], nil }); err != nil {
+			return nil, err
+		}
+	}
+	return body, nil
+}
+
+// HasBody reports whether r has a webhook with a body of its own.
+func (r Reflex) HasBody() bool {
+	return slices.ContainsFunc(r.Act, func(a Action) bool { return a.Op == "webhook" && len(a.Args) > 0 })
 }

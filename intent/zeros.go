@@ -43,6 +43,8 @@ func (f field) zeros(key string, written, filled any) {
 		case key == "schedule" && (written == nil || written == ""):
 			f.fail("is empty; write when the job runs, as in \"0 3 * * *\", or leave it out")
 		case !isZero(written):
+		case isNumber && key == "limit":
+			f.fail("zero means the default, %v; for a job that is never tried again write \"never\": true", filled)
 		case isNumber && filled != nil && !isZero(filled):
 			f.fail("zero means the default, %v; write at least 1, or leave it out", filled)
 		case filled != nil && !isZero(filled), key == "delay", key == "after_timeout": // these two are filled on use

@@ -205,3 +205,6 @@ func (e Exit) Facts(to []Fact) []Fact {
 		Fact{ExitCount, t, Int(e.Count), e.At, e.Cause},
 	)
 }
+
+// Labels returns the value of HostLabels for a host's labels.
+func Labels(labels map[string]string) Value { return Text(expr.JoinLabels(labels)) }

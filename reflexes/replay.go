@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // ReplayOptions say how a story is played.
@@ -241,21 +243,21 @@ func (p *player) do(m Moment) error {
 // count applies a moment that has a number or a duration as argument.
 func (p *player) count(now Boot, m Moment) error {
 	n := len(m.Args)
-	d, err := time.ParseDuration(m.Args[n-1])
+	d, err := intent.ParseDuration(m.Args[n-1])
 	switch m.Do {
 	case "others":
 		p.others[m.Args[0]], err = strconv.Atoi(m.Args[1])
 	case "lend":
 		var tokens int
 		if tokens, err = strconv.Atoi(m.Args[0]); err == nil && d == 0 {
-			d, err = time.ParseDuration(m.Args[2])
+			d, err = intent.ParseDuration(m.Args[2])
 		}
 		p.leader.lend(tokens, p.now+d)
 	default:
 		var t Target
 		if n == 3 {
 			if t, err = ParseTarget(m.Args[0]); err == nil {
-				d, err = time.ParseDuration(m.Args[2])
+				d, err = intent.ParseDuration(m.Args[2])
 			}
 		}
 		p.engine.Mute(now, "", t, now+d, m.Do == "deploying")

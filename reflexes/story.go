@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Moment is one line of a story, the script that Replay plays. It holds facts, or an
@@ -112,7 +114,7 @@ func fields(line string) []string {
 
 func parseLine(words []string, exits map[string]int64) ([]Moment, error) {
 	from, to, repeated := strings.Cut(words[0], "..")
-	at, err := time.ParseDuration(from)
+	at, err := intent.ParseDuration(from)
 	if err != nil || at < 0 {
 		return nil, fmt.Errorf("%q is not a time such as 1.5s", words[0])
 	}
@@ -122,8 +124,8 @@ func parseLine(words []string, exits map[string]int64) ([]Moment, error) {
 		if len(rest) < 2 || rest[0] != "every" {
 			return nil, fmt.Errorf("want %s every 500ms, followed by a fact or an event", words[0])
 		}
-		end, err1 := time.ParseDuration(to)
-		step, err2 := time.ParseDuration(rest[1])
+		end, err1 := intent.ParseDuration(to)
+		step, err2 := intent.ParseDuration(rest[1])
 		if err1 != nil || err2 != nil || step <= 0 || end < at || (end-at)/step > 100000 {
 			return nil, fmt.Errorf("%s every %s is not a series of at most 100000 times", words[0], rest[1])
 		}
@@ -192,7 +194,7 @@ func parseExit(at Boot, words []string, exits map[string]int64) (Moment, error) 
 		case "code":
 			e.Code, err = strconv.ParseInt(arg, 10, 64)
 		case "ran":
-			e.Ran, err = time.ParseDuration(arg)
+			e.Ran, err = intent.ParseDuration(arg)
 		case "by":
 			e.Cause, err = parseCause(words[i:])
 			i = len(words)

@@ -9,6 +9,8 @@ import (
 // The variables. The table below describes each.
 const (
 	_ VarID = iota
+	HostName
+	HostLabels
 	HostCPUBusy
 	HostCPUCount
 	HostLoad
@@ -101,6 +103,10 @@ const (
 
 // table is shared by the condition compiler, the documentation and the senses. It is read-only.
 var table = [...]Var{
+	HostName: {Name: "host.name", Type: expr.StringType, Scope: ScopeHost, Source: "agent",
+		Doc: "the name of this host"},
+	HostLabels: {Name: expr.HostLabels, Type: expr.StringType, Scope: ScopeHost, Source: "agent",
+		Doc: "its labels, as in role=db,zone=a; `host.labels['zone']` is the value of one, empty if the host lacks it"},
 	HostCPUBusy: {Name: "host.cpu.busy_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeHost, Source: "/proc/stat", MaxAge: 5 * time.Second,
 		Doc: "share of all cores that was busy in the last second"},
 	HostCPUCount: {Name: "host.cpu.count", Type: expr.IntType, Unit: "cores", Scope: ScopeHost, Source: "/proc/stat",

@@ -22,6 +22,9 @@ type Memory struct {
 	Why        string      // why the copy does not run
 	Held       bool        // it has ended, and a hard freeze keeps it from being restarted
 	Completed  uint64      // the last generation that ran to completion; 0: none
+	// Begun is the last generation of a job without retries that may have started. The caller saves it
+	// before the start, and it outlives a reboot. Supervisor.Memory leaves it 0.
+	Begun uint64
 }
 
 // Memory returns the state to save.
@@ -60,6 +63,12 @@ func (m Memory) same(o Memory) bool {
 func (s *Supervisor) recall(now time.Time, out *Output) {
 	m := s.recalled
 	s.recalled = Memory{}
+	if m.Begun == s.generation && m.Begun != 0 && s.inst == nil && !s.hasCompleted() && (m.Generation != s.generation || !m.GaveUp && !m.Up) {
+		s.gaveUp, s.failure = true, failure{state: StateFailed, bad: true}
+		s.why = "its host or agent went down during the run, and restart.limit = 0 allows no other try"
+		s.needsHuman(now, out)
+		return
+	}
 	if m.Generation != s.generation {
 		return
 	}

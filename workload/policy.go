@@ -25,7 +25,7 @@ const (
 type Policy struct {
 	Once       bool          // it runs to completion: an end with code 0 is final, and so is being over the limit
 	Timeout    time.Duration // of a job: the longest time of one instance; 0: no limit
-	Limit      int           // restarts within Window before needs_human; for a job, in total
+	Limit      int           // restarts within Window before needs_human; for a job, in total, and may be 0
 	Window     time.Duration //
 	BackoffMax time.Duration // longest wait between restarts, and the wait of a copy over its limit
 	Stable     time.Duration // being ready for this long resets the back-off
@@ -67,6 +67,9 @@ func PolicyOf(app intent.App) (Policy, error) {
 		Stable:     DefaultStable,
 		Settle:     DefaultSettle,
 		Stop:       StopRule{Signal: signal, Grace: cmp.Or(app.Stop.Grace.Std(), 10*time.Second)},
+	}
+	if app.Restart.Never {
+		p.Limit = 0
 	}
 	for _, c := range Probes(app) {
 		p.Checks = append(p.Checks, CheckPolicy{

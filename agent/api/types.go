@@ -68,16 +68,18 @@ type MeshSet struct {
 
 // Frozen describes a freeze of automatic actions: its epoch and its scope.
 type Frozen struct {
-	Epoch uint64   `json:"epoch"`
-	Hard  bool     `json:"hard"`
-	Apps  []string `json:"apps"`
+	Epoch uint64    `json:"epoch"`
+	Hard  bool      `json:"hard"`
+	Apps  []string  `json:"apps"`
+	Until time.Time `json:"until,omitzero"` // when the leader thaws; zero: only on request
 }
 
 // FreezeRequest is the body of POST /v1/freeze. Without Apps it freezes everything. Hard
 // also freezes restarts in place.
 type FreezeRequest struct {
-	Apps []string `json:"apps,omitempty"`
-	Hard bool     `json:"hard,omitempty"`
+	Apps []string        `json:"apps,omitempty"`
+	Hard bool            `json:"hard,omitempty"`
+	For  intent.Duration `json:"for,omitempty"` // the leader thaws after this time; 0: never
 }
 
 // ThawRequest is the body of POST /v1/thaw. It carries the asking host's freeze records,

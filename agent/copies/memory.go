@@ -23,12 +23,13 @@ type memory struct {
 	// A job's completed generation has a second file, so that the loss of either file does
 	// not run the job again.
 	donePath string
-	done     uint64 // in that file
+	done     doneFile // in that file
 }
 
 // doneFile is the second record of a job's completed generation.
 type doneFile struct {
 	Completed uint64 `json:"completed"`
+	Begun     uint64 `json:"begun,omitempty"` // see workload.Memory
 }
 
 // memoryFile is a workload.Memory on disk. Its times are milliseconds on the boot clock,
@@ -63,15 +64,15 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 	var f memoryFile
 	var done doneFile
 	err := errors.Join(durable.Read(m.path, fileFormat, &f), durable.Read(m.donePath, fileFormat, &done))
-	m.done, f.Completed = done.Completed, max(f.Completed, done.Completed)
+	m.done, f.Completed = done, max(f.Completed, done.Completed)
 	boot, up := m.clock()
 	if boot == "" || boot != f.Boot {
-		return workload.Memory{Completed: f.Completed}, err
+		return workload.Memory{Completed: f.Completed, Begun: done.Begun}, err
 	}
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.Memory{
 		Generation: f.Generation, Up: f.Up, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
-		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed,
+		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun,
 	}
 	for _, ms := range f.RestartsMS {
 		out.Restarts = append(out.Restarts, at(ms))
@@ -88,13 +89,22 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 // save writes mem if it has changed. A new completed generation is flushed, so that a job
 // does not run again after a power loss. The back-off is not flushed.
 func (m *memory) save(now time.Time, mem workload.Memory) error {
-	if err := m.saveState(now, mem); err != nil || mem.Completed == m.done {
+	if err := m.saveState(now, mem); err != nil || mem.Completed == m.done.Completed {
 		return err
 	}
-	if err := writeFile(m.donePath, doneFile{mem.Completed}); err != nil {
+	return m.saveDone(doneFile{Completed: mem.Completed, Begun: m.done.Begun})
+}
+
+// begin records durably that a generation is about to start.
+func (m *memory) begin(generation uint64) error {
+	return m.saveDone(doneFile{Completed: m.done.Completed, Begun: generation})
+}
+
+func (m *memory) saveDone(done doneFile) error {
+	if err := writeFile(m.donePath, done); err != nil {
 		return err
 	}
-	m.done = mem.Completed
+	m.done = done
 	return nil
 }
 
@@ -131,7 +141,7 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 
 // forget removes the saved state.
 func (m *memory) forget() error {
-	m.last, m.done = workload.Memory{}, 0
+	m.last, m.done = workload.Memory{}, doneFile{}
 	return errors.Join(os.RemoveAll(m.donePath), os.RemoveAll(m.path))
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
 func once(a *topology.Assignment) { a.Spec.Once = true }
@@ -131,5 +132,29 @@ func TestADamagedMemoryIsForgotten(t *testing.T) {
 		if rep := r.report(copyOf("web", 0)); rep.State != topology.CopyRunning {
 			t.Fatalf("%+v", rep)
 		}
+	})
+}
+
+// A job with restart.limit = 0 starts once in a run, whether it fails or its host goes down.
+func TestJobWithoutRetriesStartsOnce(t *testing.T) {
+	never := func(a *topology.Assignment) { a.Spec.Once, a.Spec.Restart.Never = true, true }
+	bubble(t, func(t *testing.T, r *rig) {
+		job := copyOf("job", 0)
+		check := func(generation uint64, starts int, why string) {
+			t.Helper()
+			r.set(assign("job", 0, generation, never))
+			pass(time.Hour)
+			if rep := r.report(job); rep.State != topology.CopyFailed || !rep.Failed || r.startsOf(job) != starts || !strings.Contains(rep.Why, why) {
+				t.Fatalf("%+v after %d starts, want %d and %q", rep, r.startsOf(job), starts, why)
+			}
+		}
+		r.set(assign("job", 0, 7, never))
+		r.host.Exit(job, 3)
+		check(7, 1, "exit 3")
+		r.set(assign("job", 0, 9, never))
+		r.kill()
+		r.host, r.bootID = workloadtest.NewHost("h1"), "boot-2"
+		r.boot()
+		check(9, 0, "allows no other try")
 	})
 }

@@ -34,6 +34,11 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		token := spec.Lease.Token
 		spec.Renewed = func() time.Duration { return r.lease.renewed(token) }
 	}
+	if r.order.app.Restart.Never {
+		if err := r.memory.begin(spec.Generation); err != nil {
+			return workload.StartFailed{Kind: workload.FailedWaiting, Why: "record the start of a job that must not run twice: " + err.Error()}
+		}
+	}
 	h, err := r.m.cfg.Driver.Start(ctx, spec, a.N)
 	if err != nil {
 		r.lease.track(nil)

@@ -300,7 +300,7 @@ func TestSetsAgree(t *testing.T) {
 				if rnd.IntN(2) == 0 {
 					some = []string{apps[rnd.IntN(3)]}
 				}
-				s, err := sign(ids[i], sets[i].next(some, rnd.IntN(4) == 0))
+				s, err := sign(ids[i], sets[i].next(some, rnd.IntN(4) == 0, rnd.Int64N(3)))
 				if err != nil {
 					t.Fatal(err)
 				}

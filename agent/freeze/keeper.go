@@ -135,9 +135,15 @@ func (k *Keeper) Changed() <-chan struct{} {
 // return the freeze is on disk and shown; other hosts learn of it in about a second. If the
 // disk refuses the write, the freeze still holds and the error says so.
 func (k *Keeper) Freeze(apps []string, hard bool) (*View, error) {
+	return k.FreezeUntil(apps, hard, 0)
+}
+
+// FreezeUntil is Freeze with a Unix time from which the leader may thaw; 0: never. It never
+// shortens an earlier freeze.
+func (k *Keeper) FreezeUntil(apps []string, hard bool, until int64) (*View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r, err := sign(k.cfg.Identity, k.set.next(apps, hard))
+	r, err := sign(k.cfg.Identity, k.set.next(apps, hard, until))
 	if err != nil {
 		return nil, fmt.Errorf("freeze: %w", err)
 	}

@@ -29,6 +29,8 @@ type Record struct {
 	Hard  bool     `cbor:"3,keyasint,omitempty"`
 	Apps  []string `cbor:"4,keyasint,omitempty"` // sorted; none: everything
 	By    string   `cbor:"5,keyasint,omitempty"` // the host that froze, or at which the thaw was asked for
+	// Until is the Unix time from which the leader may thaw a freeze; 0: never. Earlier releases ignore it.
+	Until int64 `cbor:"6,keyasint,omitempty"`
 }
 
 // Signed is a record with the signature of the host that froze, or for a thaw of
@@ -105,7 +107,7 @@ func open(id *trust.Identity, b []byte) (*Signed, error) {
 		return nil, fmt.Errorf("read freeze: %w", err)
 	}
 	r := s.Record
-	if r.Epoch == 0 || r.Epoch >= maxEpoch || !slices.IsSorted(r.Apps) || slices.Contains(r.Apps, "") {
+	if r.Epoch == 0 || r.Epoch >= maxEpoch || r.Until < 0 || !slices.IsSorted(r.Apps) || slices.Contains(r.Apps, "") {
 		return nil, errors.New("read freeze: invalid fields")
 	}
 	if r.Thaw {

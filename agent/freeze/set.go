@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"maps"
+	"math"
 	"slices"
+	"time"
 )
 
 // maxOfHost is how many freezes of one host are kept that do not cover each
@@ -67,7 +69,7 @@ func (s *Signed) order(o *Signed) int {
 		return len(r.Apps)
 	}
 	return cmp.Or(
-		cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(b2i(a.Hard), b2i(b.Hard)), cmp.Compare(wide(a), wide(b)),
+		cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(b2i(a.Hard), b2i(b.Hard)), cmp.Compare(wide(a), wide(b)), cmp.Compare(a.end(), b.end()),
 		slices.Compare(a.Apps, b.Apps), cmp.Compare(a.By, b.By), bytes.Compare(s.body, o.body),
 	)
 }
@@ -79,9 +81,12 @@ func b2i(b bool) int {
 	return 0
 }
 
+// end is Until, with a freeze that has none as the latest.
+func (r Record) end() int64 { return cmp.Or(r.Until, math.MaxInt64) }
+
 // covers reports whether r makes o redundant.
 func (r Record) covers(o Record) bool {
-	if r.Epoch < o.Epoch || o.Hard && !r.Hard {
+	if r.Epoch < o.Epoch || o.Hard && !r.Hard || r.end() < o.end() {
 		return false
 	}
 	return len(r.Apps) == 0 || len(o.Apps) > 0 && !slices.ContainsFunc(o.Apps, func(a string) bool { return !slices.Contains(r.Apps, a) })
@@ -105,11 +110,14 @@ func (s set) all() []*Signed {
 
 // next returns a freeze of apps, or of everything if apps is empty, that also covers all
 // current freezes.
-func (s set) next(apps []string, hard bool) Record {
-	r := Record{Epoch: s.epoch() + 1, Hard: hard, Apps: slices.Clone(apps)}
+func (s set) next(apps []string, hard bool, until int64) Record {
+	r := Record{Epoch: s.epoch() + 1, Hard: hard, Apps: slices.Clone(apps), Until: until}
 	all := len(apps) == 0
 	for _, f := range s.freezes {
 		r.Hard = r.Hard || f.Record.Hard
+		if f.Record.end() > r.end() {
+			r.Until = f.Record.Until
+		}
 		all = all || len(f.Record.Apps) == 0
 		r.Apps = append(r.Apps, f.Record.Apps...)
 	}
@@ -125,6 +133,7 @@ type View struct {
 	Epoch  uint64          // the highest of the current freezes; 0: nothing is frozen
 	Thawed uint64          // epoch of the last thaw
 	By     string          // the host of the last freeze or thaw
+	Until  time.Time       // when the last of the current freezes ends; zero: one has no end
 	whole  bool            // everything is frozen
 	hard   bool            // with whole: restarts in place too
 	apps   map[string]bool // the frozen apps; true: restarts in place too
@@ -135,8 +144,10 @@ func (s set) view() *View {
 	if s.thaw != nil {
 		v.Thawed, v.By = s.thaw.Record.Epoch, s.thaw.Record.By
 	}
+	var end int64
 	for i := len(s.freezes) - 1; i >= 0; i-- {
 		r := s.freezes[i].Record
+		end = max(end, r.end())
 		v.Epoch, v.By = r.Epoch, r.By // rising
 		if len(r.Apps) == 0 {
 			v.whole, v.hard = true, v.hard || r.Hard
@@ -144,6 +155,9 @@ func (s set) view() *View {
 		for _, a := range r.Apps {
 			v.apps[a] = v.apps[a] || r.Hard
 		}
+	}
+	if end > 0 && end < math.MaxInt64 {
+		v.Until = time.Unix(end, 0)
 	}
 	return v
 }

@@ -212,6 +212,9 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.publisher.members(members, state)
 	frozen := l.cfg.Freeze.View()
 	obs := l.observe(state, members, frozen, now)
+	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
+		l.thawExpired(ctx, node, state, frozen)
+	}
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
@@ -239,6 +242,18 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 		again = min(again, d.Wake)
 	}
 	return again
+}
+
+// thawExpired commits the thaw of freezes whose time is over. The next step publishes it.
+func (l *Leader) thawExpired(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
+	if state.Thawed().Epoch > frozen.Epoch {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if _, err := node.Apply(ctx, topology.Command{Thaw: &topology.Thaw{Epoch: frozen.Epoch + 1, By: l.cfg.Mesh.Self.Name}}); err != nil {
+		l.log.Warn("thaw a freeze whose time is over", "error", err)
+	}
 }
 
 // errFreezeChanged aborts a decision that was made before the freeze changed.

@@ -50,6 +50,7 @@ type Config struct {
 	AddressesChanged func()
 	Logger           *slog.Logger
 
+	Labels   map[string]string // of this host
 	AllowRun bool              // whether hooks and senses may run commands
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
@@ -153,7 +154,7 @@ func (r *Runtime) openSenses(cfg *Config) error {
 		watched: watched, assignments: cfg.Assignments, loop: r.loop,
 	}
 	list = append(list, r.copySense,
-		&meshSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router},
+		&meshSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
 		&peerSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
 	r.rules.set, err = senses.New(senses.Config{Senses: list, Now: self.Uptime, Logger: cfg.Logger})
 	return err

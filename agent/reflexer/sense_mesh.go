@@ -13,13 +13,14 @@ import (
 // meshEvery is how often the mesh is sampled, besides each change in gossip.
 const meshEvery = time.Second
 
-// meshSense emits this host's view of the mesh: peers from gossip, and the leader from Raft or
-// the leader hint.
+// meshSense emits this host's name and labels, and its view of the mesh: peers from gossip, and the
+// leader from Raft or the leader hint.
 type meshSense struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
 	raft   *mesh.RaftSlot
 	router *mesh.Router
+	labels map[string]string
 }
 
 // Name implements senses.Sense.
@@ -28,6 +29,7 @@ func (s *meshSense) Name() string { return "mesh" }
 // Vars implements senses.Sense.
 func (s *meshSense) Vars() []reflexes.VarID {
 	return []reflexes.VarID{
+		reflexes.HostName, reflexes.HostLabels,
 		reflexes.PeersAlive, reflexes.PeersFailed, reflexes.PeersSick, reflexes.PeerState, reflexes.PeerFailures,
 		reflexes.LeaderKnown, reflexes.LeaderSelf, reflexes.LeaderSilent, reflexes.LeaderChanges,
 	}
@@ -36,6 +38,10 @@ func (s *meshSense) Vars() []reflexes.VarID {
 // Run implements senses.Sense.
 func (s *meshSense) Run(ctx context.Context, emit senses.Emit) error {
 	look := meshFacts{self: s.self.Name, known: map[meshFact]reflexes.Value{}, peers: map[string]peerSeen{}}
+	emit([]reflexes.Fact{
+		{Var: reflexes.HostName, Target: reflexes.Host(), Value: reflexes.Text(s.self.Name), At: s.self.Uptime()},
+		{Var: reflexes.HostLabels, Target: reflexes.Host(), Value: reflexes.Labels(s.labels), At: s.self.Uptime()},
+	})
 	tick := time.NewTicker(meshEvery)
 	defer tick.Stop()
 	for {

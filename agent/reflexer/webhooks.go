@@ -7,13 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -23,6 +28,7 @@ const (
 	webhookPause  = time.Second      // before the second try; four times as long before the next
 	webhooksWait  = 64               // queue length; further webhooks are dropped
 	webhooksAtOne = 4                // concurrent deliveries
+	answerBytes   = 200              // of the body of a refusal, for the event
 )
 
 // errRedirect is returned for an answer that redirects.
@@ -43,6 +49,7 @@ type webhook struct {
 	rule, target string // that the event is about
 	id, chain    string // of the event
 	body         []byte
+	own          bool // body is the rule's own JSON, not the event
 }
 
 // newWebhooks returns a sender that calls failed for each undelivered event.
@@ -64,9 +71,9 @@ func (w *webhooks) post(e events.Event, t outcome) {
 		if a.Op != "webhook" {
 			continue
 		}
-		h := webhook{url: a.Target, rule: t.Rule, target: t.Target.String(), id: e.ID, chain: e.Chain}
+		h := webhook{url: a.Target, rule: t.Rule, target: t.Target.String(), id: e.ID, chain: e.Chain, own: len(a.Args) > 0}
 		var err error
-		if h.body, err = json.Marshal(e); err == nil {
+		if h.body, err = bodyOf(a, e); err == nil {
 			select {
 			case w.queue <- h:
 				continue
@@ -76,6 +83,29 @@ func (w *webhooks) post(e events.Event, t outcome) {
 		}
 		w.failed(h, err)
 	}
+}
+
+// bodyOf returns what a webhook posts for the event of a firing.
+func bodyOf(a intent.Action, e events.Event) ([]byte, error) {
+	if len(a.Args) == 0 {
+		return json.Marshal(e)
+	}
+	var fired events.ReflexFired
+	if err := json.Unmarshal(e.Data, &fired); err != nil {
+		return nil, err
+	}
+	var facts []string
+	for _, name := range slices.Sorted(maps.Keys(fired.Facts)) {
+		facts = append(facts, name+" = "+string(fired.Facts[name]))
+	}
+	body, err := a.Body(map[string]string{
+		intent.PlaceholderHostName: e.Host(), intent.PlaceholderReflexName: fired.Rule, intent.PlaceholderReflexTarget: fired.Target,
+		intent.PlaceholderReflexFacts: strings.Join(facts, ", "), intent.PlaceholderReflexResult: fired.Result,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(body)
 }
 
 // run delivers queued events until ctx ends.
@@ -128,6 +158,9 @@ func (w *webhooks) try(ctx context.Context, h webhook) (again bool, err error) {
 		return false, err
 	}
 	req.Header.Set("Content-Type", "application/cloudevents+json; charset=utf-8")
+	if h.own {
+		req.Header.Set("Content-Type", "application/json")
+	}
 	req.Header.Set("User-Agent", "ganglion")
 	req.Header.Set("Idempotency-Key", h.id)
 	resp, err := w.send(req)
@@ -138,13 +171,16 @@ func (w *webhooks) try(ctx context.Context, h webhook) (again bool, err error) {
 		return true, err
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, 4<<10) // the body is ignored
+	answer := resp.Status
+	if text, _ := io.ReadAll(io.LimitReader(resp.Body, answerBytes)); len(bytes.TrimSpace(text)) > 0 { // a cut body still explains
+		answer += ": " + strconv.Quote(strings.Join(strings.Fields(string(text)), " "))
+	}
 	switch s := resp.StatusCode; s / 100 {
 	case 2:
 		return false, nil
 	case 3:
 		return false, errRedirect
 	default:
-		return s >= 500 || s == http.StatusRequestTimeout || s == http.StatusTooManyRequests, fmt.Errorf("it answers %s", resp.Status)
+		return s >= 500 || s == http.StatusRequestTimeout || s == http.StatusTooManyRequests, fmt.Errorf("it answers %s", answer)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
@@ -47,7 +48,7 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 	}
 	out.follow = q.Get("follow") == "true"
 	if s := q.Get("since"); s != "" {
-		d, err := time.ParseDuration(s)
+		d, err := intent.ParseDuration(s)
 		if err != nil || d < 0 {
 			return out, api.Errorf(api.CodeInvalid, "since %q: want a duration such as 10m or 24h", clip.Text(s))
 		}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
@@ -27,7 +28,7 @@ func frozenView(v *freeze.View) *api.Frozen {
 	if !v.Frozen() {
 		return nil
 	}
-	return &api.Frozen{Epoch: v.Epoch, Hard: v.Hard(), Apps: append([]string{}, v.Apps()...)}
+	return &api.Frozen{Epoch: v.Epoch, Hard: v.Hard(), Apps: append([]string{}, v.Apps()...), Until: v.Until.UTC()}
 }
 
 // postFreeze freezes the mesh from this host, with no leader.
@@ -49,7 +50,14 @@ func (s *freezeAPI) postFreeze(_ *http.Request, body []byte) (any, error) {
 		}
 	}
 	slices.Sort(req.Apps)
-	if _, err := s.freeze.Freeze(slices.Compact(req.Apps), req.Hard); err != nil {
+	var until int64
+	switch {
+	case req.For < 0 || req.For > intent.MaxSpan:
+		return nil, api.Errorf(api.CodeInvalid, "freeze for %s: want at most %s; nothing was frozen", req.For, intent.MaxSpan)
+	case req.For > 0:
+		until = time.Now().Add(req.For.Std()).Unix() + 1
+	}
+	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until); err != nil {
 		return nil, err
 	}
 	return s.getLocalFreeze(nil, nil)

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -51,7 +52,7 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 		}
 	}
 	if since := q.Get("since"); since != "" {
-		d, err := time.ParseDuration(since)
+		d, err := intent.ParseDuration(since)
 		if err != nil || d <= 0 {
 			return opt, api.Errorf(api.CodeInvalid, "since %q: want a duration such as 10m or 24h", clip.Text(since))
 		}

@@ -47,7 +47,7 @@ beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.`,
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "with --prune: do not ask before data is removed; scripts need it to remove apps with volumes")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
+	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args[0]) }
 	return cmd

@@ -74,7 +74,7 @@ func controlCommand(c *cli, verb string) *cobra.Command {
 	cmd := &cobra.Command{Use: verb + " APP[/COPY]", Short: short, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
+	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := parseTarget(verb, args[0])
 		if err != nil {
@@ -247,7 +247,7 @@ func deleteCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "delete APP | reflex/NAME | sense/NAME", Short: "Remove an intent; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
+	durationFlag(cmd, &timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app := args[0]
 		if name, ok := strings.CutPrefix(app, "reflex/"); ok {

@@ -40,8 +40,8 @@ func drainCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&d.yes, "yes", false, "do not ask: stop the copies that no other host takes")
 	cmd.Flags().BoolVar(&d.data, "move-data", false, "move copies that stay with their data, and the data, to other hosts")
 	cmd.Flags().BoolVar(&d.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&d.timeout, "timeout", 10*time.Minute, "how long to wait until the host is empty")
-	cmd.Flags().DurationVar(&d.timeout, "deadline", 10*time.Minute, "the same as --timeout")
+	durationFlag(cmd, &d.timeout, "timeout", 10*time.Minute, "how long to wait until the host is empty")
+	durationFlag(cmd, &d.timeout, "deadline", 10*time.Minute, "the same as --timeout")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d.host = args[0]
 		if err := checkName("drain", d.host); err != nil {

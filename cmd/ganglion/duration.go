@@ -4,11 +4,19 @@ import (
 	"errors"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // longDuration is the value of a duration flag that also takes days, as in 1d or 2d12h.
 type longDuration time.Duration
+
+// durationFlag gives a command a longDuration flag.
+func durationFlag(cmd *cobra.Command, into *time.Duration, name string, usual time.Duration, help string) {
+	*into = usual
+	cmd.Flags().Var((*longDuration)(into), name, help)
+}
 
 // Set implements pflag.Value.
 func (d *longDuration) Set(s string) error {

@@ -14,7 +14,7 @@ import (
 func freezeCommand(c *cli) *cobra.Command {
 	var req api.FreezeRequest
 	cmd := &cobra.Command{
-		Use: "freeze [--app A] [--hard]", Short: "Stop all automatic action, of the mesh or of apps, with no leader", Args: args(cobra.NoArgs),
+		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps, with no leader", Args: args(cobra.NoArgs),
 		Long: `Stop all automatic action: rollouts, drains and balancing pause between steps,
 the copies of lost hosts stay where they are, schedules begin no run, a copy that
 is unhealthy is left alone. A copy that has ended is restarted where it is, unless
@@ -22,12 +22,13 @@ is unhealthy is left alone. A copy that has ended is restarted where it is, unle
 something new, stop, start, restart, drain.
 
 It needs no leader and no quorum: it applies on this host when the command returns,
-and on every host it can reach within a second or two. Only ganglion thaw ends
-it, and that needs both. Where nothing else works: touch freeze in the data_dir
+and on every host it can reach within a second or two. ganglion thaw ends it,
+or the leader after --for; both need a quorum. Where nothing else works: touch freeze in the data_dir
 of any host; each line of it may be --hard or the name of an app.`,
 	}
 	cmd.Flags().StringSliceVar(&req.Apps, "app", nil, "freeze only this app; may be repeated")
 	cmd.Flags().BoolVar(&req.Hard, "hard", false, "do not restart copies that have ended either")
+	cmd.Flags().Var((*longDuration)(&req.For), "for", "thaw after this time, such as 2h (default: never)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		for _, app := range req.Apps {
@@ -43,6 +44,9 @@ of any host; each line of it may be --hard or the name of an app.`,
 			return c.printJSON(st.Frozen)
 		}
 		fmt.Fprintf(c.out, "Host %s is frozen, and notifies the other hosts: %s.\n", st.Host, frozenText(st.Frozen))
+		if req.For > 0 && st.Frozen.Until.IsZero() {
+			fmt.Fprintln(c.errs, "An earlier freeze has no end, so this one holds until ganglion thaw too.")
+		}
 		return nil
 	}
 	return cmd
@@ -113,6 +117,9 @@ func frozenText(f *api.Frozen) string {
 	}
 	if f.Hard {
 		what += ", restarts in place too"
+	}
+	if !f.Until.IsZero() {
+		what += ", until " + f.Until.Local().Format(time.DateTime)
 	}
 	return fmt.Sprintf("%s (epoch %d)", what, f.Epoch)
 }

@@ -78,7 +78,7 @@ is changed, unless --to names an earlier one.`,
 	}
 	cmd.Flags().StringVar(&b.to, "to", "", "a version of ganglion history APP")
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
+	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("rollback", args[0]); err != nil {
 			return err

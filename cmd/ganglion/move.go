@@ -36,7 +36,7 @@ func moveCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
 	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the move has begun")
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
-	cmd.Flags().DurationVar(&m.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
+	durationFlag(cmd, &m.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
 	m.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := parseTarget("move", args[0])

@@ -55,7 +55,7 @@ its line. docs/reflexes/stories.md lists all that a line can say.`,
 	cmd.Flags().StringVar(&r.story, "story", "", "file with the story; - is standard input")
 	cmd.Flags().StringArrayVar(&r.facts, "fact", nil, "a line of a story; may be repeated")
 	cmd.Flags().Var((*longDuration)(&r.recorded), "recorded", "replay this host's events of copies from this far back, such as 1h")
-	cmd.Flags().DurationVar(&r.tail, "tail", 0, "how long to go on after the last moment (default: a minute more than the longest for)")
+	durationFlag(cmd, &r.tail, "tail", 0, "how long to go on after the last moment (default: a minute more than the longest for)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) }
 	return cmd
 }

@@ -29,7 +29,7 @@ func removeCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left", Long: removeLong, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&force, "force", false, "remove a host that does not answer, without proof that it is empty")
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait until it is done")
+	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait until it is done")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		host := args[0]

@@ -29,7 +29,7 @@ declared the app does not change: its next apply shows that it changes count bac
 		Args: args(cobra.ExactArgs(2)),
 	}
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
-	cmd.Flags().DurationVar(&s.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
+	durationFlag(cmd, &s.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("scale", args[0]); err != nil {
 			return err

@@ -89,6 +89,7 @@ type PutIntents struct {
 	Literal bool `json:"literal,omitempty"` // intent.LiteralOpen
 	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
 	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
+	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

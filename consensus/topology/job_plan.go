@@ -53,8 +53,8 @@ func (a *appPlan) running() *copyPlan {
 	return nil
 }
 
-// conclude records the end of the run if its host reports it. Any generation of the run
-// counts, because the copy may have ended just as it was moved or stopped.
+// conclude records the end of the run if its host reports it, or is lost and no other may try.
+// Any generation of the run counts, because the copy may have ended just as it was moved or stopped.
 func (p *jobPlanner) conclude(a *appPlan, c *copyPlan) bool {
 	r := RunRecord{App: a.Spec.Name, Of: a.Job.Run.Index, At: p.unixNow(), Host: c.Host, Why: clip(c.obs.Why)}
 	switch {
@@ -62,6 +62,8 @@ func (p *jobPlanner) conclude(a *appPlan, c *copyPlan) bool {
 		r.Outcome = RunDone
 	case c.seen && c.obs.Failed && c.obs.State == CopyFailed:
 		r.Outcome = RunFailed
+	case a.Spec.Restart.Never && a.replace && a.lost(c.host) && !a.frozen && !p.gate.blocks():
+		r.Outcome, r.Why = RunFailed, "host "+c.Host+" is lost, and restart.limit = 0 allows no other try"
 	default:
 		return false
 	}
@@ -112,6 +114,10 @@ func (p *jobPlanner) nextRun(a *appPlan) {
 	p.placements.repairPorts(a)
 	reason := c.mustLeave()
 	if c.touched || c.Leaving != "" || !c.host.fresh || !c.seen || reason == "" || p.draft.full() {
+		return
+	}
+	if a.Spec.Restart.Never || c.host.Drain != DrainNone && c.obs.working() {
+		p.draft.unplaced(c.Key(), "finishes its run on "+c.Host+" although "+reason+"; ganglion restart "+a.Spec.Name+" begins it anew elsewhere")
 		return
 	}
 	if !p.moves.leave(a, c, reason, c.Version) {
@@ -229,10 +235,15 @@ func overlapReason(a *appPlan) string {
 		return ""
 	case !c.seen || !c.host.fresh:
 		return "the one before it may still run on " + c.Host
-	case c.obs.State == CopyBackoff || c.obs.State == CopyFailed || c.obs.State == CopyPending:
+	case !c.obs.working():
 		return ""
 	}
 	return "the one before it still runs on " + c.Host
+}
+
+// working reports whether a job's copy is neither waiting for a try nor given up.
+func (o CopyObs) working() bool {
+	return o.State != CopyBackoff && o.State != CopyFailed && o.State != CopyPending
 }
 
 // runTrouble returns why a run has not succeeded yet.

@@ -381,12 +381,13 @@ func TestScheduleChangesAtOnceAndStops(t *testing.T) {
 	}
 }
 
+// A run that waits for its next try leaves a draining host.
 func TestJobLeavesADrainedHost(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.put(once("job"), once("old"))
 	w.settle()
 	w.done("old")
-	w.is("job", CopyRunning)
+	w.is("job", CopyBackoff)
 	p, _ := w.state.Placement(CopyKey{App: "job"})
 	other := map[string]string{"h1": "h2", "h2": "h1"}[p.Host]
 	for _, h := range w.hosts {
@@ -414,12 +415,50 @@ func TestJobLeavesADrainedHost(t *testing.T) {
 	}
 }
 
+// A drain waits for a job that is at work, and the status says how to end the wait.
+func TestDrainLetsAJobFinish(t *testing.T) {
+	w := newJobWorld(t, "h1", "h2")
+	w.put(once("job"))
+	w.settle()
+	w.is("job", CopyRunning)
+	p, _ := w.state.Placement(CopyKey{App: "job"})
+	w.must(Command{SetDrain: &SetDrain{Host: p.Host, Drain: DrainDraining, MayStop: true}})
+	w.settle()
+	if now, _ := w.state.Placement(p.Key()); now.Generation != p.Generation || now.Stopped || !strings.Contains(w.status("job").Copies[0].Why, "ganglion restart job") {
+		t.Fatalf("%+v: %s", now, w.status("job").Copies[0].Why)
+	}
+	w.done("job")
+	if h, _ := w.state.Host(p.Host); h.Drain != DrainDrained || w.run("job").Outcome != RunDone {
+		t.Fatalf("%s is %s after %+v", p.Host, h.Drain, w.run("job"))
+	}
+}
+
+// With restart.limit = 0 a run fails with its host, and no other host begins it again.
+func TestJobWithoutRetriesIsNotMoved(t *testing.T) {
+	w := newJobWorld(t, "h1", "h2", "h3")
+	w.put(once("job", func(a *intent.App) { a.Restart.Never = true }))
+	w.settle()
+	w.is("job", CopyPending)
+	p, _ := w.state.Placement(CopyKey{App: "job"})
+	w.must(Command{SetDrain: &SetDrain{Host: p.Host, Drain: DrainDraining}})
+	w.settle()
+	if now, _ := w.state.Placement(p.Key()); now.Generation != p.Generation {
+		t.Fatalf("a drain has moved it, though it may have begun since the last report: %+v", now)
+	}
+	w.obs[p.Host] = HostObs{ReportAge: time.Hour, DownFor: time.Hour}
+	w.settle()
+	now, placed := w.state.Placement(p.Key())
+	if r := w.run("job"); r.Outcome != RunFailed || !strings.Contains(r.Why, "is lost") || placed && now.Host != p.Host {
+		t.Fatalf("run %+v, placed %+v", r, now)
+	}
+}
+
 // A run that finishes just as it is ordered off its host counts as finished.
 func TestJobDoneWhileLeaving(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.put(once("job"))
 	w.settle()
-	w.is("job", CopyRunning)
+	w.is("job", CopyBackoff)
 	p, _ := w.state.Placement(CopyKey{App: "job"})
 	w.must(Command{SetDrain: &SetDrain{Host: p.Host, Drain: DrainDraining}})
 	w.settle()

@@ -62,6 +62,9 @@ func ThisRelease() Release {
 		"intent.Run.Umask":      4,
 		"intent.Run.OpenFiles":  4,
 		"intent.Run.RuntimeDir": 4,
+
+		"intent.Restart.Never":       4,
+		"topology.PutIntents.Bodies": 4,
 	}}
 }
 
@@ -94,6 +97,9 @@ var featureNames = map[string]string{
 	"intent.Run.Umask":      "run.umask",
 	"intent.Run.OpenFiles":  "run.open_files",
 	"intent.Run.RuntimeDir": "run.runtime_dir",
+
+	"intent.Restart.Never":       "restart.limit = 0",
+	"topology.PutIntents.Bodies": "the body of a webhook",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

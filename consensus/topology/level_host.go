@@ -31,6 +31,8 @@ func level4Field(spec intent.App) string {
 		return "run.runtime_dir"
 	case slices.ContainsFunc(spec.Checks, func(c intent.Check) bool { return c.Scheme != "" || len(c.Headers)+len(c.Status) > 0 }):
 		return "scheme, headers or status of a check"
+	case spec.Restart.Never:
+		return "restart.limit = 0"
 	case spec.HasLiteral():
 		return "literal ${"
 	}

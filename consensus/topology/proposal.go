@@ -23,7 +23,9 @@ func (s *State) Proposal(c Command) Command {
 		put.Literal = put.Literal || spec.HasLiteral()
 		put.Cron = put.Cron || cron.Extended(spec.Schedule)
 		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
+		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 	}
+	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	c.PutIntents = &put
 	return c
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -133,4 +134,32 @@ func frozenMesh(t *testing.T, m *Mesh, island, rest []*Host) {
 	lost.Start()
 	awaitFrozen(m, 90*time.Second, 0, lost) // the host was off during the thaw
 	m.AwaitReady(60*time.Second, "web", 5)
+}
+
+// A freeze with an end is thawed by the leader, also by a later one. It never ends a freeze without an end.
+func TestFreezeForATime(t *testing.T) {
+	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.AwaitVoters(60*time.Second, 3)
+		freeze := func(h *Host, span time.Duration) (st api.FreezeState) {
+			if err := h.Post(t.Context(), "/v1/freeze", nil, api.FreezeRequest{For: intent.Duration(span)}, &st); err != nil {
+				t.Fatal(err)
+			}
+			awaitFrozen(m, 15*time.Second, 3, m.Hosts...)
+			return st
+		}
+		until := freeze(m.Hosts[1], time.Minute).Frozen.Until
+		m.Hosts[0].Stop()
+		m.Hosts[0].Start()
+		awaitFrozen(m, 2*time.Minute, 0, m.Hosts...)
+		if late := time.Since(until); late < 0 || late > 20*time.Second {
+			t.Errorf("thawed %s after the end", late)
+		}
+		freeze(m.Hosts[1], 0)
+		if st := freeze(m.Hosts[2], time.Second); !st.Frozen.Until.IsZero() {
+			t.Errorf("the freeze without an end now ends at %s", st.Frozen.Until)
+		}
+		time.Sleep(20 * time.Second)
+		awaitFrozen(m, time.Second, 3, m.Hosts...)
+	})
 }

@@ -38,7 +38,7 @@ type Vars struct {
 // NewVars declares variables. Condition.Reads and Source use their indexes in list.
 func NewVars(list []Var) (*Vars, error) {
 	v := &Vars{list: slices.Clone(list), index: make(map[string]int, len(list))}
-	options := append([]cel.EnvOption{cel.StdLib(), cel.CrossTypeNumericComparisons(true)}, limits()...)
+	options := append([]cel.EnvOption{cel.StdLib(), cel.CrossTypeNumericComparisons(true), labelFunction()}, limits()...)
 	for i, x := range list {
 		t, ok := celTypes[x.Type]
 		if _, twice := v.index[x.Name]; !ok || twice {
@@ -86,6 +86,7 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 	if err := v.names(src, parsed); err != nil {
 		return nil, err
 	}
+	indexesToLookups(parsed)
 	checked, issues := v.env.Check(parsed)
 	if err := asError(src, issues); err != nil {
 		return nil, err
@@ -136,9 +137,11 @@ func (v *Vars) names(src string, parsed *cel.Ast) error {
 			}
 			if name, root := path(e, inner); root != nil && !v.known(name) {
 				refuse(root, "there is no variable %s%s", clip(name), v.meant(name))
+			} else if label, ok := strings.CutPrefix(name, HostLabels+"."); ok {
+				refuse(root, "write %s['%s']", HostLabels, clip(label))
 			}
 		case ast.CallKind:
-			if f := e.AsCall().FunctionName(); !slices.Contains(functions, f) {
+			if f := e.AsCall().FunctionName(); !slices.Contains(functions, f) && !indexesHostLabels(e) {
 				refuse(e, "there is no function %s in conditions; there are %s", clip(strings.Trim(f, "_@")), strings.Join(functions[len(functions)-8:], ", "))
 			}
 		case ast.StructKind, ast.MapKind:

@@ -367,3 +367,26 @@ func BenchmarkCompileCondition(b *testing.B) {
 		}
 	}
 }
+
+func TestHostLabels(t *testing.T) {
+	vars, err := NewVars([]Var{{HostLabels, StringType}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	labels := given{String(JoinLabels(map[string]string{"a": "x,b=y,", "disk-type": "ssd", "c": ""}))}
+	for _, src := range []string{
+		"host.labels['a'] == 'x,b=y,'", "host.labels['b'] == ''", "host.labels['disk-type'] in ['ssd', 'nvme']", "host.labels['disk'] == host.labels['c']",
+	} {
+		c, err := vars.Compile(src)
+		if err != nil {
+			t.Errorf("%s: %v", src, err)
+		} else if got := c.Eval(labels); got.Truth != True {
+			t.Errorf("%s: %+v", src, got)
+		}
+	}
+	for src, want := range map[string]string{"host.labels.zone == 'a'": "write host.labels['zone']", "host.labels[1] == 'a'": "int", "'a'['b'] == ''": "no function"} {
+		if _, err := vars.Compile(src); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", src, err, want)
+		}
+	}
+}

@@ -77,8 +77,12 @@ func (most textsOf) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
 	return &size
 }
 
-func (textsOf) EstimateCallCost(string, string, *cost.AstNode, []cost.AstNode) *cost.CallEstimate {
-	return nil
+func (most textsOf) EstimateCallCost(function, _ string, _ *cost.AstNode, _ []cost.AstNode) *cost.CallEstimate {
+	if function != lookup {
+		return nil
+	}
+	size := cost.RangedSizeEstimate(0, uint64(most))
+	return &cost.CallEstimate{CostEstimate: size.MultiplyByCostFactor(0.1), ResultSize: &size}
 }
 
 // names returns the bare names in an expression, each once, in order.

@@ -39,6 +39,7 @@ func decodeApp(b top) intent.App {
 // restarted for ever.
 func decodeSchedule(b *block, into *string) {
 	b.str("schedule", into)
+	*into = plainSpanAfter("@every ", *into)
 	if a := b.attrs["schedule"]; a != nil && *into == "" && !b.failed() {
 		b.addf(a.Expr.Range(), "schedule is empty; write when the job runs, as in \"0 3 * * *\", or leave it out")
 	}
@@ -99,7 +100,8 @@ func decodeRunning(b *block, a *intent.App) {
 func decodeKeeping(b *block, a *intent.App) {
 	b.one("restart", func(c *block, body hcl.Body) {
 		c.read(body, []string{"limit", "window", "backoff_max"}, nil)
-		c.whole("limit", &a.Restart.Limit, true)
+		c.whole("limit", &a.Restart.Limit, false)
+		a.Restart.Never = c.attrs["limit"] != nil && a.Restart.Limit == 0
 		c.span("window", &a.Restart.Window)
 		c.span("backoff_max", &a.Restart.BackoffMax)
 	})

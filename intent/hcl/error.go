@@ -49,9 +49,10 @@ func (e *Error) Error() string {
 
 // faults collects the problems of one file.
 type faults struct {
-	src   []byte
-	list  []Problem
-	judge Judge // nil: reflexes are not compiled
+	src    []byte
+	list   []Problem
+	judge  Judge // nil: reflexes are not compiled
+	inBody bool  // the body of a webhook is being read, which has other placeholders
 }
 
 // addf reports a problem at a range of the file.

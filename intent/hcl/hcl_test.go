@@ -392,7 +392,7 @@ app "all" {
 		"app.Checks[].Command": true, "app.Reflexes[].For": true, "app.Reflexes[].Cooldown": true, "app.Reflexes[].Limit": true,
 		"app.Reflexes[].Act[].Target": true, "app.Reflexes[].Act[].Args": true,
 		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintIsComplete
-		"app.Run.Timeout": true, "app.TTLAfterFinished": true, // of jobs: likewise
+		"app.Run.Timeout": true, "app.TTLAfterFinished": true, "app.Restart.Never": true, // of jobs: likewise
 	})
 }
 

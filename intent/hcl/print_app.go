@@ -73,7 +73,11 @@ func (s section) app(a intent.App) {
 // keeping writes the restart, update, disconnect and stop blocks.
 func (s section) keeping(a intent.App) {
 	s.block("restart", func(s section) {
-		s.whole("limit", a.Restart.Limit)
+		if a.Restart.Never {
+			s.body.SetAttributeValue("limit", cty.Zero)
+		} else {
+			s.whole("limit", a.Restart.Limit)
+		}
 		s.span("window", a.Restart.Window)
 		s.span("backoff_max", a.Restart.BackoffMax)
 	})

@@ -141,6 +141,9 @@ app "move" {
   run {
     command = ["/bin/move"]
   }
+  restart {
+    limit = 0
+  }
 }
 
 reflex "empty" {

@@ -23,6 +23,7 @@ func decodeReflex(b top) intent.Reflex {
 	b.parsed("max_age", &r.MaxAge)
 	b.parsed("cooldown", &r.Cooldown)
 	b.str("limit", &r.Limit)
+	r.Limit = plainSpanAfter("/", r.Limit)
 	b.str("scope", &r.Scope)
 	b.str("mode", &r.Mode)
 	for i, e := range b.elements("act") {
@@ -67,7 +68,9 @@ func (b *block) action(e hclsyntax.Expression, path string) intent.Action {
 	words := 0
 	for i, arg := range call.Args {
 		if object, ok := arg.(*hclsyntax.ObjectConsExpr); ok && i == len(call.Args)-1 {
+			b.inBody = act.Op == "webhook"
 			b.arguments(&act, object, path+".args")
+			b.inBody = false
 			continue
 		}
 		s, ok := b.scalar(arg)

@@ -44,3 +44,37 @@ func TestSettingsOfRun(t *testing.T) {
 		}
 	}
 }
+
+func TestJobWithoutRetries(t *testing.T) {
+	const app = "app \"a\" {\nrun { command = [\"a\"] }\nrestart { limit = 0 }\n"
+	in, err := Parse("a.hcl", []byte(app+"schedule = \"@every 1d\"\n}"))
+	if err != nil || !in.Apps[0].Restart.Never || in.Apps[0].Schedule != "@every 24h" {
+		t.Fatalf("got %+v, %v", in, err)
+	}
+	if text, err := Print(in); err != nil || !strings.Contains(string(text), "limit = 0") {
+		t.Errorf("printed %s, %v", text, err)
+	}
+	if _, err := Parse("a.hcl", []byte(app+"}")); err == nil || !strings.Contains(err.Error(), "add once = true") {
+		t.Errorf("a service: %v", err)
+	}
+}
+
+func TestBodyOfAWebhook(t *testing.T) {
+	read := func(text string) (intent.Intents, error) {
+		return Parse("a.hcl", []byte("reflex \"r\" {\nwhen = \"true\"\nlimit = \"3/1d\"\nact = [webhook(\"https://example.org\", { text = \""+text+"\" })]\n}"))
+	}
+	in, err := read(`${reflex.name} on ${host.name}\n$${HOME}`)
+	if err != nil || in.Reflexes[0].Limit != "3/24h" {
+		t.Fatalf("got %+v, %v", in, err)
+	}
+	body, err := in.Reflexes[0].Act[0].Body(map[string]string{"reflex.name": "${host.name}", "host.name": "h1"})
+	if err != nil || body["text"] != "${host.name} on h1\n${HOME}" {
+		t.Errorf("body %q, %v", body, err)
+	}
+	if _, err := Print(in); err != nil { // it reads its output back
+		t.Error(err)
+	}
+	if _, err := read("${copy.n}"); err == nil || !strings.Contains(err.Error(), "the body of a webhook has ${host.name}, ") {
+		t.Errorf("a placeholder of apps: %v", err)
+	}
+}

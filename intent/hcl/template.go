@@ -15,6 +15,10 @@ import (
 // template joins the parts of a quoted string. The only interpolations are
 // placeholders; they become the text that they were written as.
 func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
+	check := intent.CheckPlaceholder
+	if f.inBody {
+		check = intent.CheckBodyPlaceholder
+	}
 	var out, text strings.Builder // text holds the literal parts since the last placeholder
 	for _, part := range parts {
 		switch part := part.(type) {
@@ -26,14 +30,14 @@ func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
 			text.WriteString(part.Val.AsString())
 		case *hclsyntax.ScopeTraversalExpr:
 			name := f.traversalText(part.Traversal)
-			if err := intent.CheckPlaceholder(name); err != nil {
+			if err := check(name); err != nil {
 				f.addf(part.Range(), "%v", err)
 				return "", false
 			}
 			out.WriteString(escape(text.String()) + "${" + name + "}")
 			text.Reset()
 		default:
-			f.addf(part.Range(), "%v", intent.CheckPlaceholder(f.written(part.Range())))
+			f.addf(part.Range(), "%v", check(f.written(part.Range())))
 			return "", false
 		}
 	}

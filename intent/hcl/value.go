@@ -4,6 +4,7 @@ import (
 	"encoding"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -114,6 +115,20 @@ func (b *block) span(name string, into *intent.Duration) {
 	if a := b.attrs[name]; a != nil && *into == 0 && !b.failed() {
 		b.addf(a.Expr.Range(), "%s: zero means the default; write 1ms for the shortest", name)
 	}
+}
+
+// plainSpanAfter rewrites the duration that follows sep in s, such as 1d, in the units that all
+// releases read there. Other text stays as it is.
+func plainSpanAfter(sep, s string) string {
+	head, span, found := strings.Cut(s, sep)
+	if _, err := time.ParseDuration(span); !found || err == nil {
+		return s
+	}
+	var d intent.Duration
+	if d.UnmarshalText([]byte(span)) != nil {
+		return s
+	}
+	return head + sep + d.String()
 }
 
 // whole decodes an integer. With positive, a written zero is refused, as by

@@ -1,0 +1,65 @@
+package expr
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/operators"
+	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/common/types/ref"
+)
+
+// HostLabels is the variable that conditions may index by the name of a label. Its value is the
+// result of JoinLabels.
+const HostLabels = "host.labels"
+
+// lookup is the function that stands for that index. No condition can spell its name.
+const lookup = "@label"
+
+// JoinLabels writes labels as one text: role=db,zone=a. A comma in a value is doubled.
+func JoinLabels(labels map[string]string) string {
+	var pairs []string
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		pairs = append(pairs, name+"="+strings.ReplaceAll(labels[name], ",", ",,"))
+	}
+	return strings.Join(pairs, ",")
+}
+
+// labelIn returns the value of a label in the result of JoinLabels, empty if there is none.
+func labelIn(joined, name string) string {
+	const comma = "\x00" // no label has a control character
+	for pair := range strings.SplitSeq(strings.ReplaceAll(joined, ",,", comma), ",") {
+		if value, ok := strings.CutPrefix(pair, name+"="); ok {
+			return strings.ReplaceAll(value, comma, ",")
+		}
+	}
+	return ""
+}
+
+func labelFunction() cel.EnvOption {
+	return cel.Function(lookup, cel.Overload("label", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType,
+		cel.BinaryBinding(func(joined, name ref.Val) ref.Val {
+			return types.String(labelIn(string(joined.(types.String)), string(name.(types.String))))
+		})))
+}
+
+// indexesHostLabels reports whether a call is host.labels[…].
+func indexesHostLabels(call ast.Expr) bool {
+	if call.AsCall().FunctionName() != operators.Index {
+		return false
+	}
+	name, _ := path(call.AsCall().Args()[0], map[int64]bool{})
+	return name == HostLabels
+}
+
+// indexesToLookups replaces each host.labels[…] by a call of lookup.
+func indexesToLookups(parsed *cel.Ast) {
+	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		if e.Kind() == ast.CallKind && indexesHostLabels(e) {
+			e.SetKindCase(ast.NewExprFactory().NewCall(e.ID(), lookup, e.AsCall().Args()...))
+		}
+	}))
+}
