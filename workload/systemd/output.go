@@ -65,10 +65,7 @@ func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
 	if err != nil {
 		return err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.live == nil || s.live.over() {
-		s.prep = nil
+	if h := s.current.Load(); h == nil || h.over() { // without the slot's lock, whose holder must collect the unit
 		d.out.Release(id)
 	}
 	return nil
