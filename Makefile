@@ -72,9 +72,9 @@ soak: deps
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
 
-# Each daemon of the cookbook, with both drivers. The first run installs them into an image.
+# All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
 daemons: deps
-	$(GO) test -count=1 -v -parallel=4 -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
+	$(GO) test -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.

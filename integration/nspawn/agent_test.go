@@ -35,6 +35,13 @@ func startMesh(t testing.TB, flags ...string) agent {
 
 // startMeshOn makes a host a mesh.
 func startMeshOn(t testing.TB, h *Host, flags ...string) agent {
+	a := newAgent(t, h, flags)
+	a.begin()
+	return a
+}
+
+// newAgent puts the binary on a host.
+func newAgent(t testing.TB, h *Host, flags []string) agent {
 	a := agent{h, t, flags}
 	touch(t, "../../")
 	bin := filepath.Join(t.TempDir(), "ganglion")
@@ -50,7 +57,6 @@ func startMeshOn(t testing.TB, h *Host, flags ...string) agent {
 			t.Logf("journal (the end):\n%s", out)
 		}
 	})
-	a.begin()
 	return a
 }
 
@@ -59,6 +65,11 @@ func (a agent) begin() {
 	a.t.Helper()
 	a.must(append([]string{"systemd-run", "--quiet", "--collect", "--unit=ganglion.service", "-p", "Type=notify", "-p", "NotifyAccess=main", "-p", "KillMode=process",
 		"/usr/bin/ganglion", "agent", "--init", "--advertise", "127.0.0.1"}, a.flags...)...)
+	a.awaitMesh()
+}
+
+func (a agent) awaitMesh() {
+	a.t.Helper()
 	a.await("the mesh", func() error {
 		_, err := a.try("ganglion", "mesh")
 		return err

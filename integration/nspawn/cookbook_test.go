@@ -7,23 +7,25 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-var daemons = flag.Bool("daemons", false, "run the daemons of the cookbook, with both drivers")
+var daemons = flag.Bool("daemons", false, "run the slow daemons of the cookbook too")
 
 const cookbook = "../../examples/cookbook"
 
-// TestCookbook checks that each file of the cookbook is valid, and has a recipe and a row in the
-// docs. With -daemons, as in make daemons, it also runs each daemon with both drivers.
-func TestCookbook(t *testing.T) {
+// TestCookbookIsComplete checks that each file of the cookbook is valid, and has a recipe and a row in the
+// docs.
+func TestCookbookIsComplete(t *testing.T) {
 	files, _ := filepath.Glob(cookbook + "/*.hcl")
 	page, err := os.ReadFile("../../docs/cookbook.md")
 	if err != nil || len(files) != len(recipes) {
@@ -38,25 +40,73 @@ func TestCookbook(t *testing.T) {
 			t.Errorf("docs/cookbook.md has no row for %s", r.app)
 		}
 	}
-	if !*daemons {
-		return
+}
+
+// TestCookbook runs each daemon with both drivers, below the agent's packaged unit. The slow ones
+// run only with -daemons, as in make daemons.
+func TestCookbook(t *testing.T) {
+	chosen := slices.DeleteFunc(slices.Clone(recipes), func(r recipe) bool { return r.slow && !*daemons })
+	packages := []string{"curl"}
+	for _, r := range chosen {
+		packages = append(packages, strings.Fields(r.packages)...)
 	}
+	slices.Sort(packages)
 	for _, driver := range []string{"systemd", "process"} {
 		t.Run(driver, func(t *testing.T) {
-			h := Boot(t, Options{Packages: cookbookPackages})
+			if !*daemons { // the slow ones need both cores
+				t.Parallel()
+			}
+			h := Boot(t, Options{Packages: slices.Compact(slices.Clone(packages))})
 			if err := os.CopyFS(h.Path("/opt/cookbook"), os.DirFS(cookbook)); err != nil {
 				t.Fatal(err)
 			}
 			h.MustRun(t, "chmod", "-R", "a+rX", "/opt/cookbook")
-			startMeshOn(t, h, "--driver", driver, "--services", "kernel")
-			for _, r := range recipes {
-				t.Run(r.app, func(t *testing.T) {
-					t.Parallel()
-					daemon{agent{Host: h, t: t}, r}.test()
+			startPackagedAgent(t, h, "--driver", driver, "--services", "kernel")
+			var all sync.WaitGroup
+			turns := make(chan struct{}, daemonsAtOnce)
+			for _, r := range chosen {
+				all.Go(func() {
+					turns <- struct{}{}
+					defer func() { <-turns }()
+					t.Run(r.app, func(t *testing.T) { daemon{agent{Host: h, t: t}, r}.test() })
 				})
 			}
+			all.Wait()
 		})
 	}
+}
+
+// daemonsAtOnce is more than the cores, because the tests mostly wait.
+const daemonsAtOnce = 8
+
+// startPackagedAgent makes a host a mesh whose agent has the sandbox of the packaged unit.
+func startPackagedAgent(t *testing.T, h *Host, flags ...string) {
+	a := newAgent(t, h, flags)
+	unit, err := os.ReadFile("../../packaging/systemd/ganglion.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Replace(string(unit), "ganglion agent\n", "ganglion agent --init --advertise 127.0.0.1 "+strings.Join(flags, " ")+"\n", 1)
+	if err := os.WriteFile(h.Path("/etc/systemd/system/ganglion.service"), []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	a.must("systemctl", "start", "ganglion.service")
+	a.awaitMesh()
+}
+
+// installConda copies the program of a conda-forge package to the host.
+func (d daemon) installConda() {
+	if _, err := exec.LookPath("micromamba"); err != nil {
+		d.t.Skipf("needs micromamba, to install %s of conda-forge", d.conda)
+	}
+	dir := filepath.Join(cacheDir(), "conda-"+d.conda)
+	program := filepath.Join(dir, "bin", d.app)
+	if _, err := os.Stat(program); err != nil {
+		if err := command("micromamba", "create", "--yes", "--no-deps", "--prefix", dir, "--channel", "conda-forge", d.conda); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+	d.CopyIn(d.t, program, "/usr/local/bin/"+d.app, 0o755)
 }
 
 // daemon is a recipe on a host.
@@ -67,6 +117,9 @@ type daemon struct {
 
 // test takes the daemon through its life: start, reload, update, stop and another start.
 func (d daemon) test() {
+	if d.conda != "" {
+		d.installConda()
+	}
 	d.t.Cleanup(func() {
 		if d.t.Failed() {
 			out, err := d.try("sh", "-c", "ganglion status $0; ganglion logs --tail 30 $0 2>&1", d.app)
@@ -143,7 +196,11 @@ func (d daemon) reloadCopies() {
 // underLoad sends requests, one after the other, for as long as do takes. None may fail.
 func (d daemon) underLoad(do func()) {
 	done := "/tmp/" + d.app + ".done"
-	load := d.Command(d.t.Context(), d.shell(`until [ -e `+done+` ]; do `+d.answer+`; printf .; done`)...)
+	pace := "sleep 0.1" // other tests need the cores too
+	if *daemons {
+		pace = ":"
+	}
+	load := d.Command(d.t.Context(), d.shell(`until [ -e `+done+` ]; do `+d.answer+`; printf .; `+pace+`; done`)...)
 	var answers, errs strings.Builder
 	load.Stdout, load.Stderr = &answers, &errs
 	if err := load.Start(); err != nil {
