@@ -273,14 +273,14 @@ func TestDaemonIsStoppedWhole(t *testing.T) {
 	script := `setsid sh -c 'sleep 98765 & sleep 98765' & exec sleep 98765`
 	h.Must("apply", h.File("d.hcl", fmt.Sprintf("app \"d\" {\n stop {\n grace = \"2s\"\n }\n run {\n command = [\"/bin/sh\", \"-c\", %q]\n }\n}", script)))
 	rig.Await(t, 15*time.Second, func() error {
-		if n := len(h.Pids()); n < 5 {
-			return fmt.Errorf("%d processes on the host, want the agent and four of the copy", n)
+		if n := len(h.Pids()); n < 6 {
+			return fmt.Errorf("%d processes on the host, want the agent, the collector and four of the copy", n)
 		}
 		return nil
 	})
 	h.Must("delete", "d", "--yes")
 	rig.Await(t, 15*time.Second, func() error {
-		if left := h.Pids(); len(left) != 1 {
+		if left := h.Pids(); len(left) != 2 {
 			return fmt.Errorf("processes left on the host: %v", left)
 		}
 		return nil

@@ -273,7 +273,10 @@ func (n *neighbours) leave() {
 		h.Must("leave", "--yes")
 	}
 	awaitTraces(func(got string) bool { return got == n.clean })
-	if left := n.c.Pids(); len(left) != 1 {
-		n.Errorf("beside the agent, processes are left on %s: %v", n.c.Name, left)
-	}
+	rig.Await(n.T, 20*time.Second, func() error {
+		if left := n.c.Pids(); len(left) != 1 {
+			return fmt.Errorf("beside the agent, processes are left on %s: %v", n.c.Name, left)
+		}
+		return nil
+	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -110,7 +111,7 @@ func (v *logsCmd) markStart(c api.LogChunk) {
 		if was.Version != c.Version && c.Version != "" {
 			what = "version " + c.Version
 		}
-		v.mark(c.Copy, c.Host, what+" begins", c.Time)
+		v.mark(c.Copy, c.Host, what+" begins", cmp.Or(c.Began, c.Time))
 	}
 	v.begun[c.Copy] = c
 }

@@ -349,3 +349,16 @@ func TestReleaseFreesTheCopy(t *testing.T) {
 		t.Errorf("read %q", got)
 	}
 }
+
+// Output has the time of its write, also on a file system that keeps no times for pipes.
+func TestTimeOfOutputWithAStalePipe(t *testing.T) {
+	s := piped(t, Config{})
+	out, _ := opened(t, s)
+	fmt.Fprint(out, "now\n")
+	if long := time.Now().Add(-time.Hour); os.Chtimes(out.Name(), long, long) != nil {
+		t.Fatal("the pipe's time cannot be set")
+	}
+	if got, _ := merged(t, s, web, ReadOptions{Since: time.Now().Add(-time.Minute)}); got != "now\n" {
+		t.Errorf("the last minute has %q", got)
+	}
+}

@@ -124,8 +124,12 @@ func (s *stream) measure() (e extent, err error) {
 			break
 		}
 	}
-	if pipe.Mtim.Sec > 0 { // the file has the time of the collector
-		e.wrote = time.Unix(pipe.Mtim.Unix())
+	if e.piped > 0 {
+		e.wrote = time.Now()
+	}
+	// The pipe has the copy's own time, which orders the streams. On overlayfs it never changes.
+	if own := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(own) < lumped {
+		e.wrote = own
 	}
 	return e, err
 }
