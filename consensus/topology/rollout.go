@@ -173,6 +173,9 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 	if a.halted || a.Stopped || !a.changing() || slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.touched }) {
 		return
 	}
+	if a.Spec.PerHost && len(a.copies) == 0 && !slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.fresh }) {
+		return // it has no copy only because no host has reported yet
+	}
 	switch a.Rollout.Phase {
 	case PhaseCanary:
 		if a.canariesProved() {
