@@ -145,12 +145,19 @@ func (c *child) afterStart() {
 	}
 }
 
-// signalGroup signals the process group of the first process, and wakes it if it
-// is suspended. The pid is not reused until the process is reaped.
-func (c *child) signalGroup(sig syscall.Signal) {
+// signalAll signals each process of the copy once, and wakes it if it is suspended: the
+// process group of the first process, then the descendants that have left that group. The pid
+// is not reused until the process is reaped.
+func (c *child) signalAll(sig syscall.Signal) {
 	if c.pid != 0 {
 		_ = syscall.Kill(-c.pid, sig)
 		_ = syscall.Kill(-c.pid, syscall.SIGCONT)
+	}
+	for pid, start := range descendants(os.Getpid()) {
+		if st, err := program.ReadStat(pid); err == nil && st.Group != c.pid {
+			program.SignalExact(pid, start, sig)
+			program.SignalExact(pid, start, syscall.SIGCONT)
+		}
 	}
 }
 

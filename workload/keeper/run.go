@@ -184,7 +184,7 @@ func (k *keeper) do(do action) {
 		}
 		k.m.started(bootclock.Now(), err == nil)
 	case actionSignal:
-		k.child.signalGroup(k.m.signal)
+		k.child.signalAll(k.m.signal)
 	case actionKill:
 		k.child.kill()
 		k.reap()

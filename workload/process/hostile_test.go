@@ -103,15 +103,18 @@ func TestGraceIsTheGroups(t *testing.T) {
 	})
 }
 
-// A worker in a session of its own is asked to stop before it is killed.
+// A worker in a session of its own is asked to stop before it is killed, also below a keeper.
 func TestDetachedWorkerGetsTheSignal(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
-		h := start(t, d, shell(1, `setsid sh -c 'trap "echo clean; exit" TERM; echo up; while :; do sleep 0.01; done' & wait`), 1)
-		printed(t, d, h.inst.Spec.ID)
-		stop(t, h, patience)
-		if out := printed(t, d, h.inst.Spec.ID); out != "up\nclean" {
-			t.Errorf("it printed %q", out)
+		const script = `setsid sh -c 'trap "echo clean; exit" TERM; echo up; while :; do sleep 0.01; done' & wait`
+		for _, h := range []workload.Handle{start(t, d, shell(1, script), 1), startLeased(t, d, leasedShell(2, script, time.Hour))} {
+			id := h.Instance().Spec.ID
+			printed(t, d, id)
+			stop(t, h, patience)
+			if out := printed(t, d, id); out != "up\nclean" {
+				t.Errorf("%s printed %q", id, out)
+			}
 		}
 	})
 }
