@@ -23,6 +23,7 @@ var files = map[string]string{
 	"web.env":   "# the shop\nMODE=prod\nTZ=UTC\nAPI_TOKEN=hunter2\n",
 	"bad.env":   "A=1\nB='hunter2\n",
 	"wide.env":  "A\x00=\x001\x00",
+	"utf16.env": "\xff\xfeA\x00=\x001\x00\r\x00\n\x00",
 	"forms.env": "export A = 1 # one\nB='$A # x'\nC=\"$A\\n\\$A\" # c\n\nD=a#b\nE=\"two\nlines\"\nSET\nNEVER\nF: ${A}${SET}\nG=",
 }
 
@@ -126,6 +127,7 @@ var cases = []struct{ keys, hcl, note string }{
 	{`env_file: [{path: no.env, required: false}, ./web.env]`, `{ MODE = "prod" TZ = "UTC" }`, "API_TOKEN looks like a secret"},
 	{`env_file: no.env`, "", "does not exist"},
 	{`env_file: bad.env`, "", "line 2 is invalid"},
+	{`env_file: utf16.env`, `{ A = "1" }`, ""},
 	{`env_file: wide.env`, "", "not UTF-8"},
 
 	{`environment: {A: "db:5432,db:5432"}`, `A = "${app.db.port-5432},${app.db.port-5432}"`, ""},

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // maxEnvFiles is how many env files one conversion reads.
@@ -29,7 +31,7 @@ func (v *variables) file(path string) envFile {
 		return envFile{err: fmt.Errorf("at most %d env files are read", maxEnvFiles)}
 	}
 	src, err := v.in.ReadFile(path)
-	switch text := string(src); {
+	switch text := string(textfile.Decode(src)); {
 	case err != nil:
 		f.err = err
 	case len(text) > MaxFile:
@@ -37,7 +39,7 @@ func (v *variables) file(path string) envFile {
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
 		f.err = errors.New("the file is not UTF-8; save it as UTF-8")
 	default:
-		f.values, f.err = v.parseEnv(strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n"))
+		f.values, f.err = v.parseEnv(text)
 	}
 	v.files[path] = f
 	return f
