@@ -2,7 +2,6 @@ package agent
 
 import (
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -26,6 +25,8 @@ type assignmentStore struct {
 type storedAssignments struct {
 	topology.HostAssignments
 	Kept kept `json:"kept,omitempty"`
+
+	withVolumes map[string]bool // the assigned apps that have volumes
 }
 
 // restore loads the stored assignments, so that the host resumes its work without a leader.
@@ -39,8 +40,19 @@ func (s *assignmentStore) restore() error {
 		return nil // none, or of another mesh
 	}
 	held.Kept = held.Kept.with(held.Assignments) // an older agent did not record it
-	s.cur.Store(&held)
+	s.show(held)
 	return nil
+}
+
+// show makes held current.
+func (s *assignmentStore) show(held storedAssignments) {
+	held.withVolumes = map[string]bool{}
+	for i := range held.Assignments {
+		if a := &held.Assignments[i]; len(a.Spec.Volumes) > 0 {
+			held.withVolumes[a.Placement.App] = true
+		}
+	}
+	s.cur.Store(&held)
 }
 
 func (s *assignmentStore) Current() topology.HostAssignments {
@@ -61,13 +73,9 @@ func (s *assignmentStore) save(held storedAssignments) error {
 	if err := s.store.save(fileAssignments, held); err != nil {
 		return err
 	}
-	s.cur.Store(&held)
+	s.show(held)
 	return nil
 }
 
 // keepsData reports whether an app that is placed here has volumes.
-func (s *assignmentStore) keepsData(app string) bool {
-	return slices.ContainsFunc(s.Current().Assignments, func(a topology.Assignment) bool {
-		return a.Placement.App == app && len(a.Spec.Volumes) > 0
-	})
-}
+func (s *assignmentStore) keepsData(app string) bool { return s.stored().withVolumes[app] }
