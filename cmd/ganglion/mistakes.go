@@ -22,7 +22,11 @@ func argsHint(cmd *cobra.Command, words []string) string {
 		return "ganglion hosts lists all hosts, and ganglion why HOST explains one"
 	case command == "scale" && len(words) == 1 && strings.Contains(words[0], "="):
 		return "use " + use(command, "", strings.SplitN(words[0], "=", 2))
+	case command == "freeze" && len(words) == 1:
+		return "use ganglion freeze --for 2h for a time, or --app APP for one app"
 	case len(words) < 2:
+	case command == "logs" && cmd.Flags().Changed("runs"):
+		return "--runs takes no value: --tail N lists N runs, and --run N prints one"
 	case command == "apply" || command == "plan" || command == "validate":
 		return "name one file, or a directory to read all its *.hcl"
 	case command == "rollback" && len(words) == 2:
@@ -70,6 +74,10 @@ func ownFlagHint(cmd *cobra.Command, flag string, words []string) string {
 			return "name the app, not its file: ganglion delete APP"
 		}
 		return "--yes skips the question; see " + cmd.CommandPath() + " --help"
+	case command == "logs" && (flag == "previous" || flag == "p"):
+		return "ganglion logs prints all starts; --runs lists the runs, and --run 2 prints the one before the latest"
+	case command == "freeze" && (flag == "until" || flag == "duration" || flag == "timeout"):
+		return "use ganglion freeze --for 2h"
 	case flag == "replicas" || flag == "count":
 		return "use ganglion scale APP N, or set count in the file"
 	case flag == "all" && slices.Contains([]string{"stop", "start", "restart", "delete", "logs"}, command):

@@ -31,6 +31,7 @@ var otherWords = map[string]func(words []string) string{
 	"undo":      func(w []string) string { return use("rollback", "APP", w) },
 	"cordon":    func(w []string) string { return use("drain", "HOST", w) + ", which also moves its copies" },
 	"uncordon":  func(w []string) string { return use("undrain", "HOST", w) },
+	"runs":      func(w []string) string { return use("logs", "APP", w) + " --runs" },
 	"members":   func([]string) string { return "ganglion hosts" },
 	"job":       inGroup(jobWords),
 	"rollout":   inGroup(jobWords),
@@ -192,6 +193,9 @@ func (c *cli) flagError(cmd *cobra.Command, err error) error {
 		if hint := cmp.Or(flagHint(cmd.Name(), flag, c.typed), ownFlagHint(cmd, flag, words[min(1, len(words)):])); hint != "" {
 			return usagef("%s: %w: %s", cmd.CommandPath(), err, hint)
 		}
+	}
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && errors.Is(err, strconv.ErrSyntax) && bad.GetFlag().Value.Type() != "bool" {
+		return usagef("%s: --%s %.40q: want a number: %s", cmd.CommandPath(), bad.GetFlag().Name, bad.GetValue(), bad.GetFlag().Usage)
 	}
 	return usagef("%s: %w; see %s --help", cmd.CommandPath(), err, cmd.CommandPath())
 }

@@ -191,6 +191,9 @@ func (v *Vars) meant(name string) string {
 	if len(name) > MaxText {
 		return ""
 	}
+	if m := labelName.FindStringSubmatch(name); m != nil && v.known(HostLabels) {
+		return "; write " + HostLabels + "['" + m[1] + "']"
+	}
 	best, least := "", 3+len(name)/8
 	kin, nearest := "", math.MaxInt // that begins with the same word
 	word, _, _ := strings.Cut(name, ".")

@@ -384,7 +384,7 @@ func TestHostLabels(t *testing.T) {
 			t.Errorf("%s: %+v", src, got)
 		}
 	}
-	for src, want := range map[string]string{"host.labels.zone == 'a'": "write host.labels['zone']", "host.labels[1] == 'a'": "int", "'a'['b'] == ''": "no function"} {
+	for src, want := range map[string]string{"host.labels.zone == 'a'": "write host.labels['zone']", "labels.zone == 'a'": "write host.labels['zone']", "host.labels[1] == 'a'": "int", "'a'['b'] == ''": "no function"} {
 		if _, err := vars.Compile(src); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", src, err, want)
 		}

@@ -3,6 +3,7 @@ package expr
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -86,6 +87,10 @@ func parse(env *cel.Env, src string) (*cel.Ast, error) {
 		return nil, &Error{Source: src, Why: fmt.Sprintf("%d bytes; an expression has at most %d", len(src), maxSource)}
 	}
 	parsed, issues := env.Parse(src)
+	if m := percent.FindStringSubmatch(src); m != nil && issues.Err() != nil {
+		share, _ := strconv.ParseFloat(m[1], 64) // the pattern has matched a number
+		return nil, &Error{Source: src, Why: fmt.Sprintf("ratios go from 0 to 1: write %g for %s%%", share/100, m[1])}
+	}
 	return parsed, asError(src, issues)
 }
 
@@ -109,6 +114,7 @@ func asError(src string, issues *cel.Issues) error {
 }
 
 var (
+	percent   = regexp.MustCompile(`(\d+(?:\.\d+)?) ?% *(?:$|[&|)])`)
 	expecting = regexp.MustCompile(` expecting \{.*`)
 	overload  = regexp.MustCompile(`^found no matching overload for '([^']*)' applied to '(.*)'$`)
 	program   = regexp.MustCompile(`^regex program size (\d+) exceeds limit of (\d+)$`)

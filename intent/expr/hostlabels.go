@@ -2,6 +2,7 @@ package expr
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,6 +19,9 @@ const HostLabels = "host.labels"
 
 // lookup is the function that stands for that index. No condition can spell its name.
 const lookup = "@label"
+
+// labelName matches the other ways in which people name a label in a condition.
+var labelName = regexp.MustCompile(`^(?:host\.)?labels?\.(.+)`)
 
 // JoinLabels writes labels as one text: role=db,zone=a. A comma in a value is doubled.
 func JoinLabels(labels map[string]string) string {

@@ -1,6 +1,7 @@
 package hcl
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +45,13 @@ func (b *block) read(body hcl.Body, attrs, blocks []string, labelled ...string) 
 		schema.Blocks = append(schema.Blocks, header)
 	}
 	content, diags := body.Content(schema)
-	b.diagnostics(b.explained(body, diags, slices.Contains(blocks, "app")))
+	diags = b.explained(body, diags, slices.Contains(blocks, "app"))
+	for _, d := range diags {
+		if strings.HasPrefix(d.Summary, "Unsupported ") && !strings.Contains(d.Detail, "Did you mean") {
+			d.Detail += " This place takes " + strings.Join(slices.Concat(attrs, blocks), ", ") + "."
+		}
+	}
+	b.diagnostics(diags)
 	b.attrs, b.children = content.Attributes, content.Blocks
 	for name, a := range b.attrs {
 		b.places[b.field(name)] = a.Expr.Range()
@@ -134,6 +141,9 @@ func (b *block) place(path string) hcl.Range {
 	return b.places[""]
 }
 
+// listExamples has the elements of a sample list, by the name of its attribute.
+var listExamples = map[string]string{"act": `restart("web")`, "after": `"db"`}
+
 // elements returns the elements of an attribute that is a list, and registers
 // their places.
 func (b *block) elements(name string) []hclsyntax.Expression {
@@ -143,7 +153,7 @@ func (b *block) elements(name string) []hclsyntax.Expression {
 	}
 	list, ok := a.Expr.(*hclsyntax.TupleConsExpr)
 	if !ok {
-		b.addf(a.Expr.Range(), "%s is a list, as in %s = [\"a\", \"b\"]", name, name)
+		b.addf(a.Expr.Range(), "%s is a list, as in %s = [%s]", name, name, cmp.Or(listExamples[name], `"a", "b"`))
 		return nil
 	}
 	for i, e := range list.Exprs {

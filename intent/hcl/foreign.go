@@ -42,6 +42,7 @@ var foreign = map[string]func(written string) string{
 	"health_check": says(checks),
 	"depends_on":   says("write after = [\"db\"] in the app; ${app.db.PORT} is the address of db"),
 	"restart":      restarts,
+	"never":        says("write restart { limit = 0 } in a job"),
 	"ports":        ports,
 	"port":         ports,
 	"network":      says("a copy uses the network of its host: port \"http\" { static = 80 }, or port \"http\" {} for any free port, which the program finds in $PORT_HTTP"),

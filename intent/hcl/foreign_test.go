@@ -40,3 +40,24 @@ func TestNamesOfOtherTools(t *testing.T) {
 		}
 	}
 }
+
+// Each answer to a mistake in a file says what to write.
+func TestMistakesInFiles(t *testing.T) {
+	inApp := func(text string) string { return "app \"web\" {\nrun { command = [\"a\"] }\n" + text + "\n}" }
+	inReflex := func(when, act string) string { return "reflex \"r\" {\nwhen = \"" + when + "\"\nact = " + act + "\n}" }
+	for text, want := range map[string]string{
+		inApp(`resources { cpu = "500m" }`):                           "write cpu = 0.5",
+		inApp(`restart { policy = "always" }`):                        "This place takes limit, window, backoff_max.",
+		inApp(`update { batch = 2 }`):                                 "This place takes strategy, parallel,",
+		inApp(`restart { never = true }`):                             "write restart { limit = 0 }",
+		inApp(`schedule = "every day"`):                               "there are also @daily",
+		inApp(`after = "db"`):                                         `after = ["db"]`,
+		inReflex("true", `emit("x")`):                                 `act = [restart("web")]`,
+		inReflex("true", `[webhook("https://example.org", "hello")]`): `{ text = "hello" }`,
+		inApp(`place { require = ["size > 10%"] }`):                   "write 0.1 for 10%",
+	} {
+		if _, err := Parse("x.hcl", []byte(text)); err == nil || !strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], want) {
+			t.Errorf("%s: %v; want %s", text, err, want)
+		}
+	}
+}

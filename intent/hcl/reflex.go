@@ -93,6 +93,9 @@ func (b *block) word(act *intent.Action, n int, s string, at hcl.Range, path str
 	names, known := positional[act.Op]
 	name := strconv.Itoa(n)
 	switch {
+	case act.Op == "webhook":
+		b.addf(at, "webhook takes an address and an object: webhook(\"https://…\", { text = %s })", show(s))
+		return
 	case known && n > len(names):
 		b.addf(at, "%s takes no more than %d words", act.Op, len(names)+1)
 		return

@@ -2,6 +2,7 @@ package hcl
 
 import (
 	"encoding"
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -164,7 +165,11 @@ func (b *block) float(name string, into *float64) {
 	}
 	v, err := strconv.ParseFloat(s, 64)
 	if err != nil {
-		b.addf(a.Expr.Range(), "%s: %s is not a number", name, show(s))
+		hint := ""
+		if milli, err := strconv.Atoi(strings.TrimSuffix(s, "m")); err == nil { // as Kubernetes writes cores
+			hint = fmt.Sprintf("; write %s = %g", name, float64(milli)/1000)
+		}
+		b.addf(a.Expr.Range(), "%s: %s is not a number%s", name, show(s), hint)
 		return
 	}
 	*into = v
