@@ -32,6 +32,7 @@ const quitSignal = unix.SIGUSR1
 // writes line by line wakes the collector.
 const rest = 2 * time.Millisecond
 
+// revisitEvery is how often the collector looks at unfinished lines and at pipes without writers.
 const revisitEvery = 500 * time.Millisecond
 
 // largestPipe is the size to which an unprivileged copy may enlarge its pipe.
@@ -87,7 +88,7 @@ func (c *collector) open() (err error) {
 	if c.root, err = os.OpenRoot(c.cfg.Dir); err != nil {
 		return err
 	}
-	if c.control, err = readEnd(filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
+	if c.control, err = readEnd(unix.AT_FDCWD, filepath.Join(c.cfg.Dir, controlPipe)); err != nil {
 		return fmt.Errorf("open %s: %w", controlPipe, err)
 	}
 	if err := unix.Flock(c.control, unix.LOCK_EX|unix.LOCK_NB); err != nil {
@@ -184,7 +185,7 @@ func (c *collector) add(id workload.CopyID) {
 	for _, name := range names {
 		src := &source{files: files{c.root, dirOf(id), name}, id: id, why: io.ErrShortWrite}
 		var err error
-		if src.fd, err = readEnd(src.path(pipeName(name))); err != nil {
+		if src.fd, err = src.openPipe(); err != nil {
 			continue // it was purged meanwhile
 		}
 		var st unix.Stat_t

@@ -362,3 +362,24 @@ func TestTimeOfOutputWithAStalePipe(t *testing.T) {
 		t.Errorf("the last minute has %q", got)
 	}
 }
+
+// The collector of a renamed directory serves the copies that the next agent starts there.
+func TestCollectorFollowsItsDirectory(t *testing.T) {
+	s := piped(t, Config{})
+	stop := running(t, s)
+	opened(t, s)
+	collectorOf(t, s, 0)
+	stop()
+	s.Close()
+	if err := os.Rename(s.cfg.Dir, s.cfg.Dir+".moved"); err != nil {
+		t.Fatal(err)
+	}
+	s = piped(t, Config{Dir: s.cfg.Dir + ".moved"})
+	if err := s.Purge(web); err != nil {
+		t.Fatal(err)
+	}
+	running(t, s)
+	out, _ := opened(t, s)
+	fmt.Fprint(out, "moved\n")
+	filed(t, s, "moved\n")
+}

@@ -31,9 +31,9 @@ func openPipe(dir *os.File, name string, flag int) (*os.File, error) {
 	return f, nil
 }
 
-// readEnd opens the pipe at path for reading. Reads from it do not wait.
-func readEnd(path string) (fd int, err error) {
-	return unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+// readEnd opens the pipe at a path below dir for reading. Reads from it do not wait.
+func readEnd(dir int, path string) (fd int, err error) {
+	return unix.Openat(dir, path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
 // control calls do with the descriptor of f, and reports whether f is still open.

@@ -11,7 +11,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// source is the collector's end of one stream.
+// source is the collector's end of one stream. It reaches its files through the open root alone,
+// because data_dir may be renamed while the collector runs.
 type source struct {
 	files
 	id     workload.CopyID
@@ -31,8 +32,7 @@ type source struct {
 // file takes nothing, the bytes are dropped, so that a full disk holds up no copy.
 func (s *source) drain(buf []byte, cfg Config) (n int, err error) {
 	if unread(s.fd) > 0 {
-		file, _ := s.root.Readlink(filepath.Join(s.dir, unitLink)) // none: not for the journal
-		_, s.unit = filepath.Split(file)
+		_, s.unit = filepath.Split(s.unitFile())
 		n, _ = s.extend(cfg, func(file *os.File, at int64) (int, error) { return s.splice(file, at, buf) })
 	}
 	if n > 0 {
@@ -51,8 +51,23 @@ func (s *source) drain(buf []byte, cfg Config) (n int, err error) {
 	return n, nil
 }
 
+func (s *source) openPipe() (fd int, err error) {
+	dir, err := s.root.Open(s.dir)
+	if err != nil {
+		return -1, err
+	}
+	defer dir.Close()
+	return readEnd(int(dir.Fd()), pipeName(s.name))
+}
+
+// unitFile returns the path of the copy's unit, empty if it has none.
+func (s *source) unitFile() string {
+	file, _ := s.root.Readlink(filepath.Join(s.dir, unitLink))
+	return file
+}
+
 func (s *source) unitIsLoaded() bool {
-	_, err := os.Stat(s.path(unitLink))
+	_, err := os.Stat(s.unitFile())
 	return err == nil
 }
 

@@ -145,7 +145,7 @@ func (s *stream) withPipe(do func(fd int)) {
 	if held := s.pipe.Load(); held != nil && control(held, do) {
 		return
 	}
-	if fd, err := readEnd(s.path(pipeName(s.name))); err == nil {
+	if fd, err := readEnd(unix.AT_FDCWD, s.path(pipeName(s.name))); err == nil {
 		do(fd)
 		unix.Close(fd)
 	}
