@@ -87,10 +87,45 @@ func (r *runner) run(ctx context.Context) {
 	}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for wake := r.resume(ctx); ctx.Err() == nil; {
+	var wake time.Time
+	r.recall(ctx)
+	r.replayEnd(ctx)
+	if r.handle != nil {
+		r.exits = r.handle.Exited()
+		r.held = portsOf(r.handle.Instance().Spec)
+		wake = r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
+	}
+	for ctx.Err() == nil {
 		setTimer(timer, wake)
-		if handle := r.await(ctx, timer.C); handle != nil {
-			wake = handle()
+		select {
+		case exit, ok := <-r.exits:
+			if !ok {
+				// The channel normally closes after an exit. Without one the driver was closed,
+				// and the copy runs unwatched until the next agent adopts it.
+				r.exits = nil
+				if r.handle != nil {
+					r.m.log.Warn("the driver no longer watches this copy", "copy", r.id.String())
+				}
+				continue
+			}
+			wake = r.exited(ctx, exit)
+		case <-r.inbox.bell:
+			wake = r.handleInbox(ctx)
+		case <-r.awaited.changed():
+			wake = r.consider(ctx, r.awaited.order)
+		case <-r.named:
+			wake = r.consider(ctx, r.awaited.orderOr(r.order))
+		case <-r.after.expired:
+			wake = r.consider(ctx, r.awaited.order)
+		case p := <-r.checks.results:
+			if p.life == r.checks.life {
+				wake = r.step(ctx, p.result)
+			}
+		case r.checks.smoke = <-r.checks.smoked:
+			r.publish()
+		case <-timer.C:
+			wake = r.step(ctx, workload.Tick{})
+		case <-ctx.Done():
 		}
 		if r.sup.Done() && r.m.retire(r) {
 			r.releaseEnd()
@@ -98,54 +133,6 @@ func (r *runner) run(ctx context.Context) {
 		}
 	}
 	r.remember()
-}
-
-// resume gives the supervisor the state that the previous agent has left, and returns the time
-// of the next step.
-func (r *runner) resume(ctx context.Context) (wake time.Time) {
-	r.recall(ctx)
-	r.replayEnd(ctx)
-	if r.handle == nil {
-		return wake
-	}
-	r.exits = r.handle.Exited()
-	r.held = portsOf(r.handle.Instance().Spec)
-	return r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
-}
-
-// await waits for the next input, and returns the function that handles it and gives the time of
-// the next step; nil if there is nothing to step. An idle copy waits here. The handling is left to
-// the caller, because orders are large: in this frame they would keep the stack at 16 KiB.
-func (r *runner) await(ctx context.Context, timer <-chan time.Time) (handle func() time.Time) {
-	select {
-	case exit, ok := <-r.exits:
-		if ok {
-			return func() time.Time { return r.exited(ctx, exit) }
-		}
-		// The channel normally closes after an exit. Without one the driver was closed,
-		// and the copy runs unwatched until the next agent adopts it.
-		if r.exits = nil; r.handle != nil {
-			r.m.log.Warn("the driver no longer watches this copy", "copy", r.id.String())
-		}
-	case <-r.inbox.bell:
-		return func() time.Time { return r.handleInbox(ctx) }
-	case <-r.awaited.changed():
-		return func() time.Time { return r.consider(ctx, r.awaited.order) }
-	case <-r.named:
-		return func() time.Time { return r.consider(ctx, r.awaited.orderOr(r.order)) }
-	case <-r.after.expired:
-		return func() time.Time { return r.consider(ctx, r.awaited.order) }
-	case p := <-r.checks.results:
-		if p.life == r.checks.life {
-			return func() time.Time { return r.step(ctx, p.result) }
-		}
-	case r.checks.smoke = <-r.checks.smoked:
-		r.publish()
-	case <-timer:
-		return func() time.Time { return r.step(ctx, workload.Tick{}) }
-	case <-ctx.Done():
-	}
-	return nil
 }
 
 // exited handles an exit that no stop requested.
