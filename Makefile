@@ -28,11 +28,14 @@ check:
 	$(GO) test -count=1 .
 
 # The tests on real hosts have deadlines: they run last, with no other package beside them.
-# Most tests wait, so three packages run at once, and four of the tests on real hosts.
+# Most tests wait, so three packages run at once, and six of the tests on real hosts. The
+# LONG packages begin first, so that short ones fill the end.
+LONG := agent|integration/nspawn|integration/virtual|integration/install|cmd/ganglion|workload/process
 test: deps
 	@failed=0; for part in -vx -x; do \
 	  pkgs=$$($(GO) list $(PKGS) | grep $$part '.*/ganglion/integration'); \
-	  [ $$part = -vx ] && parallel=-p=3 || parallel=-parallel=4; \
+	  pkgs=$$(for first in -x -vx; do echo "$$pkgs" | grep -E $$first '.*/ganglion/($(LONG))'; done); \
+	  [ $$part = -vx ] && parallel=-p=3 || parallel=-parallel=6; \
 	  [ -z "$$pkgs" ] || $(GO) test $$parallel -shuffle=on -timeout 20m $(TESTFLAGS) $$pkgs || failed=1; \
 	done; exit $$failed
 
