@@ -14,6 +14,8 @@ systemctl stop ganglion.slice 2>/dev/null
 # What ran once and failed is kept by systemd until an agent has read how.
 systemctl reset-failed 'ganglion-*.service' 2>/dev/null
 rm -rf /run/systemd/system/ganglion-*.service.d
+# The output collector ends by itself after the last copy; this waits for it.
+systemctl stop 'ganglion.collector-*.service' 2>/dev/null
 
 # Copies of the process driver live in the service's own group, which is there
 # as long as they are.
