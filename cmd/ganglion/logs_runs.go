@@ -86,16 +86,13 @@ func (v *logsCmd) printRun(ctx context.Context, query url.Values) error {
 	return err
 }
 
-// exitText words the end of a start.
+// exitText describes how a start ended.
 func exitText(exit string) string {
-	_, notCode := strconv.Atoi(exit)
 	switch {
 	case exit == "":
 		return "-"
-	case notCode == nil:
+	case isNumber(exit), exit == "unknown":
 		return "exit code " + exit
-	case exit == "unknown":
-		return "exit code unknown"
 	}
 	return exit
 }
