@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -38,8 +39,14 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	case "intruder":
-		_, err := NewClient(os.Args[1]).Status(context.Background())
-		fmt.Println(err)
+		conn, err := NewClient(os.Args[1]).dial(context.Background())
+		if err != nil {
+			fmt.Println(err)
+			os.Exit(1)
+		}
+		// The keeper closes before, during or after the write: only its answer counts.
+		_ = write(conn, request{Op: opStatus, Format: wireFormat})
+		_, _ = io.Copy(os.Stdout, conn)
 		os.Exit(0)
 	}
 	os.Exit(m.Run())
@@ -493,8 +500,8 @@ func TestOnlyItsOwnUserMayOrder(t *testing.T) {
 	cmd.Env = []string{roleVar + "=intruder"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65533, Gid: 65533}}
 	out, err := cmd.CombinedOutput()
-	if err != nil || !strings.Contains(string(out), " keeper: ") {
-		t.Errorf("the keeper answers: %s, %v", out, err)
+	if err != nil || len(out) > 0 {
+		t.Errorf("another user connects and must get no answer: %s, %v", out, err)
 	}
 }
 
