@@ -48,11 +48,12 @@ var house = map[string]room{
 	"internal/clip":                {why: "shortens text; imports nothing"},
 	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
+	"internal/overload":            {may: []string{"internal/pause"}, why: "measures how late timers fire; knows nobody"},
 	"internal/pause":               {why: "waits; knows nobody"},
 	"internal/durable":             {why: "files that outlive a crash, for whoever keeps some; knows nobody"},
 	"internal/durable/durabletest": {may: []string{"internal/durable"}, why: "damages files, for tests"},
 
-	"consensus":               {may: []string{"consensus/topology", "internal/durable"}, why: "raft; siblings are wired by agent"},
+	"consensus":               {may: []string{"consensus/topology", "internal/durable", "internal/pause"}, why: "raft; siblings are wired by agent"},
 	"consensus/consensustest": {may: []string{"consensus", "consensus/topology"}, why: "test network of consensus"},
 	"gossip":                  {may: []string{"internal/durable", "internal/pause"}, why: "serf; knows nothing of what the mesh decides"},
 	"gossip/gossiptest":       {may: []string{"gossip"}, why: "test network of gossip"},
@@ -91,7 +92,7 @@ var house = map[string]room{
 	"agent/packages":          {may: []string{"intent", "workload/artifact", "internal/pause"}, why: "gets and keeps packages, whoever runs from them and whoever has them"},
 	"agent/copies":            {may: []string{"intent", "consensus/topology", "events", "workload", "workload/bootclock", "reflexes/senses", "agent/packages", "internal/durable", "internal/pause"}, why: "runs copies through the Driver contract, whoever the driver is"},
 	"agent/freeze":            {may: []string{"trust"}, why: "who has frozen the mesh, and who may end that: knows nothing of what is held"},
-	"agent/room":              {may: []string{"internal/durable"}, why: "whether one disk takes writes; who suffers is not its business"},
+	"agent/room":              {may: []string{"internal/durable", "internal/pause"}, why: "whether one disk takes writes; who suffers is not its business"},
 	"agent/addresses":         {may: []string{"consensus/topology", "reflexes", "workload/vip"}, why: "keeps addresses under leases: who grants and renews those, and where it is noted, is not its business"},
 	"agent/leases":            {may: []string{"consensus/topology"}, pure: true, why: "leases are stepped in virtual time, on clocks that differ"},
 

@@ -18,9 +18,11 @@ type Backoff struct{ ceiling time.Duration }
 // Reset makes the next wait a short one.
 func (b *Backoff) Reset() { b.ceiling = 0 }
 
-// Wait sleeps a random part of a ceiling that doubles, and reports whether ctx
-// has not ended.
-func (b *Backoff) Wait(ctx context.Context) bool {
+// Next returns the next pause: a random part of a ceiling that doubles.
+func (b *Backoff) Next() time.Duration {
 	b.ceiling = min(max(2*b.ceiling, backoffMin), backoffMax)
-	return For(ctx, backoffMin/2+rand.N(b.ceiling))
+	return backoffMin/2 + rand.N(b.ceiling)
 }
+
+// Wait sleeps for Next, and reports whether ctx has not ended.
+func (b *Backoff) Wait(ctx context.Context) bool { return For(ctx, b.Next()) }

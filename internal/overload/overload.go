@@ -1,0 +1,85 @@
+// Package overload measures whether this process lacks CPU time, by how late its own timers
+// fire. The result is the slowdown: the factor by which the agent stretches its periodic work
+// and its timeouts, so that a starved mesh gets cheaper.
+package overload
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// MaxSlowdown is the highest slowdown.
+const MaxSlowdown = 16
+
+const (
+	// lateFrom is the lateness that doubles the slowdown. Twice as much doubles it again.
+	lateFrom = 50 * time.Millisecond
+	// window is the number of samples whose median counts, so that one pause changes nothing.
+	window = 5
+	// recoverAfter is how long the timers must have been more punctual before the slowdown halves.
+	recoverAfter = 5 * time.Second
+
+	sampleCalm = 2 * time.Second
+	sampleLate = 500 * time.Millisecond
+)
+
+// Meter holds the slowdown. It is safe for concurrent use; the zero value is ready.
+type Meter struct{ extra atomic.Int32 }
+
+// Slowdown returns 1 while timers are punctual, and else a power of two up to MaxSlowdown.
+func (m *Meter) Slowdown() int { return 1 + int(m.extra.Load()) }
+
+// Run samples the lateness until ctx ends. It calls changed with each new slowdown.
+func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
+	g := governor{slowdown: 1}
+	for wait := sampleCalm; ; {
+		if wait == sampleCalm {
+			wait = pause.Tick(wait)
+		}
+		due := time.Now().Add(wait)
+		if !pause.For(ctx, wait) {
+			return
+		}
+		runtime.Gosched() // a timer's goroutine runs first; others also wait for the run queue
+		now := time.Now()
+		wait = g.step(now.Sub(due), now)
+		if g.slowdown != m.Slowdown() {
+			m.extra.Store(int32(g.slowdown - 1))
+			changed(g.slowdown)
+		}
+	}
+}
+
+// governor turns samples of lateness into a slowdown. It is pure.
+type governor struct {
+	slowdown int
+	samples  [window]time.Duration // the newest first
+	needed   time.Time             // when the slowdown was last needed, or last lowered
+}
+
+// step takes one sample, and returns the time until the next. The slowdown rises at once and
+// falls in steps, because the full load would otherwise return before the backlog is gone.
+func (g *governor) step(late time.Duration, now time.Time) time.Duration {
+	copy(g.samples[1:], g.samples[:])
+	g.samples[0] = late
+	median := slices.Sorted(slices.Values(g.samples[:]))[window/2]
+	want := 1
+	for bound := lateFrom; median >= bound && want < MaxSlowdown; bound *= 2 {
+		want *= 2
+	}
+	switch {
+	case want >= g.slowdown:
+		g.slowdown, g.needed = want, now
+	case now.Sub(g.needed) >= recoverAfter:
+		g.slowdown, g.needed = g.slowdown/2, now
+	}
+	if late >= lateFrom && g.slowdown < MaxSlowdown {
+		return sampleLate
+	}
+	return sampleCalm
+}
