@@ -69,6 +69,10 @@ type Config struct {
 	// many goroutines; must not block.
 	Committed func(time.Duration)
 
+	// Slowdown returns the factor by which this server waits longer because it lacks CPU time.
+	// Call Node.Slowed when it changes. May be nil; must not block.
+	Slowdown func() int
+
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
 	HeartbeatEvery time.Duration // how often a leader proves that its log commits; default 2 s
 	StuckAfter     time.Duration // how long that proof may take before Run gives up; default 10 s
@@ -105,6 +109,9 @@ func (c *Config) defaults() {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	if c.Slowdown == nil {
+		c.Slowdown = func() int { return 1 }
+	}
 	if c.Timing == 0 {
 		c.Timing = 1
 	}
@@ -134,8 +141,7 @@ func (c *Config) beat() time.Duration { return beatEvery * time.Duration(c.Timin
 func (c *Config) raftConfig(id string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(id)
-	rc.HeartbeatTimeout *= time.Duration(c.Timing)
-	rc.ElectionTimeout *= time.Duration(c.Timing)
+	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // of beats that are paced; see link.pace
 	// CommitTimeout is how soon followers learn of a commit that no other entry follows. The
 	// default of 50 ms costs an idle leader more than all its other work. Readers that cannot

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 const (
@@ -103,8 +105,6 @@ func (g *diskGuard) release() {
 // watchDisk gives leadership away when space is short, marks this host as one that was
 // part of a mesh, and removes damaged logs that were set aside long ago.
 func (n *Node) watchDisk(ctx context.Context) {
-	ticker := time.NewTicker(diskTick)
-	defer ticker.Stop()
 	var tried, pruned time.Time
 	marked := false
 	for {
@@ -125,7 +125,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(pause.Tick(diskTick)):
 		}
 	}
 }

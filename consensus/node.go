@@ -43,6 +43,7 @@ type Node struct {
 	barrier  *barrier
 	tending  *tending
 	levels   levels
+	patience patience
 	disk     *diskGuard
 	changes  *edge
 	calls    *calls

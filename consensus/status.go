@@ -123,6 +123,7 @@ func (n *Node) noteRole(r *raft.Raft) {
 	if r.State() == raft.Leader {
 		n.progress.lead(r.CurrentTerm())
 	}
+	n.patience.apply(r, &n.cfg)
 	n.changes.raise()
 }
 

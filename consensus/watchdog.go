@@ -26,7 +26,7 @@ type commitWatchdog struct {
 }
 
 // tick counts one tick of a leader of term. With slow, the size of the data in flight to
-// followers explains why nothing commits, and the tick does not count.
+// followers or a lack of CPU time explains why nothing commits, and the tick does not count.
 func (v *commitWatchdog) tick(term uint64, slow bool) (prove, over bool) {
 	if term != v.term {
 		*v = commitWatchdog{every: v.every, limit: v.limit, term: term}
@@ -77,8 +77,8 @@ func (n *Node) watchLog(ctx context.Context, l *link) {
 			if !st.Leader {
 				continue
 			}
-			link := l.sends.slow() && st.Writing < n.cfg.HeartbeatEvery // and not the disk
-			prove, over := v.tick(st.Term, link)
+			slow := (l.sends.slow() || n.cfg.Slowdown() > 1) && st.Writing < n.cfg.HeartbeatEvery // and not the disk
+			prove, over := v.tick(st.Term, slow)
 			if over {
 				n.fatal.set(n.stuck(v.refused, st.Writing))
 				return

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 const (
@@ -85,9 +86,10 @@ func (n *Node) keepWatermark(ctx context.Context) {
 			}
 		}
 		var changed <-chan struct{} // nil after a write, to bound their rate
+		wait := watermarkEvery
 		// A server that has applied nothing leaves the watermark of its predecessor.
 		if next == n.watermark || next.Index == 0 || next.Voters == 0 {
-			changed = n.Changed(next.Index)
+			changed, wait = n.Changed(next.Index), pause.Tick(watermarkEvery)
 		} else if err := next.save(n.cfg.Watermark); err != nil {
 			n.log.Debug("consensus: save watermark", "error", err) // the older one is still true
 		} else {
@@ -97,7 +99,7 @@ func (n *Node) keepWatermark(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-time.After(watermarkEvery):
+		case <-time.After(wait):
 		}
 	}
 }

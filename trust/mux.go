@@ -23,12 +23,15 @@ type MuxConfig struct {
 	Admit func(proto string, p Peer) error
 	// HandshakeTimeout bounds a handshake (default 5 s).
 	HandshakeTimeout time.Duration
+	// Slowdown returns the factor by which HandshakeTimeout grows while this host lacks CPU
+	// time; nil: always 1.
+	Slowdown func() int
 	// MaxPending caps unauthenticated connections: handshakes and joins
 	// (default 256). Beyond it new connections are closed at once.
 	MaxPending int
 	// MaxPendingPerIP caps them for one address (default 32).
 	MaxPendingPerIP int
-	// MaxConns caps all open connections (default 8192).
+	// MaxConns caps all open connections (default 32768: a leader has one for each host).
 	MaxConns int
 	Logger   *slog.Logger
 }
@@ -46,6 +49,9 @@ func (c MuxConfig) validate() (MuxConfig, error) {
 	if c.HandshakeTimeout == 0 {
 		c.HandshakeTimeout = 5 * time.Second
 	}
+	if c.Slowdown == nil {
+		c.Slowdown = func() int { return 1 }
+	}
 	if c.MaxPending == 0 {
 		c.MaxPending = 256
 	}
@@ -53,7 +59,7 @@ func (c MuxConfig) validate() (MuxConfig, error) {
 		c.MaxPendingPerIP = 32
 	}
 	if c.MaxConns == 0 {
-		c.MaxConns = 8192
+		c.MaxConns = 32768
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -176,7 +182,7 @@ func (m *Mux) admitRaw(ctx context.Context, raw net.Conn) {
 // serve does one handshake and hands the connection on. On an error the caller
 // closes it.
 func (m *Mux) serve(ctx context.Context, raw *slotConn) error {
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout*time.Duration(m.cfg.Slowdown()))
 	defer cancel()
 	conn := tls.Server(raw, m.cfg.TLS)
 	if err := conn.HandshakeContext(ctx); err != nil {

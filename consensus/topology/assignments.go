@@ -71,6 +71,14 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	return out
 }
 
+// AssignmentsIndex returns Era and Index of State.AssignmentsOf, at the cost of one lookup.
+func AssignmentsIndex(s *State, host string) (era, index uint64) {
+	if e, ok := s.hosts.Get([]byte(host)); ok {
+		index = e.assignmentsIndex
+	}
+	return s.era, index
+}
+
 // Farewell returns the final assignments of a removed host. They are empty, have Gone set, and
 // are newer than all earlier ones.
 func (s *State) Farewell(id string) (HostAssignments, bool) {

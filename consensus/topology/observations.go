@@ -48,7 +48,7 @@ type HostObs struct {
 	Left      bool          // the host left gossip deliberately
 	DownFor   time.Duration // how long gossip has called it failed or left; known also from before the leader led
 	Reported  bool          // whether it has reported to this leader at all
-	ReportAge time.Duration // since its last report, or since this leader took office
+	ReportAge time.Duration // since its last report, or since this leader took office; scaled to a heartbeat of two seconds
 	Labels    map[string]string
 	CPU       float64 // cores
 	Memory    int64   // bytes
