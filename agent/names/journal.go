@@ -15,12 +15,24 @@ type Cursor struct {
 	Version uint64 `json:"version"`
 }
 
+// maxRecent bounds the earlier tables that a Journal keeps to make patches from.
+const maxRecent = 8
+
+// Read asks a Journal for the changes after a cursor.
+type Read struct {
+	At    Cursor
+	Patch bool // the host understands Update.Gone
+}
+
 // Update takes a host's table to the position Cursor.
 type Update struct {
 	Cursor
 	Table            // Apps has the changed entries
 	Whole   bool     `json:"whole,omitempty"` // Apps has all entries
 	Removed []string `json:"removed,omitempty"`
+	// Gone names the entries of Apps that are patches, and lists the numbers of their removed
+	// copies. A patch holds only the new and changed copies.
+	Gone map[string][]int `json:"gone,omitempty"`
 }
 
 // Apply returns t with an update, which must answer t's cursor.
@@ -29,7 +41,12 @@ func (t Table) Apply(u Update) Table {
 	if !u.Whole {
 		maps.Copy(next.Apps, t.Apps)
 	}
-	maps.Copy(next.Apps, u.Apps)
+	for name, a := range u.Apps {
+		if gone, patch := u.Gone[name]; patch {
+			a.Copies = patchCopies(t.Apps[name].Copies, a.Copies, gone)
+		}
+		next.Apps[name] = a
+	}
 	for _, name := range u.Removed {
 		delete(next.Apps, name)
 	}
@@ -43,11 +60,43 @@ type Journal struct {
 	oldest  uint64 // the lowest version whose changes are known
 	table   Table
 	changed map[string]uint64 // by app, removed apps included
+
+	recent  []earlier         // the oldest first
+	patches map[Cursor]Update // caches the answers to hosts that have one of recent
+}
+
+// earlier is a table that hosts may still have.
+type earlier struct {
+	at    Cursor
+	table Table
 }
 
 // NewJournal returns a journal of table. No other journal of the mesh may have the same id.
 func NewJournal(id string, table Table) *Journal {
-	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changed: map[string]uint64{}}
+	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changed: map[string]uint64{}, patches: map[Cursor]Update{}}
+}
+
+// Remember notes a table that hosts may have, such as the last one of an earlier leader. They then
+// get a patch instead of the whole table.
+func (j *Journal) Remember(table Table, at Cursor) {
+	if at != (Cursor{}) {
+		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), earlier{at, table})
+	}
+}
+
+// Answer returns the changes that a host asks for.
+func (j *Journal) Answer(read Read) Update {
+	i := slices.IndexFunc(j.recent, func(e earlier) bool { return e.at == read.At })
+	if !read.Patch || i < 0 {
+		return j.Since(read.At)
+	}
+	u, known := j.patches[read.At]
+	if !known {
+		u = patch(j.recent[i].table, j.table)
+		u.Cursor = j.at
+		j.patches[read.At] = u
+	}
+	return u
 }
 
 // Cursor returns the current position.
@@ -70,6 +119,8 @@ func (j *Journal) Set(next Table) bool {
 	if !changed {
 		return false
 	}
+	j.Remember(j.table, j.at)
+	clear(j.patches)
 	j.table, j.at.Version = next, version
 	if len(j.changed) > len(next.Apps)+maxRemoved {
 		j.changed, j.oldest = map[string]uint64{}, version

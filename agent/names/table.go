@@ -64,9 +64,11 @@ func (l Listening) equal(o Listening) bool {
 
 func (a App) equal(o App) bool {
 	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
-		slices.EqualFunc(a.Copies, o.Copies, func(x, y Copy) bool {
-			return x.N == y.N && x.Host == y.Host && x.Ready == y.Ready && x.Addr == y.Addr && x.equal(y.Listening)
-		})
+		slices.EqualFunc(a.Copies, o.Copies, Copy.same)
+}
+
+func (c Copy) same(o Copy) bool {
+	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.equal(o.Listening)
 }
 
 // Copy returns the entry of a copy, if the table has the copy on that host.

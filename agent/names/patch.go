@@ -1,0 +1,59 @@
+package names
+
+import "slices"
+
+// patch returns the update that turns one table into another. Each host gets it, so its size must
+// follow the change and not the app: an app may have thousands of copies.
+func patch(from, to Table) Update {
+	u := Update{Table: Table{Range: to.Range, Range6: to.Range6, Apps: map[string]App{}}, Gone: map[string][]int{}}
+	for name, a := range to.Apps {
+		old, known := from.Apps[name]
+		if known && old.equal(a) {
+			continue
+		}
+		if known {
+			a.Copies, u.Gone[name] = diffCopies(old.Copies, a.Copies)
+		}
+		u.Apps[name] = a
+	}
+	for name := range from.Apps {
+		if _, kept := to.Apps[name]; !kept {
+			u.Removed = append(u.Removed, name)
+		}
+	}
+	slices.Sort(u.Removed)
+	return u
+}
+
+// diffCopies compares two lists that are ordered by number.
+func diffCopies(before, now []Copy) (changed []Copy, gone []int) {
+	for _, c := range now {
+		for len(before) > 0 && before[0].N < c.N {
+			gone, before = append(gone, before[0].N), before[1:]
+		}
+		if len(before) == 0 || !before[0].same(c) {
+			changed = append(changed, c)
+		}
+		if len(before) > 0 && before[0].N == c.N {
+			before = before[1:]
+		}
+	}
+	for _, c := range before {
+		gone = append(gone, c.N)
+	}
+	return changed, gone
+}
+
+// patchCopies is the inverse of diffCopies. It leaves before as it is.
+func patchCopies(before, changed []Copy, gone []int) []Copy {
+	out := make([]Copy, 0, len(before)+len(changed))
+	for _, c := range before {
+		for len(changed) > 0 && changed[0].N < c.N {
+			out, changed = append(out, changed[0]), changed[1:]
+		}
+		if _, removed := slices.BinarySearch(gone, c.N); !removed && (len(changed) == 0 || changed[0].N != c.N) {
+			out = append(out, c)
+		}
+	}
+	return append(out, changed...)
+}
