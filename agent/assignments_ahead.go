@@ -18,7 +18,7 @@ const aheadNote = "its assignments are newer than the mesh's, so it ignores the 
 // It asks the leader only after the watch has set failed. A voter's answer would prove
 // nothing, because a voter may lag.
 func (w *assignmentWatch) noteIfAhead(ctx context.Context, failed *atomic.Bool) {
-	for pause.For(ctx, aheadEvery) {
+	for pause.For(ctx, pause.Tick(aheadEvery)) {
 		stored := w.assignments.Current() // before the linearizable read, which then cannot be older
 		if !failed.Swap(false) || stored.Gone != nil {
 			continue

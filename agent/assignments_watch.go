@@ -27,7 +27,7 @@ const askFirst = 5 * time.Second
 type assignmentWatch struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.Links
+	waits       *mesh.AssignmentWaits
 	raft        *mesh.RaftSlot
 	router      *mesh.Router
 	cfg         *Config
@@ -77,7 +77,7 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 			w.log.Debug("watch assignments", "error", err)
 		}
 		failed.Store(true)
-		retry.Wait(ctx)
+		w.router.Contact.AwaitRetry(ctx, retry.Next())
 	}
 	return nil
 }
@@ -147,23 +147,26 @@ func (w *assignmentWatch) next(ctx context.Context) (topology.HostAssignments, e
 		}
 	}
 	sl := w.assignments.Current()
-	return w.raft.AwaitAssignments(ctx, n, w.self.ID(), w.self.Name, mesh.Mark{Era: sl.Era, Index: sl.Index})
+	return w.waits.Await(ctx, n, mesh.AssignmentsRead{
+		Host: w.self.Name, HostID: w.self.ID(), After: mesh.Mark{Era: sl.Era, Index: sl.Index}, Wait: mesh.AssignmentsWait,
+	})
 }
 
 // read asks voters for the assignments, the likeliest leader first.
-func (w *assignmentWatch) read(ctx context.Context, q url.Values) (sl topology.HostAssignments, err error) {
+func (w *assignmentWatch) read(ctx context.Context, q url.Values) (topology.HostAssignments, error) {
 	q.Set("host", w.self.Name)
 	cur := w.assignments.Current()
 	q.Set("era", strconv.FormatUint(cur.Era, 10))
 	q.Set("index", strconv.FormatUint(cur.Index, 10))
-	err = w.router.InTurn(ctx, mesh.AssignmentsWait+5*time.Second, func(ctx context.Context, addr string) (bool, error) {
-		err := w.links.Client(addr).Get(ctx, "/v1/slice", q, &sl)
-		return err == nil, err
-	})
-	if err != nil {
+	q.Set("term", strconv.FormatUint(cur.Term, 10))
+	var answer *topology.HostAssignments
+	if err := w.router.Read(ctx, "/v1/slice", q, &answer); err != nil {
 		return topology.HostAssignments{}, err
 	}
-	return sl, nil
+	if answer == nil { // nothing has changed
+		return cur, nil
+	}
+	return *answer, nil
 }
 
 // accept stores and applies sl if it is newer than the current assignments.

@@ -184,6 +184,7 @@ var endpoints = []struct {
 	{"POST /v1/local/exec/{app}/{n}", "/v1/local/exec/none/0", nil, "handed-on operator local"},
 	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""}, // only the host that a copy moves to
 	{"POST /v1/report", "", api.Report{Host: "h2"}, "host"},
+	{"POST /v1/report/changes", "", api.ReportChanges{Host: "h2"}, "host"},
 	{"GET /v1/names", "", nil, anyMember},
 	{"GET /v1/local/services", "", nil, anyMember},
 	{"GET /v1/local/endpoints/{app}", "/v1/local/endpoints/none", nil, anyMember},

@@ -41,10 +41,11 @@ type decommission struct {
 	driver      hostDriver
 	log         *slog.Logger
 
-	noLeader func() error
-	left     chan struct{} // cap 1: this host has left its mesh
-	kick     chan struct{} // cap 1: the assignments have changed
-	last     atomic.Pointer[cleared]
+	noLeader  func() error
+	left      chan struct{}   // cap 1: this host has left its mesh
+	reportNow chan<- struct{} // cap 1: a report would say something new
+	kick      chan struct{}   // cap 1: the assignments have changed
+	last      atomic.Pointer[cleared]
 }
 
 // cleared is the result of the last clearOut.
@@ -108,6 +109,7 @@ func (c *decommission) step(ctx context.Context) (pending bool) {
 			c.log.Warn("this host is being removed, but cannot remove the files of its copies", "error", err)
 		}
 		c.last.Store(now)
+		notify.Send(c.reportNow)
 		if now.left != "" {
 			return true
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/overload"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -62,8 +63,10 @@ type member struct {
 	raftPort  *mesh.RaftPort
 	raft      *mesh.RaftSlot
 	router    *mesh.Router
+	waits     *mesh.AssignmentWaits
 	roster    *mesh.Roster
 	prober    *mesh.PortProber
+	load      overload.Meter
 	notes     *mesh.Notes
 	reportNow chan struct{} // cap 1: a report would say something new
 
@@ -149,15 +152,19 @@ func (m *member) run(ctx context.Context) error {
 	joins := &joinPort{self: m.self, links: m.links, log: m.log, listener: m.mux.Listener(trust.ALPNJoin)}
 	address := &addressFollower{self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.moveTo}
 	watch := &assignmentWatch{
-		self: m.self, pool: m.pool, links: m.links, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
+		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
 	}
 	reports := &reporter{
-		self: m.self, links: m.links, router: m.router, cfg: m.cfg, notes: m.notes, prober: m.prober,
-		assignments: m.assignments, freeze: m.freeze, leader: m.leader, reflexes: m.reflexes,
-		copies: m.copies, services: m.services, data: m.data, stored: m.stored, driver: m.driver,
-		decommission: m.decommission, room: m.events.room, reportNow: m.reportNow, log: m.log,
+		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
+		reportNow: m.reportNow, log: m.log,
+		survey: &hostSurvey{
+			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, stored: m.stored,
+			driver: m.driver, decommission: m.decommission, room: m.events.room,
+		},
 	}
+	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
 	unlogged := m.events.recorder.Last() + 1
 	parts := []service{
 		{"recorder", m.events.recorder.Run},
@@ -175,6 +182,8 @@ func (m *member) run(ctx context.Context) error {
 		{"vitals", m.shareVitals},
 		{"raft port", m.raftPort.Run},
 		{"raft", m.raft.Run},
+		{"reads of assignments", m.waits.Run},
+		{"overload", load.run},
 		{"joins", joins.run},
 		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.ServeMesh(ctx, m.mux.Listener(trust.ALPNNATS)) }},
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
@@ -205,7 +214,7 @@ func (m *member) run(ctx context.Context) error {
 	}
 	err := runServices(ctx, m.log, parts)
 	joins.joins.Wait()
-	m.links.Close()
+	m.router.Close()
 	return errors.Join(err, m.events.recorder.Close())
 }
 
@@ -254,6 +263,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}
 	m.leaseHolder.wake()
+	notify.Send(m.reportNow) // the leader waits for the new index
 	if !slices.Equal(now.Revoked, before.Revoked) {
 		m.nats.HostsRemoved()
 	}
@@ -264,7 +274,7 @@ func (m *member) moveTo(ip string) {
 	m.log.Info("this host has another address; advertising it", "from", m.self.IP(), "to", ip)
 	m.self.SetIP(ip) // NATS follows by itself
 	m.tags.Set(mesh.TagMesh, m.self.Addr())
-	m.links.Close() // connections from the old address hang
+	m.router.Close() // connections from the old address hang
 	m.raft.Readdress()
 	m.pool.Move(ip)
 	m.publisher.Reconnect()

@@ -75,9 +75,9 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 	}
 	frozen, sent := m.freeze.View(), m.publisher.Confirmed()
 	s := &metrics.Snapshot{
-		Members: m.pool.Members(), HasLeader: m.router.InContact(), Copies: measureCopies(m), Leases: m.copies.LeasesLeft(),
+		Members: m.pool.Members(), HasLeader: m.router.Contact.Holds(), Copies: measureCopies(m), Leases: m.copies.LeasesLeft(),
 		Frozen: frozen.Whole(), FrozenApps: len(frozen.Apps()),
-		CertExpires: m.self.Identity.Expires(), UnsentEvents: max(m.events.recorder.Last(), sent) - sent,
+		CertExpires: m.self.Identity.Expires(), UnsentEvents: max(m.events.recorder.Last(), sent) - sent, Slowdown: m.load.Slowdown(),
 	}
 	if node := m.raft.Node(); node != nil {
 		st := node.Status()

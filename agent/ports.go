@@ -33,11 +33,13 @@ func (m *member) openPorts(opened *closers) error {
 	}
 	m.mux, err = trust.NewMux(trust.MuxConfig{
 		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNJoin), Logger: m.log,
+		Slowdown: m.load.Slowdown,
 	})
 	if err != nil {
 		return err
 	}
 	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.network())
+	m.links.Slowdown = m.load.Slowdown
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	if m.cfg.Version != "" {
 		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // all tags share 512 bytes
@@ -56,7 +58,7 @@ func (m *member) openPorts(opened *closers) error {
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
 		Key: m.self.Identity.Credentials().GossipKey, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
-		Transport: m.cfg.Seams.Gossip, Logger: m.log,
+		Transport: m.cfg.Seams.Gossip, Slowdown: m.load.Slowdown, Logger: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("open gossip port: %w", err)

@@ -4,160 +4,186 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
+	"math/rand/v2"
 	"time"
-
-	"github.com/shirou/gopsutil/v3/mem"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
-	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/agent/reflexer"
-	"github.com/ganglion-mesh/ganglion/agent/room"
-	"github.com/ganglion-mesh/ganglion/agent/services"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 const (
-	// reportRetry is the pause after an undelivered report. It is short because a new leader
-	// decides nothing before the hosts have reported.
-	reportRetry = 300 * time.Millisecond
-	// reportCoalesce batches changes that arrive together.
-	reportCoalesce = 15 * time.Millisecond
+	// reportCoalesce batches changes that arrive together. In a large mesh a host waits
+	// coalescePerHost for each host, so that a crash loop on all of them cannot flood the leader.
+	reportCoalesce  = 15 * time.Millisecond
+	coalescePerHost = 100 * time.Microsecond
+	// spreadPerHost spreads the reports that all hosts have for a new leader, or for one that
+	// seems gone. Each needs a TLS handshake.
+	spreadPerHost = 2 * time.Millisecond
 )
 
-// reporter sends the state of this host and its copies to the leader, on each change and every
-// two seconds. Every report is complete, so a lost one is harmless.
+// reporter sends the state of this host and its copies to the leader, on each change and with
+// each heartbeat. The first report is complete, and so is each one after a failure. The others
+// hold only the changes.
 type reporter struct {
-	self         *mesh.Self
-	links        *mesh.Links
-	router       *mesh.Router
-	cfg          *Config
-	notes        *mesh.Notes
-	prober       *mesh.PortProber
-	assignments  *assignmentStore
-	freeze       *freeze.Keeper
-	leader       *leader.Leader
-	reflexes     *reflexer.Runtime
-	copies       *copies.Manager
-	services     *services.Keeper
-	data         *data.Keeper
-	stored       *data.Meter
-	driver       hostDriver
-	decommission *decommission
-	room         *room.Watch
-	reportNow    chan struct{} // cap 1: a report would say something new
-	log          *slog.Logger
+	mesh      mesh.Membership
+	survey    *hostSurvey
+	leader    *leader.Leader
+	copies    *copies.Manager
+	freeze    *freeze.Keeper
+	notes     *mesh.Notes
+	prober    *mesh.PortProber
+	reportNow chan struct{} // cap 1: a report would say something new
+	log       *slog.Logger
 
-	seq     uint64
-	memory  int64
-	unready map[string]leader.Unready // copies that are not ready, by id
-	owes    bool                      // the leader lacks freeze records that this host has
-	behind  time.Duration             // the lag of this host's clock when it was last noted
+	seq    uint64
+	base   acceptedReport
+	term   uint64        // of the leader that gossip named last
+	owes   bool          // the leader lacks freeze records that this host has
+	behind time.Duration // the lag of this host's clock when it was last noted
+}
 
+// acceptedReport is a report as the leader holds it. The zero value is none.
+type acceptedReport struct {
+	api.Report
+	by   string // the leader's address
+	made time.Time
 }
 
 // run reports until ctx ends.
 func (r *reporter) run(ctx context.Context) error {
-	if vm, err := mem.VirtualMemory(); err == nil {
-		r.memory = int64(vm.Total)
+	pace, every := r.mesh.Pace, mesh.ReportEvery
+	r.followGossip()
+	for failures := 0; ctx.Err() == nil; {
+		changed := r.copies.Changed()
+		asked, ok := r.send(ctx, max(every, pace.Heartbeat())+pace.Patience())
+		if ok {
+			failures, every = 0, asked
+			r.mesh.Router.Contact.Reported(every)
+			r.await(ctx, every, changed)
+			continue
+		}
+		failures++
+		r.prober.Recheck()
+		r.await(ctx, mesh.Jitter(pace.Retry(failures)), nil)
+	}
+	return nil
+}
+
+// await waits until the next report is due. Without changed, the last report has failed, and
+// only a new leader ends the wait early.
+func (r *reporter) await(ctx context.Context, longest time.Duration, changed <-chan struct{}) {
+	due := time.Now().Add(longest)
+	timer := time.NewTimer(longest)
+	defer timer.Stop()
+	soon := func(d time.Duration) {
+		if at := time.Now().Add(d); at.Before(due) {
+			due = at
+			timer.Reset(d)
+		}
+	}
+	pace, news, doubted := r.mesh.Pace, r.reportNow, r.mesh.Router.Contact.Doubted()
+	coalesce := max(pace.Stretch(reportCoalesce), pace.PerHost(coalescePerHost))
+	if changed == nil {
+		news, doubted = nil, nil
 	}
 	for {
-		changed := r.copies.Changed()
-		next := mesh.ReportEvery
-		if r.send(ctx) {
-			r.router.Reported()
-		} else {
-			next = reportRetry
-			r.prober.Recheck()
+		gossiped := r.mesh.Pool.Changed()
+		if r.followGossip() {
+			soon(rand.N(pace.PerHost(spreadPerHost) + 1))
 		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-time.After(next):
-		case <-r.reportNow:
+			return
+		case <-timer.C:
+			return
+		case <-gossiped:
+		case <-doubted:
+			soon(pace.Retry(0) + rand.N(pace.PerHost(spreadPerHost)+1))
+		case <-news:
+			soon(coalesce)
 		case <-changed:
-			if !pause.For(ctx, reportCoalesce) {
-				return nil
-			}
+			changed = nil
+			soon(coalesce)
 		}
 	}
 }
 
-// send delivers one report to the leader, and reports whether it was accepted. An undelivered
+// followGossip reports whether gossip names a new leader, and makes it the first to ask.
+func (r *reporter) followGossip() bool {
+	addr, term := r.mesh.Router.Announced()
+	if term == r.term || term == 0 {
+		return false
+	}
+	r.term = term
+	r.mesh.Router.Hint.Announce(addr)
+	return true
+}
+
+// send delivers one report to the leader, and returns when the next one is due. An undelivered
 // report is dropped: the next one replaces it.
-func (r *reporter) send(ctx context.Context) bool {
+func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.Duration, ok bool) {
 	r.seq++
-	rep := r.report()
-	if r.leader.Leading() {
-		ack := r.leader.Report(rep)
-		r.checkClock(ack.Clock)
-		if ack.TryAgain {
-			r.prober.Recheck()
-		}
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	// Another voter forwards the report if the leader is unreachable.
-	return r.router.InTurn(ctx, time.Second, func(ctx context.Context, addr string) (bool, error) {
-		var ack api.ReportAck
-		err := r.links.Client(addr).Post(ctx, "/v1/report", nil, rep, &ack)
-		r.freezeAck(ack)
-		if ack.TryAgain {
-			r.prober.Recheck()
-		}
-		if err == nil && !ack.Relayed {
-			r.checkClock(ack.Clock)
-			r.router.Hint.Set(addr)
-		} else { // the next one tries the leader itself again
-			r.router.Hint.Wrong(addr)
-		}
-		return err == nil, err
-	}) == nil
-}
-
-func (r *reporter) report() api.Report {
-	ended := r.copies.Ended() // read first, so that it excludes leases that end after the survey
-	all, index := r.copies.Survey()
-	done, left := r.decommission.state(index)
-	rep := api.Report{
-		Host: r.self.Name, HostID: r.self.ID(), Seq: r.seq, Boot: r.self.Life,
-		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
-		CPU: float64(runtime.NumCPU()), Memory: r.memory,
-		PortMin: r.cfg.PortRange[0], PortMax: r.cfg.PortRange[1],
-		CanUser: r.driver.canUser, Voter: r.cfg.Voter, Volumes: true,
-	}
+	rep, made := r.survey.report(), time.Now()
+	rep.Seq, rep.EveryMS = r.seq, r.mesh.Pace.Stretch(mesh.ReportEvery).Milliseconds()
 	if rep.Freeze = r.freeze.Digest(); r.owes {
 		rep.Freezes = r.freeze.Records()
 	}
-	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
-	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
-	rep.Data = r.data.Checkpoints()
-	rep.Reach = new(r.prober.Result())
-	rep.Kernel, _ = r.self.Clock()
-	rep.Clock = time.Now().UnixMilli()
-	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
-	rep.Stages, rep.Notes = r.reflexes.Stages(), r.notes.List()
-	for _, c := range all {
-		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)
-		rep.Copies = append(rep.Copies, r.withData(api.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
+	var ack api.ReportAck
+	if r.leader.Leading() {
+		ack, r.base = r.leader.Report(rep), acceptedReport{}
+		r.mesh.Router.Leads(r.mesh.Self.Addr())
+	} else {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		// Another voter forwards the report if the leader is unreachable.
+		err := r.mesh.Router.InTurn(ctx, timeout/2, func(ctx context.Context, addr string) (settled bool, err error) {
+			sent := time.Now()
+			if ack, err = r.post(ctx, acceptedReport{rep, addr, made}); err == nil && !ack.Relayed {
+				r.mesh.Router.Leads(addr)
+			} else { // a later one tries the leader itself again
+				r.mesh.Router.Missed(addr, sent)
+			}
+			return err == nil, err
+		})
+		if err != nil {
+			return 0, false
+		}
+		r.freezeAck(ack)
 	}
-	for _, t := range r.data.Reports() {
-		rep.Transfers = append(rep.Transfers, api.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
+	if !ack.Relayed {
+		r.checkClock(ack.Clock)
 	}
-	now := time.Now()
-	r.unready = leader.UnreadySince(r.unready, rep, now)
-	for i, c := range rep.Copies {
-		if u, ok := r.unready[c.ID]; ok {
-			rep.Copies[i].UnreadyMS = now.Sub(u.Since).Milliseconds()
+	if ack.TryAgain {
+		r.prober.Recheck()
+	}
+	return min(max(time.Duration(ack.EveryMS)*time.Millisecond, mesh.ReportEvery), mesh.MaxHeartbeat), true
+}
+
+// post sends a report to the host at rep.by: its changes if that host has the last one, or else
+// all of it.
+func (r *reporter) post(ctx context.Context, rep acceptedReport) (ack api.ReportAck, err error) {
+	client, _ := r.mesh.Router.Client(rep.by)
+	base := r.base
+	r.base = acceptedReport{}
+	if base.by == rep.by {
+		changes := rep.ChangesSince(base.Report, rep.made.Sub(base.made))
+		err = client.Post(ctx, "/v1/report/changes", nil, changes, &ack)
+		if err == nil {
+			rep.Report = base.With(changes) // with the ages that the leader estimates
+			r.base = rep
+		}
+		if code := api.CodeOf(err); err == nil || code != api.CodeRejected && code != api.CodeNotFound {
+			return ack, err
 		}
 	}
-	return rep
+	err = client.Post(ctx, "/v1/report", nil, rep.Report, &ack)
+	if err == nil && !ack.Relayed && ack.EveryMS > 0 {
+		r.base = rep
+	}
+	return ack, err
 }
 
 // freezeAck merges the leader's freeze records, and notes whether the leader lacks any.
@@ -169,17 +195,6 @@ func (r *reporter) freezeAck(ack api.ReportAck) {
 		r.log.Debug("merge freeze records", "error", err)
 	}
 	r.owes = ack.Freeze != r.freeze.Digest()
-}
-
-// withData adds the size of a copy's data to its report, if the app has volumes.
-func (r *reporter) withData(rep api.CopyReport, id workload.CopyID) api.CopyReport {
-	if !r.assignments.keepsData(id.App) {
-		return rep
-	}
-	if c := r.stored.Copy(id); !c.Written.IsZero() {
-		rep.DataBytes, rep.DataWritten = c.Bytes, &c.Written
-	}
-	return rep
 }
 
 // checkClock sets a host note if this host's clock differs from the mesh's. A leader of the

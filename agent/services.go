@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"strconv"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
@@ -38,16 +37,12 @@ func (m *member) openServices(replica *services.Replica, directory *services.Dir
 // cannot reach the leader.
 func (m *member) fetchNames(ctx context.Context, at names.Cursor) (u names.Update, err error) {
 	if m.leader.Leading() {
-		return m.leader.Names().After(ctx, at)
+		return m.leader.Names().After(ctx, names.Read{At: at, Patch: true}, mesh.AssignmentsWait)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer m.raft.WhenElected(cancel)()
-	q := url.Values{"journal": {at.Journal}, "version": {strconv.FormatUint(at.Version, 10)}}
-	err = m.router.InTurn(ctx, mesh.AssignmentsWait+5*time.Second, func(ctx context.Context, addr string) (bool, error) {
-		u = names.Update{}
-		err := m.links.Client(addr).Get(ctx, "/v1/names", q, &u)
-		return err == nil, err
-	})
+	q := url.Values{"journal": {at.Journal}, "version": {strconv.FormatUint(at.Version, 10)}, "patch": {"true"}}
+	err = m.router.Read(ctx, "/v1/names", q, &u)
 	return u, err
 }

@@ -28,7 +28,7 @@ func (m *member) shareVitals(ctx context.Context) error {
 				Copies: len(m.copies.Reports()),
 			}))
 		}
-		interval := m.pool.RefreshInterval()
+		interval := pause.Tick(gossip.SampleInterval * time.Duration(m.load.Slowdown()))
 		before := bootclock.Now()
 		if !pause.For(ctx, interval) {
 			return nil

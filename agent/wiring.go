@@ -22,7 +22,10 @@ import (
 )
 
 func (m *member) membership() mesh.Membership {
-	return mesh.Membership{Self: m.self, Pool: m.pool, Links: m.links, Raft: m.raft, Router: m.router, Roster: m.roster}
+	return mesh.Membership{
+		Self: m.self, Pool: m.pool, Links: m.links, Raft: m.raft, Router: m.router, Roster: m.roster,
+		Pace: mesh.Pace{Hosts: m.pool.Size, Slowdown: m.load.Slowdown},
+	}
 }
 
 // connect builds the parts that talk to other hosts through the open ports.
@@ -30,13 +33,14 @@ func (m *member) connect() {
 	m.raftPort = mesh.NewRaftPort(m.mux.Listener(trust.ALPNRaft), m.links, func(cs tls.ConnectionState) error { return m.roster.AdmitRaft(cs) })
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Slowdown, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			notify.Send(m.cache.raftMoved)
 		},
 	})
-	m.router = mesh.NewRouter(m.self, m.pool, m.raft)
+	m.router = mesh.NewRouter(m.membership())
+	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
 	m.links.Refuse = m.roster.RevokedPeer
 	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, m.log)
@@ -64,8 +68,8 @@ func (m *member) openWork() error {
 	m.names = table
 	directory := services.NewDirectory()
 	m.leader = leader.New(leader.Config{
-		Mesh: m.membership(), Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
-		Lease: m.cfg.Lease, Names: table.Table, OnLead: m.cfg.Seams.Lead, Logger: m.log,
+		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
+		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Logger: m.log,
 	})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData)
@@ -79,7 +83,7 @@ func (m *member) openWork() error {
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Logger: m.log,
-		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses,
+		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, ReportNow: m.reportNow,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			notify.Send(m.reportNow)
@@ -108,7 +112,7 @@ func (m *member) openAPI() {
 	m.decommission = &decommission{
 		self: m.self, pool: m.pool, links: m.links, router: m.router, store: m.store, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, data: m.data, driver: m.driver, log: m.log,
-		kick: make(chan struct{}, 1), left: make(chan struct{}, 1),
+		reportNow: m.reportNow, kick: make(chan struct{}, 1), left: make(chan struct{}, 1),
 	}
 	m.guard = &identityGuard{
 		self: m.self, pool: m.pool, links: m.links,
@@ -120,7 +124,7 @@ func (m *member) openAPI() {
 	}
 	m.decommission.noLeader = host.NoLeader
 	m.api = server.New(server.Config{
-		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Freeze: m.freeze,
+		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
@@ -136,12 +140,22 @@ func (m *member) housekeeper() *housekeeper {
 	}
 }
 
+// eventsWaitFrom is the slowdown from which a host opens no connection to another host's NATS
+// server, because the handshakes would time out. Its events stay on disk meanwhile.
+const eventsWaitFrom = 8
+
 // upstream returns the NATS servers of the mesh.
 func (m *member) upstream() events.Upstream {
 	if len(m.cfg.NATS) > 0 {
 		return events.Upstream{Servers: func() []string { return m.cfg.NATS }, TLS: m.cfg.natsTLS, Creds: m.cfg.NATSCreds}
 	}
-	return events.Upstream{Local: m.nats.Local, Servers: m.nats.URLs, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.RevokedPeer}
+	servers := func() []string {
+		if m.load.Slowdown() >= eventsWaitFrom {
+			return nil
+		}
+		return m.nats.URLs()
+	}
+	return events.Upstream{Local: m.nats.Local, Servers: servers, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.RevokedPeer}
 }
 
 // starvedAbove is the share of time in which tasks of this host wait for CPU,
@@ -159,7 +173,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Data: m.data.Settle,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
-			return ok && v.Pressure > starvedAbove
+			return ok && v.Pressure > starvedAbove || m.load.Slowdown() > 1
 		},
 	}
 }

@@ -2,12 +2,14 @@ package gossip
 
 import (
 	"fmt"
+	"hash/maphash"
 	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
 )
 
@@ -77,6 +79,36 @@ func (a *admission) check(h *serf.Member) error {
 		a.conflict(addr.String())
 		return fmt.Errorf("refuse host %s at %s: the name is this host's", h.Name, addr)
 	}
+	return nil
+}
+
+// admitted remembers the hosts that serf and admission have accepted. memberlist asks about
+// each repetition of a message and about each host of an exchange, and serf would decode the
+// tags every time. It is called under memberlist's node lock.
+type admitted struct {
+	self  string // always checked: it may be a conflict
+	check memberlist.AliveDelegate
+	seed  maphash.Seed
+	tags  map[string]uint64 // by host: the hash of its accepted tags
+}
+
+func newAdmitted(self string, check memberlist.AliveDelegate) *admitted {
+	return &admitted{self: self, check: check, seed: maphash.MakeSeed(), tags: map[string]uint64{}}
+}
+
+// NotifyAlive implements memberlist.AliveDelegate.
+func (a *admitted) NotifyAlive(n *memberlist.Node) error {
+	sum := maphash.Bytes(a.seed, n.Meta)
+	if known, ok := a.tags[n.Name]; ok && known == sum && n.Name != a.self && n.Addr.To16() != nil {
+		return nil
+	}
+	if err := a.check.NotifyAlive(n); err != nil {
+		return err
+	}
+	if len(a.tags) >= maxRecords {
+		clear(a.tags)
+	}
+	a.tags[n.Name] = sum
 	return nil
 }
 

@@ -13,11 +13,32 @@ import (
 
 // Members returns all hosts this one knows of, sorted by name: itself, the
 // living, and those that failed or left within a day. It is empty before Run.
+// Callers share the list, and must not change it.
 func (p *Pool) Members() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Clone(p.members)
+	return p.members
 }
+
+// Tagged returns those of Members that are alive and have a tag. Callers share the list, and
+// must not change it.
+func (p *Pool) Tagged(tag string) []Member {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	list, known := p.tagged[tag]
+	if !known {
+		for _, m := range p.members {
+			if m.Status == StatusAlive && m.Tags[tag] != "" {
+				list = append(list, m)
+			}
+		}
+		p.tagged[tag] = list
+	}
+	return list
+}
+
+// Size returns the number of members that have not left.
+func (p *Pool) Size() int { return int(p.table.hosts.Load()) }
 
 // Changed returns a channel that is closed at the next change of a member, of its tags, or
 // of the state bits of anyone's vitals. To miss no change, take the channel, read the
@@ -34,8 +55,8 @@ func (p *Pool) LocalAddr() (ip string, port int) {
 	return self.Addr().String(), int(self.Port())
 }
 
-// PublishVitals publishes this host's vitals. Call it once in every RefreshInterval, and
-// at once when a bit changes.
+// PublishVitals publishes this host's vitals. Call it every SampleInterval, and at once
+// when a bit changes. Others get new gauges once in every RefreshInterval.
 func (p *Pool) PublishVitals(v Vitals) { p.table.publish(v, time.Now()) }
 
 // Vitals returns the newest vitals heard of a host and how old they are. The age
@@ -54,14 +75,11 @@ func (p *Pool) RTT(host string) (rtt, age time.Duration, ok bool) {
 // Freshness returns how current the vitals of a host are.
 func (p *Pool) Freshness(host string) Freshness {
 	_, age, ok := p.Vitals(host)
-	if !ok || !slices.ContainsFunc(p.Members(), func(m Member) bool { return m.Name == host && m.Status == StatusAlive }) {
+	if m, _ := Find(p.Members(), host); !ok || m.Status != StatusAlive {
 		return Unknown
 	}
-	return freshness(age, p.RefreshInterval())
+	return freshness(age, RefreshInterval(p.Size()))
 }
-
-// RefreshInterval is how often vitals are to be published in a mesh of this size.
-func (p *Pool) RefreshInterval() time.Duration { return RefreshInterval(int(p.table.hosts.Load())) }
 
 // HealthScore returns SWIM's local health score; 0 is healthy. Above 0, this host's view
 // of others is less reliable.

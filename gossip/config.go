@@ -39,7 +39,10 @@ type Config struct {
 	// Transport replaces the network; nil means UDP and TCP. It is a test seam.
 	Transport memberlist.NodeAwareTransport
 	Timing    Timing
-	Logger    *slog.Logger
+	// Slowdown returns the factor by which this host stretches its work because it lacks CPU
+	// time; nil: always 1. It must not block.
+	Slowdown func() int
+	Logger   *slog.Logger
 }
 
 // Timing holds the intervals of the pool. A zero field takes its default, which makes a
@@ -89,6 +92,9 @@ func (c Config) validate() (Config, error) {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Slowdown == nil {
+		c.Slowdown = func() int { return 1 }
 	}
 	c.Tags = maps.Clone(c.Tags)
 	c.Timing = c.Timing.withDefaults()

@@ -61,9 +61,9 @@ func TestLargestTagsFit(t *testing.T) {
 		}
 		cfg.Tags = tags
 		h := m.start(cfg)
-		m.within(1e9, "it runs", func() bool { return len(h.Members()) == 1 && len(h.Members()[0].Tags) == len(tags) })
-		tags["zz"] = "1" // the pool keeps its own copy
-		if len(h.Members()[0].Tags) == len(tags) {
+		m.within(1e9, "it runs", func() bool { return len(h.Members()) == 1 && len(h.Members()[0].Tags) == len(tags)+1 }) // and the mesh id
+		tags["zz"] = "1"                                                                                                  // the pool keeps its own copy
+		if h.Members()[0].Tags["zz"] != "" {
 			t.Error("the caller's map is shared")
 		}
 	})

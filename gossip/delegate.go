@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -29,6 +30,8 @@ type delegate struct {
 	serf  memberlist.Delegate
 	table *table
 	log   *slog.Logger
+
+	emptyRoom atomic.Int64 // the room in an empty packet: the highest limit seen
 }
 
 func (d *delegate) NodeMeta(limit int) []byte { return d.serf.NodeMeta(limit) }
@@ -63,8 +66,11 @@ func (d *delegate) receive(b []byte, relay bool) {
 
 // GetBroadcasts packs all waiting vitals that fit into one message, so that a
 // packet costs its receiver one slot of the hand-off queue. Notes and pending actions, which
-// are rare, go before them.
+// are rare, go before them. Refreshes of gauges cause no packet: they only fill one that holds
+// a probe, an answer or news of members.
 func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
+	empty := max(d.emptyRoom.Load(), int64(limit))
+	d.emptyRoom.Store(empty)
 	out := d.serf.GetBroadcasts(overhead, limit)
 	for _, m := range out {
 		limit -= len(m) + overhead
@@ -80,7 +86,7 @@ func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 		return out
 	}
 	head := appendBatchHeader([]byte{vitalsMsg})
-	if b := d.table.appendQueued(head, room); len(b) > len(head) {
+	if b := d.table.appendQueued(head, room, int64(limit) < empty); len(b) > len(head) {
 		out = append(out, b)
 	}
 	return out
@@ -122,6 +128,7 @@ func (d *delegate) MergeRemoteState(b []byte, join bool) {
 type pinger struct {
 	*delegate
 	trips *trips
+	rest  func() // delays the next probe while this host lacks CPU time
 }
 
 func (p pinger) AckPayload() []byte {
@@ -133,6 +140,7 @@ func (p pinger) NotifyPingComplete(n *memberlist.Node, took time.Duration, paylo
 	if len(payload) > 0 {
 		p.receive(payload, true)
 	}
+	p.rest()
 }
 
 // seam is how the delegate gets in front of serf's. Serf builds its delegate
@@ -144,6 +152,7 @@ type seam struct {
 	memberlist.NodeAwareTransport
 	install   func()
 	installed bool
+	slowdown  func() int
 }
 
 func (s *seam) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
@@ -152,11 +161,4 @@ func (s *seam) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 		s.install()
 	}
 	return s.NodeAwareTransport.FinalAdvertiseAddr(ip, port)
-}
-
-// dialMax bounds how long a join or a probe waits for a host that never answers.
-const dialMax = 3 * time.Second
-
-func (s *seam) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return s.NodeAwareTransport.DialAddressTimeout(a, min(timeout, dialMax))
 }

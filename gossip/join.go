@@ -26,9 +26,9 @@ const (
 // joinLoop joins the mesh and keeps this host in it. While alone, it asks seeds and known
 // peers for ever. Once joined, it periodically asks a seed that is not a member, so that
 // two parts of a mesh that never met merge. Serf itself retries failed hosts. Whenever a
-// host fails, it exchanges state with other members: this host may have missed a leave, or
-// serf may have dropped the leave as old because an exchange overtook it
-// (hashicorp/serf#663).
+// host of a small mesh fails, it exchanges state with other members: this host may have missed
+// a leave, or serf may have dropped the leave as old because an exchange overtook it
+// (hashicorp/serf#663). A large or starved mesh waits for the regular exchange.
 func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 	soon := 0 // how often a seed is asked early
 	if len(p.formerAddrs()) > 0 && len(known) > 0 {
@@ -40,7 +40,7 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if p.alone() {
 			if !p.join(ctx, p.candidates(ctx, known)) {
 				attempt++
-				pause.For(ctx, fullJitter(attempt, p.cfg.Timing.JoinRetryMax))
+				pause.For(ctx, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
 				continue
 			}
 			p.resync(ctx)
@@ -68,10 +68,12 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 
 // resync exchanges state with two more members, after a short delay. Gossip repeats an
 // update only a few times and can miss a host. Hosts that join together would otherwise
-// not know each other until the next regular exchange.
+// not know each other until the next regular exchange. The delay grows with the mesh, as does
+// the time that many joins take.
 func (p *Pool) resync(ctx context.Context) {
 	for range 2 {
-		pause.For(ctx, resyncAfter+rand.N(resyncAfter))
+		after := resyncAfter * time.Duration((1+p.Size()/(3*smallMesh))*p.cfg.Slowdown())
+		pause.For(ctx, after+rand.N(after))
 		var others []netip.AddrPort
 		for _, m := range p.Members() {
 			if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && m.Name != p.cfg.Name {
@@ -101,7 +103,7 @@ func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReaso
 		if p.alone() {
 			return leftAlone
 		}
-		if p.failures.newlyFailed(p.Members()) {
+		if p.failures.newlyFailed(p.Members()) && p.Size() <= smallMesh && p.cfg.Slowdown() == 1 {
 			return hostFailed
 		}
 		select {
@@ -144,6 +146,7 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 	if s == nil || len(hosts) == 0 {
 		return false
 	}
+	first := p.alone() || p.holding()
 	if p.alone() {
 		p.setJoining(true)
 		defer p.setJoining(false)
@@ -153,7 +156,12 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 		if ctx.Err() != nil {
 			return false
 		}
-		_, err := s.Join([]string{h.String()}, true)
+		var err error
+		if p.Size() > smallMesh && !first {
+			_, err = s.Memberlist().Join([]string{h.String()}) // serf would announce this host to all once more
+		} else {
+			_, err = s.Join([]string{h.String()}, true)
+		}
 		p.refresh()
 		if err == nil && !p.alone() {
 			p.table.announce()

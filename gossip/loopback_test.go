@@ -263,7 +263,7 @@ func BenchmarkIdle(b *testing.B) {
 		start := time.Now()
 		for range 4 {
 			refresh()
-			<-time.After(hosts[0].RefreshInterval())
+			<-time.After(RefreshInterval(hosts[0].Size()))
 		}
 		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &after)
 		cpu := time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())

@@ -25,7 +25,7 @@ type Member struct {
 	Name   string
 	Addr   string // IP address
 	Port   int
-	Tags   map[string]string // shared between callers: not to be changed
+	Tags   map[string]string // with the mesh id; shared with serf and between callers: not to be changed
 	Status Status
 	Since  time.Time // when this host, on its own clock, saw the status begin
 }
@@ -40,44 +40,44 @@ func statusOf(s serf.MemberStatus) Status {
 	return StatusFailed
 }
 
+// Find returns a member by name from a list that is sorted as Pool.Members is.
+func Find(members []Member, name string) (Member, bool) {
+	i, ok := slices.BinarySearchFunc(members, name, func(m Member, name string) int { return cmp.Compare(m.Name, name) })
+	if !ok {
+		return Member{}, false
+	}
+	return members[i], true
+}
+
 // reconcile turns serf's view into ours, sorted by name. It keeps since when each
 // host has had its status, and reports whether anything differs from before. It is
 // pure, and gives the right answer however many events were missed.
 func reconcile(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
-	after = make([]Member, 0, len(now))
-	for _, m := range now {
-		after = append(after, Member{
-			Name: m.Name, Addr: addrPort(m.Addr, m.Port).Addr().String(), Port: int(m.Port),
-			Tags: ownTags(m.Tags), Status: statusOf(m.Status), Since: at,
-		})
+	places := make(map[string]int, len(before))
+	for i, m := range before {
+		places[m.Name] = i
 	}
-	byName := func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }
-	slices.SortFunc(after, byName)
-	changed = len(before) != len(after)
-	for i := range after {
-		j, ok := slices.BinarySearchFunc(before, after[i], byName)
-		if !ok {
-			changed = true
+	after, changed = make([]Member, len(before), max(len(before), len(now))), len(before) != len(now)
+	for _, m := range now {
+		next := Member{
+			Name: m.Name, Addr: addrPort(m.Addr, m.Port).Addr().String(), Port: int(m.Port),
+			Tags: m.Tags, Status: statusOf(m.Status), Since: at,
+		}
+		i, known := places[m.Name]
+		if !known {
+			after, changed = append(after, next), true
 			continue
 		}
-		old := before[j]
-		if old.Status == after[i].Status {
-			after[i].Since = old.Since
+		if before[i].Status == next.Status {
+			next.Since = before[i].Since
 		}
-		if !sameMember(old, after[i]) {
-			changed = true
-		}
+		after[i], changed = next, changed || !sameMember(before[i], next)
 	}
-	return after, changed
+	after = slices.DeleteFunc(after, func(m Member) bool { return m.Name == "" })
+	slices.SortFunc(after, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // fast: most are in place
+	return slices.Clip(after), changed
 }
 
 func sameMember(a, b Member) bool {
 	return a.Status == b.Status && a.Addr == b.Addr && a.Port == b.Port && maps.Equal(a.Tags, b.Tags)
-}
-
-// ownTags is the tags without the one the mesh adds.
-func ownTags(tags map[string]string) map[string]string {
-	out := maps.Clone(tags)
-	delete(out, meshTag)
-	return out
 }

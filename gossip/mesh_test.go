@@ -153,12 +153,12 @@ func TestFiveJoinAndSeeAll(t *testing.T) {
 			if ok, err := h.JoinState(); !ok || err != nil {
 				t.Errorf("%s: joined %v, %v", h.cfg.Name, ok, err)
 			}
-			if h.RefreshInterval() != 5*time.Second {
-				t.Errorf("%s refreshes every %v", h.cfg.Name, h.RefreshInterval())
+			if RefreshInterval(h.Size()) != 5*time.Second {
+				t.Errorf("%s refreshes every %v", h.cfg.Name, RefreshInterval(h.Size()))
 			}
 		}
 		first := hosts[0].Members()[1]
-		if first.Addr != "10.0.0.2" || first.Port != 7946 || len(first.Tags) != 0 {
+		if first.Addr != "10.0.0.2" || first.Port != 7946 || len(first.Tags) != 1 {
 			t.Errorf("member is %+v", first)
 		}
 	})

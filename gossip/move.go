@@ -79,6 +79,7 @@ func (p *Pool) relocate(ip string) (err error) {
 	}
 	p.mu.Lock()
 	p.members = slices.Clone(p.members) // shared with callers
+	clear(p.tagged)
 	for i, m := range p.members {
 		if m.Name == p.cfg.Name {
 			p.members[i].Addr = p.self.Addr().String()

@@ -68,7 +68,7 @@ func TestWishesDoNotGoRound(t *testing.T) {
 		if i == 3 {
 			at = now.Add(10 * time.Second)
 		}
-		tab.pending.queue = newCastQueue(func() int { return 5 }, urgentMult)
+		tab.pending.queue = newCastQueue(func() int { return 5 })
 		if err := tab.pending.hear(said("a", at, "flee"), tab.self, at); err != nil || queued() != want {
 			t.Errorf("message %d: %d passed on, want %d; %v", i, queued(), want, err)
 		}

@@ -27,6 +27,13 @@ const eventBuffer = 1024
 // saveEvery is how often the peers are written at most, while many hosts come or go.
 const saveEvery = time.Second
 
+// Each refresh of the members costs this host work for every member. So after a refresh it waits
+// refreshGap for each member, and maxRefreshGap at most.
+const (
+	refreshGap    = time.Millisecond
+	maxRefreshGap = 2 * time.Second
+)
+
 // Pool is this host's membership in the mesh. Its methods can be called from any
 // goroutine, before, during and after Run, and none of them waits on the network except
 // Leave, Remove and SetTags.
@@ -47,6 +54,7 @@ type Pool struct {
 	tries     sync.WaitGroup // port checks in progress
 	tagsMu    sync.Mutex     // orders SetTags; held over the network
 	refreshMu sync.Mutex     // orders refresh; held while serf is read
+	doubts    doubts         // guarded by refreshMu
 
 	mu        sync.Mutex // guards the fields below; a leaf, never held over a call
 	self      netip.AddrPort
@@ -54,7 +62,8 @@ type Pool struct {
 	held      bool             // members stay as they are, see Move
 	serf      *serf.Serf       // nil unless Run is running
 	tags      map[string]string
-	members   []Member
+	members   []Member            // replaced, never changed
+	tagged    map[string][]Member // caches Tagged
 	changed   chan struct{}
 	left      bool
 	joining   bool     // an attempt to join is under way
@@ -73,8 +82,8 @@ func New(cfg Config) (*Pool, error) {
 	}
 	p := &Pool{
 		cfg: cfg, transport: cfg.Transport, tags: cfg.Tags, move: make(chan string, 1),
-		lookup: net.DefaultResolver.LookupNetIP,
-		dirty:  make(chan struct{}, 1), moved: make(chan struct{}, 1), changed: make(chan struct{}),
+		lookup: net.DefaultResolver.LookupNetIP, tagged: map[string][]Member{},
+		dirty: make(chan struct{}, 1), moved: make(chan struct{}, 1), changed: make(chan struct{}),
 		conflicts: conflicts{ch: make(chan error, 1)},
 	}
 	p.table = newTable(cfg.Name, p.wake)
@@ -125,7 +134,9 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 		t.start()
 	}
 	events := make(chan serf.Event, eventBuffer)
-	s, err := p.create(events)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s, err := p.create(ctx, events)
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("start gossip: %w", err), p.transport.Shutdown())
 	}
@@ -138,8 +149,6 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	p.refresh()
 	p.catchUpTags(s)
 
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	drainCtx, stopDrain := context.WithCancel(context.Background())
 	var work, drain sync.WaitGroup
 	drain.Go(func() { drainEvents(drainCtx, events, p.dirty) })
@@ -203,12 +212,19 @@ func (p *Pool) publishTags(s *serf.Serf) {
 }
 
 // create starts serf. It runs in Run because serf starts goroutines at once.
-func (p *Pool) create(events chan<- serf.Event) (*serf.Serf, error) {
+func (p *Pool) create(ctx context.Context, events chan<- serf.Event) (*serf.Serf, error) {
 	mc := p.cfg.memberlistConfig()
-	seam := &seam{NodeAwareTransport: p.transport}
+	seam := &seam{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown}
+	// memberlist calls one of two hooks on the goroutine of each probe: a starved host rests there.
+	rest := func() {
+		if slowdown := p.cfg.Slowdown(); slowdown > 1 {
+			pause.For(ctx, time.Duration(slowdown)*mc.ProbeInterval)
+		}
+	}
+	mc.DisableTcpPingsForNode = func(string) bool { rest(); return false }
 	seam.install = func() {
 		d := &delegate{serf: mc.Delegate, table: p.table, log: p.cfg.Logger}
-		mc.Delegate, mc.Ping = d, pinger{d, &p.trips}
+		mc.Delegate, mc.Ping, mc.Alive = d, pinger{d, &p.trips, rest}, newAdmitted(p.cfg.Name, mc.Alive)
 	}
 	mc.Transport = seam
 	sc := serf.DefaultConfig()
@@ -283,20 +299,27 @@ func notify(c chan<- struct{}) {
 // watch refreshes the members after events. It also does so periodically, however many
 // events arrive, because an event may have been dropped.
 func (p *Pool) watch(ctx context.Context) {
-	timer := time.NewTimer(RefreshInterval(1))
+	timer := time.NewTimer(SampleInterval)
 	defer timer.Stop()
-	for {
+	for doubting := false; ; {
+		var again <-chan time.Time
+		if doubting {
+			again = time.After(doubtFor)
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.dirty:
-			p.refresh()
+			doubting = p.refresh()
+			pause.For(ctx, min(time.Duration(p.Size())*refreshGap, maxRefreshGap)*time.Duration(p.cfg.Slowdown()))
+		case <-again:
+			doubting = p.refresh()
 		case <-timer.C:
-			p.refresh()
+			doubting = p.refresh()
 			p.table.forget(time.Now())
 			p.trips.forget(time.Now())
 			notify(p.moved) // retry a failed save
-			timer.Reset(RefreshInterval(int(p.table.hosts.Load())))
+			timer.Reset(pause.Tick(RefreshInterval(p.Size())))
 		}
 	}
 }
@@ -304,37 +327,38 @@ func (p *Pool) watch(ctx context.Context) {
 // saveLoop saves the peers as soon as they are known. A host without seeds that is killed
 // before the save stays alone until others find it.
 func (p *Pool) saveLoop(ctx context.Context) {
+	save := func() {
+		if err := p.peers.save(p.Members(), p.cfg.Name); err != nil {
+			p.cfg.Logger.Warn("known peers not saved", "err", err)
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
-			p.savePeers()
+			save()
 			return
 		case <-p.moved:
-			p.savePeers()
+			save()
 			pause.For(ctx, saveEvery)
 		}
 	}
 }
 
-func (p *Pool) savePeers() {
-	if err := p.peers.save(p.Members(), p.cfg.Name); err != nil {
-		p.cfg.Logger.Warn("known peers not saved", "err", err)
-	}
-}
-
-// refresh reads serf's view into ours.
-func (p *Pool) refresh() {
+// refresh reads serf's view into ours. It reports whether a failure is still doubted.
+func (p *Pool) refresh() (doubting bool) {
 	p.refreshMu.Lock()
 	defer p.refreshMu.Unlock()
 	p.mu.Lock()
 	s, before, held := p.serf, p.members, p.held
 	p.mu.Unlock()
 	if s == nil || held {
-		return
+		return false
 	}
-	after, changed := reconcile(before, s.Members(), time.Now())
+	seen, now := s.Members(), time.Now()
+	p.doubts = p.doubts.apply(before, seen, time.Duration(p.cfg.Slowdown()-1)*doubtFor, now)
+	after, changed := reconcile(before, seen, now)
 	if !changed {
-		return
+		return len(p.doubts) > 0
 	}
 	present := 0
 	for _, m := range after {
@@ -345,9 +369,11 @@ func (p *Pool) refresh() {
 	p.table.hosts.Store(int64(present))
 	p.mu.Lock()
 	p.members = after
+	clear(p.tagged)
 	p.mu.Unlock()
 	p.wake()
 	notify(p.moved)
+	return len(p.doubts) > 0
 }
 
 // wake wakes all callers that wait on Changed.

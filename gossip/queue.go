@@ -10,8 +10,8 @@ type castQueue struct {
 	memberlist.TransmitLimitedQueue
 }
 
-func newCastQueue(hosts func() int, repeat int) *castQueue {
-	q := &castQueue{memberlist.TransmitLimitedQueue{NumNodes: hosts, RetransmitMult: repeat}}
+func newCastQueue(hosts func() int) *castQueue {
+	q := &castQueue{memberlist.TransmitLimitedQueue{NumNodes: hosts, RetransmitMult: urgentMult}}
 	q.QueueBroadcast(ballast{})
 	return q
 }
@@ -22,7 +22,9 @@ func (q *castQueue) NumQueued() int { return q.TransmitLimitedQueue.NumQueued() 
 // ballast is a broadcast that fits into no packet, so it stays in its queue.
 type ballast struct{}
 
-func (ballast) Message() []byte                       { return make([]byte, 1<<16) }
+var ballastBytes [1 << 16]byte
+
+func (ballast) Message() []byte                       { return ballastBytes[:] }
 func (ballast) Invalidates(memberlist.Broadcast) bool { return false }
 func (ballast) Finished()                             {}
 func (ballast) UniqueBroadcast()                      {}

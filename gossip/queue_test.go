@@ -8,7 +8,7 @@ import (
 // TestQueueLosesNothing: broadcasts of one length are all sent, though the first has
 // replaced the only one in the queue.
 func TestQueueLosesNothing(t *testing.T) {
-	q := newCastQueue(func() int { return 2 }, urgentMult)
+	q := newCastQueue(func() int { return 2 })
 	for _, name := range []uint64{1, 1, 2, 3} {
 		q.QueueBroadcast(&pendingCast{7, []pendingAction{{name, time.Now()}}})
 	}

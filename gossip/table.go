@@ -2,18 +2,15 @@ package gossip
 
 import (
 	"math"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/memberlist"
 )
 
 const (
 	// forgetAfter bounds how long the vitals of a host that is gone go round.
-	// It is more than twice the age at which they are unknown in any mesh.
-	forgetAfter = 15 * time.Minute
+	// It is twice the age at which they are unknown in any mesh.
+	forgetAfter = time.Hour
 	// maxRecords bounds the records that a holder of the key can make a host remember.
 	maxRecords = 1 << 16
 	// With memberlist's 4, one change of a member in 300 misses some host of five
@@ -24,6 +21,9 @@ const (
 	// host probes every other within two rounds of 750 ms a host, or 9 s, and gets its vitals
 	// in the answer. A record published 5 s before that is still fresh.
 	probedByAll = 7
+	// smallMesh is the largest mesh in which a host does extra work for each host that joins or
+	// fails. In a larger one that work would grow with the square of the size.
+	smallMesh = 32
 )
 
 // table holds the newest vitals heard of each host and the queues of outgoing broadcasts.
@@ -39,8 +39,9 @@ type table struct {
 	entries map[uint64]entry
 	own     record // this host's last published record
 	live    bool   // own has been published
+	sampled entry  // this host's newest gauges, which in a large mesh are newer than own
 
-	urgent, routine *castQueue
+	urgent, routine *recordQueue
 	notes           notes
 	pending         pendingActions
 }
@@ -49,20 +50,26 @@ func newTable(name string, transition func()) *table {
 	t := &table{self: hostHash(name), transition: transition, entries: make(map[uint64]entry)}
 	t.own.epoch = 1
 	n := func() int { return int(t.hosts.Load()) }
-	t.urgent = newCastQueue(n, urgentMult)
-	t.routine = newCastQueue(n, routineMult)
-	t.notes.queue = newCastQueue(n, urgentMult)
+	t.urgent = newRecordQueue(n, urgentMult)
+	t.routine = newRecordQueue(n, routineMult)
+	t.notes.queue = newCastQueue(n)
 	t.pending.heard = map[uint64]map[uint64]time.Time{}
-	t.pending.queue = newCastQueue(n, urgentMult)
+	t.pending.queue = newCastQueue(n)
 	return t
 }
 
-// publish makes v this host's newest vitals.
+// publish makes v this host's newest vitals. It passes them on if the bits have changed, or if
+// a refresh is due.
 func (t *table) publish(v Vitals, now time.Time) {
 	t.mu.Lock()
 	changed := !t.live || t.own.bits != v.Bits
 	v.Epoch, v.Seq = t.own.epoch, t.own.seq+1
-	e := t.setOwnLocked(v.record(t.self), now)
+	t.sampled = entry{record: v.record(t.self), born: now}
+	if every := RefreshInterval(int(t.hosts.Load())); !changed && every > SampleInterval && now.Sub(t.entries[t.self].born) < every {
+		t.mu.Unlock()
+		return
+	}
+	e := t.setOwnLocked(t.sampled.record, now)
 	t.mu.Unlock()
 	t.queue(e, changed)
 	if changed {
@@ -123,7 +130,7 @@ func (t *table) receiveOne(e entry, now time.Time) (news entry, changed bool) {
 			return entry{}, false
 		}
 		t.entries[e.host] = e
-		return e, true
+		return e, e.bits != 0 || len(t.entries) <= smallMesh
 	}
 	best := merge(old, e)
 	t.entries[e.host] = best
@@ -152,6 +159,9 @@ func (t *table) refuteLocked(e entry) entry {
 func (t *table) get(host uint64, now time.Time) (Vitals, time.Duration, bool) {
 	t.mu.Lock()
 	e, ok := t.entries[host]
+	if ok && host == t.self {
+		e.gauges, e.born = t.sampled.gauges, t.sampled.born
+	}
 	t.mu.Unlock()
 	if !ok {
 		return Vitals{}, 0, false
@@ -193,13 +203,11 @@ func (t *table) appendOwn(b []byte, now time.Time) []byte {
 }
 
 // appendQueued appends waiting records to b, changes of state first, while they
-// fit into limit bytes.
-func (t *table) appendQueued(b []byte, limit int) []byte {
-	for _, q := range []*castQueue{t.urgent, t.routine} {
-		for _, m := range q.GetBroadcasts(0, limit) {
-			b = append(b, m...)
-			limit -= len(m)
-		}
+// fit into limit bytes. It appends refreshes of gauges only if refreshes is set.
+func (t *table) appendQueued(b []byte, limit int, refreshes bool) []byte {
+	now, end := time.Now(), len(b)+limit
+	if b = t.urgent.appendTo(b, limit/recordSize, now); refreshes {
+		b = t.routine.appendTo(b, (end-len(b))/recordSize, now)
 	}
 	return b
 }
@@ -208,28 +216,8 @@ func (t *table) appendQueued(b []byte, limit int) []byte {
 func (t *table) queue(e entry, urgent bool) {
 	switch {
 	case urgent:
-		t.urgent.QueueBroadcast(&broadcast{e})
+		t.urgent.add(e)
 	case t.hosts.Load() > probedByAll:
-		t.routine.QueueBroadcast(&broadcast{e})
+		t.routine.add(e)
 	}
 }
-
-// broadcast is an entry on its way out. Its age is written anew each time it is
-// sent; its length never changes, which the queue relies on.
-type broadcast struct{ e entry }
-
-func (b *broadcast) Message() []byte {
-	return appendRecord(make([]byte, 0, recordSize), b.e, time.Now())
-}
-
-// Name lets newer vitals of a host replace older ones in the queue.
-func (b *broadcast) Name() string { return strconv.FormatUint(b.e.host, 36) }
-
-func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
-	o, ok := other.(*broadcast)
-	return ok && o.e.host == b.e.host
-}
-
-func (b *broadcast) Finished() {}
-
-var _ memberlist.NamedBroadcast = (*broadcast)(nil)

@@ -43,22 +43,14 @@ func freshness(age, interval time.Duration) Freshness {
 	return Unknown
 }
 
-// RefreshInterval is how often each of n hosts publishes its vitals, such that
-// gossip of default speed can carry them: 5 s up to 100 hosts, 10 s at 1,000,
-// 60 s from 5,000 on, and on straight lines between.
+// SampleInterval is how often a host measures its own vitals.
+const SampleInterval = 5 * time.Second
+
+// RefreshInterval is how often the gauges of each of n hosts are gossiped: every 5 s up to 100
+// hosts. A larger mesh keeps to the same 20 records a second, which probes can carry, until the
+// interval is 5 minutes.
 func RefreshInterval(n int) time.Duration {
-	line := func(n, n0, n1 int, t0, t1 time.Duration) time.Duration {
-		return t0 + (t1-t0)*time.Duration(n-n0)/time.Duration(n1-n0)
-	}
-	switch {
-	case n <= 100:
-		return 5 * time.Second
-	case n <= 1000:
-		return line(n, 100, 1000, 5*time.Second, 10*time.Second)
-	case n <= 5000:
-		return line(n, 1000, 5000, 10*time.Second, 60*time.Second)
-	}
-	return 60 * time.Second
+	return min(max(SampleInterval, time.Duration(n)*time.Second/20), 5*time.Minute)
 }
 
 const (

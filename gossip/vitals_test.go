@@ -70,7 +70,7 @@ func TestFewHostsHearRefreshesByProbes(t *testing.T) {
 			m.within(7*time.Second, "the refresh is known", func() bool {
 				waiting := 0
 				for _, h := range hosts {
-					waiting += h.table.routine.NumQueued() + h.table.urgent.NumQueued()
+					waiting += h.table.routine.len() + h.table.urgent.len()
 				}
 				if waiting > 0 {
 					t.Fatalf("%d refreshes wait to be gossiped", waiting)
@@ -183,7 +183,7 @@ func TestRefreshInterval(t *testing.T) {
 		}
 		last = d
 	}
-	for n, want := range map[int]time.Duration{0: 5, 100: 5, 1000: 10, 3000: 35, 5000: 60, 50000: 60} {
+	for n, want := range map[int]time.Duration{0: 5, 100: 5, 1000: 50, 3000: 150, 5000: 250, 50000: 300} {
 		if got := RefreshInterval(n); got != want*time.Second {
 			t.Errorf("%d hosts: %v", n, got)
 		}
@@ -209,7 +209,7 @@ func TestQuantise(t *testing.T) {
 
 func ExampleRefreshInterval() {
 	fmt.Println(RefreshInterval(5), RefreshInterval(1000), RefreshInterval(5000))
-	// Output: 5s 10s 1m0s
+	// Output: 5s 50s 4m10s
 }
 
 // The round trip to each host is known once it was probed, is that of the last

@@ -348,6 +348,9 @@ type Report struct {
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days
 	Reach   *reach.Result `json:"reach,omitempty"`   // ports of other hosts that it cannot reach; null: the agent does not test them
 	Clock   int64         `json:"clock,omitempty"`   // the host's wall clock, in Unix milliseconds
+
+	EveryMS int64  `json:"every_ms,omitempty"` // the host needs this long between reports; 0: two seconds, whatever the leader asks
+	Vitals  Vitals `json:"vitals,omitzero"`    // in a large mesh, where gossip carries them seldom
 }
 
 // Stored is the size of one app's data on the host of a Report.
@@ -468,6 +471,9 @@ type ReportAck struct {
 	Relayed    bool   `json:"relayed,omitempty"`   // the answering host forwarded the report to the leader
 	Clock      int64  `json:"clock,omitempty"`     // the time on most hosts, or else on the leader, in Unix milliseconds
 	TryAgain   bool   `json:"try_again,omitempty"` // other hosts cannot reach a port that this host has reached
+	// EveryMS is when the leader expects the next report at the latest. If it is set, the leader
+	// takes ReportChanges.
+	EveryMS int64 `json:"every_ms,omitempty"`
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs

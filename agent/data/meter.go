@@ -77,7 +77,7 @@ func (m *Meter) Copy(id workload.CopyID) Usage {
 
 // Run measures until ctx ends.
 func (m *Meter) Run(ctx context.Context) error {
-	for pause.For(ctx, storedEvery) {
+	for pause.For(ctx, pause.Tick(storedEvery)) {
 		m.update(time.Now)
 	}
 	return nil

@@ -23,7 +23,7 @@ func TestClockOfMostHosts(t *testing.T) {
 		{"the leader is behind", []time.Duration{-50 * year, 0, 0, 0, 3 * year}, -50 * year},
 		{"two that differ", []time.Duration{year, 0}, 0},
 	} {
-		o := newHostReports()
+		o := newHostReports(paceOf(5))
 		leader := now.Add(c.leader)
 		for i, off := range c.off {
 			o.report(api.Report{Host: string(rune('a' + i)), Boot: "b", Seq: 1, Clock: now.Add(off).UnixMilli()}, leader)
@@ -42,7 +42,7 @@ func TestClockOfMostHosts(t *testing.T) {
 // A leader answers each report with the time. It must not compare the clocks of all hosts
 // for each of them.
 func TestClockIsNotReadForEachReport(t *testing.T) {
-	o, now := newHostReports(), time.Now()
+	o, now := newHostReports(paceOf(5)), time.Now()
 	for i := range 1000 {
 		o.report(api.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)
 	}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,15 +28,24 @@ import (
 // and deadlines pass without an event.
 const leaderTick = time.Second
 
+// A decision costs time for each host and each copy. After one, the leader rests for restPerItem
+// times their number, so that the reports of a busy mesh share a decision. While nothing changes
+// it waits idlePerItem times their number, and leaderTick at least.
+const (
+	restPerItem = 20 * time.Microsecond
+	idlePerItem = 200 * time.Microsecond
+)
+
 // Config configures a Leader. Every field but OnLead is required.
 type Config struct {
 	Mesh   mesh.Membership
+	Tags   *mesh.Tags
 	Dialer mesh.Dialer // probes hosts that look dead
 	Freeze *freeze.Keeper
 	Events Events
 	Lease  topology.Timers
-	Names  func() names.Table // returns this host's copy of the names table
-	OnLead func(leads bool)   // called when a term of office begins and ends
+	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
+	OnLead func(leads bool)                   // called when a term of office begins and ends
 	Logger *slog.Logger
 }
 
@@ -75,19 +85,19 @@ type Leader struct {
 func New(cfg Config) *Leader {
 	m, log := cfg.Mesh, cfg.Logger
 	l := &Leader{
-		cfg: cfg, log: log, reports: newHostReports(),
+		cfg: cfg, log: log, reports: newHostReports(m.Pace),
 		publisher: newPublisher(m.Self.Name, cfg.Events.Append), proposer: proposer{log: log},
 	}
 	l.ports = &closedPorts{
 		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
 		asked: map[string]time.Time{}, answers: map[string]askedReach{},
 	}
-	l.names = &NamesTable{reports: l.reports, pool: m.Pool, stored: cfg.Names, changed: make(chan struct{})}
+	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, changed: make(chan struct{})}
 	l.lessor = newLessor(m.Raft, m.Self.Clock, cfg.Lease)
 	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
-	l.probes = &hostProber{net: cfg.Dialer, reports: l.reports, asked: map[string]time.Time{}}
+	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterKeeper{
-		ports: l.ports, pool: m.Pool, reports: l.reports, links: m.Links, log: log,
+		ports: l.ports, pool: m.Pool, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
 		asks: voterAsks{hosts: map[string]voterAsk{}}, retiring: map[string]time.Time{},
 	}
 	return l
@@ -114,6 +124,11 @@ func (l *Leader) Run(ctx context.Context) error {
 			decided = node.Changed(state.Revision())
 			if l.watch(state, members, time.Now()) {
 				arrived = time.After(arriveTime)
+			}
+			select { // watch costs time for each host
+			case <-ctx.Done():
+			case <-elected:
+			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
 			}
 		} else {
 			l.updateGate(false, false, time.Now()) // a host outside the quorum knows no roster
@@ -169,6 +184,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.last.Store(nil)
 	l.current.Store(term)
 	defer l.current.Store(0)
+	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
+	defer l.cfg.Tags.Set(mesh.TagLeader, "")
 	if l.cfg.OnLead != nil {
 		l.cfg.OnLead(true)
 		defer l.cfg.OnLead(false)
@@ -186,8 +203,10 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		gossiped, reported, froze := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake := l.step(ctx, node, state)
+		wake, rest := l.step(ctx, node, state)
 		l.voters.tend(ctx, node, term)
+		due := time.After(wake)
+		pause.For(ctx, rest)
 		select {
 		case <-ctx.Done():
 		case <-node.Changed(index):
@@ -195,13 +214,14 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		case <-reported:
 		case <-froze:
 		case <-gossiped:
-		case <-time.After(wake):
+		case <-due:
 		}
 	}
 }
 
-// step decides once and proposes what was decided.
-func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) time.Duration {
+// step decides once and proposes what was decided. It returns the longest and the shortest time
+// until the next step.
+func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
 	l.publishFacts(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
 		l.log.Error("publish thaw", "error", err)
@@ -218,7 +238,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
-	l.publisher.suspects(obs, state.Revision())
+	l.publisher.suspects(obs, l.reports, state.Revision())
 	d := topology.Decide(state, obs)
 	l.updateGate(d.GateShut, d.Calm, now)
 	// Every new leader holds until the hosts have reported, which needs no warning.
@@ -234,14 +254,23 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 		defer cancel()
 		return node.Apply(ctx, cmd)
 	})
+	items := len(obs.Hosts)
+	for _, h := range obs.Hosts {
+		items += len(h.Copies)
+	}
+	rest = min(l.cfg.Mesh.Pace.Stretch(restPerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat()/2)
 	if !through {
-		return again
+		return again, rest
 	}
 	l.publisher.decision(d, state)
-	if d.Wake > 0 {
-		again = min(again, d.Wake)
+	wake = min(max(l.cfg.Mesh.Pace.Stretch(again), idlePerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat())
+	if wake == leaderTick {
+		wake = pause.Tick(leaderTick)
 	}
-	return again
+	if d.Wake > 0 {
+		wake = min(wake, d.Wake)
+	}
+	return wake, rest
 }
 
 // thawExpired commits the thaw of freezes whose time is over. The next step publishes it.

@@ -24,7 +24,7 @@ func TestGateIsKeptByThoseWhoDoNotLead(t *testing.T) {
 			members[i-1].Status = status
 		}
 	}
-	l := &Leader{reports: newHostReports()}
+	l := &Leader{reports: newHostReports(paceOf(5))}
 	now := time.Now()
 	pass := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); {

@@ -17,12 +17,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
+// The pauses after a build of the table, for each host of the mesh. Every host gets each change,
+// so the leader sends at most 1,000 answers a second.
+const (
+	buildGap  = 100 * time.Microsecond
+	changeGap = time.Millisecond
+)
+
 // NamesTable builds the names table while this host leads, and serves its changes. It has a
 // goroutine of its own, so that no commit of the leader's loop delays a change.
 type NamesTable struct {
 	reports *HostReports
 	pool    *gossip.Pool
-	stored  func() names.Table // this host's own copy of the table
+	pace    mesh.Pace
+	stored  func() (names.Table, names.Cursor) // this host's own copy of the table
 
 	mu      sync.Mutex
 	leading bool
@@ -35,22 +43,27 @@ type NamesTable struct {
 func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	n.update(func() bool { n.leading = true; return true })
 	defer n.update(func() bool { n.leading, n.journal = false, nil; return true })
+	stored, at := n.stored()
 	for !n.reports.observe(node.State().Hosts(), n.pool.Members(), time.Now()).Settled {
-		if !pause.For(ctx, 50*time.Millisecond) {
+		if !pause.For(ctx, max(50*time.Millisecond, n.pace.PerHost(buildGap))) {
 			return
 		}
 	}
-	for table := n.stored(); ; {
+	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
 		table = names.Build(state, n.reports.ready(state), table)
-		n.update(func() bool {
+		gap := buildGap
+		if n.update(func() bool {
 			if n.journal != nil {
 				return n.journal.Set(table)
 			}
 			n.journal = names.NewJournal(mesh.NewID(), table)
+			n.journal.Remember(stored, at)
 			return true
-		})
-		pause.For(ctx, 2*time.Since(begun)) // a busy mesh spends at most a third of a core here
+		}) {
+			gap = changeGap
+		}
+		pause.For(ctx, max(n.pace.PerHost(gap), 2*time.Since(begun))) // at most a third of a core is spent here
 		select {
 		case <-ctx.Done():
 			return
@@ -60,27 +73,29 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	}
 }
 
-// update runs change under the lock, and wakes the readers if it returns true.
-func (n *NamesTable) update(change func() bool) {
+// update runs change under the lock, and wakes the readers if it returns true. It returns the same.
+func (n *NamesTable) update(change func() bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if change() {
+	changed := change()
+	if changed {
 		close(n.changed)
 		n.changed = make(chan struct{})
 	}
+	return changed
 }
 
-// After waits up to mesh.AssignmentsWait for changes after a cursor, and returns them. It fails
+// After waits up to wait for changes after a cursor, and returns them. It fails
 // with a *consensus.NotLeaderError as soon as this host does not lead.
-func (n *NamesTable) After(ctx context.Context, at names.Cursor) (names.Update, error) {
-	timeout := time.NewTimer(mesh.AssignmentsWait)
+func (n *NamesTable) After(ctx context.Context, read names.Read, wait time.Duration) (names.Update, error) {
+	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 	for late := false; ; {
 		n.mu.Lock()
 		leading, changed := n.leading, n.changed
-		if n.journal != nil && (late || n.journal.Cursor() != at) {
+		if n.journal != nil && (late || n.journal.Cursor() != read.At) {
 			defer n.mu.Unlock()
-			return n.journal.Since(at), nil
+			return n.journal.Answer(read), nil
 		}
 		n.mu.Unlock()
 		if !leading || late {

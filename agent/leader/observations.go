@@ -55,8 +55,8 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if rep.Host == l.cfg.Mesh.Self.Name {
 		l.reports.heartbeat(now)
 	}
-	l.reports.report(rep, now)
-	ack := api.ReportAck{Clock: l.reports.time(now), Freeze: l.cfg.Freeze.Digest(), TryAgain: l.ports.tryAgain(rep.Host)}
+	ack := api.ReportAck{EveryMS: l.reports.report(rep, now).Milliseconds()}
+	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()
 	}

@@ -10,10 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-const (
-	probeEvery   = time.Second // how often the kernel of a host that looks dead is asked
-	probeTimeout = time.Second
-)
+// probeTimeout is how long the kernel of a host that looks dead has to answer. It is asked twice
+// in each heartbeat.
+const probeTimeout = time.Second
 
 // hostProber distinguishes a hung agent from a dead host. If the agent hangs, the kernel still
 // accepts connections to the mesh port, and the copies keep running. A host that is gone or cut
@@ -21,6 +20,7 @@ const (
 // it.
 type hostProber struct {
 	net     mesh.Dialer
+	pace    mesh.Pace
 	reports *HostReports
 	asked   map[string]time.Time
 	calls   sync.WaitGroup
@@ -29,13 +29,14 @@ type hostProber struct {
 // probe dials each host that looks dead, in the background, and stores the results in the host
 // reports. After ending ctx, the caller waits for p.calls.
 func (p *hostProber) probe(ctx context.Context, obs topology.Observations, members []gossip.Member, now time.Time) {
-	addrs := mesh.ByName(members)
+	every := p.pace.Heartbeat() / 2
 	for name, h := range obs.Hosts {
-		if h.Alive || now.Sub(p.asked[name]) < probeEvery {
+		if h.Alive || now.Sub(p.asked[name]) < every {
 			continue
 		}
 		p.asked[name] = now
-		addr := addrs[name].Tags[mesh.TagMesh]
+		m, _ := gossip.Find(members, name)
+		addr := m.Tags[mesh.TagMesh]
 		p.calls.Go(func() {
 			takes := addr != "" && p.takes(ctx, addr)
 			if ctx.Err() == nil {
@@ -46,7 +47,7 @@ func (p *hostProber) probe(ctx context.Context, obs topology.Observations, membe
 }
 
 func (p *hostProber) takes(ctx context.Context, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.pace.Stretch(probeTimeout))
 	defer cancel()
 	conn, err := p.net.Dial(ctx, addr)
 	if err != nil {

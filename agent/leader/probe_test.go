@@ -29,8 +29,8 @@ func TestProbeTellsHungFromGone(t *testing.T) {
 		{Name: "h2", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: hangs.Addr().String()}},
 		{Name: "h3", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: ended.Addr().String()}},
 	}
-	o, now := newHostReports(), time.Now()
-	p := &hostProber{net: mesh.TCP{}, reports: o, asked: map[string]time.Time{}}
+	o, now := newHostReports(paceOf(5)), time.Now()
+	p := &hostProber{net: mesh.TCP{}, pace: paceOf(3), reports: o, asked: map[string]time.Time{}}
 	before := o.observe(roster, members, now)
 	if !before.Hosts["h2"].Asking || !before.Hosts["h3"].Asking || before.Hosts["h1"].Asking {
 		t.Errorf("before anyone was asked: %+v", before.Hosts)

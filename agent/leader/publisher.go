@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -19,6 +18,7 @@ type publisher struct {
 	emit   func(events.Draft) (events.Event, error)
 	host   string
 	seen   map[string]gossip.Member    // nil: this leader has not looked yet
+	listed []gossip.Member             // the source of seen
 	vacant time.Time                   // when the previous leader was last heard
 	begun  map[string]int64            // start of each rollout or drain, as Fact.At
 	why    map[topology.CopyKey]string // the reason last emitted for each unplaced copy
@@ -55,6 +55,9 @@ func (t *publisher) lost(term uint64) {
 
 // members emits the failures and recoveries of hosts since the last call.
 func (t *publisher) members(now []gossip.Member, state *topology.State) {
+	if t.seen != nil && len(now) > 0 && len(now) == len(t.listed) && &now[0] == &t.listed[0] {
+		return // gossip replaces its list when a member changes
+	}
 	next := mesh.ByName(now)
 	for _, m := range now {
 		before, known := t.seen[m.Name]
@@ -73,7 +76,7 @@ func (t *publisher) members(now []gossip.Member, state *topology.State) {
 		}
 		t.health(m.Name, data, state.Revision())
 	}
-	t.seen = next
+	t.seen, t.listed = next, now
 }
 
 // health emits a health event of a host, and keeps its id as the cause of later events.
@@ -96,17 +99,25 @@ func (t *publisher) blame(c topology.Command) {
 
 // suspects emits an event when a host that is alive in gossip stops or resumes reporting.
 // members covers hosts that gossip calls dead.
-func (t *publisher) suspects(obs topology.Observations, revision uint64) {
-	for _, host := range slices.Sorted(maps.Keys(obs.Hosts)) {
+func (t *publisher) suspects(obs topology.Observations, reports *HostReports, revision uint64) {
+	var hosts []string
+	for host, o := range obs.Hosts {
+		if _, doubted := t.doubt[host]; doubted || mesh.Suspect(o) {
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	for _, host := range hosts {
 		o := obs.Hosts[host]
 		since, doubted := t.doubt[host]
 		switch {
 		case !o.Alive:
 			delete(t.doubt, host)
 		case mesh.Suspect(o) && !doubted:
-			t.doubt[host] = time.Now().Add(-o.ReportAge)
+			age := max(reports.Age(host, time.Now()), o.ReportAge)
+			t.doubt[host] = time.Now().Add(-age)
 			t.health(host, events.HostSuspect{
-				Reason: "gossip reaches it, but it has not reported to the leader for " + o.ReportAge.Round(100*time.Millisecond).String(),
+				Reason: "gossip reaches it, but it has not reported to the leader for " + age.Round(100*time.Millisecond).String(),
 			}, revision)
 		case !mesh.Suspect(o) && doubted:
 			delete(t.doubt, host)

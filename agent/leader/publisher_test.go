@@ -41,7 +41,7 @@ func TestSuspectsAreTold(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	see := func(alive bool, age time.Duration) {
-		tell.suspects(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, 1)
+		tell.suspects(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
 	}
 	see(true, time.Second)
 	e.take(t)

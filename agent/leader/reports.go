@@ -18,7 +18,7 @@ import (
 
 const (
 	// settleTime bounds how long a new leader waits for every alive host's
-	// report before it decides.
+	// report before it decides. It is a mesh.Silence.
 	settleTime = 5 * time.Second
 	// arriveTime is how long a host that was enrolled may take until gossip
 	// knows it.
@@ -30,13 +30,18 @@ const (
 // voter, so that a new leader knows since when a host is gone; reports reach
 // only the leader. It is safe for concurrent use.
 type HostReports struct {
+	pace mesh.Pace
+
 	mu     sync.Mutex
 	byHost map[string]received
+	bases  map[string]received // reports from before since: only changes to them make them current
+	grown  map[string]int      // see Complete
 	down   map[string]time.Time
 	takes  map[string]bool      // whether each probed host that looks dead accepts connections
 	met    map[string]time.Time // when each host was first seen in the roster, by host id
 	since  time.Time            // when this host took office or last stalled
 	ran    time.Time            // when this agent was last seen to run, while it leads
+	paced  time.Duration        // the heartbeat then
 	read   reading              // of the clocks of all hosts
 	seen   uint64               // counts reports
 	fresh  chan struct{}        // closed at the next report
@@ -45,6 +50,7 @@ type HostReports struct {
 type received struct {
 	api.Report
 	at      time.Time
+	every   time.Duration      // the heartbeat that the host was given
 	unready map[string]Unready // copies that are not ready, by id
 }
 
@@ -72,9 +78,12 @@ func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[stri
 	return out
 }
 
-func newHostReports() *HostReports {
+func newHostReports(pace mesh.Pace) *HostReports {
 	return &HostReports{
+		pace:   pace,
+		bases:  map[string]received{},
 		byHost: map[string]received{},
+		grown:  map[string]int{},
 		down:   map[string]time.Time{},
 		takes:  map[string]bool{},
 		met:    map[string]time.Time{},
@@ -90,43 +99,75 @@ func (o *HostReports) takeOffice(now time.Time) {
 	o.begin(now)
 }
 
-// begin forgets reports and starts the time that hosts have to make new ones. It is
+// begin sets the reports aside and starts the time that hosts have to make new ones. It is
 // called with mu held.
 func (o *HostReports) begin(now time.Time) {
+	maps.Copy(o.bases, o.byHost)
 	clear(o.byHost)
 	clear(o.takes)
-	o.since, o.ran = now, now
+	o.since, o.ran, o.paced = now, now, o.pace.Heartbeat()
 }
 
-// stallLimit is the pause of the leader after which a punctual host can look silent.
+// stallLimit is the pause of the leader after which a punctual host can look silent. It is a
+// mesh.Silence.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
-// heartbeat must be called at least every mesh.ReportEvery while this host leads. After a stall
-// it discards the reports and gives all hosts time to report again. Otherwise they would look
+// heartbeat must be called at least once in each heartbeat while this host leads. After a stall
+// it sets the reports aside and gives all hosts time to report again. Otherwise they would look
 // silent, and the failure gate (S9) would stay shut for minutes, even in a later term.
 func (o *HostReports) heartbeat(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if now.Sub(o.ran) >= stallLimit {
+	if mesh.Silence(now.Sub(o.ran), max(o.pace.Heartbeat(), o.paced)) >= stallLimit {
 		o.begin(now)
 	}
-	o.ran = now
+	o.ran, o.paced = now, o.pace.Heartbeat()
 }
 
-// report stores r. A report older than the one held, of the same agent run, is dropped.
-func (o *HostReports) report(r api.Report, now time.Time) {
+// report stores r, and returns when the next report of its host is due. A report older than the
+// one held, of the same agent run, is dropped.
+func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) {
+	every = max(o.pace.Heartbeat(), time.Duration(min(r.EveryMS, mesh.MaxHeartbeat.Milliseconds()))*time.Millisecond)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	last, ok := o.byHost[r.Host]
 	if ok && last.Boot == r.Boot && last.Seq >= r.Seq {
-		return
+		return last.every
 	}
-	o.byHost[r.Host] = received{Report: r, at: now, unready: UnreadySince(last.unready, r, now)}
+	delete(o.bases, r.Host)
+	o.byHost[r.Host] = received{Report: r, at: now, every: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
 		o.seen++
 		close(o.fresh)
 		o.fresh = make(chan struct{})
 	}
+	return every
+}
+
+// Complete returns the report that the changes of a host make of its last one, current or not.
+// It reports false if the host has to send a complete report: its last one is another, or the sizes
+// of its changes add up to api.MaxReport, which bounds the report.
+func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
+	o.mu.Lock()
+	base, ok := o.byHost[c.Host]
+	if !ok {
+		base, ok = o.bases[c.Host]
+	}
+	if o.grown[c.Host] += size; o.grown[c.Host] > api.MaxReport {
+		ok = false
+		delete(o.grown, c.Host)
+	}
+	o.mu.Unlock()
+	if !ok || base.HostID != hostID || base.Boot != c.Boot || base.Seq != c.Base {
+		return api.Report{}, false
+	}
+	return base.With(c), true
+}
+
+// silence returns the mesh.Silence of a host. If the leader lacks CPU time it receives reports
+// late, so its own heartbeat counts where that is longer.
+func (o *HostReports) silence(r received, now time.Time) time.Duration {
+	return mesh.Silence(now.Sub(r.at), max(r.every, o.paced))
 }
 
 // sameReport reports whether b adds nothing to a, apart from ages.
@@ -154,6 +195,8 @@ func (o *HostReports) Forget(host string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.byHost, host)
+	delete(o.bases, host)
+	delete(o.grown, host)
 	delete(o.down, host)
 	delete(o.takes, host)
 }
@@ -184,12 +227,22 @@ func (o *HostReports) Version() uint64 {
 	return o.seen
 }
 
-// Last returns the last report of host, and its age.
+// Last returns the last report of host, and its mesh.Silence since.
 func (o *HostReports) Last(host string, now time.Time) (api.Report, time.Duration, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	r, ok := o.byHost[host]
-	return r.Report, now.Sub(r.at), ok
+	return r.Report, o.silence(r, now), ok
+}
+
+// Age returns the time since a host last reported, or since this leader began to wait for it.
+func (o *HostReports) Age(host string, now time.Time) time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if r, ok := o.byHost[host]; ok {
+		return now.Sub(r.at)
+	}
+	return now.Sub(o.since)
 }
 
 // reaches returns the probe results by host. Unless always is set, it returns none if no host
@@ -198,14 +251,14 @@ func (o *HostReports) reaches(now time.Time, always bool) map[string]reach.Resul
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out, missed := map[string]reach.Result{}, always
-	for host, r := range o.byHost {
-		if r.Reach != nil && now.Sub(r.at) < mesh.MissedReport {
-			out[host] = *r.Reach
-			missed = missed || len(r.Reach.Missed) > 0
-		}
+	current := func(r received) bool { return r.Reach != nil && o.silence(r, now) < mesh.MissedReport }
+	for _, r := range o.byHost {
+		missed = missed || current(r) && len(r.Reach.Missed) > 0
 	}
-	if !missed {
-		clear(out)
+	for host, r := range o.byHost {
+		if missed && current(r) {
+			out[host] = *r.Reach
+		}
 	}
 	return out
 }
@@ -252,7 +305,7 @@ func (o *HostReports) meet(h topology.Host, now time.Time) {
 // arriveTime: several new hosts at once must not close the failure gate (S9).
 func (o *HostReports) alive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
-		return now.Sub(o.met[h.ID]) < arriveTime
+		return mesh.Silence(now.Sub(o.met[h.ID]), o.pace.Heartbeat()) < arriveTime
 	}
 	return m.Status == gossip.StatusAlive
 }
@@ -267,7 +320,7 @@ func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, no
 	for _, h := range hosts {
 		o.meet(h, now)
 		ho := o.hostObs(h, all[h.Name], now)
-		if all[h.Name].Status == gossip.StatusAlive && !ho.Reported && now.Sub(o.since) < settleTime {
+		if all[h.Name].Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.since), o.paced) < settleTime {
 			obs.Settled = false
 		}
 		obs.Hosts[h.Name] = ho
@@ -279,7 +332,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho := topology.HostObs{
 		Alive:     o.alive(h, m, now),
 		Left:      m.Status == gossip.StatusLeft,
-		ReportAge: min(now.Sub(o.since), now.Sub(o.met[h.ID])),
+		ReportAge: mesh.Silence(min(now.Sub(o.since), now.Sub(o.met[h.ID])), o.paced),
 	}
 	if takes, asked := o.takes[h.Name]; !ho.Alive {
 		ho.Hung, ho.Asking = takes, !asked
@@ -298,7 +351,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		return ho
 	}
 	age := now.Sub(r.at)
-	ho.Reported, ho.ReportAge = true, age
+	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.paced), ho.DownFor)
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
@@ -324,6 +377,19 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		}
 	}
 	return ho
+}
+
+// reportAge returns HostObs.ReportAge of a host with the heartbeat every, which gossip has called
+// dead for downFor. An overdue host is late as soon as in a small mesh. It is silent after two and
+// a half heartbeats, or after one if gossip backs that up. Gossip must have done so for a
+// heartbeat: all hosts that failed with it are then late, as the failure gate (S9) requires.
+func reportAge(age, every, downFor time.Duration) time.Duration {
+	extra := every - mesh.ReportEvery
+	overdue := age - extra
+	if downFor < extra {
+		overdue = min(overdue, mesh.MissedReport-1)
+	}
+	return max(mesh.Silence(age, every), overdue)
 }
 
 // hasEnded reports whether the holder has reported a lease as ended for good.

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -14,7 +15,7 @@ import (
 func unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= mesh.MissedReport }
 
 func TestHostsThatJoinAreNotIll(t *testing.T) {
-	o := newHostReports()
+	o := newHostReports(paceOf(5))
 	begun := time.Now()
 	o.takeOffice(begun)
 	one := topology.Host{Name: "h1", ID: "1"}
@@ -52,7 +53,7 @@ func TestHostsThatJoinAreNotIll(t *testing.T) {
 
 // A stalled leader receives no reports. That must not make the hosts look silent.
 func TestLeaderThatStoodStillAccusesNobody(t *testing.T) {
-	o := newHostReports()
+	o := newHostReports(paceOf(5))
 	now := time.Now()
 	o.takeOffice(now)
 	roster := []topology.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
@@ -135,9 +136,64 @@ func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 func TestLevelOfAHostIsObserved(t *testing.T) {
 	for level, want := range map[string]bool{"": true, "3": true, "4": false, "10": false} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
-		obs := newHostReports().observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
+		obs := newHostReports(paceOf(5)).observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
 		if got := obs.Hosts["h1"].BelowLevel4; got != want {
 			t.Errorf("level %q: BelowLevel4 is %v", level, got)
+		}
+	}
+}
+
+// paceOf returns the pace of a mesh whose leader has CPU time.
+func paceOf(hosts int) mesh.Pace {
+	return mesh.Pace{Hosts: func() int { return hosts }, Slowdown: func() int { return 1 }}
+}
+
+func TestReportAgeWithASlowHeartbeat(t *testing.T) {
+	const late = 3500 * time.Millisecond // from this age, moves wait for the failure gate
+	for _, c := range []struct {
+		age, every, down time.Duration // seconds
+		late, silent     bool
+	}{
+		{3, 2, 0, false, false}, {4, 2, 0, true, false}, {5, 2, 0, true, true},
+		{31, 30, 0, false, false}, {32, 30, 0, true, false}, {74, 30, 0, true, false}, {75, 30, 0, true, true},
+		{40, 30, 27, true, false}, {40, 30, 28, true, true}, {29, 30, 600, false, false},
+	} {
+		if got := reportAge(c.age*time.Second, c.every*time.Second, c.down*time.Second); got >= late != c.late || got >= mesh.MissedReport != c.silent {
+			t.Errorf("%d s after a report, with a heartbeat of %d s, dead for %d s: %s", c.age, c.every, c.down, got)
+		}
+	}
+}
+
+func TestStarvedHostGetsTheHeartbeatThatItAsksFor(t *testing.T) {
+	o := newHostReports(paceOf(5))
+	for asked, want := range map[int64]time.Duration{0: mesh.ReportEvery, -5: mesh.ReportEvery, 8000: 8 * time.Second, 1 << 62: mesh.MaxHeartbeat} {
+		if got := o.report(api.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
+			t.Errorf("asked for %d ms, got %s", asked, got)
+		}
+	}
+}
+
+func TestChangesNeedTheirBase(t *testing.T) {
+	o, now := newHostReports(paceOf(5)), time.Now()
+	o.report(api.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
+	o.takeOffice(now) // a report from before stays a base
+	good := api.ReportChanges{Host: "h1", Boot: "b", Base: 7, Seq: 8}
+	if r, ok := o.Complete(good, "1", 100); !ok || r.Seq != 8 || r.Disk != "full" {
+		t.Errorf("completed to %+v, %t", r, ok)
+	}
+	for why, refused := range map[string]func() (api.Report, bool){
+		"another report": func() (api.Report, bool) {
+			return o.Complete(api.ReportChanges{Host: "h1", Boot: "b", Base: 6}, "1", 0)
+		},
+		"another agent": func() (api.Report, bool) {
+			return o.Complete(api.ReportChanges{Host: "h1", Boot: "c", Base: 7}, "1", 0)
+		},
+		"a namesake":       func() (api.Report, bool) { return o.Complete(good, "2", 0) },
+		"an unknown host":  func() (api.Report, bool) { return o.Complete(api.ReportChanges{Host: "h2"}, "", 0) },
+		"too many changes": func() (api.Report, bool) { return o.Complete(good, "1", api.MaxReport+1) },
+	} {
+		if _, ok := refused(); ok {
+			t.Errorf("changes of %s were taken", why)
 		}
 	}
 }

@@ -16,8 +16,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// tendEvery is how often the leader looks at its quorum.
-const tendEvery = time.Second
+// tendEvery is how often the leader looks at its quorum. In a large mesh it waits tendPerHost for
+// each host.
+const (
+	tendEvery   = time.Second
+	tendPerHost = time.Millisecond
+)
 
 // retireFor is how long a host counts as leaving after it last said so.
 const retireFor = 30 * time.Second
@@ -26,6 +30,7 @@ const retireFor = 30 * time.Second
 // sends the resulting orders to them. Only the leader's loop uses it.
 type voterKeeper struct {
 	pool    *gossip.Pool
+	pace    mesh.Pace
 	reports *HostReports
 	links   *mesh.Links
 	log     *slog.Logger
@@ -60,7 +65,7 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	if now.Before(k.next) {
 		return
 	}
-	k.next = now.Add(tendEvery)
+	k.next = now.Add(max(k.pace.Stretch(tendEvery), k.pace.PerHost(tendPerHost)))
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -142,7 +147,7 @@ func earlier(a, b time.Time) time.Time {
 // the background, so that a hung host does not delay decisions. After ending ctx, the caller
 // waits for k.calls.
 func (k *voterKeeper) ask(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
-	m, ok := mesh.ByName(k.pool.Members())[host]
+	m, ok := gossip.Find(k.pool.Members(), host)
 	if !ok || m.Status != gossip.StatusAlive || !k.asks.due(host, req.Run, m.Since, now) {
 		return
 	}

@@ -7,12 +7,21 @@ import (
 )
 
 const (
-	// ReportEvery is how often a host reports when nothing changes: often enough that a
-	// late report is not a missed one. Reports are half of an idle leader's work.
+	// ReportEvery is the shortest heartbeat: how often a host of a small mesh reports when
+	// nothing changes. One late report is not a missed one. See Pace.Heartbeat.
 	ReportEvery = 2 * time.Second
-	// MissedReport is the age of the last report at which a host counts as silent.
+	// MissedReport is the Silence at which a host counts as silent.
 	MissedReport = 5 * time.Second
 )
+
+// Silence converts the age of a host's last report to the heartbeat of a small mesh, in which all
+// thresholds are stated. every is the host's own heartbeat.
+func Silence(age, every time.Duration) time.Duration {
+	if every <= ReportEvery {
+		return age
+	}
+	return time.Duration(float64(age) * float64(ReportEvery) / float64(every))
+}
 
 // Suspect reports whether gossip calls a host alive although its reports are missing.
 // memberlist does not expose its own suspicions.

@@ -27,11 +27,13 @@ type Links struct {
 	silent silentAddrs     // for hosts that cannot be reached
 	// Refuse returns an error for a peer that must not be used; nil accepts any member.
 	Refuse func(tls.ConnectionState) error
+	// Slowdown returns the factor by which a handshake may take longer; see overload.Meter.
+	Slowdown func() int
 }
 
 // NewLinks returns Links that have no connection yet.
 func NewLinks(id *trust.Identity, network Dialer) *Links {
-	l := &Links{id: id, net: network}
+	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }}
 	l.HTTP, l.Bulk = l.transport(), l.transport()
 	l.Bulk.IdleConnTimeout = 10 * time.Second
 	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
@@ -48,7 +50,7 @@ func (l *Links) transport() *http.Transport {
 	t.ResponseHeaderTimeout = 45 * time.Second
 	// An idle connection wakes both sides with pings until it is closed.
 	t.IdleConnTimeout = 15 * time.Second
-	// Answers to reports prove liveness, so no ping is sent between them.
+	// Where reports use this transport, their answers prove liveness: no ping is sent between them.
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: ReportEvery + 300*time.Millisecond, PingTimeout: 1500 * time.Millisecond}
 	return t
 }
@@ -60,7 +62,7 @@ func (l *Links) Dial(ctx context.Context, addr, proto string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second*time.Duration(l.Slowdown()))
 	defer cancel()
 	tc := tls.Client(conn, l.id.ClientTLS(proto))
 	if err := tc.HandshakeContext(ctx); err != nil {

@@ -17,6 +17,7 @@ type Membership struct {
 	Raft   *RaftSlot
 	Router *Router
 	Roster *Roster
+	Pace   Pace
 }
 
 // Assignments is the source of this host's assignments.

@@ -19,6 +19,8 @@ const (
 	TryTimeout = 2 * time.Second // for one port to answer
 	roundGap   = time.Second     // minimum between two rounds of probes
 	RecheckGap = 10 * time.Second
+
+	roundGapPerHost = 20 * time.Millisecond // each round orders all hosts anew
 )
 
 // PortProber probes the ports of other hosts, as package reach plans it. The leader compares
@@ -28,6 +30,7 @@ type PortProber struct {
 	pool    *gossip.Pool
 	net     Dialer
 	links   *Links
+	pace    Pace
 	log     *slog.Logger
 	changed chan<- struct{} // cap 1: a report would carry another result
 	wake    chan struct{}   // cap 1
@@ -41,7 +44,7 @@ type PortProber struct {
 // NewPortProber returns a PortProber that signals each new result on changed.
 func NewPortProber(m Membership, changed chan<- struct{}, log *slog.Logger) *PortProber {
 	return &PortProber{
-		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, log: log,
+		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
 		changed: changed, wake: make(chan struct{}, 1),
 	}
 }
@@ -51,17 +54,19 @@ func (r *PortProber) Run(ctx context.Context) error {
 	defer r.calls.Wait()
 	for {
 		gossiped, now := r.pool.Changed(), time.Now()
-		members := r.pool.Members()
-		tries := RingOf(members, now).Tries(r.name)
+		var tries []reach.Try
+		if r.pace.Slowdown() == 1 { // else the timeouts of probes would blame the ports
+			tries = RingOf(r.pool.Members(), now).Tries(r.name)
+		}
 		r.mu.Lock()
 		due := r.book.Due(tries, now)
 		next := r.book.Next(now)
 		r.mu.Unlock()
-		known := ByName(members)
 		for _, t := range due {
-			r.calls.Go(func() { r.try(ctx, t, known[t.Host]) })
+			to, _ := gossip.Find(r.pool.Members(), t.Host)
+			r.calls.Go(func() { r.try(ctx, t, to) })
 		}
-		if !pause.For(ctx, roundGap) {
+		if !pause.For(ctx, max(roundGap, r.pace.PerHost(roundGapPerHost))) {
 			return nil
 		}
 		select {

@@ -14,7 +14,7 @@ import (
 
 const (
 	// AssignmentsWait is how long a voter holds a blocking read before it answers that
-	// nothing changed.
+	// nothing changed. It grows with the heartbeat; see Contact.ReadWait.
 	AssignmentsWait = 30 * time.Second
 	// staleVoter is how long a voter may be out of contact with the leader and still
 	// serve assignments.
@@ -85,39 +85,11 @@ func (m Mark) before(n Mark) bool {
 	return m.Era < n.Era || m.Era == n.Era && m.Index < n.Index
 }
 
-// AwaitAssignments waits up to AssignmentsWait for the host's assignments to be newer than
-// after. It never returns older ones.
-func (s *RaftSlot) AwaitAssignments(ctx context.Context, node *consensus.Node, id, host string, after Mark) (topology.HostAssignments, error) {
-	timeout := time.NewTimer(AssignmentsWait)
-	defer timeout.Stop()
-	for {
-		moved := node.Leadership()
-		st := node.Status()
-		state := node.State()
-		sl := state.AssignmentsOf(host)
-		if gone, ok := state.Farewell(id); ok {
-			sl = gone
-		}
-		sl.Term = st.Term
-		at := Mark{sl.Era, sl.Index}
-		if sl.Index > 0 && after.before(at) { // 0: the host is not on the roster, or not yet
-			return sl, nil
-		}
-		if !FreshVoter(st) {
-			return sl, api.Errorf(api.CodeNoLeader, "read assignments at %s: it lost contact with the leader", s.host)
-		}
-		select {
-		case <-ctx.Done():
-			return sl, ctx.Err()
-		case <-timeout.C:
-			if at.before(after) || !FreshVoter(node.Status()) {
-				return sl, api.Errorf(api.CodeNoLeader, "read assignments at %s: it has fallen behind", s.host)
-			}
-			return sl, nil
-		case <-node.Changed(state.Revision()):
-		case <-moved:
-		}
-	}
+// ParseWait reads from the query of a blocking read how long it is held. That is AssignmentsWait,
+// unless the host asks for longer.
+func ParseWait(q url.Values) time.Duration {
+	seconds, _ := strconv.ParseUint(q.Get("wait"), 10, 16) // hosts of earlier releases send none
+	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)
 }
 
 // WhenElected calls gone once this host's Raft server learns of a new leader, so that requests

@@ -28,6 +28,7 @@ type RaftSlot struct {
 	lowOn     func(serverID string) bool
 	note      func(text string) // shows why the server is closed; empty clears the note
 	committed func(time.Duration)
+	slowdown  func() int
 	log       *slog.Logger
 
 	mu     sync.Mutex // serialises starting and ending
@@ -48,7 +49,7 @@ const (
 	steadyRun = time.Minute
 )
 
-// RaftConfig configures a RaftSlot. Every field but Committed is required.
+// RaftConfig configures a RaftSlot. Every field but Committed and Slowdown is required.
 type RaftConfig struct {
 	Dir       string
 	Watermark string // see consensus.Config
@@ -58,6 +59,7 @@ type RaftConfig struct {
 	Notes     *Notes
 	Moved     func()              // called when a server appears or goes
 	Committed func(time.Duration) // see consensus.Config
+	Slowdown  func() int          // see consensus.Config
 	Logger    *slog.Logger
 }
 
@@ -65,11 +67,11 @@ type RaftConfig struct {
 func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 	s := &RaftSlot{
 		dir: cfg.Dir, mark: cfg.Watermark, host: cfg.Self.Name, addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
-		committed: cfg.Committed,
-		resolve:   func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
-		lowOn:     func(id string) bool { return lowOn(cfg.Pool, id) },
-		note:      func(text string) { cfg.Notes.Set("raft", text) },
-		begin:     make(chan *consensus.Node, 1), finish: make(chan chan error),
+		committed: cfg.Committed, slowdown: cfg.Slowdown,
+		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
+		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
+		note:    func(text string) { cfg.Notes.Set("raft", text) },
+		begin:   make(chan *consensus.Node, 1), finish: make(chan chan error),
 	}
 	s.moved.Store(new(make(chan struct{})))
 	return s
@@ -114,7 +116,7 @@ func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, 
 	}
 	n, err := consensus.New(consensus.Config{
 		Dir: s.dir, Watermark: s.mark, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
-		Committed: s.committed, Logger: s.log,
+		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
@@ -278,8 +280,8 @@ func InQuorum(st consensus.Status) bool {
 // addresses need it: the Raft configuration names the old ones, and only a leader can change
 // that. An id that two hosts claim has no address.
 func serverAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
-	for _, h := range pool.Members() {
-		if h.Tags[TagRaftID] != id || h.Status != gossip.StatusAlive {
+	for _, h := range pool.Tagged(TagRaftID) {
+		if h.Tags[TagRaftID] != id {
 			continue
 		}
 		if ok {
@@ -292,7 +294,7 @@ func serverAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
 
 // lowOn reports whether the host of a Raft server gossips that its disk is nearly full.
 func lowOn(pool *gossip.Pool, id string) bool {
-	return slices.ContainsFunc(pool.Members(), func(h gossip.Member) bool {
+	return slices.ContainsFunc(pool.Tagged(TagRaftID), func(h gossip.Member) bool {
 		v, _, ok := pool.Vitals(h.Name)
 		return ok && h.Tags[TagRaftID] == id && v.Bits&BitLowSpace != 0
 	})

@@ -104,7 +104,8 @@ func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
 	if node == nil || err != nil {
 		return consensus.Peer{}, false
 	}
-	id := ByName(r.pool.Members())[host].Tags[TagRaftID]
+	m, _ := gossip.Find(r.pool.Members(), host)
+	id := m.Tags[TagRaftID]
 	for _, p := range node.Status().Peers {
 		if at, _, err := net.SplitHostPort(p.Addr); err == nil && p.ID == id && net.ParseIP(at).Equal(net.ParseIP(ip)) {
 			return p, true

@@ -3,11 +3,13 @@ package mesh
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
+	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -17,17 +19,77 @@ const LeaderTimeout = 12 * time.Second
 
 // Router finds the hosts to which a request for the leader is sent.
 type Router struct {
-	self *Self
-	pool *gossip.Pool
-	raft *RaftSlot
+	self   *Self
+	pool   *gossip.Pool
+	raft   *RaftSlot
+	links  *Links
+	pace   Pace
+	uplink *uplink
 
-	Hint     LeaderHint
-	reported atomic.Pointer[time.Time] // when a leader last received a report
+	Hint    LeaderHint
+	Contact *Contact
 }
 
 // NewRouter returns a Router that has heard of no leader yet.
-func NewRouter(self *Self, pool *gossip.Pool, raft *RaftSlot) *Router {
-	return &Router{self: self, pool: pool, raft: raft, Hint: LeaderHint{at: time.Now()}}
+func NewRouter(m Membership) *Router {
+	return &Router{
+		self: m.Self, pool: m.Pool, raft: m.Raft, links: m.Links, pace: m.Pace, uplink: newUplink(m.Links),
+		Hint: LeaderHint{at: time.Now()}, Contact: newContact(m.Pace),
+	}
+}
+
+// Announced returns the address and the term of the leader that gossip names; "" if it names none.
+// Leaders of earlier releases do not announce themselves.
+func (r *Router) Announced() (addr string, term uint64) {
+	for _, m := range r.pool.Tagged(TagLeader) {
+		if t, _ := strconv.ParseUint(m.Tags[TagLeader], 10, 64); t > term {
+			addr, term = m.Tags[TagMesh], t
+		}
+	}
+	return addr, term
+}
+
+// Client returns the client for reports and blocking reads at addr, and how long such a read
+// may wait. It uses the uplink if addr is the announced leader.
+func (r *Router) Client(addr string) (c *api.Client, wait time.Duration) {
+	if leader, _ := r.Announced(); addr != leader {
+		return r.links.Client(addr), AssignmentsWait
+	}
+	return api.New("https://"+addr, r.uplink, addr), r.Contact.ReadWait()
+}
+
+// Read does a blocking read of path, at each of VoterAddrs until one answers.
+func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) error {
+	return r.InTurn(ctx, 2*r.Contact.ReadWait(), func(ctx context.Context, addr string) (bool, error) {
+		client, wait := r.Client(addr)
+		ctx, cancel := context.WithTimeout(ctx, wait+wait/6)
+		defer cancel()
+		q.Set("wait", strconv.Itoa(int(wait.Seconds())))
+		err := client.Get(ctx, path, q, out)
+		return err == nil, err
+	})
+}
+
+// Leads records that addr has answered a report as the leader. It closes the uplink to any other
+// host, which ends the blocking reads there.
+func (r *Router) Leads(addr string) {
+	r.Hint.Set(addr)
+	r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr != addr })
+}
+
+// Missed records that addr has not answered a report as the leader. It closes the uplink to that
+// host, unless the connection was made after the report was sent, or this host is starved.
+func (r *Router) Missed(addr string, sent time.Time) {
+	r.Hint.Wrong(addr)
+	if leader, _ := r.Announced(); leader != addr || r.pace.Slowdown() == 1 {
+		r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr == addr && c.done() && !c.at.After(sent) })
+	}
+}
+
+// Close closes the uplink and the idle connections. The Router stays usable.
+func (r *Router) Close() {
+	r.uplink.closeIf(func(*uplinkConn) bool { return true })
+	r.links.Close()
 }
 
 // LeaderAddrs returns the leader's address if this host's Raft server knows it, else the
@@ -42,7 +104,7 @@ func (r *Router) LeaderAddrs() []string {
 			return nil // an election is in progress
 		}
 	}
-	return r.Hint.guess(r.pool.Members(), r.self.Addr())
+	return r.Hint.guess(r.pool.Tagged(TagRaftID), r.self.Addr())
 }
 
 // VoterAddrs lists the hosts that can serve assignments or forward a request. Likely leaders
@@ -50,7 +112,7 @@ func (r *Router) LeaderAddrs() []string {
 // this host alone.
 func (r *Router) VoterAddrs() []string {
 	out := r.LeaderAddrs()
-	for _, addr := range r.Hint.guess(r.pool.Members(), r.self.Addr()) {
+	for _, addr := range r.Hint.guess(r.pool.Tagged(TagRaftID), r.self.Addr()) {
 		if !slices.Contains(out, addr) {
 			out = append(out, addr)
 		}
@@ -60,9 +122,16 @@ func (r *Router) VoterAddrs() []string {
 
 // InTurn calls ask for each of VoterAddrs until ask reports settled or ctx ends, and returns
 // the last error. Each call has its own timeout, so that a hung host leaves time for another.
+//
+// A starved host asks only the announced leader: its own lateness is the likelier cause of a
+// timeout, and each other voter would cost a TLS handshake.
 func (r *Router) InTurn(ctx context.Context, each time.Duration, ask func(ctx context.Context, addr string) (settled bool, err error)) error {
 	err := errors.New("no voter is reachable")
-	for _, addr := range r.VoterAddrs() {
+	addrs := r.VoterAddrs()
+	if leader, _ := r.Announced(); r.pace.Slowdown() > 1 && slices.Contains(addrs, leader) {
+		addrs = []string{leader}
+	}
+	for _, addr := range addrs {
 		var settled bool
 		one, cancel := context.WithTimeout(ctx, each)
 		settled, err = ask(one, addr)
@@ -89,6 +158,13 @@ func (c *LeaderHint) Set(addr string) {
 	defer c.mu.Unlock()
 	c.last, c.at = addr, time.Now()
 	delete(c.misses, addr)
+}
+
+// Announce records that gossip names addr as the leader.
+func (c *LeaderHint) Announce(addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.last = addr
 }
 
 // Heard returns the presumed leader, empty if there is none, and the time since a leader last
@@ -133,13 +209,4 @@ func (c *LeaderHint) guess(members []gossip.Member, self string) []string {
 		out = slices.Insert(out, 0, c.last)
 	}
 	return out
-}
-
-// Reported records that a leader has received a report of this host, directly or relayed.
-func (r *Router) Reported() { r.reported.Store(new(time.Now())) }
-
-// InContact reports whether a leader has received a report within MissedReport.
-func (r *Router) InContact() bool {
-	at := r.reported.Load()
-	return at != nil && time.Since(*at) < MissedReport
 }

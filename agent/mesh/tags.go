@@ -15,6 +15,7 @@ const (
 	TagHostID  = "id"   // made at enrolment
 	TagMesh    = "api"  // mesh port, host:port
 	TagRaftID  = "raft" // id of the host's Raft server, while it runs one
+	TagLeader  = "lead" // the term, while the host leads
 	TagNATS    = "nats" // client URL of an embedded server
 	TagCluster = "natsc"
 	TagHTTP    = "http"  // where metrics are served, host:port as it is bound

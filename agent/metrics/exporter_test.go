@@ -58,7 +58,7 @@ func leading() *Snapshot {
 			{App: "web", N: 1, Restarts: 7},
 		},
 		Leases: map[string]time.Duration{"db": 8 * time.Second}, Reflexes: []Reflex{{"web", "leak"}, {"web", "leak"}, {"", "disk"}},
-		FrozenApps: 2, CertExpires: time.Unix(9000, 0), UnsentEvents: 3,
+		FrozenApps: 2, CertExpires: time.Unix(9000, 0), UnsentEvents: 3, Slowdown: 1,
 	}
 }
 

@@ -23,6 +23,7 @@ type Snapshot struct {
 	FrozenApps   int  // by name
 	CertExpires  time.Time
 	UnsentEvents uint64
+	Slowdown     int
 }
 
 // Mesh is the leader's view of the whole mesh.

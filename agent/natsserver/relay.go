@@ -7,13 +7,13 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -90,12 +90,12 @@ func (n *Slot) dialServer(ctx context.Context) (net.Conn, error) {
 	if n.cur.Load() != nil {
 		return n.dialOwn(ctx)
 	}
-	members := n.pool.Members()
+	members := slices.Clone(n.pool.Tagged(mesh.TagNATS))
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	err := errors.New("no host is known to have a NATS server")
 	for _, m := range members {
-		if m.Tags[mesh.TagNATS] == "" || m.Status != gossip.StatusAlive || ctx.Err() != nil {
-			continue
+		if ctx.Err() != nil {
+			break
 		}
 		var conn net.Conn
 		if conn, err = n.links.Dial(ctx, m.Tags[mesh.TagMesh], trust.ALPNNATS); err == nil {

@@ -257,9 +257,9 @@ func (n *Slot) URLs() []string {
 
 func (n *Slot) served(tag, format string) []string {
 	var out []string
-	for _, m := range n.pool.Members() {
-		if port := m.Tags[tag]; port != "" && m.Name != n.self.Name && m.Status == gossip.StatusAlive && n.roster.NotEnrolled(m.Name, "") == "" {
-			out = append(out, fmt.Sprintf(format, net.JoinHostPort(m.Addr, port)))
+	for _, m := range n.pool.Tagged(tag) {
+		if m.Name != n.self.Name && n.roster.NotEnrolled(m.Name, "") == "" {
+			out = append(out, fmt.Sprintf(format, net.JoinHostPort(m.Addr, m.Tags[tag])))
 		}
 	}
 	return out

@@ -82,13 +82,24 @@ func NewRing(hosts []Host) Ring {
 		h.Write([]byte(name))
 		return h.Sum64()
 	}
-	all, some := slices.Clone(hosts), []Host(nil)
-	slices.SortFunc(all, func(a, b Host) int {
-		return cmp.Or(cmp.Compare(sum(a.Name), sum(b.Name)), cmp.Compare(a.Name, b.Name))
+	type placed struct {
+		Host
+		sum uint64
+	}
+	order := make([]placed, len(hosts))
+	for i, h := range hosts {
+		order[i] = placed{h, sum(h.Name)}
+	}
+	slices.SortFunc(order, func(a, b placed) int {
+		if a.sum != b.sum {
+			return cmp.Compare(a.sum, b.sum)
+		}
+		return cmp.Compare(a.Name, b.Name)
 	})
-	for _, h := range all {
-		if h.Server {
-			some = append(some, h)
+	all, some := make([]Host, len(hosts)), []Host(nil)
+	for i, h := range order {
+		if all[i] = h.Host; h.Server {
+			some = append(some, h.Host)
 		}
 	}
 	return Ring{newCircle(all), newCircle(some)}

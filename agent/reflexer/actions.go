@@ -108,7 +108,7 @@ func (x *actions) authority(f reflexes.Firing) reflexes.Authority {
 		a.GateShut, a.Needless = x.gate.shut(time.Now()), done != nil && done(f.On)
 		// A host that is cut off does not even ask: a request is recorded as an action, whose
 		// result would be unknown if the agent died while it waits.
-		if a.Permitted = x.router.InContact(); !a.Permitted {
+		if a.Permitted = x.router.Contact.Holds(); !a.Permitted {
 			a.Lacks = "no leader receives the reports of this host"
 		}
 	}

@@ -48,6 +48,7 @@ type Config struct {
 	Emit func(events.Draft) events.Event
 	// AddressesChanged is called when this host wants or holds other addresses. It must not block.
 	AddressesChanged func()
+	ReportNow        chan<- struct{} // cap 1: a report would say something new
 	Logger           *slog.Logger
 
 	Labels   map[string]string // of this host
@@ -162,6 +163,7 @@ func (r *Runtime) openSenses(cfg *Config) error {
 
 func (r *Runtime) openActions(cfg *Config) (err error) {
 	r.staging = &staging{
+		reportNow:   cfg.ReportNow,
 		assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules,
 		wrong: map[reflexes.Version]string{}, has: map[reflexes.Version]bool{}, bell: make(chan struct{}, 1),
 	}

@@ -72,7 +72,7 @@ func (s *meshSense) leaderSeen() leaderSeen {
 		return leaderSeen{addr: st.LeaderAddr, self: st.Leader, silent: st.LastContact}
 	}
 	addr, silent := s.router.Hint.Heard()
-	return leaderSeen{addr: addr, silent: silent}
+	return leaderSeen{addr: addr, silent: s.router.Contact.Overdue(silent)}
 }
 
 type meshFact struct {

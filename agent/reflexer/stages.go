@@ -3,6 +3,7 @@ package reflexer
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -32,6 +34,7 @@ type staging struct {
 	freeze      Freeze
 	loop        *loop
 	rules       *ruleSet
+	reportNow   chan<- struct{} // cap 1: a report would say something new
 
 	mu    sync.Mutex
 	wrong map[reflexes.Version]string // the first failure of a version here
@@ -126,7 +129,7 @@ func (s *staging) judgeOutcome(t outcome) {
 }
 
 // blame notes trouble with a version of a rule that is on trial here: this host holds it back
-// at once, and the next report notifies the leader.
+// at once, and a report notifies the leader.
 func (s *staging) blame(v reflexes.Version, why string) {
 	if st, staged := s.stageOf(v.Rule); v.Stage == 0 || !staged || !st.InForce || st.Begun != v.Stage {
 		return
@@ -135,6 +138,7 @@ func (s *staging) blame(v reflexes.Version, why string) {
 	defer s.mu.Unlock()
 	if s.wrong[v] == "" {
 		s.wrong[v] = clip.Text(why)
+		notify.Send(s.reportNow)
 	}
 }
 
@@ -183,6 +187,9 @@ func (s *staging) findTargets(ctx context.Context, stages []topology.RuleStage) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !maps.Equal(s.has, has) {
+		notify.Send(s.reportNow)
+	}
 	s.has = has
 	for v := range s.wrong {
 		if !slices.ContainsFunc(stages, func(st topology.RuleStage) bool { return st.Rule == v.Rule && st.Begun == v.Stage }) {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 const (
@@ -81,8 +82,6 @@ func (w *Watch) Refused(err error) {
 
 // Run watches until ctx ends.
 func (w *Watch) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
 	var since, tried time.Time
 	doubted := true // at the start nothing is known
 	for {
@@ -109,7 +108,7 @@ func (w *Watch) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(pause.Tick(lookEvery)):
 		}
 		select {
 		case <-w.doubt:

@@ -21,16 +21,18 @@ import (
 
 // agentsAPI serves the requests that agents send to each other.
 type agentsAPI struct {
-	self   *mesh.Self
-	pool   *gossip.Pool
-	links  *mesh.Links
-	raft   *mesh.RaftSlot
-	host   Host
-	leader Leader
-	grants Grants
-	data   *data.Keeper
-	access *access
-	log    *slog.Logger
+	self    *mesh.Self
+	pool    *gossip.Pool
+	links   *mesh.Links
+	raft    *mesh.RaftSlot
+	waits   *mesh.AssignmentWaits
+	host    Host
+	leader  Leader
+	reports HostReports
+	grants  Grants
+	data    *data.Keeper
+	access  *access
+	log     *slog.Logger
 
 	neverVoter bool
 	serve      func(host string) (topology.HostAssignments, bool) // see Config.Serve
@@ -55,6 +57,26 @@ func (s *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 		return s.relayReport(r, rep)
 	}
 	return s.grants.Report(rep), nil
+}
+
+// postReportChanges takes the changes of a host's report at the leader. They are not relayed: a
+// host that is refused sends a complete report.
+func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
+	var changes api.ReportChanges
+	if err := decodeAgents(body, &changes); err != nil {
+		return nil, err
+	}
+	c, err := callerOf(r)
+	if err != nil {
+		return nil, err
+	}
+	if !c.isHost(changes.Host) {
+		return nil, api.Errorf(api.CodeDenied, "report changes of host %s: only its own agent may", clip.Text(changes.Host))
+	}
+	if rep, ok := s.reports.Complete(changes, mesh.CertID(r.TLS.PeerCertificates[0]), len(body)); ok && s.leader.Leading() {
+		return s.grants.Report(rep), nil
+	}
+	return nil, api.Errorf(api.CodeRejected, "report changes to %s: it lacks report %d; send a complete one", s.self.Name, changes.Base)
 }
 
 // relayReport forwards the report of a host that cannot reach the leader. This host vouches for
@@ -82,11 +104,11 @@ func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 		return nil, deaf
 	}
 	defer resp.Body.Close()
-	io.Copy(io.Discard, io.LimitReader(resp.Body, api.MaxBody)) //nolint:errcheck // so that the connection is used again
-	if resp.StatusCode >= http.StatusMultipleChoices {
+	var ack api.ReportAck
+	if resp.StatusCode >= http.StatusMultipleChoices || json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&ack) != nil {
 		return nil, deaf
 	}
-	return api.ReportAck{Relayed: true}, nil
+	return api.ReportAck{Relayed: true, EveryMS: ack.EveryMS}, nil
 }
 
 // getAssignments is the blocking read of a host's assignments, served by any voter in contact
@@ -119,7 +141,14 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	if node == nil || !mesh.FreshVoter(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read assignments at %s: it is not in contact with the leader", s.self.Name)
 	}
-	return s.raft.AwaitAssignments(r.Context(), node, mesh.CertID(r.TLS.PeerCertificates[0]), host, after)
+	sl, err := s.waits.Await(r.Context(), node, mesh.AssignmentsRead{
+		Host: host, HostID: mesh.CertID(r.TLS.PeerCertificates[0]), After: after, Wait: mesh.ParseWait(r.URL.Query()),
+	})
+	// A host that sends its term takes null for its own assignments.
+	if err == nil && sl.Index > 0 && after == (mesh.Mark{Era: sl.Era, Index: sl.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(sl.Term, 10) {
+		return (*topology.HostAssignments)(nil), nil
+	}
+	return sl, err
 }
 
 // postVoter starts or ends this host's Raft server on the leader's order.
@@ -174,7 +203,7 @@ func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
 }
 
 func (s *agentsAPI) relayDuplicate(r *http.Request, c caller, req api.Duplicate) (any, error) {
-	h, known := mesh.ByName(s.pool.Members())[req.Host]
+	h, known := gossip.Find(s.pool.Members(), req.Host)
 	if !c.isHost(req.Host) || !known || h.Status != gossip.StatusAlive || h.Tags[mesh.TagMesh] == "" {
 		return nil, api.Errorf(api.CodeNotFound, "look for a duplicate of host %s: it is not alive", clip.Text(req.Host))
 	}

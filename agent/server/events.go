@@ -290,7 +290,7 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lines) 
 func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, late func() url.Values, yield func(line []byte) bool) {
 	var retry pause.Backoff
 	for ctx.Err() == nil {
-		m, known := mesh.ByName(s.pool.Members())[host.Name]
+		m, known := gossip.Find(s.pool.Members(), host.Name)
 		if known && (m.Status == gossip.StatusLeft || m.Tags[mesh.TagHostID] != host.Tags[mesh.TagHostID]) {
 			return
 		}

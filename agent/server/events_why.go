@@ -69,7 +69,7 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 
 // inquire queries all hosts that are not in missing, in parallel, and adds those that fail to missing.
 func (s *eventsAPI) inquire(ctx context.Context, q *events.Inquiry, ask url.Values, missing map[string]bool) {
-	members := slices.DeleteFunc(s.pool.Members(), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || missing[m.Name] })
+	members := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || missing[m.Name] })
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	for _, m := range members {

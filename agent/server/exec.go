@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -51,7 +52,7 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeRejected, "run a command in %s: %s", r.PathValue("app"), why))
 		return
 	}
-	m, ok := mesh.ByName(s.pool.Members())[c.Host]
+	m, ok := gossip.Find(s.pool.Members(), c.Host)
 	if !ok {
 		api.WriteError(w, api.Errorf(api.CodeRejected, "run a command in %s: gossip does not know its host %s", c.ID, c.Host))
 		return

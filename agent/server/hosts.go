@@ -82,7 +82,7 @@ func copiesOn(state *topology.State, host string) (n int) {
 func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, role string, now time.Time) api.Host {
 	line := api.Host{
 		Name: h.Name, Addr: m.Addr, Status: string(m.Status), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
-		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: vitalsOf(s.pool, h.Name),
+		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name),
 	}
 	if role == "" {
 		line.Role = roleAgent
@@ -92,6 +92,11 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	}
 	var notes []string
 	r, age, ok := s.reports.Last(h.Name, now)
+	if sent := r.Vitals; sent != (api.Vitals{}) && sent.AgeMS >= 0 { // a large mesh
+		if sent.AgeMS += s.reports.Age(h.Name, now).Milliseconds(); sent.AgeMS < line.Vitals.AgeMS || line.Vitals.AgeMS < 0 {
+			line.Vitals = sent
+		}
+	}
 	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && age <= mesh.MissedReport)
 	switch {
 	case ok && r.HostID != h.ID:
@@ -110,18 +115,6 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	}
 	line.Note = mesh.JoinNotes(append(notes, r.Notes...))
 	return line
-}
-
-func vitalsOf(pool *gossip.Pool, host string) api.Vitals {
-	v, age, ok := pool.Vitals(host)
-	if !ok {
-		return api.Vitals{AgeMS: -1}
-	}
-	known := func(f float64) float64 { return max(f, 0) }
-	return api.Vitals{
-		CPU: known(v.CPU), Memory: known(v.Memory), Disk: known(v.Disk), Pressure: known(v.Pressure),
-		AgeMS: age.Milliseconds(),
-	}
 }
 
 // postDrain starts or ends the drain of a host.

@@ -58,7 +58,7 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 // answers reports whether a host can be asked to clear out: gossip calls it alive or it
 // reports. One that has just gone silent is not given up at once.
 func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
-	m, known := mesh.ByName(s.pool.Members())[h.Name]
+	m, known := gossip.Find(s.pool.Members(), h.Name)
 	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
 		return true
 	}

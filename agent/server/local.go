@@ -36,7 +36,7 @@ func (s *localAPI) refuseMesh(*http.Request, []byte) (any, error) {
 func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 	out := []api.Host{}
 	for _, m := range s.pool.Members() {
-		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: vitalsOf(s.pool, m.Name)}
+		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: mesh.VitalsOf(s.pool, m.Name)}
 		if m.Name == s.self.Name {
 			line.Note = mesh.JoinNotes(s.notes.List())
 		}

@@ -196,7 +196,7 @@ func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.V
 	var retry pause.Backoff
 	broken := false // the client was notified of the break
 	for {
-		m, ok := mesh.ByName(s.pool.Members())[c.Host]
+		m, ok := gossip.Find(s.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)
 		if ok {
 			err = s.links.Client(m.Tags[mesh.TagMesh]).Stream(ctx, "/v1/local/logs/"+c.ID, q, func(line []byte) bool {

@@ -52,7 +52,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 			continue
 		}
 		p.add(c, func(ctx context.Context, yield func(api.LogChunk) bool) error {
-			m, ok := mesh.ByName(s.pool.Members())[c.Host]
+			m, ok := gossip.Find(s.pool.Members(), c.Host)
 			if !ok {
 				return errors.New("read output: gossip does not know host " + c.Host)
 			}

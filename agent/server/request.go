@@ -24,7 +24,7 @@ type handler func(r *http.Request, body []byte) (any, error)
 func ReadBody(r *http.Request) ([]byte, error) {
 	limit := int64(api.MaxBody)
 	switch r.URL.Path {
-	case "/v1/report":
+	case "/v1/report", "/v1/report/changes":
 		limit = api.MaxReport
 	case "/v1/restore":
 		limit = api.MaxRestore

@@ -77,10 +77,11 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
-		grants: cfg.Grants, data: cfg.Data, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
+		reports: cfg.Reports, grants: cfg.Grants, waits: cfg.Waits, data: cfg.Data, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
 	}
 	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", agents.serveData)
 	s.mux.HandleFunc("POST /v1/report", to.here(agents.postReport))
+	s.mux.HandleFunc("POST /v1/report/changes", to.here(agents.postReportChanges))
 	s.mux.HandleFunc("POST /v1/duplicate", to.here(agents.postDuplicate))
 	s.mux.HandleFunc("POST /v1/lease", to.atLeader(agents.postLease))
 	s.mux.HandleFunc("POST /v1/permit", to.atLeader(agents.postPermit))

@@ -31,6 +31,7 @@ type Config struct {
 	Host        Host
 	Notes       *mesh.Notes
 	Assignments mesh.Assignments
+	Waits       *mesh.AssignmentWaits
 	Freeze      *freeze.Keeper
 
 	Leader   Leader
@@ -86,7 +87,12 @@ type Leader interface {
 
 // HostReports holds the last report of each host at the leader.
 type HostReports interface {
-	Last(host string, now time.Time) (r api.Report, age time.Duration, ok bool)
+	// Last returns the last report of a host, and its mesh.Silence since.
+	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
+	// Age returns the time since that report.
+	Age(host string, now time.Time) time.Duration
+	// Complete applies changes of size bytes. It reports false if the host has to send a complete report.
+	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
 	// News returns a channel that is closed when Version rises.
 	News() <-chan struct{}
 	Version() uint64
@@ -114,7 +120,7 @@ type Reflexes interface {
 // Names serves the names table at the leader.
 type Names interface {
 	// After waits for the changes after a cursor. It fails if this host does not lead.
-	After(context.Context, names.Cursor) (names.Update, error)
+	After(ctx context.Context, read names.Read, wait time.Duration) (names.Update, error)
 }
 
 // Services keeps the service addresses of this host.

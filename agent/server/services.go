@@ -43,7 +43,8 @@ type servicesAPI struct {
 func (s *servicesAPI) getNames(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	version, _ := strconv.ParseUint(q.Get("version"), 10, 64) // without a cursor, the answer is the whole table
-	return s.names.After(r.Context(), names.Cursor{Journal: q.Get("journal"), Version: version})
+	read := names.Read{At: names.Cursor{Journal: q.Get("journal"), Version: version}, Patch: q.Get("patch") == "true"}
+	return s.names.After(r.Context(), read, mesh.ParseWait(q))
 }
 
 func (s *servicesAPI) getLocalServices(*http.Request, []byte) (any, error) {
@@ -68,7 +69,7 @@ func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
 	if len(req.Ports) > api.MaxTried || slices.ContainsFunc(req.Ports, func(p int) bool { return p < 1 || p > math.MaxUint16 }) {
 		return nil, api.Errorf(api.CodeInvalid, "try ports: want at most %d ports from 1 to 65535", api.MaxTried)
 	}
-	asker, known := mesh.ByName(s.pool.Members())[c.peer.Host]
+	asker, known := gossip.Find(s.pool.Members(), c.peer.Host)
 	if !known {
 		return nil, api.Errorf(api.CodeNotFound, "try ports of host %s: gossip does not know it", c.peer.Host)
 	}

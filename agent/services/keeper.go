@@ -99,7 +99,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer k.provider.close()
 	defer parts.Wait()
-	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch) })
+	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch, k.cfg.Mesh) })
 	if k.cfg.Host.Mode != ModeSimulated {
 		parts.Go(func() { k.naming.run(ctx, k.cfg.Directory) })
 		parts.Go(func() { k.tries.run(ctx) })

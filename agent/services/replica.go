@@ -3,11 +3,11 @@ package services
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -16,8 +16,10 @@ import (
 
 const (
 	fileFormat = 1
-	// saveGap is the least time between two writes of the table.
-	saveGap = time.Second
+	// saveGap is the least time between two writes of the table. A large mesh has a large table
+	// that changes all the time, and waits saveGapPerHost for each host.
+	saveGap        = time.Second
+	saveGapPerHost = 10 * time.Millisecond
 	// fetchRetry is the mean pause after a failed read. It does not grow, because a host needs
 	// the table at once when a cut has healed.
 	fetchRetry = 300 * time.Millisecond
@@ -35,9 +37,9 @@ type Replica struct {
 	log     *slog.Logger
 	changed chan struct{} // cap 1, for the Keeper
 
-	mu      sync.Mutex
-	table   names.Table
-	current bool // a leader has sent the table since the agent started
+	mu    sync.Mutex
+	table names.Table
+	at    names.Cursor // of table; zero until a leader has sent it
 }
 
 // OpenReplica loads the table that an earlier agent saved at path.
@@ -53,14 +55,22 @@ func (r *Replica) Table() names.Table {
 	return t
 }
 
+// Latest returns the table with its cursor.
+func (r *Replica) Latest() (names.Table, names.Cursor) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.table, r.at
+}
+
+// read also reports whether a leader has sent the table since the agent started.
 func (r *Replica) read() (t names.Table, current bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.table, r.current
+	return r.table, r.at != names.Cursor{}
 }
 
 // follow applies the leader's changes until ctx ends.
-func (r *Replica) follow(ctx context.Context, fetch Fetch) {
+func (r *Replica) follow(ctx context.Context, fetch Fetch, m mesh.Membership) {
 	unsaved := make(chan struct{}, 1)
 	var saving sync.WaitGroup
 	defer saving.Wait()
@@ -68,7 +78,7 @@ func (r *Replica) follow(ctx context.Context, fetch Fetch) {
 	saving.Go(func() {
 		for range unsaved {
 			r.save()
-			pause.For(ctx, saveGap)
+			pause.For(ctx, max(saveGap, m.Pace.PerHost(saveGapPerHost)))
 		}
 	})
 	var at names.Cursor
@@ -79,7 +89,7 @@ func (r *Replica) follow(ctx context.Context, fetch Fetch) {
 			pause.For(ctx, unknownRetry)
 		case err != nil:
 			r.log.Debug("read names table", "error", err)
-			pause.For(ctx, fetchRetry/2+rand.N(fetchRetry))
+			m.Router.Contact.AwaitRetry(ctx, mesh.Jitter(fetchRetry))
 		case u.Cursor != at:
 			at = u.Cursor
 			if r.apply(u) {
@@ -95,7 +105,7 @@ func (r *Replica) apply(u names.Update) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	had := len(r.table.Apps)
-	r.table, r.current = r.table.Apply(u), true
+	r.table, r.at = r.table.Apply(u), u.Cursor
 	return had+len(r.table.Apps) > 0
 }
 

@@ -84,7 +84,7 @@ func (w *sweeper) sweep(ctx context.Context, view names.View) {
 	if err != nil && ctx.Err() == nil {
 		w.log.Warn("connections to copies that are gone may hang", "error", err)
 	}
-	w.spared = slices.DeleteFunc(w.pool.Members(), func(m gossip.Member) bool {
+	w.spared = slices.DeleteFunc(slices.Clone(w.pool.Members()), func(m gossip.Member) bool {
 		return m.Status == gossip.StatusAlive || !slices.Contains(left, memberAddr(m))
 	})
 }

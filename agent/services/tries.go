@@ -118,7 +118,7 @@ func (t *tries) round(ctx context.Context, ports []int) error {
 // ask has the next live host in the order of names try the first api.MaxTried ports.
 func (t *tries) ask(ctx context.Context, ports []int) (map[int]api.PortReach, error) {
 	ports = ports[:min(len(ports), api.MaxTried)]
-	peers := slices.DeleteFunc(t.mesh.Pool.Members(), func(m gossip.Member) bool {
+	peers := slices.DeleteFunc(slices.Clone(t.mesh.Pool.Members()), func(m gossip.Member) bool {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
 		return m.Name == t.mesh.Self.Name || m.Status != gossip.StatusAlive || level < topology.ServiceLevel
 	})

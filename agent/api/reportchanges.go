@@ -1,0 +1,156 @@
+package api
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// ageToleranceMS is how far an age of a copy may differ from the leader's estimate before the
+// copy is reported again.
+const ageToleranceMS = 100
+
+// ReportChanges is the body of POST /v1/report/changes: the difference between a host's Report
+// and the last one that the leader has accepted. Without a difference it is the host's heartbeat.
+type ReportChanges struct {
+	Host      string `json:"host"`
+	Boot      string `json:"boot"`
+	Base      uint64 `json:"base"`       // Seq of the accepted report
+	ElapsedMS int64  `json:"elapsed_ms"` // since that report was made
+
+	// These replace the fields of the same names.
+	Seq     uint64 `json:"seq"`
+	Clock   int64  `json:"clock,omitempty"`
+	EveryMS int64  `json:"every_ms,omitempty"`
+	Vitals  Vitals `json:"vitals,omitzero"`
+
+	// Rest holds all other fields but Copies and Services.Ready, if one of them has changed.
+	Rest    *Report            `json:"rest,omitempty"`
+	Copies  []CopyReport       `json:"copies,omitempty"` // new or changed
+	Gone    []string           `json:"gone,omitempty"`   // ids of copies
+	Ready   []names.Ready      `json:"ready,omitempty"`  // new or changed
+	Unready []topology.CopyKey `json:"unready,omitempty"`
+}
+
+// ChangesSince returns what turns base, which was made elapsed ago, into r.
+func (r Report) ChangesSince(base Report, elapsed time.Duration) ReportChanges {
+	c := ReportChanges{
+		Host: r.Host, Boot: r.Boot, Base: base.Seq, ElapsedMS: elapsed.Milliseconds(),
+		Seq: r.Seq, Clock: r.Clock, EveryMS: r.EveryMS, Vitals: r.Vitals,
+	}
+	if rest := r.rest(); !reflect.DeepEqual(rest, base.rest()) {
+		c.Rest = &rest
+	}
+	c.Copies, c.Gone = difference(base.Copies, r.Copies, copyID, func(old, now CopyReport) bool { return old.aged(c.ElapsedMS).close(now) })
+	c.Ready, c.Unready = difference(base.ready(), r.ready(), readyKey, names.Ready.Equal)
+	return c
+}
+
+// With returns r with the changes, whose base it must be. The copies are then ordered by id.
+func (r Report) With(c ReportChanges) Report {
+	next := r.rest()
+	if c.Rest != nil {
+		next = c.Rest.rest()
+	}
+	next.Host, next.HostID, next.Boot = r.Host, r.HostID, r.Boot
+	next.Seq, next.Clock, next.EveryMS, next.Vitals = c.Seq, c.Clock, c.EveryMS, c.Vitals
+	aged := make([]CopyReport, len(r.Copies))
+	for i, one := range r.Copies {
+		aged[i] = one.aged(c.ElapsedMS)
+	}
+	next.Copies = patched(aged, c.Copies, c.Gone, copyID, cmp.Compare[string])
+	if next.Services != nil {
+		next.Services.Ready = patched(r.ready(), c.Ready, c.Unready, readyKey, func(a, b topology.CopyKey) int {
+			return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N))
+		})
+	}
+	return next
+}
+
+// rest returns r without the fields that ReportChanges carries by themselves.
+func (r Report) rest() Report {
+	r.Seq, r.Clock, r.EveryMS, r.Vitals, r.Copies = 0, 0, 0, Vitals{}, nil
+	if r.Services != nil {
+		r.Services = new(*r.Services)
+		r.Services.Ready = nil
+	}
+	return r
+}
+
+func (r Report) ready() []names.Ready {
+	if r.Services == nil {
+		return nil
+	}
+	return r.Services.Ready
+}
+
+func copyID(c CopyReport) string              { return c.ID }
+func readyKey(r names.Ready) topology.CopyKey { return r.Copy }
+
+// aged returns the report that a copy without a change gives ms later.
+func (c CopyReport) aged(ms int64) CopyReport {
+	if c.AgeMS > 0 {
+		c.AgeMS += ms
+	}
+	if c.Ready {
+		c.ReadyMS += ms
+		c.BestMS = max(c.BestMS, c.ReadyMS)
+	} else {
+		c.UnreadyMS += ms
+	}
+	return c
+}
+
+// close reports whether two reports of a copy are the same, with ages within the tolerance.
+func (c CopyReport) close(o CopyReport) bool {
+	for _, d := range []int64{c.AgeMS - o.AgeMS, c.ReadyMS - o.ReadyMS, c.BestMS - o.BestMS, c.UnreadyMS - o.UnreadyMS} {
+		if max(d, -d) > ageToleranceMS {
+			return false
+		}
+	}
+	if !sameTime(c.Since, o.Since) || !sameTime(c.DataWritten, o.DataWritten) {
+		return false
+	}
+	c.AgeMS, c.ReadyMS, c.BestMS, c.UnreadyMS, c.Since, c.DataWritten = o.AgeMS, o.ReadyMS, o.BestMS, o.UnreadyMS, o.Since, o.DataWritten
+	return c == o
+}
+
+func sameTime(a, b *time.Time) bool { return a == b || a != nil && b != nil && a.Equal(*b) }
+
+// difference returns the elements of now that are new or changed, and the keys of those that are gone.
+func difference[T any, K comparable](before, now []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
+	left := make(map[K]int, len(before))
+	for i, old := range before {
+		left[key(old)] = i
+	}
+	for _, one := range now {
+		if i, known := left[key(one)]; !known || !same(before[i], one) {
+			changed = append(changed, one)
+		}
+		delete(left, key(one))
+	}
+	for _, old := range before {
+		if _, missing := left[key(old)]; missing {
+			gone = append(gone, key(old))
+		}
+	}
+	return changed, gone
+}
+
+// patched is the inverse of difference. It leaves before as it is.
+func patched[T any, K comparable](before, changed []T, gone []K, key func(T) K, compare func(a, b K) int) []T {
+	replaced := make(map[K]bool, len(changed)+len(gone))
+	for _, one := range changed {
+		replaced[key(one)] = true
+	}
+	for _, k := range gone {
+		replaced[k] = true
+	}
+	out := append(slices.DeleteFunc(slices.Clone(before), func(old T) bool { return replaced[key(old)] }), changed...)
+	slices.SortFunc(out, func(a, b T) int { return compare(key(a), key(b)) })
+	return out
+}

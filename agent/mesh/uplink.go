@@ -1,0 +1,102 @@
+package mesh
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// uplink is the one connection to the leader that carries this host's reports and blocking
+// reads. It sends no pings, which would cost a large mesh more than its reports, and which a
+// starved leader would answer too late. A report without an answer closes it instead.
+type uplink struct {
+	transport *http.Transport
+
+	mu  sync.Mutex
+	cur *uplinkConn // nil: none
+}
+
+// uplinkConn is one attempt to connect. It outlasts the request that began it, so that a slow
+// handshake is not begun again and again.
+type uplinkConn struct {
+	addr   string
+	cancel context.CancelFunc
+	dialed chan struct{} // closed once the fields below are set
+
+	conn *http.ClientConn
+	err  error
+	at   time.Time
+}
+
+func newUplink(links *Links) *uplink {
+	t := links.transport()
+	t.HTTP2, t.IdleConnTimeout, t.ResponseHeaderTimeout = nil, 0, 0
+	return &uplink{transport: t}
+}
+
+// RoundTrip implements http.RoundTripper. A request to another address replaces the connection.
+func (u *uplink) RoundTrip(r *http.Request) (*http.Response, error) {
+	u.closeIf(func(c *uplinkConn) bool { return c.addr != r.URL.Host || c.broken() })
+	c := u.connect(r.URL.Host)
+	select {
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	case <-c.dialed:
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return c.conn.RoundTrip(r)
+}
+
+func (u *uplink) connect(addr string) *uplinkConn {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case u.cur == nil:
+		ctx, cancel := context.WithCancel(context.Background())
+		c := &uplinkConn{addr: addr, cancel: cancel, dialed: make(chan struct{})}
+		go func() { // closeIf joins it
+			defer close(c.dialed)
+			c.conn, c.err = u.transport.NewClientConn(ctx, "https", addr)
+			c.at = time.Now()
+		}()
+		u.cur = c
+	case u.cur.addr != addr:
+		c := &uplinkConn{dialed: make(chan struct{}), err: errors.New("another leader was announced")}
+		close(c.dialed)
+		return c
+	}
+	return u.cur
+}
+
+// closeIf closes the connection if it matches. The requests on it fail.
+func (u *uplink) closeIf(matches func(*uplinkConn) bool) {
+	u.mu.Lock()
+	c := u.cur
+	if c == nil || !matches(c) {
+		u.mu.Unlock()
+		return
+	}
+	u.cur = nil
+	u.mu.Unlock()
+	c.cancel()
+	if <-c.dialed; c.err == nil {
+		_ = c.conn.Close() // it is of no use either way
+	}
+}
+
+func (c *uplinkConn) done() bool {
+	select {
+	case <-c.dialed:
+		return true
+	default:
+		return false
+	}
+}
+
+func (c *uplinkConn) broken() bool {
+	return c.done() && (c.err != nil || c.conn.Err() != nil || c.conn.Available() == 0)
+}

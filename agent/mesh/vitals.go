@@ -1,0 +1,19 @@
+package mesh
+
+import (
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// VitalsOf returns the gauges that this host has of a host. AgeMS is -1 if it has none.
+func VitalsOf(pool *gossip.Pool, host string) api.Vitals {
+	v, age, ok := pool.Vitals(host)
+	if !ok {
+		return api.Vitals{AgeMS: -1}
+	}
+	known := func(f float64) float64 { return max(f, 0) }
+	return api.Vitals{
+		CPU: known(v.CPU), Memory: known(v.Memory), Disk: known(v.Disk), Pressure: known(v.Pressure),
+		AgeMS: age.Milliseconds(),
+	}
+}

@@ -1,0 +1,98 @@
+package agent
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/shirou/gopsutil/v3/mem"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/leader"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// hostSurvey collects the state of this host and its copies from the parts of the agent. It
+// belongs to the reporter's goroutine.
+type hostSurvey struct {
+	self         *mesh.Self
+	pool         *gossip.Pool
+	cfg          *Config
+	notes        *mesh.Notes
+	prober       *mesh.PortProber
+	assignments  *assignmentStore
+	reflexes     *reflexer.Runtime
+	copies       *copies.Manager
+	services     *services.Keeper
+	data         *data.Keeper
+	stored       *data.Meter
+	driver       hostDriver
+	decommission *decommission
+	room         *room.Watch
+
+	memory  int64
+	unready map[string]leader.Unready // copies that are not ready, by id
+}
+
+// report returns the state of the host at this instant, without the fields of the protocol.
+func (r *hostSurvey) report() api.Report {
+	if r.memory == 0 {
+		if vm, err := mem.VirtualMemory(); err == nil {
+			r.memory = int64(vm.Total)
+		}
+	}
+	ended := r.copies.Ended() // read first, so that it excludes leases that end after the survey
+	all, index := r.copies.Survey()
+	done, left := r.decommission.state(index)
+	rep := api.Report{
+		Host: r.self.Name, HostID: r.self.ID(), Boot: r.self.Life,
+		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
+		CPU: float64(runtime.NumCPU()), Memory: r.memory,
+		PortMin: r.cfg.PortRange[0], PortMax: r.cfg.PortRange[1],
+		CanUser: r.driver.canUser, Voter: r.cfg.Voter, Volumes: true,
+	}
+	if gossip.RefreshInterval(r.pool.Size()) > gossip.SampleInterval {
+		rep.Vitals = mesh.VitalsOf(r.pool, r.self.Name)
+	}
+	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
+	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
+	rep.Data = r.data.Checkpoints()
+	rep.Reach = new(r.prober.Result())
+	rep.Kernel, _ = r.self.Clock()
+	rep.Clock = time.Now().UnixMilli()
+	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
+	rep.Stages, rep.Notes = r.reflexes.Stages(), r.notes.List()
+	rep.Copies = make([]api.CopyReport, 0, len(all))
+	for _, c := range all {
+		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)
+		rep.Copies = append(rep.Copies, r.withData(api.NewCopyReport(c.ID.String(), c.CopyObs), c.ID))
+	}
+	for _, t := range r.data.Reports() {
+		rep.Transfers = append(rep.Transfers, api.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
+	}
+	now := time.Now()
+	r.unready = leader.UnreadySince(r.unready, rep, now)
+	for i, c := range rep.Copies {
+		if u, ok := r.unready[c.ID]; ok {
+			rep.Copies[i].UnreadyMS = now.Sub(u.Since).Milliseconds()
+		}
+	}
+	return rep
+}
+
+// withData adds the size of a copy's data to its report, if the app has volumes.
+func (r *hostSurvey) withData(rep api.CopyReport, id workload.CopyID) api.CopyReport {
+	if !r.assignments.keepsData(id.App) {
+		return rep
+	}
+	if c := r.stored.Copy(id); !c.Written.IsZero() {
+		rep.DataBytes, rep.DataWritten = c.Bytes, &c.Written
+	}
+	return rep
+}

@@ -1,0 +1,130 @@
+package gossip
+
+import (
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/serf"
+)
+
+// lateTransport counts packets. While late is set, its packets and streams take that long.
+type lateTransport struct {
+	memberlist.NodeAwareTransport
+	late, packets *atomic.Int64
+}
+
+func (t lateTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	t.packets.Add(1)
+	b = slices.Clone(b)
+	time.AfterFunc(time.Duration(t.late.Load()), func() { _, _ = t.NodeAwareTransport.WriteToAddress(b, a) })
+	return time.Now(), nil
+}
+
+func (t lateTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	late := time.Duration(t.late.Load())
+	if pass(min(late, timeout)); late > timeout {
+		return nil, os.ErrDeadlineExceeded
+	}
+	return t.NodeAwareTransport.DialAddressTimeout(a, timeout)
+}
+
+// paced is a mesh whose lateness and slowdown a test sets.
+type paced struct {
+	hosts                   []*host
+	late, packets, slowdown atomic.Int64
+}
+
+func (m *mesh) paced(n int) *paced {
+	p := &paced{}
+	p.slowdown.Store(1)
+	for i := 1; i <= n; i++ {
+		cfg := m.config(i, 1)
+		cfg.Transport, cfg.Slowdown = lateTransport{cfg.Transport, &p.late, &p.packets}, func() int { return int(p.slowdown.Load()) }
+		p.hosts = append(p.hosts, m.start(cfg))
+	}
+	m.within(time.Minute, "all see all", func() bool {
+		return !slices.ContainsFunc(p.hosts, func(h *host) bool { return len(h.names(StatusAlive)) != n })
+	})
+	pass(time.Minute)
+	return p
+}
+
+// A mesh in which everything takes 5 s gets more expensive and loses hosts, unless it slows down.
+func TestStarvedMeshGetsCheaper(t *testing.T) {
+	for _, slowdown := range []int64{1, 8} {
+		inMesh(t, func(m *mesh) {
+			p := m.paced(8)
+			p.packets.Store(0)
+			pass(time.Minute)
+			idle := p.packets.Swap(0)
+			p.slowdown.Store(slowdown)
+			pass(time.Second) // the probes that are under way end
+			p.late.Store(int64(5 * time.Second))
+			accused := false
+			for range 60 {
+				pass(time.Second)
+				for _, h := range p.hosts {
+					accused = accused || slices.ContainsFunc(h.running().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
+				}
+			}
+			starved := p.packets.Load()
+			p.late.Store(0)
+			if patient := slowdown > 1; accused == patient || starved < idle != patient {
+				t.Errorf("slowdown %d: a host failed: %t; %d packets a minute, idle %d", slowdown, accused, starved, idle)
+			}
+		})
+	}
+}
+
+func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
+	inMesh(t, func(m *mesh) {
+		p := m.paced(5)
+		p.slowdown.Store(4)
+		p.hosts[4].stop()
+		h := p.hosts[0]
+		m.within(time.Minute, "serf calls it failed", func() bool {
+			return slices.ContainsFunc(h.running().Members(), func(m serf.Member) bool { return m.Status == serf.StatusFailed })
+		})
+		if took := m.within(5*doubtFor, "it is failed", func() bool { return len(h.names(StatusFailed)) == 1 }); took < 3*doubtFor-time.Second {
+			t.Errorf("believed after %s", took)
+		}
+	})
+}
+
+// Refreshes of gauges reach all of forty hosts in the packets of probes and their answers.
+func TestRefreshesCauseNoPacket(t *testing.T) {
+	inMesh(t, func(m *mesh) {
+		p := m.paced(40)
+		refresh := func(times int) {
+			for range times {
+				for _, h := range p.hosts {
+					h.PublishVitals(Vitals{})
+				}
+				pass(SampleInterval)
+			}
+		}
+		refresh(6) // the first vitals of a host are urgent
+		p.packets.Store(0)
+		refresh(6)
+		probes := int64(len(p.hosts)) * int64(6*SampleInterval/Timing{}.withDefaults().ProbeInterval)
+		if got := p.packets.Load(); got > 2*probes+probes/10 {
+			t.Errorf("%d packets for %d probes", got, probes)
+		}
+		stale := 0
+		for _, h := range p.hosts {
+			for _, other := range p.hosts {
+				if h.Freshness(other.cfg.Name) != Fresh {
+					stale++
+				}
+			}
+		}
+		if stale > 1 {
+			t.Errorf("%d records are not fresh", stale)
+		}
+	})
+}
