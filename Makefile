@@ -12,8 +12,9 @@ FUZZTIME ?= 20s
 
 SOAK     ?= 1h
 HISTORY  ?= 3m
+HOSTS    ?= 1000
 
-.PHONY: build check test race lint fuzz bench demo screenshots soak mutants daemons package packages deps clean
+.PHONY: build check test race lint fuzz bench demo screenshots soak scale mutants daemons package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 check test lint package packages: export CGO_ENABLED := 0
@@ -74,6 +75,13 @@ soak: deps
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
+
+# The figures of docs/scale.md: whole agents in virtual time, real agents among thousands of
+# light hosts, and 200 real agents with half the CPU time that they want.
+scale: deps
+	GOGC=200 $(GO) test -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
+	$(GO) test -run '^$$' -bench '^BenchmarkCrowd$$' -benchtime 1x -timeout 0 ./integration
+	$(GO) test -count=1 -v -run '^TestOverload$$' -timeout 0 ./integration -overload 200 -overload-for 1m
 
 # All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
 daemons: deps

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,55 +19,72 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// BenchmarkApply100 measures from the start of apply to 100 copies on five hosts
-// running, ready and reported so, beside the bare fork and exec of 100. Half a
-// second of it is what a copy without a check must run before it counts as ready.
+// BenchmarkApply100 measures from the start of apply to 100 copies on five hosts executing, and
+// to their being ready and reported so, beside the bare fork and exec of 100. A copy without a
+// check must run for half a second before it counts as ready. Each figure is the median of five.
 func BenchmarkApply100(b *testing.B) {
+	const copies, rounds = 100, 5
+	stamp := compileC(b, "stamp")
 	r := rig.New(b, 5)
 	r.Start()
 	awaitAllVoters(b, r)
-	intents := r.Hosts[0].File("web.hcl", sleepers("web", 100))
-	var applied, bare time.Duration
-	rounds := 0
+	var running, ready, bare []time.Duration
 	for b.Loop() {
-		rounds++
-		begun := time.Now()
-		r.Hosts[0].Must("apply", "--detach", intents)
-		rig.Await(b, time.Minute, func() error {
-			st, err := status(r.Hosts[0], "web")
-			if err == nil && st.Ready != 100 {
-				err = fmt.Errorf("%d ready", st.Ready)
+		for range rounds {
+			app := "web" + strconv.Itoa(len(ready))
+			intents := r.Hosts[0].File("web.hcl", fmt.Sprintf("app %q {\n count = %d\n run { command = [%q] }\n}\n", app, copies, stamp))
+			begun := monotonic()
+			r.Hosts[0].Must("apply", "--detach", intents)
+			time.Sleep(500 * time.Millisecond) // none is ready before, and polls would compete with the starts
+			rig.Await(b, time.Minute, func() error {
+				st, err := status(r.Hosts[0], app)
+				if err == nil && st.Ready != copies {
+					err = fmt.Errorf("%d ready", st.Ready)
+				}
+				return err
+			})
+			ready = append(ready, time.Duration(monotonic()-begun))
+			last := begun
+			for _, h := range r.Hosts {
+				for _, path := range must(filepath.Glob(filepath.Join(h.DataDir(), "output", app, "*", "stdout.log"))) {
+					_, at, _ := lastStamp(b, path, 0)
+					last = max(last, at)
+				}
 			}
-			return err
-		})
-		applied += time.Since(begun)
-		r.Hosts[0].Must("delete", "web", "--yes")
-		bare += forkExec(b, 100)
+			running = append(running, time.Duration(last-begun))
+			r.Hosts[0].Must("delete", app, "--yes")
+			bare = append(bare, forkExec(b, stamp, copies))
+		}
 	}
+	median := func(d []time.Duration) float64 { return micros(slices.Sorted(slices.Values(d)), .5) / 1e3 }
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(applied.Milliseconds())/float64(rounds), "ready-ms")
-	b.ReportMetric(float64(bare.Milliseconds())/float64(rounds), "forkexec-ms")
-	b.ReportMetric(float64(applied)/float64(bare), "ready/forkexec")
+	b.ReportMetric(median(running), "running-ms")
+	b.ReportMetric(median(ready), "ready-ms")
+	b.ReportMetric(median(bare), "forkexec-ms")
+	b.ReportMetric(median(running)/median(bare), "running/forkexec")
+	b.ReportMetric(median(ready)/median(bare), "ready/forkexec")
 }
 
 func awaitAllVoters(b *testing.B, r *rig.Rig) {
-	rig.Await(b, 40*time.Second, func() error {
-		var m api.Mesh
-		if err := r.Hosts[0].Get("/v1/mesh", &m); err != nil {
-			return err
-		}
-		if len(m.Voters) != 3 {
-			return fmt.Errorf("voters %v", m.Voters)
-		}
-		return nil
-	})
+	rig.Await(b, 40*time.Second, func() error { return hasVoters(r.Hosts[0], 3) })
 }
 
-func forkExec(b *testing.B, n int) time.Duration {
+func hasVoters(h *rig.Host, n int) error {
+	var m api.Mesh
+	if err := h.Get("/v1/mesh", &m); err != nil {
+		return err
+	}
+	if len(m.Voters) != n {
+		return fmt.Errorf("voters %v", m.Voters)
+	}
+	return nil
+}
+
+func forkExec(b *testing.B, program string, n int) time.Duration {
 	begun := time.Now()
 	var all []*exec.Cmd
 	for range n {
-		cmd := exec.Command("/bin/sleep", "100000")
+		cmd := exec.Command(program)
 		if err := cmd.Start(); err != nil {
 			b.Fatal(err)
 		}
@@ -125,6 +143,7 @@ func BenchmarkIdle(b *testing.B) {
 			cpu := 100 * float64(rig.CPUTime(b, h.Pid())-before[h.Name]) / float64(window)
 			worst[k+"-cpu-%"] = max(worst[k+"-cpu-%"], cpu)
 			worst[k+"-rss-MB"] = max(worst[k+"-rss-MB"], resident(b, h.Pid(), "VmRSS"))
+			worst[k+"-own-MB"] = max(worst[k+"-own-MB"], resident(b, h.Pid(), "RssAnon"))
 		}
 		for name, v := range worst {
 			b.ReportMetric(v, name)
@@ -155,8 +174,13 @@ func resident(b testing.TB, pid int, field string) float64 {
 // BenchmarkRestartByAgent measures the restart as a user sees it: from the SIGKILL of a copy
 // to the new process executing, through a whole agent with its supervision, events and checks,
 // beside the C floor and an earlier agent in the same run. That is the first release, or the binary
-// that GANGLION_TEST_BEFORE names.
+// that GANGLION_TEST_BEFORE names. "saturated" adds two busy loops per core.
 func BenchmarkRestartByAgent(b *testing.B) {
+	b.Run("idle", func(b *testing.B) { restartByAgent(b, 0) })
+	b.Run("saturated", func(b *testing.B) { restartByAgent(b, 2*runtime.NumCPU()) })
+}
+
+func restartByAgent(b *testing.B, hogs int) {
 	const copies, rounds = 110, 2
 	stamp, floor := compileC(b, "stamp"), compileC(b, "floor")
 	r := rig.New(b, 2)
@@ -164,11 +188,15 @@ func BenchmarkRestartByAgent(b *testing.B) {
 		r.Hosts[1].Binary = rig.Released(b)
 	}
 	for _, h := range r.Hosts { // a mesh each
+		h.Session = true
 		h.StartAgent()
 		h.Must("init", "--name", "bench")
 		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
 	}
 	base := startFloor(b, floor, stamp)
+	for range hogs {
+		spawn(b, exec.Command("sh", "-c", "while :; do :; done"))
+	}
 	var agents [2][]time.Duration
 	var bare []time.Duration
 	for b.Loop() {

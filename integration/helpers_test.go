@@ -15,6 +15,7 @@ import (
 // the tests when GANGLION_TEST_HELPER names it.
 var helpers = map[string]func(){
 	"agent":     serveAgent,
+	"crowd":     runCrowd,
 	"echo":      serveEcho,
 	"nats":      serveNATS,
 	"subscribe": subscribe,

@@ -115,6 +115,7 @@ func monotonic() int64 {
 func startAgentPeer(b *testing.B, stamp string) peer {
 	r := rig.New(b, 1)
 	h := r.Hosts[0]
+	h.Session = true
 	h.StartAgent()
 	h.Must("init", "--name", "bench")
 	h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", ownCopies, stamp)))

@@ -104,7 +104,28 @@ func New(t testing.TB, n int) *Rig {
 	for i := range n {
 		r.Hosts = append(r.Hosts, r.addHost(i+1))
 	}
+	if n > fewHosts {
+		r.fixNeighbours()
+	}
 	return r
+}
+
+// fewHosts is the largest rig whose hosts find each other by ARP. All namespaces share the
+// kernel's table of neighbours, which holds 1,024 entries.
+const fewHosts = 10
+
+// fixNeighbours gives each host the others as permanent neighbours, which that limit does not count.
+func (r *Rig) fixNeighbours() {
+	var batch strings.Builder
+	for i, h := range r.Hosts {
+		mac := fmt.Sprintf("02:00:00:00:00:%02x", i+1)
+		h.IP("link", "set", "eth0", "address", mac)
+		fmt.Fprintf(&batch, "neigh replace %s lladdr %s dev eth0 nud permanent\n", h.Addr, mac)
+	}
+	path := r.Hosts[0].File("neighbours", batch.String())
+	for _, h := range r.Hosts {
+		h.IP("-batch", path)
+	}
 }
 
 func (r *Rig) addHost(i int) *Host {
@@ -164,7 +185,7 @@ func (r *Rig) Start(flags ...string) {
 		h.StartAgent(flags...)
 		h.Must("join", first.Addr, "--token", token)
 	}
-	r.AwaitHosts(len(r.Hosts), 30*time.Second)
+	r.AwaitHosts(len(r.Hosts), 30*time.Second+time.Duration(len(r.Hosts))*time.Second/2)
 }
 
 // Token makes a join token through the first host.
@@ -277,6 +298,7 @@ type Host struct {
 	Binary     string   // the ganglion that it runs
 	Flags      []string // of each of its agents
 	Under      []string // like Rig.Under, for this host alone
+	Session    bool     // its agents lead a session, as under systemd; the scheduler then groups them apart
 
 	rig  *Rig
 	ns   string
@@ -285,6 +307,12 @@ type Host struct {
 }
 
 func (h *Host) logPath() string { return filepath.Join(h.Dir, "agent.log") }
+
+// Log returns all that the host's agents have logged.
+func (h *Host) Log() string {
+	b, _ := os.ReadFile(h.logPath()) // empty before the first agent
+	return string(b)
+}
 
 // Socket is the path of the agent's local API.
 func (h *Host) Socket() string { return filepath.Join(h.Dir, "agent.sock") }
@@ -326,7 +354,7 @@ func (h *Host) StartAgent(flags ...string) {
 	h.cmd = h.inside(line[0], line[1:]...)
 	h.cmd.Env = append(append(os.Environ(), "GANGLION_HOST_ROOT="+h.Dir), h.rig.Env...)
 	h.cmd.Stdout, h.cmd.Stderr = log, log
-	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !h.Session, Setsid: h.Session}
 	if err := h.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -171,6 +171,10 @@ func (h History) Excess(settle time.Duration) []string {
 		moments = append(moments, s.From)
 	}
 	slices.Sort(moments)
+	troubled := map[string]bool{}
+	for _, t := range h.Troubles {
+		troubled[t.A], troubled[t.B] = true, true
+	}
 	for _, at := range slices.Compact(moments) { // a number of copies rises only when one begins
 		well, all := map[string]int{}, map[string]int{}
 		for _, s := range h.Spans {
@@ -178,7 +182,7 @@ func (h History) Excess(settle time.Duration) []string {
 				continue
 			}
 			all[s.Copy.App]++
-			if h.untroubled(s.Host, at, settle) {
+			if !troubled[s.Host] || h.untroubled(s.Host, at, settle) {
 				well[s.Copy.App]++
 			}
 		}
@@ -195,9 +199,8 @@ func (h History) Excess(settle time.Duration) []string {
 
 // untroubled reports whether a host has been free of faults for settle.
 func (h History) untroubled(host string, at, settle time.Duration) bool {
-	led := h.led(host, host)
 	return !slices.ContainsFunc(h.Troubles, func(t Trouble) bool {
-		return (t.A == host || t.B == host) && t.From <= at && (!t.Over || at < settled(t.To, settle, led))
+		return (t.A == host || t.B == host) && t.From <= at && (!t.Over || at < settled(t.To, settle, h.led(host, host)))
 	})
 }
 

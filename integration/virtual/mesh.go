@@ -36,9 +36,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
+// maxHosts bounds a mesh. Every host holds all members, so memory grows with the square.
+const maxHosts = 5000
+
 // Config of a mesh.
 type Config struct {
-	Hosts   int    // 1 to 200
+	Hosts   int    // 1 to maxHosts
 	Seed    uint64 // seeds the network's randomness
 	Latency time.Duration
 	Labels  map[string]map[string]string // by host
@@ -50,8 +53,8 @@ type Config struct {
 }
 
 func (c *Config) validate() error {
-	if c.Hosts < 1 || c.Hosts > 200 {
-		return fmt.Errorf("configure mesh: %d hosts, want 1 to 200", c.Hosts)
+	if c.Hosts < 1 || c.Hosts > maxHosts {
+		return fmt.Errorf("configure mesh: %d hosts, want 1 to %d", c.Hosts, maxHosts)
 	}
 	if c.Latency < 0 || c.Settle < 0 {
 		return errors.New("configure mesh: a duration is negative")

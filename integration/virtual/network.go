@@ -240,14 +240,18 @@ func (n *Network) silent(key string) bool {
 	return err == nil && n.power[hostOf(ip)] == powerOff
 }
 
+const hostsPerNet = 250
+
 // hostOf is the name of the host with an address, and addrOf the other way.
 func hostOf(ip string) string {
-	i := 0
-	fmt.Sscanf(ip, "10.0.%d.%d", new(int), &i) //nolint:errcheck // then it is nobody's
-	return hostName(i)
+	var high, low int
+	fmt.Sscanf(ip, "10.%d.%d.%d", &high, new(int), &low) //nolint:errcheck // then it is nobody's
+	return hostName(high*hostsPerNet + low)
 }
 
-func addrOf(i int) string { return fmt.Sprintf("10.0.0.%d", i) }
+func addrOf(i int) string {
+	return fmt.Sprintf("10.%d.0.%d", i/hostsPerNet, i%hostsPerNet)
+}
 
 func hostName(i int) string { return fmt.Sprintf("h%d", i) }
 
