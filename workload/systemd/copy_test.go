@@ -69,13 +69,14 @@ func TestEnvironmentIsExact(t *testing.T) {
 	h := start(t, d, s, 7)
 	nextExit(t, h)
 	path, _ := d.out.Paths(s.ID)
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	want := d.dirs.login(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
+	var b []byte
+	eventually(t, "the collector has the output", func() bool {
+		b, _ = os.ReadFile(path)
+		return strings.Count(string(b), "\x00") >= len(want)
+	})
 	got := strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
 	slices.Sort(got)
-	want := d.dirs.login(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
 	if !slices.Equal(got, want) {
 		t.Errorf("environment\n%q, want\n%q", got, want)
 	}
@@ -211,9 +212,10 @@ func TestOutputAndLimits(t *testing.T) {
 		t.Errorf("output after a restart %q", got)
 	}
 	_, errPath := d.out.Paths(s.ID)
-	if b, err := os.ReadFile(errPath); err != nil || string(b) != "err\nerr\n" {
-		t.Errorf("error output %q, %v", b, err)
-	}
+	eventually(t, "the error output of both starts", func() bool {
+		b, _ := os.ReadFile(errPath)
+		return string(b) == "err\nerr\n"
+	})
 	if info, err := os.Stat(filepath.Dir(errPath)); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("directory of the output: %v, %v", info, err)
 	}
