@@ -41,9 +41,13 @@ func TestOverload(t *testing.T) {
 		t.Fatal(err)
 	}
 	early, late := coresUsed(t, r, *overloadFor/2), coresUsed(t, r, *overloadFor/2)
-	if !slices.ContainsFunc(r.Hosts, func(h *rig.Host) bool { return h.Name == killed.Host && runsCopy(h, "old") }) {
-		t.Errorf("%s was killed, and did not run again while the mesh was starved", killed.ID)
-	}
+	home := r.Hosts[slices.IndexFunc(r.Hosts, func(h *rig.Host) bool { return h.Name == killed.Host })]
+	rig.Await(t, 2*time.Minute, func() error { // a new process competes with the higher priority of all agents
+		if pause(time.Second); !runsCopy(home, "old") {
+			return fmt.Errorf("%s was killed, and does not run again while the mesh is starved", killed.ID)
+		}
+		return nil
+	})
 	slowed, terms := 0, 0
 	for _, h := range r.Hosts {
 		if strings.Contains(h.Log(), "lacks CPU time") {

@@ -21,7 +21,7 @@ const (
 	// report before it decides. It is a mesh.Silence.
 	settleTime = 5 * time.Second
 	// arriveTime is how long a host that was enrolled may take until gossip
-	// knows it.
+	// knows it. It is a mesh.Silence.
 	arriveTime = 10 * time.Second
 )
 
@@ -34,7 +34,7 @@ type HostReports struct {
 
 	mu     sync.Mutex
 	byHost map[string]received
-	bases  map[string]received // reports from before since: only changes to them make them current
+	bases  map[string]received // reports that begin has set aside; changes to one make it current
 	grown  map[string]int      // see Complete
 	down   map[string]time.Time
 	takes  map[string]bool      // whether each probed host that looks dead accepts connections
