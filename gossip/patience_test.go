@@ -20,8 +20,15 @@ type lateTransport struct {
 
 func (t lateTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	t.packets.Add(1)
+	late := time.Duration(t.late.Load())
+	if late == 0 {
+		return t.NodeAwareTransport.WriteToAddress(b, a)
+	}
 	b = slices.Clone(b)
-	time.AfterFunc(time.Duration(t.late.Load()), func() { _, _ = t.NodeAwareTransport.WriteToAddress(b, a) })
+	go func() {
+		pass(late)
+		_, _ = t.NodeAwareTransport.WriteToAddress(b, a)
+	}()
 	return time.Now(), nil
 }
 
