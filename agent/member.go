@@ -161,7 +161,7 @@ func (m *member) run(ctx context.Context) error {
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, stored: m.stored,
-			driver: m.driver, decommission: m.decommission, room: m.events.room,
+			driver: m.driver, decommission: m.decommission, room: m.events.room, memory: totalMemory(),
 		},
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}

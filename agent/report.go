@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 const (
@@ -67,7 +68,7 @@ func (r *reporter) run(ctx context.Context) error {
 		}
 		failures++
 		r.prober.Recheck()
-		r.await(ctx, mesh.Jitter(pace.Retry(failures)), nil)
+		r.await(ctx, pause.Jitter(pace.Retry(failures)), nil)
 	}
 	return nil
 }

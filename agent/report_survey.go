@@ -40,13 +40,17 @@ type hostSurvey struct {
 	unready map[string]leader.Unready // copies that are not ready, by id
 }
 
+// totalMemory returns the memory of this host in bytes, 0 if it cannot be read.
+func totalMemory() int64 {
+	vm, err := mem.VirtualMemory()
+	if err != nil {
+		return 0
+	}
+	return int64(vm.Total)
+}
+
 // report returns the state of the host at this instant, without the fields of the protocol.
 func (r *hostSurvey) report() api.Report {
-	if r.memory == 0 {
-		if vm, err := mem.VirtualMemory(); err == nil {
-			r.memory = int64(vm.Total)
-		}
-	}
 	ended := r.copies.Ended() // read first, so that it excludes leases that end after the survey
 	all, index := r.copies.Survey()
 	done, left := r.decommission.state(index)

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	pacing "github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -116,7 +117,7 @@ func (g *crowdGossip) attend(ctx context.Context, name, addr string) {
 	}
 	to, exchanged := &net.UDPAddr{IP: net.ParseIP(addr), Port: gossip.DefaultPort}, time.Time{}
 	for ctx.Err() == nil {
-		<-time.After(mesh.Jitter(probeEvery))
+		<-time.After(pacing.Jitter(probeEvery))
 		_, _ = g.hub.Ping(name, to) // the agent may have been killed
 		if time.Since(exchanged) >= exchangeEvery/2 {
 			_, _ = g.hub.Join([]string{to.String()})

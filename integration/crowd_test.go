@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -175,7 +176,7 @@ func (h *lightHost) run(ctx context.Context) {
 			reads.Wait()
 			conn.Close()
 		}
-		wake(h.crowd.lost)
+		notify.Send(h.crowd.lost)
 		<-time.After(h.crowd.pace.Retry(0) + rand.N(h.crowd.pace.PerHost(2*time.Millisecond)))
 	}
 }
@@ -217,7 +218,7 @@ func (h *lightHost) assign(next topology.HostAssignments) {
 		}
 	}
 	h.mark, h.copies = next, copies
-	wake(h.changed)
+	notify.Send(h.changed)
 }
 
 func (h *lightHost) survey(seq uint64) api.Report {
@@ -262,12 +263,5 @@ func (h *lightHost) report(ctx context.Context, leader *api.Client, seq *uint64)
 			<-time.After(h.crowd.pace.PerHost(100 * time.Microsecond))
 		case <-time.After(time.Duration(ack.EveryMS) * time.Millisecond):
 		}
-	}
-}
-
-func wake(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

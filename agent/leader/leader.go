@@ -219,15 +219,15 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	}
 }
 
-// step decides once and proposes what was decided. It returns the longest and the shortest time
-// until the next step.
+// step makes one decision and proposes its commands. The next step is due after wake, or at a
+// change, but not before rest has passed.
 func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
 	l.publishFacts(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
 		l.log.Error("publish thaw", "error", err)
 	}
 	now := time.Now()
-	l.reports.heartbeat(now)
+	l.reports.noteRunning(now)
 	members := l.cfg.Mesh.Pool.Members()
 	l.publisher.members(members, state)
 	frozen := l.cfg.Freeze.View()

@@ -52,15 +52,16 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
 		table = names.Build(state, n.reports.ready(state), table)
-		gap := buildGap
-		if n.update(func() bool {
+		changed := n.update(func() bool {
 			if n.journal != nil {
 				return n.journal.Set(table)
 			}
 			n.journal = names.NewJournal(mesh.NewID(), table)
 			n.journal.Remember(stored, at)
 			return true
-		}) {
+		})
+		gap := buildGap
+		if changed {
 			gap = changeGap
 		}
 		pause.For(ctx, max(n.pace.PerHost(gap), 2*time.Since(begun))) // at most a third of a core is spent here
@@ -73,7 +74,7 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	}
 }
 
-// update runs change under the lock, and wakes the readers if it returns true. It returns the same.
+// update runs change under the lock, and returns its result. If that is true, it wakes the readers.
 func (n *NamesTable) update(change func() bool) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -53,7 +53,7 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	rep.Freezes = nil
 	now := time.Now()
 	if rep.Host == l.cfg.Mesh.Self.Name {
-		l.reports.heartbeat(now)
+		l.reports.noteRunning(now)
 	}
 	ack := api.ReportAck{EveryMS: l.reports.report(rep, now).Milliseconds()}
 	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)

@@ -112,10 +112,10 @@ func (o *HostReports) begin(now time.Time) {
 // mesh.Silence.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
-// heartbeat must be called at least once in each heartbeat while this host leads. After a stall
+// noteRunning must be called at least once in each heartbeat while this host leads. After a stall
 // it sets the reports aside and gives all hosts time to report again. Otherwise they would look
 // silent, and the failure gate (S9) would stay shut for minutes, even in a later term.
-func (o *HostReports) heartbeat(now time.Time) {
+func (o *HostReports) noteRunning(now time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if mesh.Silence(now.Sub(o.ran), max(o.pace.Heartbeat(), o.paced)) >= stallLimit {

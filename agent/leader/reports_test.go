@@ -70,7 +70,7 @@ func TestLeaderThatStoodStillAccusesNobody(t *testing.T) {
 	}
 	look := func(after time.Duration) (ill int, settled bool) {
 		now = now.Add(after)
-		o.heartbeat(now)
+		o.noteRunning(now)
 		obs := o.observe(roster, members, now)
 		for _, h := range obs.Hosts {
 			if unhealthy(h) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // Contact records whether this host's reports reach a leader. Blocking reads follow it, so that
@@ -68,7 +69,7 @@ func (c *Contact) AwaitRetry(ctx context.Context, least time.Duration) {
 	restored := c.restored
 	c.mu.Unlock()
 	notify.Send(c.doubted)
-	longest := time.After(Jitter(min(c.pace.PerHost(retryLastPerHost), 2*maxRetry)))
+	longest := time.After(pause.Jitter(min(c.pace.PerHost(retryLastPerHost), 2*maxRetry)))
 	select {
 	case <-ctx.Done():
 	case <-time.After(least):

@@ -1,9 +1,6 @@
 package mesh
 
-import (
-	"math/rand/v2"
-	"time"
-)
+import "time"
 
 const (
 	// heartbeatPerHost limits the heartbeats of a whole mesh to 100 a second, until a heartbeat is
@@ -52,6 +49,3 @@ func (p Pace) Retry(failures int) time.Duration {
 func (p Pace) Patience() time.Duration {
 	return min(time.Duration(p.Hosts())*retryLastPerHost, maxRetry)
 }
-
-// Jitter returns between a half and one and a half of d.
-func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -43,7 +42,7 @@ func (j *job) run(ctx context.Context) {
 		if errors.As(err, new(*artifact.SpaceError)) {
 			j.k.makeSpace()
 		}
-		pause.For(ctx, wait/2+rand.N(wait))
+		pause.For(ctx, pause.Jitter(wait))
 		wait = min(2*wait, retryMax)
 	}
 }

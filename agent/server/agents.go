@@ -73,8 +73,10 @@ func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error)
 	if !c.isHost(changes.Host) {
 		return nil, api.Errorf(api.CodeDenied, "report changes of host %s: only its own agent may", clip.Text(changes.Host))
 	}
-	if rep, ok := s.reports.Complete(changes, mesh.CertID(r.TLS.PeerCertificates[0]), len(body)); ok && s.leader.Leading() {
-		return s.grants.Report(rep), nil
+	if s.leader.Leading() {
+		if rep, ok := s.reports.Complete(changes, mesh.CertID(r.TLS.PeerCertificates[0]), len(body)); ok {
+			return s.grants.Report(rep), nil
+		}
 	}
 	return nil, api.Errorf(api.CodeRejected, "report changes to %s: it lacks report %d; send a complete one", s.self.Name, changes.Base)
 }

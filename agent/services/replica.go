@@ -89,7 +89,7 @@ func (r *Replica) follow(ctx context.Context, fetch Fetch, m mesh.Membership) {
 			pause.For(ctx, unknownRetry)
 		case err != nil:
 			r.log.Debug("read names table", "error", err)
-			m.Router.Contact.AwaitRetry(ctx, mesh.Jitter(fetchRetry))
+			m.Router.Contact.AwaitRetry(ctx, pause.Jitter(fetchRetry))
 		case u.Cursor != at:
 			at = u.Cursor
 			if r.apply(u) {

@@ -26,3 +26,6 @@ func (b *Backoff) Next() time.Duration {
 
 // Wait sleeps for Next, and reports whether ctx has not ended.
 func (b *Backoff) Wait(ctx context.Context) bool { return For(ctx, b.Next()) }
+
+// Jitter returns between a half and one and a half of d.
+func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
