@@ -36,10 +36,11 @@ type staging struct {
 	rules       *ruleSet
 	reportNow   chan<- struct{} // cap 1: a report would say something new
 
-	mu    sync.Mutex
-	wrong map[reflexes.Version]string // the first failure of a version here
-	has   map[reflexes.Version]bool   // for each scanned version: whether it has a target here
-	bell  chan struct{}               // cap 1: the stages have changed
+	mu      sync.Mutex
+	wrong   map[reflexes.Version]string // the first failure of a version here
+	has     map[reflexes.Version]bool   // for each scanned version: whether it has a target here
+	scanned map[reflexes.Version]bool   // the result of the last scan, confirmed or not
+	bell    chan struct{}               // cap 1: the stages have changed
 
 }
 
@@ -187,6 +188,14 @@ func (s *staging) findTargets(ctx context.Context, stages []topology.RuleStage) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The senses of a rule that was just loaded have delivered no target yet, so only a second
+	// scan shows that there is none.
+	scanned := s.scanned
+	s.scanned = maps.Clone(has)
+	maps.DeleteFunc(has, func(v reflexes.Version, found bool) bool {
+		_, again := scanned[v]
+		return !found && !again
+	})
 	if !maps.Equal(s.has, has) {
 		notify.Send(s.reportNow)
 	}
