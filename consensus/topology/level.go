@@ -10,7 +10,10 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // ThisRelease.
-const Level = 4
+const Level = 5
+
+// AccessLevel is the level of secrets, bounded tokens, operators and key rotation.
+const AccessLevel = 5
 
 // Release describes the log entries that a release understands.
 type Release struct {
