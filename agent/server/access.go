@@ -73,16 +73,6 @@ func (c caller) governs() bool {
 	return c.peer.Role == trust.RoleAgent && (c.via == callerLocal || strings.HasPrefix(c.via, trust.RoleOperator+"/"))
 }
 
-// governed restricts h to operators and local root.
-func governed(h handler) handler {
-	return func(r *http.Request, body []byte) (any, error) {
-		if who, err := callerOf(r); err != nil || !who.governs() {
-			return nil, api.Errorf(api.CodeDenied, "change the policy on signatures: only local root and operators may, no host by itself")
-		}
-		return h(r, body)
-	}
-}
-
 // access decides which hosts may call the API, and for whom.
 type access struct {
 	raft   *mesh.RaftSlot

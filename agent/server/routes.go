@@ -2,28 +2,28 @@ package server
 
 func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view}
-	s.mux.HandleFunc("POST /v1/apply", to.atLeader(apps.postApply))
-	s.mux.HandleFunc("POST /v1/plan", to.atLeader(apps.postPlan))
-	s.mux.HandleFunc("GET /v1/intents", to.atLeader(apps.getIntents))
-	s.mux.HandleFunc("DELETE /v1/apps/{app}", to.atLeader(apps.deleteApp))
-	s.mux.HandleFunc("GET /v1/apps/{app}/history", to.atLeader(apps.getHistory))
-	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", to.atLeader(apps.postRollback))
-	s.mux.HandleFunc("POST /v1/apps/{app}/move", to.atLeader(apps.postMove))
-	s.mux.HandleFunc("POST /v1/apps/{app}/scale", to.atLeader(apps.postScale))
-	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", to.atLeader(apps.postAppVerb))
+	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
+	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
+	s.mux.HandleFunc("GET /v1/intents", readAny, to.atLeader(apps.getIntents))
+	s.mux.HandleFunc("DELETE /v1/apps/{app}", writeApp, to.atLeader(apps.deleteApp))
+	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, to.atLeader(apps.getHistory))
+	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, to.atLeader(apps.postRollback))
+	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, to.atLeader(apps.postMove))
+	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
+	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 
 	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view}
-	s.mux.HandleFunc("GET /v1/status", to.atLeader(status.getStatus))
-	s.mux.HandleFunc("GET /v1/endpoints/{app}", to.atLeader(status.getEndpoints))
+	s.mux.HandleFunc("GET /v1/status", readAny, to.atLeader(status.getStatus))
+	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, to.atLeader(status.getEndpoints))
 
 	rules := &reflexesAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reflexes: cfg.Reflexes}
-	s.mux.HandleFunc("GET /v1/reflexes", to.atLeader(rules.getReflexes))
-	s.mux.HandleFunc("DELETE /v1/reflexes/{name}", to.atLeader(rules.deleteReflex))
-	s.mux.HandleFunc("DELETE /v1/senses/{name}", to.atLeader(rules.deleteSense))
-	s.mux.HandleFunc("GET /v1/local/reflexes", to.here(rules.getLocalReflexes))
-	s.mux.HandleFunc("GET /v1/local/reflexes/vars", to.here(rules.getLocalVars))
-	s.mux.HandleFunc("POST /v1/local/reflexes/mute", to.here(rules.postMute))
-	s.mux.HandleFunc("POST /v1/local/reflexes/reset", to.here(rules.postReset))
+	s.mux.HandleFunc("GET /v1/reflexes", readAny, to.atLeader(rules.getReflexes))
+	s.mux.HandleFunc("DELETE /v1/reflexes/{name}", writeMesh, to.atLeader(rules.deleteReflex))
+	s.mux.HandleFunc("DELETE /v1/senses/{name}", writeMesh, to.atLeader(rules.deleteSense))
+	s.mux.HandleFunc("GET /v1/local/reflexes", readAny, to.here(rules.getLocalReflexes))
+	s.mux.HandleFunc("GET /v1/local/reflexes/vars", readMesh, to.here(rules.getLocalVars))
+	s.mux.HandleFunc("POST /v1/local/reflexes/mute", atSocket, to.here(rules.postMute))
+	s.mux.HandleFunc("POST /v1/local/reflexes/reset", atSocket, to.here(rules.postReset))
 }
 
 func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
@@ -31,28 +31,28 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
 		view: view, log: cfg.Logger,
 	}
-	s.mux.HandleFunc("GET /v1/mesh", to.atLeader(settings.getMesh))
-	s.mux.HandleFunc("POST /v1/mesh", to.atLeader(settings.postMesh))
-	s.mux.HandleFunc("GET /v1/peers", to.atLeader(settings.getPeers))
-	s.mux.HandleFunc("GET /v1/snapshot", to.atLeader(settings.getSnapshot))
-	s.mux.HandleFunc("GET /v1/snapshot/keys", to.here(settings.getKeys))
-	s.mux.HandleFunc("POST /v1/restore", to.atLeader(settings.postRestore))
-	s.mux.HandleFunc("POST /v1/tokens", to.atLeader(settings.postToken))
-	s.mux.HandleFunc("POST /v1/enrol", to.atLeader(settings.postEnrol))
+	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
+	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))
+	s.mux.HandleFunc("GET /v1/peers", readAny, to.atLeader(settings.getPeers))
+	s.mux.HandleFunc("GET /v1/snapshot", writeMesh, to.atLeader(settings.getSnapshot))
+	s.mux.HandleFunc("GET /v1/snapshot/keys", readKeys, to.here(settings.getKeys))
+	s.mux.HandleFunc("POST /v1/restore", writeMesh, to.atLeader(settings.postRestore))
+	s.mux.HandleFunc("POST /v1/tokens", asMember, to.atLeader(settings.postToken))
+	s.mux.HandleFunc("POST /v1/enrol", asAgent, to.atLeader(settings.postEnrol))
 
 	hosts := &hostsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view,
 	}
-	s.mux.HandleFunc("GET /v1/hosts", to.atLeader(hosts.getHosts))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", to.atLeader(hosts.postDrain))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", to.atLeader(hosts.postDrain))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", to.atLeader(hosts.postRemove))
-	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", to.here(hosts.postRetire))
+	s.mux.HandleFunc("GET /v1/hosts", readAny, to.atLeader(hosts.getHosts))
+	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, to.atLeader(hosts.postDrain))
+	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, to.atLeader(hosts.postDrain))
+	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, to.atLeader(hosts.postRemove))
+	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, to.here(hosts.postRetire))
 
 	freezes := &freezeAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, freeze: cfg.Freeze, log: cfg.Logger}
-	s.mux.HandleFunc("POST /v1/thaw", to.atLeader(freezes.postThaw))
-	s.mux.HandleFunc("POST /v1/freeze", to.here(freezes.postFreeze))
-	s.mux.HandleFunc("GET /v1/local/freeze", to.here(freezes.getLocalFreeze))
+	s.mux.HandleFunc("POST /v1/thaw", writeMesh, to.atLeader(freezes.postThaw))
+	s.mux.HandleFunc("POST /v1/freeze", writeMesh, to.here(freezes.postFreeze))
+	s.mux.HandleFunc("GET /v1/local/freeze", readMesh, to.here(freezes.getLocalFreeze))
 }
 
 func (s *Server) routeHost(cfg *Config, to *dispatcher) {
@@ -60,63 +60,63 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
 		copies: cfg.Copies, targets: cfg.Targets,
 	}
-	s.mux.HandleFunc("POST /v1/init", to.here(local.refuseMesh))
-	s.mux.HandleFunc("POST /v1/join", to.here(local.refuseMesh))
-	s.mux.HandleFunc("GET /v1/version", to.here(local.getVersion))
-	s.mux.HandleFunc("GET /v1/nats", to.here(local.getNATS))
-	s.mux.HandleFunc("POST /v1/leave", to.here(local.postLeave))
-	s.mux.HandleFunc("GET /v1/local/status", to.here(local.getLocalStatus))
-	s.mux.HandleFunc("GET /v1/local/hosts", to.here(local.getLocalHosts))
-	s.mux.HandleFunc("GET /v1/prometheus", to.here(local.getTargets))
-	s.mux.HandleFunc("GET /v1/local/reach", to.here(local.getReach))
-	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", to.here(local.postLocalVerb))
+	s.mux.HandleFunc("POST /v1/init", asMember, to.here(local.refuseMesh))
+	s.mux.HandleFunc("POST /v1/join", asMember, to.here(local.refuseMesh))
+	s.mux.HandleFunc("GET /v1/version", readAny, to.here(local.getVersion))
+	s.mux.HandleFunc("GET /v1/nats", readMesh, to.here(local.getNATS))
+	s.mux.HandleFunc("POST /v1/leave", atSocket, to.here(local.postLeave))
+	s.mux.HandleFunc("GET /v1/local/status", readAny, to.here(local.getLocalStatus))
+	s.mux.HandleFunc("GET /v1/local/hosts", readAny, to.here(local.getLocalHosts))
+	s.mux.HandleFunc("GET /v1/prometheus", readMesh, to.here(local.getTargets))
+	s.mux.HandleFunc("GET /v1/local/reach", readMesh, to.here(local.getReach))
+	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, to.here(local.postLocalVerb))
 
 	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage}
-	s.mux.HandleFunc("GET /v1/usage", usage.getUsage)
-	s.mux.HandleFunc("GET /v1/local/usage", to.here(usage.getLocalUsage))
+	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
+	s.mux.HandleFunc("GET /v1/local/usage", readAny, to.here(usage.getLocalUsage))
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
 		reports: cfg.Reports, grants: cfg.Grants, waits: cfg.Waits, data: cfg.Data, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
 	}
-	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", agents.serveData)
-	s.mux.HandleFunc("POST /v1/report", to.here(agents.postReport))
-	s.mux.HandleFunc("POST /v1/report/changes", to.here(agents.postReportChanges))
-	s.mux.HandleFunc("POST /v1/duplicate", to.here(agents.postDuplicate))
-	s.mux.HandleFunc("POST /v1/lease", to.atLeader(agents.postLease))
-	s.mux.HandleFunc("POST /v1/permit", to.atLeader(agents.postPermit))
-	s.mux.HandleFunc("POST /v1/loan", to.atLeader(agents.postLoan))
-	s.mux.HandleFunc("POST /v1/act", to.atLeader(agents.postAct))
-	s.mux.HandleFunc("GET /v1/slice", to.here(agents.getAssignments))
-	s.mux.HandleFunc("POST /v1/voter", to.here(agents.postVoter))
+	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", asAgent, agents.serveData)
+	s.mux.HandleFunc("POST /v1/report", asAgent, to.here(agents.postReport))
+	s.mux.HandleFunc("POST /v1/report/changes", asAgent, to.here(agents.postReportChanges))
+	s.mux.HandleFunc("POST /v1/duplicate", asAgent, to.here(agents.postDuplicate))
+	s.mux.HandleFunc("POST /v1/lease", asAgent, to.atLeader(agents.postLease))
+	s.mux.HandleFunc("POST /v1/permit", asAgent, to.atLeader(agents.postPermit))
+	s.mux.HandleFunc("POST /v1/loan", asAgent, to.atLeader(agents.postLoan))
+	s.mux.HandleFunc("POST /v1/act", asAgent, to.atLeader(agents.postAct))
+	s.mux.HandleFunc("GET /v1/slice", asAgent, to.here(agents.getAssignments))
+	s.mux.HandleFunc("POST /v1/voter", asAgent, to.here(agents.postVoter))
 }
 
 func (s *Server) routeServices(cfg *Config, to *dispatcher) {
 	services := &servicesAPI{pool: cfg.Mesh.Pool, dialer: cfg.Dialer, names: cfg.Names, services: cfg.Services}
-	s.mux.HandleFunc("GET /v1/names", to.atLeader(services.getNames))
-	s.mux.HandleFunc("GET /v1/local/services", to.here(services.getLocalServices))
-	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", to.here(services.getLocalEndpoints))
-	s.mux.HandleFunc("POST /v1/try", to.here(services.postTry))
+	s.mux.HandleFunc("GET /v1/names", readMesh, to.atLeader(services.getNames))
+	s.mux.HandleFunc("GET /v1/local/services", readMesh, to.here(services.getLocalServices))
+	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", readApp, to.here(services.getLocalEndpoints))
+	s.mux.HandleFunc("POST /v1/try", asAgent, to.here(services.postTry))
 }
 
 func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, log: cfg.Logger}
-	s.mux.HandleFunc("GET /v1/events", recorded.getEvents)
-	s.mux.HandleFunc("GET /v1/local/events", recorded.getLocalEvents)
-	s.mux.HandleFunc("GET /v1/why/{name}", to.here(recorded.getWhy))
-	s.mux.HandleFunc("GET /v1/local/why", to.here(recorded.getLocalWhy))
+	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
+	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
+	s.mux.HandleFunc("GET /v1/why/{name}", readApp, to.here(recorded.getWhy))
+	s.mux.HandleFunc("GET /v1/local/why", readMesh, to.here(recorded.getLocalWhy))
 
 	logs := &outputAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, host: cfg.Host, copies: cfg.Copies,
 		outputs: cfg.Outputs, emit: cfg.Emit, log: cfg.Logger,
 	}
-	s.mux.HandleFunc("GET /v1/logs/{app}", logs.getLogs)
-	s.mux.HandleFunc("GET /v1/local/logs/{app}", logs.getLocalAppLogs)
-	s.mux.HandleFunc("GET /v1/local/logs/{app}/{n}", logs.getLocalLogs)
-	s.mux.HandleFunc("GET /v1/runs/{app}", logs.getRuns)
-	s.mux.HandleFunc("GET /v1/local/runs/{app}", logs.getLocalRuns)
-	s.mux.HandleFunc("POST /v1/exec/{app}", logs.postExec)
-	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", logs.postLocalExec)
+	s.mux.HandleFunc("GET /v1/logs/{app}", readApp, logs.getLogs)
+	s.mux.HandleFunc("GET /v1/local/logs/{app}", readApp, logs.getLocalAppLogs)
+	s.mux.HandleFunc("GET /v1/local/logs/{app}/{n}", readApp, logs.getLocalLogs)
+	s.mux.HandleFunc("GET /v1/runs/{app}", readApp, logs.getRuns)
+	s.mux.HandleFunc("GET /v1/local/runs/{app}", readApp, logs.getLocalRuns)
+	s.mux.HandleFunc("POST /v1/exec/{app}", execApp, logs.postExec)
+	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", execApp, logs.postLocalExec)
 }
 
 func (s *Server) routePackages(cfg *Config, to *dispatcher) {
@@ -125,23 +125,23 @@ func (s *Server) routePackages(cfg *Config, to *dispatcher) {
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, artifacts: cfg.Artifacts,
 		packages: cfg.Packages, uploads: uploads, log: cfg.Logger, reads: make(chan struct{}, maxReads),
 	}
-	s.mux.HandleFunc("GET /v1/artifacts", to.atLeader(pkgs.getArtifacts))
-	s.mux.HandleFunc("PUT /v1/artifacts/{digest}", pkgs.putArtifact)
-	s.mux.HandleFunc("GET /v1/artifacts/{digest}", pkgs.getArtifact)
-	s.mux.HandleFunc("DELETE /v1/artifacts/{digest}", to.atLeader(pkgs.deleteArtifact))
-	s.mux.HandleFunc("POST /v1/artifacts/{digest}/spread", to.here(pkgs.postSpread))
-	s.mux.HandleFunc("GET /v1/local/artifacts", to.here(pkgs.getLocalArtifacts))
-	s.mux.HandleFunc("GET /v1/local/artifacts/{digest}", to.here(pkgs.getLocalArtifact))
-	s.mux.HandleFunc("DELETE /v1/local/artifacts/{digest}", to.here(pkgs.deleteLocalArtifact))
-	s.mux.HandleFunc("POST /v1/local/artifacts/{digest}/fetch", to.here(pkgs.postFetch))
+	s.mux.HandleFunc("GET /v1/artifacts", readAny, to.atLeader(pkgs.getArtifacts))
+	s.mux.HandleFunc("PUT /v1/artifacts/{digest}", writeAny, pkgs.putArtifact)
+	s.mux.HandleFunc("GET /v1/artifacts/{digest}", readAny, pkgs.getArtifact)
+	s.mux.HandleFunc("DELETE /v1/artifacts/{digest}", writeMesh, to.atLeader(pkgs.deleteArtifact))
+	s.mux.HandleFunc("POST /v1/artifacts/{digest}/spread", writeAny, to.here(pkgs.postSpread))
+	s.mux.HandleFunc("GET /v1/local/artifacts", readMesh, to.here(pkgs.getLocalArtifacts))
+	s.mux.HandleFunc("GET /v1/local/artifacts/{digest}", readMesh, to.here(pkgs.getLocalArtifact))
+	s.mux.HandleFunc("DELETE /v1/local/artifacts/{digest}", asHost, to.here(pkgs.deleteLocalArtifact))
+	s.mux.HandleFunc("POST /v1/local/artifacts/{digest}/fetch", asAgent, to.here(pkgs.postFetch))
 
 	signing := &signingAPI{
 		self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, artifacts: cfg.Artifacts, packages: cfg.Packages, uploads: uploads,
 		log: cfg.Logger,
 	}
-	s.mux.HandleFunc("POST /v1/artifacts/{digest}/signatures", to.atLeader(signing.postSignature))
-	s.mux.HandleFunc("GET /v1/signing", to.atLeader(signing.getSigning))
-	s.mux.HandleFunc("POST /v1/signing", to.atLeader(governed(signing.postSigning)))
-	s.mux.HandleFunc("POST /v1/signing/keys", to.atLeader(governed(signing.postSigningKey)))
-	s.mux.HandleFunc("DELETE /v1/signing/keys/{name}", to.atLeader(governed(signing.deleteSigningKey)))
+	s.mux.HandleFunc("POST /v1/artifacts/{digest}/signatures", writeAny, to.atLeader(signing.postSignature))
+	s.mux.HandleFunc("GET /v1/signing", readAny, to.atLeader(signing.getSigning))
+	s.mux.HandleFunc("POST /v1/signing", asAdmin, to.atLeader(signing.postSigning))
+	s.mux.HandleFunc("POST /v1/signing/keys", asAdmin, to.atLeader(signing.postSigningKey))
+	s.mux.HandleFunc("DELETE /v1/signing/keys/{name}", asAdmin, to.atLeader(signing.deleteSigningKey))
 }

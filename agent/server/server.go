@@ -1,6 +1,6 @@
 // Package server serves the HTTP API of a host that is in a mesh, on the local socket and
 // on the mesh port. It authorizes each request, forwards it to the leader if need be, and
-// answers it. routes.go lists every route with its handler.
+// answers it. routes.go lists every route with its right and its handler.
 package server
 
 import (
@@ -149,12 +149,12 @@ type Usage interface {
 type Server struct {
 	host   string
 	access *access
-	mux    *http.ServeMux
+	mux    *routeTable
 }
 
 // New returns a Server. It starts no goroutine.
 func New(cfg Config) *Server {
-	s := &Server{host: cfg.Mesh.Self.Name, mux: http.NewServeMux()}
+	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
 	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
@@ -173,7 +173,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, err)
 		return
 	}
-	s.mux.ServeHTTP(w, r)
+	s.mux.mux.ServeHTTP(w, r)
 }
 
 // localKey marks the context of a request that came through the local socket.
