@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// validity is long because nothing renews certificates yet: one that ended
+	// validity is long because nothing renews these certificates: one that ended
 	// would cut a working host off.
 	validity = 10 * 365 * 24 * time.Hour
 	// backdate lets verifiers with slightly late clocks accept a fresh
@@ -113,10 +113,6 @@ func (a Authority) sign(csr []byte, host, role string, now time.Time) ([]byte, e
 	if err := peer.validate(); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	usage, err := usageOf(role)
-	if err != nil {
-		return nil, fmt.Errorf("sign certificate: %w", err)
-	}
 	public, err := parseCSR(csr)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
@@ -125,13 +121,22 @@ func (a Authority) sign(csr []byte, host, role string, now time.Time) ([]byte, e
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
+	return certify(tmpl, peer, public, ca, key)
+}
+
+// certify completes tmpl for a peer and its key, and signs it.
+func certify(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x509.Certificate, key crypto.Signer) ([]byte, error) {
+	usage, err := usageOf(peer.Role)
+	if err != nil {
+		return nil, fmt.Errorf("sign certificate: %w", err)
+	}
 	tmpl.URIs = []*url.URL{peer.URI()}
 	// For verifiers that insist on a host name (curl); the mesh's hosts do not.
-	tmpl.DNSNames = []string{host}
+	tmpl.DNSNames = []string{peer.Host}
 	tmpl.KeyUsage, tmpl.ExtKeyUsage = x509.KeyUsageDigitalSignature, usage
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, public, key)
 	if err != nil {
-		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
+		return nil, fmt.Errorf("sign certificate for %s: %w", peer.Host, err)
 	}
 	return encodeCert(der), nil
 }

@@ -7,9 +7,9 @@
 // authority and carries a secret ([Join], [ServeJoin]).
 //
 // All of a mesh's TCP traffic but that of NATS servers and gossip arrives on one port,
-// where [Mux] splits TLS 1.3 connections by ALPN: [ALPNRaft], [ALPNH2], [ALPNNATS]
-// and [ALPNJoin]. Mesh and role of the peer are checked inside the handshake, before
-// a byte of payload is read. Only [ALPNJoin] goes without a client certificate.
+// where [Mux] splits TLS 1.3 connections by ALPN: [ALPNRaftProved], [ALPNRaft], [ALPNH2],
+// [ALPNNATS], [ALPNKeys] and [ALPNJoin]. Mesh and role of the peer are checked inside the
+// handshake, before a byte of payload is read. Only [ALPNJoin] goes without a client certificate.
 //
 // # Serving and calling HTTP
 //
@@ -34,8 +34,10 @@
 //
 // # Validity and clocks
 //
-// Until rotation of certificates exists, they are valid for ten years from one
-// hour before they were signed. The start of validity is not enforced between
-// hosts, because hosts without a battery-backed clock boot in the past; the end
-// is.
+// The certificate of a host lasts [HostLife], or [LongLife] if the host cannot renew it. From
+// [Due] on, a holder of the authority's key renews it for the same key ([Authority.Renew]), and
+// [Identity.SetCertificate] puts it into every TLS configuration of the identity.
+//
+// The start of validity is not enforced between hosts, because hosts without a battery-backed
+// clock boot in the past. The end is, by [Identity.Now], on every protocol but [ALPNKeys].
 package trust

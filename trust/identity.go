@@ -22,6 +22,10 @@ type Credentials struct {
 	KeyPEM    []byte `json:"key"`
 	CAPEM     []byte `json:"ca"`
 	GossipKey []byte `json:"gossip_key,omitempty"`
+
+	// GossipStep and GossipOther complete GossipKey, see GossipKeys.
+	GossipStep  uint64 `json:"gossip_step,omitempty"`
+	GossipOther []byte `json:"gossip_other,omitempty"`
 }
 
 // LogValue keeps the keys out of logs.
@@ -35,13 +39,14 @@ func (c Credentials) GoString() string { return c.String() }
 
 func (c Credentials) peer() Peer { return Peer{MeshID: c.MeshID, Role: c.Role, Host: c.Host} }
 
-// Identity holds a host's or operator's credentials, checked and ready for TLS. It is
-// immutable and safe for concurrent use.
+// Identity holds a host's or operator's credentials, checked and ready for TLS. Its
+// certificate and gossip keys can be replaced; its key and name cannot. It is safe for concurrent use.
 type Identity struct {
 	cred  Credentials
 	peer  Peer
 	chain tls.Certificate
 	trust anchor
+	live  *live // supersedes cred and chain, see current
 }
 
 // NewIdentity checks that the parts belong together: the key is the
@@ -75,6 +80,7 @@ func NewIdentity(c Credentials) (*Identity, error) {
 		// The authority is part of the chain, so that a joiner can pin it.
 		chain: tls.Certificate{Certificate: [][]byte{leaf.Raw, ca.Raw}, PrivateKey: key, Leaf: leaf},
 		trust: trust,
+		live:  &live{},
 	}, nil
 }
 
@@ -111,7 +117,7 @@ func sameKey(a, b any) bool {
 func (i *Identity) Peer() Peer { return i.peer }
 
 // Credentials returns the identity's credentials. The caller must not change the slices.
-func (i *Identity) Credentials() Credentials { return i.cred }
+func (i *Identity) Credentials() Credentials { return i.current().cred }
 
 // Expires returns when peers will refuse this identity.
-func (i *Identity) Expires() time.Time { return i.chain.Leaf.NotAfter }
+func (i *Identity) Expires() time.Time { return i.Certificate().NotAfter }

@@ -26,7 +26,7 @@ const (
 // mode 0600, atomically and durably: after a crash it is there whole or not. Then it
 // writes the copy.
 func SaveIdentity(dir string, i *Identity) error {
-	b, err := durable.Marshal(identityFormat, i.cred)
+	b, err := durable.Marshal(identityFormat, i.Credentials())
 	if err == nil {
 		err = os.MkdirAll(dir, 0o700)
 	}
@@ -60,7 +60,7 @@ func RestoreIdentity(dir string) (*Identity, error) {
 // CopyIdentity ensures that the identity in dir has its copy.
 func CopyIdentity(dir string, i *Identity) error {
 	c, err := loadIdentity(filepath.Join(dir, identityCopy))
-	if err == nil && string(c.cred.CertPEM) == string(i.cred.CertPEM) {
+	if err == nil && sameVersion(c.cred, i.Credentials()) {
 		return nil
 	}
 	return SaveIdentity(dir, i)

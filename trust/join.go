@@ -35,6 +35,8 @@ type JoinRequest struct {
 	Host    string `json:"host"`
 	HostID  string `json:"host_id"`
 	CSR     []byte `json:"csr"` // PEM or DER
+	// Renews says that the host renews its certificate, which may therefore be short-lived.
+	Renews bool `json:"renews,omitempty"`
 }
 
 // Token returns the part of the token that the request carries, for Verify.
@@ -150,7 +152,7 @@ func joinTLS(t Token) *tls.Config {
 				if err != nil {
 					return fmt.Errorf("verify seed: %w", err)
 				}
-				return pinned.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{RoleAgent})
+				return pinned.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{RoleAgent}, time.Now())
 			}
 			return fmt.Errorf("verify seed: %w", ErrOtherMesh)
 		},

@@ -59,7 +59,7 @@ func (i *Identity) Sign(purpose string, payload []byte) (sig, cert []byte, err e
 	if err != nil {
 		return nil, nil, fmt.Errorf("sign: %w", err)
 	}
-	return sig, i.chain.Leaf.Raw, nil
+	return sig, i.Certificate().Raw, nil
 }
 
 // CheckSigned returns the host of this mesh that signed payload for the purpose, and its

@@ -18,6 +18,12 @@ const (
 	ALPNH2   = "h2"
 	ALPNNATS = "ganglion-nats/1" // a NATS client of the calling host, which may subscribe
 	ALPNJoin = "ganglion-join/1"
+
+	// ALPNRaftProved is ALPNRaft after both ends have proved that they are Raft servers.
+	ALPNRaftProved = "ganglion-raft/2"
+	// ALPNKeys renews certificates and hands out gossip keys. Both ends prove the key of a host's
+	// certificate, which may have ended.
+	ALPNKeys = "ganglion-keys/1"
 )
 
 // dialTimeout bounds a connect and its handshake where the caller's context
@@ -56,8 +62,8 @@ func (a anchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, now tim
 
 // verifyPeer checks every connection except a join: the other side holds a certificate
 // that the mesh's authority signed for this use, of this mesh, and in a role that may do
-// this.
-func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string) error {
+// this. The certificate must not have ended by now, except on ALPNKeys.
+func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string, now time.Time) error {
 	if cs.Version != tls.VersionTLS13 {
 		return errors.New("verify peer: not TLS 1.3")
 	}
@@ -75,7 +81,9 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 	if err != nil {
 		return err
 	}
-	now := time.Now()
+	if cs.NegotiatedProtocol == ALPNKeys {
+		now = leaf.NotBefore
+	}
 	if err := checkEnd(leaf, peer, now); err != nil {
 		return fmt.Errorf("verify peer: %w", err)
 	}
@@ -106,9 +114,9 @@ func callers(proto string) []string {
 func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
-		MinVersion:   tls.VersionTLS13,
-		Certificates: []tls.Certificate{i.chain},
-		NextProtos:   protos,
+		MinVersion:     tls.VersionTLS13,
+		GetCertificate: i.serverCertificate,
+		NextProtos:     protos,
 		// The chain is verified in VerifyConnection, which runs always and knows
 		// the protocol; ClientCAs is a hint to the client.
 		ClientAuth:             tls.RequestClientCert,
@@ -122,7 +130,7 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 			if proto == ALPNJoin && len(protos) > 0 {
 				return verifyJoiner(cs)
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, callers(proto))
+			return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, callers(proto), i.Now())
 		},
 	}
 }
@@ -144,10 +152,10 @@ func verifyJoiner(cs tls.ConnectionState) error {
 func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
-		MinVersion:   tls.VersionTLS13,
-		Certificates: []tls.Certificate{i.chain},
-		NextProtos:   protos,
-		RootCAs:      i.trust.pool,
+		MinVersion:           tls.VersionTLS13,
+		GetClientCertificate: i.clientCertificate,
+		NextProtos:           protos,
+		RootCAs:              i.trust.pool,
 		// Host names do not identify a peer: VerifyConnection verifies the chain itself, and the
 		// mesh and role.
 		InsecureSkipVerify: true,
@@ -155,7 +163,7 @@ func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 			if len(protos) > 0 && !slices.Contains(protos, cs.NegotiatedProtocol) {
 				return fmt.Errorf("verify peer: it does not speak %v", protos)
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{RoleAgent})
+			return i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{RoleAgent}, i.Now())
 		},
 	}
 }
@@ -166,7 +174,8 @@ func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 func (i *Identity) PeerTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{i.chain},
+		GetCertificate:         i.serverCertificate,
+		GetClientCertificate:   i.clientCertificate,
 		RootCAs:                i.trust.pool,
 		ClientCAs:              i.trust.pool,
 		ClientAuth:             tls.RequireAnyClientCert,
@@ -177,8 +186,8 @@ func (i *Identity) PeerTLS() *tls.Config {
 			// so demanding both uses loses nothing.
 			roles := []string{RoleAgent}
 			return errors.Join(
-				i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles),
-				i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles))
+				i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles, i.Now()),
+				i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles, i.Now()))
 		},
 	}
 }

@@ -24,13 +24,21 @@ func (e *ExpiredError) Error() string {
 // expired at now: then no host of the mesh can be reached. The start of validity is
 // not enforced, so it is not checked.
 func (i *Identity) CheckValidity(now time.Time) error {
+	if err := i.CheckAuthority(now); err != nil {
+		return err
+	}
+	return checkEnd(i.Certificate(), i.peer, now)
+}
+
+// CheckAuthority is like CheckValidity, for the mesh's authority alone.
+func (i *Identity) CheckAuthority(now time.Time) error {
 	if ca := i.trust.ca; now.After(ca.NotAfter) {
 		return &ExpiredError{
 			Whose: "mesh " + i.cred.MeshName, Issued: ca.NotBefore, Ended: ca.NotAfter, Clock: now,
 			Remedy: "create a new mesh (ganglion leave and ganglion init on one host, then join the others) and apply your apps again",
 		}
 	}
-	return checkEnd(i.chain.Leaf, i.peer, now)
+	return nil
 }
 
 func checkEnd(leaf *x509.Certificate, of Peer, now time.Time) error {
@@ -39,6 +47,6 @@ func checkEnd(leaf *x509.Certificate, of Peer, now time.Time) error {
 	}
 	return &ExpiredError{
 		Whose: "host " + of.Host, Issued: leaf.NotBefore, Ended: leaf.NotAfter, Clock: now,
-		Remedy: "run ganglion leave on host " + of.Host + ", then ganglion join",
+		Remedy: "host " + of.Host + " renews it when it reaches a voter; if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
 	}
 }
