@@ -21,7 +21,7 @@ const DefaultPort = 7946
 // host of another mesh is also refused by its own tags.
 const meshTag = "mesh"
 
-// Config configures a Pool. Name, MeshID and Key have no default.
+// Config configures a Pool. Name, MeshID and one of Key and Keyring have no default.
 type Config struct {
 	Name   string // of this host, unique in the mesh
 	MeshID string // hosts of another mesh are not heard, even with the same key
@@ -30,8 +30,9 @@ type Config struct {
 	Port      int    // 0: any free port
 	Advertise string // IP or IP:PORT at which others reach this host; empty: found out
 
-	Key  []byte            // 16, 24 or 32 bytes; a mesh never gossips in clear text
-	Tags map[string]string // at most 512 bytes together; "mesh" is taken
+	Key     []byte            // 16, 24 or 32 bytes; a mesh never gossips in clear text
+	Keyring *Keyring          // in place of Key, for keys that change
+	Tags    map[string]string // at most 512 bytes together; "mesh" is taken
 
 	Dir   string   // where the known peers are kept; empty: nowhere
 	Seeds []string // HOST or HOST:PORT of hosts to join by
@@ -70,7 +71,7 @@ func (c Config) validate() (Config, error) {
 	if !meshRule.MatchString(c.MeshID) {
 		errs = append(errs, fmt.Errorf("mesh id %q: must match %s", c.MeshID, meshRule))
 	}
-	if err := memberlist.ValidateKey(c.Key); err != nil {
+	if err := memberlist.ValidateKey(c.Key); err != nil && c.Keyring == nil {
 		errs = append(errs, fmt.Errorf("gossip key of %d bytes: must be 16, 24 or 32 bytes", len(c.Key)))
 	}
 	if c.Port < 0 || c.Port > 65535 {

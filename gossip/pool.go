@@ -260,7 +260,9 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	mc := memberlist.DefaultLANConfig()
 	mc.Name = c.Name
 	mc.Label = c.MeshID
-	mc.SecretKey = c.Key
+	if mc.SecretKey = c.Key; c.Keyring != nil {
+		mc.SecretKey, mc.Keyring = nil, c.Keyring.ring
+	}
 	mc.ProbeInterval, mc.ProbeTimeout = t.ProbeInterval, t.ProbeTimeout
 	mc.GossipInterval, mc.PushPullInterval = t.GossipInterval, t.PushPullInterval
 	// Unconfirmed suspicion ends after 3, not 6, times the least: with few hosts

@@ -224,6 +224,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return nil
 	case c.ServiceRange != nil:
 		return ed.services.setRange(*c.ServiceRange)
+	case c.RotateGossip != nil:
+		return ed.settings.rotateGossip(*c.RotateGossip)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

@@ -28,6 +28,9 @@ func (ed *settingsEditor) found(f Found) *Rejected {
 
 func (ed *settingsEditor) setLevel(c SetLevel) *Rejected {
 	if c.Level > ed.state.level {
+		if c.Level >= AccessLevel {
+			ed.tx.touchAll() // assignments name the level
+		}
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
 			ed.tx.notePlaced(a.Spec.Name)

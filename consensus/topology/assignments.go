@@ -44,6 +44,9 @@ type HostAssignments struct {
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
 
+	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
+	GossipStep uint64 `json:"gossip_step,omitempty"` // see GossipRotation; a host that is behind fetches the keys
+
 	Removing bool        `json:"removing,omitempty"` // Host.Removing
 	Revoked  []string    `json:"revoked,omitempty"`  // ids of hosts that are to be refused, sorted
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
@@ -60,6 +63,9 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
 		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stages()
+	}
+	if s.level >= AccessLevel {
+		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
 	out.Leases = share.leases()
 	for p := range prefixed(s.onHost, host) {

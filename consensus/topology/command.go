@@ -42,6 +42,7 @@ type Command struct {
 	SetTransfer  *SetTransfer     `json:"set_transfer,omitempty"`
 	RecordData   *RecordData      `json:"record_data,omitempty"`
 	ServiceRange *SetServiceRange `json:"set_service_range,omitempty"`
+	RotateGossip *RotateGossip    `json:"rotate_gossip,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of

@@ -68,6 +68,9 @@ func ThisRelease() Release {
 
 		"intent.Restart.Never":       4,
 		"topology.PutIntents.Bodies": 4,
+
+		"topology.Command.RotateGossip": AccessLevel,
+		"topology.Trust.Rotation":       AccessLevel,
 	}}
 }
 
@@ -103,6 +106,8 @@ var featureNames = map[string]string{
 
 	"intent.Restart.Never":       "restart.limit = 0",
 	"topology.PutIntents.Bodies": "the body of a webhook",
+
+	"topology.Command.RotateGossip": "to rotate the gossip key",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -156,6 +156,8 @@ type Trust struct {
 	CACert    []byte `json:"ca_cert"`
 	CAKey     []byte `json:"ca_key"`
 	GossipKey []byte `json:"gossip_key"`
+
+	Rotation GossipRotation `json:"rotation,omitzero"`
 }
 
 // Decision is the result of Decide: commands to propose in order, and reasons to report.

@@ -1,0 +1,67 @@
+package topology
+
+import (
+	"bytes"
+	"fmt"
+)
+
+// GossipKeyBytes is the size of a new gossip key.
+const GossipKeyBytes = 32
+
+// GossipPhase is a phase in the rotation of the gossip key.
+type GossipPhase string
+
+// The phases of a rotation, in their order.
+const (
+	GossipInstall GossipPhase = "install" // hosts send with the old key, and accept the new one too
+	GossipUse     GossipPhase = "use"     // hosts send with the new key, and accept the old one too
+	GossipSteady  GossipPhase = "steady"  // hosts have one key
+)
+
+// GossipRotation is the progress of the rotations of the gossip key. Trust.GossipKey is the key
+// that hosts send with.
+type GossipRotation struct {
+	Step  uint64 `json:"step"`            // counts the phases of all rotations; 0: the first key
+	Other []byte `json:"other,omitempty"` // the key that hosts accept too
+}
+
+// Phase returns the present phase.
+func (r GossipRotation) Phase() GossipPhase {
+	return [...]GossipPhase{GossipSteady, GossipInstall, GossipUse}[r.Step%3]
+}
+
+// Generation returns the number of the newest key. The first key of a mesh is 1.
+func (r GossipRotation) Generation() uint64 { return (r.Step+2)/3 + 1 }
+
+// RotateGossip begins a rotation if Key is set. Otherwise it ends the phase of step After.
+type RotateGossip struct {
+	Key   []byte `json:"key,omitempty"`
+	After uint64 `json:"after,omitempty"`
+}
+
+func (ed *settingsEditor) rotateGossip(c RotateGossip) *Rejected {
+	t := ed.state.trust
+	phase, generation := t.Rotation.Phase(), t.Rotation.Generation()
+	var did string
+	switch begins := len(c.Key) > 0; {
+	case ed.state.meshID == "":
+		return reject(RejectConflict, "rotate gossip key: there is no mesh yet")
+	case begins && phase != GossipSteady:
+		return reject(RejectConflict, "rotate gossip key: the rotation to key %d has not ended; see ganglion keys status", generation)
+	case begins && (len(c.Key) != GossipKeyBytes || bytes.Equal(c.Key, t.GossipKey)):
+		return reject(RejectInvalid, "rotate gossip key: want a new key of %d bytes", GossipKeyBytes)
+	case begins:
+		t.Rotation.Other, did = c.Key, fmt.Sprintf("install key %d", generation+1)
+	case phase == GossipSteady || c.After != t.Rotation.Step:
+		return reject(RejectConflict, "rotate gossip key: step %d is not under way", c.After)
+	case phase == GossipInstall:
+		t.GossipKey, t.Rotation.Other, did = t.Rotation.Other, t.GossipKey, fmt.Sprintf("use key %d", generation)
+	default:
+		t.Rotation.Other, did = nil, fmt.Sprintf("retire key %d", generation-1)
+	}
+	t.Rotation.Step++
+	ed.state.trust = t
+	ed.tx.noteSetting(SettingGossipKey, "", did)
+	ed.tx.touchAll() // assignments name the step
+	return nil
+}

@@ -1,0 +1,47 @@
+package gossip
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// Keyring holds the keys of a Pool, which may change while it runs. It stores nothing, and serf
+// never sends its keys. It is safe for concurrent use.
+type Keyring struct {
+	mu   sync.Mutex // orders Set
+	ring *memberlist.Keyring
+}
+
+// NewKeyring returns a Keyring with the keys that Set describes.
+func NewKeyring(primary, other []byte) (*Keyring, error) {
+	k := &Keyring{ring: &memberlist.Keyring{}}
+	return k, k.Set(primary, other)
+}
+
+// Set makes the pool send with primary, and accept only primary and other. other may be empty.
+func (k *Keyring) Set(primary, other []byte) error {
+	err := memberlist.ValidateKey(primary)
+	if len(other) > 0 {
+		err = errors.Join(err, memberlist.ValidateKey(other))
+	}
+	if err != nil {
+		return fmt.Errorf("set gossip keys: %w", err)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	err = errors.Join(k.ring.AddKey(primary), k.ring.UseKey(primary))
+	retired := func(key []byte) bool { return !bytes.Equal(key, primary) && !bytes.Equal(key, other) }
+	// Only the last key can be removed safely: RemoveKey shifts the others in a list that readers hold.
+	for keys := k.ring.GetKeys(); err == nil && slices.ContainsFunc(keys, retired); keys = k.ring.GetKeys() {
+		err = k.ring.RemoveKey(keys[len(keys)-1])
+	}
+	if err == nil && len(other) > 0 {
+		err = k.ring.AddKey(other)
+	}
+	return err
+}
