@@ -75,10 +75,11 @@ var house = map[string]room{
 	"workload/workloadtest":   {may: []string{"workload", "workload/output"}, why: "the conformance suite knows no driver"},
 
 	"agent":                   {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},
-	"agent/leader":            {may: []string{"agent/api", "agent/freeze", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
+	"agent/leader":            {may: []string{"agent/api", "agent/freeze", "agent/keys", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
 	"agent/reflexer":          {may: []string{"agent/addresses", "agent/api", "agent/copies", "agent/freeze", "agent/mesh", "consensus/topology", "events", "gossip", "intent", "reflexes/", "workload/", "internal/"}, why: "a role: it imports neither leader nor server"},
-	"agent/server":            {may: []string{"agent/api", "agent/copies", "agent/data", "agent/freeze", "agent/mesh", "agent/names", "agent/packages", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload/", "internal/"}, why: "a role: it imports neither leader nor reflexer"},
+	"agent/server":            {may: []string{"agent/api", "agent/copies", "agent/data", "agent/freeze", "agent/keys", "agent/mesh", "agent/names", "agent/packages", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload/", "internal/"}, why: "a role: it imports neither leader nor reflexer"},
 	"agent/mesh":              {may: []string{"agent/api", "agent/reach", "consensus/", "gossip", "trust", "internal/"}, why: "the connections that all roles share; it imports no role"},
+	"agent/keys":              {may: []string{"agent/api", "agent/mesh", "consensus/", "events", "gossip", "trust", "internal/"}, why: "certificates and gossip keys; it imports no role"},
 	"agent/metrics":           {may: []string{"agent/api", "agent/names", "consensus/topology", "events", "gossip", "internal/clip"}, why: "turns plain values into metrics: it can change nothing and ask nobody"},
 	"agent/natsserver":        {may: []string{"agent/mesh", "events", "gossip", "trust", "internal/"}, why: "only events depend on the embedded NATS server"},
 	"agent/names":             {may: []string{"consensus/topology"}, pure: true, why: "the names table and what a host makes of it: stepped in virtual time"},

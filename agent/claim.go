@@ -42,7 +42,7 @@ func (a *Agent) found(name string, done chan error) (*trust.Identity, error) {
 	if err := checkClock(time.Now(), a.cfg.Built); err != nil {
 		return nil, err
 	}
-	id, founding, err := found(name, a.cfg.Name)
+	id, founding, err := found(name, a.cfg.Name, a.cfg.Seams.certificateLife())
 	if err != nil {
 		return nil, err
 	}

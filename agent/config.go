@@ -96,6 +96,10 @@ type Seams struct {
 	// stands still while a goroutine waits for the kernel.
 	NoWatch bool
 	Fstab   string // in place of /etc/fstab
+	// CertificateLife is the life of the certificates that this host signs for hosts; default 90 days.
+	CertificateLife time.Duration
+	// ClockError is added to the wall clock that this host reports and checks certificates by.
+	ClockError time.Duration
 }
 
 func (s *Seams) fstab() string { return cmp.Or(s.Fstab, "/etc/fstab") }

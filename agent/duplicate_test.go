@@ -61,7 +61,7 @@ func (h *host) changes(t *testing.T) {
 // The original may run the first release, which lacks the route. Its key is enough to identify
 // it.
 func TestCopyAsksAnOlderAgent(t *testing.T) {
-	id, _, err := found("m", "h1")
+	id, _, err := found("m", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestCopyRepeatsAJoinWithItsKey(t *testing.T) {
 // Of two commands that give a cloned machine an identity, only the first is carried out, even if
 // the agent is already stopping when the second runs.
 func TestCopyGetsOneIdentity(t *testing.T) {
-	id, _, err := found("m", "h1")
+	id, _, err := found("m", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -30,13 +31,13 @@ func newJoinKey(host string) (joinKey, error) {
 
 // found makes the trust of a new mesh and the identity of its first host. The
 // state that the first Raft server will hold comes back as commands.
-func found(name, host string) (*trust.Identity, []topology.Command, error) {
+func found(name, host string, life time.Duration) (*trust.Identity, []topology.Command, error) {
 	meshID := mesh.NewID()
 	authority, err := trust.NewAuthority(meshID, name)
 	if err != nil {
 		return nil, nil, err
 	}
-	gossipKey := make([]byte, 32)
+	gossipKey := make([]byte, topology.GossipKeyBytes)
 	rand.Read(gossipKey) //nolint:errcheck // never fails
 	key, err := newJoinKey(host)
 	if err != nil {
@@ -46,7 +47,7 @@ func found(name, host string) (*trust.Identity, []topology.Command, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	cert, err := authority.Sign(key.CSR, host, trust.RoleAgent)
+	cert, err := authority.SignHost(key.CSR, host, time.Now(), life)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,7 +76,7 @@ func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token 
 	if err != nil {
 		return nil, nil, err
 	}
-	req := trust.JoinRequest{TokenID: t.ID, Secret: t.Secret, Host: cfg.Name, HostID: hostID, CSR: key.CSR}
+	req := trust.JoinRequest{TokenID: t.ID, Secret: t.Secret, Host: cfg.Name, HostID: hostID, CSR: key.CSR, Renews: true}
 	var failures []error
 	for _, seed := range seeds {
 		resp, err := trust.JoinVia(ctx, cfg.network().Dial, withPort(seed, DefaultPorts().Mesh), t, req)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // TestLostIdentity: an agent that finds the data of a mesh and no identity removes
@@ -35,7 +36,7 @@ func TestLostIdentity(t *testing.T) {
 
 // TestCheckFounding: a key that a damaged file has changed must not be committed.
 func TestCheckFounding(t *testing.T) {
-	id, cmds, err := found("main", "h1")
+	id, cmds, err := found("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func TestCheckFounding(t *testing.T) {
 		"gossip key":    func([]byte) { cmds[0].Found.GossipKey[3] ^= 1 },
 		"authority key": func(key []byte) { key[len("-----BEGIN PRIVATE KEY-----\n")+60] ^= 1 },
 	} {
-		if id, cmds, err = found("main", "h1"); err != nil {
+		if id, cmds, err = found("main", "h1", trust.HostLife); err != nil {
 			t.Fatal(err)
 		}
 		cmds[0].Found.GossipKey = append([]byte{}, cmds[0].Found.GossipKey...)

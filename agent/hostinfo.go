@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -41,7 +40,7 @@ func (h *hostInfo) NoLeader() error {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
 			h.self.MeshName(), mesh.LeaderTimeout, diskRemedy(why, h.store.dir))
 	}
-	if err := h.self.Identity.CheckValidity(time.Now()); err != nil {
+	if err := h.self.Identity.CheckValidity(h.self.Identity.Now()); err != nil {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: %v", h.self.MeshName(), err)
 	}
 	return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s: too few voters are reachable from %s; nothing was changed, try again (ganglion peers, ganglion hosts)", h.self.MeshName(), mesh.LeaderTimeout, h.self.Name)

@@ -48,18 +48,19 @@ func (h *housekeeper) run(ctx context.Context) error {
 		if h.guard.twin.gone() {
 			h.notes.Set("identity", "")
 		}
-		h.notes.Set("certificate", certificateNote(h.self.Identity, time.Now()))
+		h.notes.Set("certificate", certificateNote(h.self.Identity, h.self.Identity.Now()))
 		h.purge(ctx)
 	}
 	return nil
 }
 
-// certificateNotice is how long before the end of a certificate the host has a note about it.
+// certificateNotice is how long before the end of the mesh's authority the host has a note about it.
 const certificateNotice = 90 * 24 * time.Hour
 
-// certificateNote is empty while the certificates of the host and of its mesh last long enough.
+// certificateNote is empty while the certificate of the mesh's authority lasts long enough. That of
+// the host is renewed.
 func certificateNote(id *trust.Identity, now time.Time) string {
-	ends, ok := errors.AsType[*trust.ExpiredError](id.CheckValidity(now.Add(certificateNotice)))
+	ends, ok := errors.AsType[*trust.ExpiredError](id.CheckAuthority(now.Add(certificateNotice)))
 	if !ok {
 		return ""
 	}

@@ -4,17 +4,20 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 func TestCertificateNote(t *testing.T) {
-	id, _, err := found("test", "h1")
+	id, _, err := found("test", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if note := certificateNote(id, id.Expires().Add(-certificateNotice-time.Hour)); note != "" {
+	ends := time.Now().Add(trust.LongLife)
+	if note := certificateNote(id, ends.Add(-certificateNotice-time.Hour)); note != "" {
 		t.Errorf("too early: %s", note)
 	}
-	note := certificateNote(id, id.Expires().Add(-certificateNotice+time.Hour))
+	note := certificateNote(id, ends.Add(-certificateNotice+time.Hour))
 	if !strings.HasPrefix(note, "the certificate of mesh test ends on 20") || !strings.Contains(note, ": create a new mesh") {
 		t.Errorf("got %q", note)
 	}

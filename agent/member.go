@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
@@ -59,6 +60,8 @@ type member struct {
 	mux       *trust.Mux
 	links     *mesh.Links
 	pool      *gossip.Pool
+	ring      *gossip.Keyring
+	keys      *keys.Keeper // set by run
 	tags      *mesh.Tags
 	raftPort  *mesh.RaftPort
 	raft      *mesh.RaftSlot
@@ -155,9 +158,10 @@ func (m *member) run(ctx context.Context) error {
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
 	}
+	m.keys = newKeyKeeper(m, watch.accept)
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
-		reportNow: m.reportNow, log: m.log,
+		reportNow: m.reportNow, keys: m.keys, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, stored: m.stored,
@@ -185,11 +189,13 @@ func (m *member) run(ctx context.Context) error {
 		{"reads of assignments", m.waits.Run},
 		{"overload", load.run},
 		{"joins", joins.run},
+		{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
 		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.ServeMesh(ctx, m.mux.Listener(trust.ALPNNATS)) }},
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
 		{"decommission", m.decommission.run},
+		{"keys", m.keys.Run},
 		{"package cache", m.cache.run},
 		{"reports", reports.run},
 		{"port probes", m.prober.Run},
@@ -259,6 +265,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.services.Wake()
 	m.reflexes.Assigned(now)
 	m.decommission.wake()
+	m.keys.Wake()
 	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}

@@ -32,8 +32,8 @@ func (m *member) openPorts(opened *closers) error {
 		m.ports.Mesh = tcpAddr.Port
 	}
 	m.mux, err = trust.NewMux(trust.MuxConfig{
-		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNJoin), Logger: m.log,
-		Slowdown: m.load.Slowdown,
+		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaftProved, trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNKeys, trust.ALPNJoin),
+		Logger: m.log, Slowdown: m.load.Slowdown,
 	})
 	if err != nil {
 		return err
@@ -55,9 +55,13 @@ func (m *member) openPorts(opened *closers) error {
 	if err := durable.ReadOrSetAside(m.store.path(filePeers), fileFormat, &seeds, m.log, "the mesh is found through the hosts met since, and through seeds"); err != nil {
 		return err
 	}
+	held := m.self.Identity.GossipKeys()
+	if m.ring, err = gossip.NewKeyring(held.Primary, held.Other); err != nil {
+		return fmt.Errorf("open gossip port: %w", err)
+	}
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
-		Key: m.self.Identity.Credentials().GossipKey, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
+		Keyring: m.ring, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
 		Transport: m.cfg.Seams.Gossip, Slowdown: m.load.Slowdown, Logger: m.log,
 	})
 	if err != nil {

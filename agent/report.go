@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -34,6 +35,7 @@ type reporter struct {
 	leader    *leader.Leader
 	copies    *copies.Manager
 	freeze    *freeze.Keeper
+	keys      *keys.Keeper
 	notes     *mesh.Notes
 	prober    *mesh.PortProber
 	reportNow chan struct{} // cap 1: a report would say something new
@@ -129,6 +131,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	r.seq++
 	rep, made := r.survey.report(), time.Now()
 	rep.Seq, rep.EveryMS = r.seq, r.mesh.Pace.Stretch(mesh.ReportEvery).Milliseconds()
+	rep.Keys = r.keys.Report()
 	if rep.Freeze = r.freeze.Digest(); r.owes {
 		rep.Freezes = r.freeze.Records()
 	}
@@ -157,6 +160,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	if !ack.Relayed {
 		r.checkClock(ack.Clock)
 	}
+	r.keys.Acknowledged(ack)
 	if ack.TryAgain {
 		r.prober.Recheck()
 	}

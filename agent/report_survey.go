@@ -69,7 +69,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Data = r.data.Checkpoints()
 	rep.Reach = new(r.prober.Result())
 	rep.Kernel, _ = r.self.Clock()
-	rep.Clock = time.Now().UnixMilli()
+	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
 	rep.Stages, rep.Notes = r.reflexes.Stages(), r.notes.List()
 	rep.Copies = make([]api.CopyReport, 0, len(all))

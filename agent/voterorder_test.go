@@ -6,12 +6,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // TestOnlyVotersOrderTheEndOfAServer: without a leader, a host accepts only an order with the
 // seal of the mesh.
 func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
-	id, cmds, err := found("main", "h1")
+	id, cmds, err := found("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +20,7 @@ func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	_, foreign, err := found("main", "h1")
+	_, foreign, err := found("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)
 	}

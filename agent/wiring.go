@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"crypto/tls"
 	"path/filepath"
 	"slices"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
-	"github.com/ganglion-mesh/ganglion/trust"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -30,7 +28,7 @@ func (m *member) membership() mesh.Membership {
 
 // connect builds the parts that talk to other hosts through the open ports.
 func (m *member) connect() {
-	m.raftPort = mesh.NewRaftPort(m.mux.Listener(trust.ALPNRaft), m.links, func(cs tls.ConnectionState) error { return m.roster.AdmitRaft(cs) })
+	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark),
 		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Slowdown, Logger: m.log,
@@ -42,7 +40,7 @@ func (m *member) connect() {
 	m.router = mesh.NewRouter(m.membership())
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
-	m.links.Refuse = m.roster.RevokedPeer
+	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
 	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, m.log)
 	m.cache = &packageCache{
 		self: m.self, pool: m.pool, links: m.links, raft: m.raft,
@@ -129,7 +127,7 @@ func (m *member) openAPI() {
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
-		NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
+		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 	})
 }
 

@@ -43,7 +43,7 @@ type report struct {
 // tcpStreams is the plainest StreamLayer.
 type tcpStreams struct{ net.Listener }
 
-func (tcpStreams) Dial(addr string, timeout time.Duration) (net.Conn, error) {
+func (tcpStreams) Dial(_, addr string, timeout time.Duration) (net.Conn, error) {
 	return net.DialTimeout("tcp", addr, timeout)
 }
 

@@ -32,7 +32,8 @@ const (
 // node closes it.
 type StreamLayer interface {
 	net.Listener
-	Dial(addr string, timeout time.Duration) (net.Conn, error)
+	// Dial connects to the server with an id at addr.
+	Dial(serverID, addr string, timeout time.Duration) (net.Conn, error)
 }
 
 // Store holds the log and Raft's few durable values. It is a seam for tests;
@@ -51,6 +52,9 @@ type Config struct {
 	Transport raft.Transport // in place of Streams, in tests
 	Store     Store          // in place of a file, in tests
 	Logger    *slog.Logger   // discards if nil
+
+	// HostID becomes part of the id of a new server, see HostOf. May be empty.
+	HostID string
 
 	// Watermark is a file outside of Dir that records how far the log has reached. A log that
 	// ends earlier counts as lost. Empty: an older copy of the log is not detected.

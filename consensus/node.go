@@ -48,7 +48,8 @@ type Node struct {
 	changes  *edge
 	calls    *calls
 
-	watermark watermark // as on disk; belongs to keepWatermark once the node runs
+	founded   *topology.State // see Founded
+	watermark watermark       // as on disk; belongs to keepWatermark once the node runs
 
 	raft  atomic.Pointer[raft.Raft] // set while it runs
 	link  atomic.Pointer[link]      // as raft

@@ -58,7 +58,7 @@ func (n *Node) openServer() error {
 			return err
 		}
 	}
-	id, err := identify(store, snaps, raftDir)
+	id, err := identify(store, snaps, raftDir, n.cfg.HostID)
 	if err == nil {
 		err = checkLog(store, snaps)
 	}
@@ -71,7 +71,7 @@ func (n *Node) openServer() error {
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
-	n.id, n.snaps = id, snaps
+	n.id, n.snaps, n.founded = id, snaps, readFounding(store)
 	closed := make(chan struct{})
 	n.store = &guardedStore{Store: store, failed: n.fatal.set, closed: closed, release: sync.OnceFunc(func() { close(closed) })}
 	return nil
@@ -79,7 +79,7 @@ func (n *Node) openServer() error {
 
 // identify returns the id of the server whose log store is, and gives a new log a new id.
 // The log itself holds the id, so that one cannot be there without the other.
-func identify(store Store, snaps *snapshotStore, raftDir string) (string, error) {
+func identify(store Store, snaps *snapshotStore, raftDir, hostID string) (string, error) {
 	filed, exists, err := readServerID(raftDir)
 	if err != nil {
 		return "", err
@@ -90,7 +90,7 @@ func identify(store Store, snaps *snapshotStore, raftDir string) (string, error)
 	}
 	id := string(noted)
 	if id == "" {
-		if id, err = adopt(store, snaps, filed, exists); err != nil {
+		if id, err = adopt(store, snaps, filed, exists, hostID); err != nil {
 			return "", err
 		}
 		if err := store.Set(keyServerID, []byte(id)); err != nil {
@@ -105,7 +105,7 @@ func identify(store Store, snaps *snapshotStore, raftDir string) (string, error)
 
 // adopt returns the id for a log that holds none: a new one, or that of the file where an
 // earlier release wrote the log.
-func adopt(store Store, snaps *snapshotStore, filed string, exists bool) (string, error) {
+func adopt(store Store, snaps *snapshotStore, filed string, exists bool, hostID string) (string, error) {
 	used, err := raft.HasExistingState(store, store, snaps)
 	if err != nil {
 		return "", fmt.Errorf("read log: %w", err)
@@ -127,7 +127,7 @@ func adopt(store Store, snaps *snapshotStore, filed string, exists bool) (string
 	case exists || used:
 		return "", fmt.Errorf("log %w: it is empty beside other files of a server", errDamaged)
 	}
-	return newServerID(), nil
+	return serverIDOn(hostID), nil
 }
 
 // checkLog checks the data that raft reads at its start, because raft panics on damage.

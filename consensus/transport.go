@@ -302,7 +302,7 @@ func (s *streams) Dial(target raft.ServerAddress, timeout time.Duration) (net.Co
 	if !ok {
 		return nil, fmt.Errorf("dial server: %q names no server", target)
 	}
-	conn, err := s.StreamLayer.Dial(addr, timeout)
+	conn, err := s.StreamLayer.Dial(id, addr, timeout)
 	if err == nil {
 		conn, err = s.keep(conn)
 	}

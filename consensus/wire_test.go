@@ -54,7 +54,7 @@ func (p *wirePort) Accept() (net.Conn, error) {
 func (p *wirePort) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
 func (p *wirePort) Addr() net.Addr { return &net.UnixAddr{Name: p.addr} }
 
-func (p *wirePort) Dial(addr string, timeout time.Duration) (net.Conn, error) {
+func (p *wirePort) Dial(_, addr string, timeout time.Duration) (net.Conn, error) {
 	p.of.mu.Lock()
 	to := p.of.ports[addr]
 	p.of.mu.Unlock()

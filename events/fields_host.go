@@ -69,3 +69,9 @@ type HostDiskBlocked struct {
 type HostDiskRecovered struct {
 	AfterMS int64 `json:"after_ms"` // how long the disk was blocked
 }
+
+// HostCertificateRenewed: the host has a new certificate.
+type HostCertificateRenewed struct {
+	Ends    string `json:"ends"`              // when the new certificate ends, in RFC 3339
+	Expired bool   `json:"expired,omitempty"` // the old certificate had ended
+}

@@ -142,9 +142,9 @@ type IntentRemoved struct {
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, signatures (whether packages must be signed), or keys (whose signatures count)
+	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, gossip_key, signatures (whether packages must be signed), or keys (whose signatures count)
 	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted
-	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted
+	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted; for gossip_key, the phase that begins and the number of its key
 	By      string `json:"by,omitempty"`   // who changed it
 }
 

@@ -18,6 +18,8 @@ func (HostPaused) EventType() string        { return "host.paused" }
 func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }
 
+func (HostCertificateRenewed) EventType() string { return "host.certificate_renewed" }
+
 func (AppPlaced) EventType() string       { return "app.placed" }
 func (AppUnplaced) EventType() string     { return "app.unplaced" }
 func (AppStarted) EventType() string      { return "app.started" }

@@ -351,6 +351,8 @@ type Report struct {
 
 	EveryMS int64  `json:"every_ms,omitempty"` // the host needs this long between reports; 0: two seconds, whatever the leader asks
 	Vitals  Vitals `json:"vitals,omitzero"`    // in a large mesh, where gossip carries them seldom
+
+	Keys *KeysReport `json:"keys,omitempty"` // null: the agent neither renews its certificate nor changes its gossip key
 }
 
 // Stored is the size of one app's data on the host of a Report.
@@ -477,6 +479,8 @@ type ReportAck struct {
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
+
+	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
 }
 
 // Duplicate is the body and the answer of POST /v1/duplicate, by which a host looks for

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus"
@@ -205,6 +206,9 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		index := state.Revision()
 		wake, rest := l.step(ctx, node, state)
 		l.voters.tend(ctx, node, term)
+		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
+			l.log.Warn("advance the rotation of the gossip key", "error", err)
+		}
 		due := time.After(wake)
 		pause.For(ctx, rest)
 		select {

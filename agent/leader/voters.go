@@ -69,7 +69,7 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	candidates := k.candidates(state, now)
+	candidates := k.candidates(state, node.Status().Peers, now)
 	plan, err := node.Tend(tctx, candidates)
 	if err != nil {
 		k.log.Warn("tend voters", "error", err)
@@ -99,7 +99,7 @@ func hostsOf(servers []string, candidates []consensus.Candidate) string {
 }
 
 // candidates lists every host of the roster that may carry a voter.
-func (k *voterKeeper) candidates(state *topology.State, now time.Time) []consensus.Candidate {
+func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
 	all := k.pool.Members()
 	members := mesh.ByName(all)
 	k.unfit = lasting(k.unfit, k.ports.unfit(all, now), now)
@@ -111,8 +111,12 @@ func (k *voterKeeper) candidates(state *topology.State, now time.Time) []consens
 			continue
 		}
 		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // no tag: the first level
+		id := mesh.ServerOf(m, h.ID)
+		if state.Level() >= topology.AccessLevel && unprovable(id, servers) {
+			level = 0 // the host is asked to end that server, and may start another
+		}
 		out = append(out, consensus.Candidate{
-			ID:    m.Tags[mesh.TagRaftID],
+			ID:    id,
 			Addr:  m.Tags[mesh.TagMesh],
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
@@ -122,6 +126,12 @@ func (k *voterKeeper) candidates(state *topology.State, now time.Time) []consens
 	}
 	k.asks.forget(func(host string) bool { return members[host].Name != "" })
 	return out
+}
+
+// unprovable reports whether a server is outside the configuration and has an id that names no
+// host. Its log is empty or old, so it might not be able to prove that it is the server.
+func unprovable(id string, servers []consensus.Peer) bool {
+	return id != "" && consensus.HostOf(id) == "" && !slices.ContainsFunc(servers, func(p consensus.Peer) bool { return p.ID == id })
 }
 
 // lasting notes since when each host has been in a set.

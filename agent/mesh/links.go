@@ -55,16 +55,16 @@ func (l *Links) transport() *http.Transport {
 	return t
 }
 
-// Dial opens a connection to the mesh port at addr that speaks proto, checked
+// Dial opens a connection to the mesh port at addr that speaks one of protos, checked
 // to be a member of this mesh.
-func (l *Links) Dial(ctx context.Context, addr, proto string) (net.Conn, error) {
+func (l *Links) Dial(ctx context.Context, addr string, protos ...string) (net.Conn, error) {
 	conn, err := l.silent.dial(ctx, l.net, addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second*time.Duration(l.Slowdown()))
 	defer cancel()
-	tc := tls.Client(conn, l.id.ClientTLS(proto))
+	tc := tls.Client(conn, l.id.ClientTLS(protos...))
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}

@@ -3,29 +3,47 @@ package mesh
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// RaftPort is the Raft side of the mesh port. A host's Raft server may end and
-// another begin while the port stays open, so each server gets a stream layer of
-// its own, which it may close.
+const (
+	// helloTime bounds the messages that open a Raft connection.
+	helloTime = 5 * time.Second
+	// recheckEvery is how often the peers of open Raft connections are checked again.
+	recheckEvery = 2 * time.Second
+)
+
+// RaftPort is the Raft side of the mesh port. It admits only Raft servers, in both directions. A
+// host's Raft server may end and another begin while the port stays open, so each server gets a
+// stream layer of its own, which it may close.
 type RaftPort struct {
-	port  net.Listener // yields connections that are checked to be of this mesh
-	links *Links
-	admit func(tls.ConnectionState) error // refuses hosts that were removed
-	cur   atomic.Pointer[streamLayer]
+	// Roster decides which peers are admitted. It must be set before Run.
+	Roster *Roster
+
+	mux    *trust.Mux
+	links  *Links
+	cur    atomic.Pointer[streamLayer]
+	opened chan struct{} // cap 1: open has a connection
+
+	mu   sync.Mutex
+	open map[*raftConn]bool
 }
 
-// NewRaftPort returns a RaftPort that accepts from l the connections that admit allows.
-func NewRaftPort(l net.Listener, links *Links, admit func(tls.ConnectionState) error) *RaftPort {
-	return &RaftPort{port: l, links: links, admit: admit}
+// NewRaftPort returns a RaftPort that accepts the Raft protocols of mux.
+func NewRaftPort(mux *trust.Mux, links *Links) *RaftPort {
+	return &RaftPort{mux: mux, links: links, opened: make(chan struct{}, 1), open: map[*raftConn]bool{}}
 }
 
 // Next returns the stream layer of a new Raft server.
@@ -38,21 +56,117 @@ func (d *RaftPort) Next() consensus.StreamLayer {
 // Run hands connections to the present Raft server until ctx ends. With none,
 // they are closed: the caller tries again.
 func (d *RaftPort) Run(ctx context.Context) error {
-	stop := context.AfterFunc(ctx, func() { d.port.Close() })
-	defer stop()
+	ctx, cancel := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	var errs [2]error
+	for i, proto := range []string{trust.ALPNRaftProved, trust.ALPNRaft} {
+		work.Go(func() {
+			defer cancel()
+			errs[i] = Serve(ctx, d.mux.Listener(proto), func(conn *tls.Conn) { d.admit(ctx, conn) })
+		})
+	}
+	d.recheck(ctx)
+	cancel()
+	work.Wait()
+	return errors.Join(errs[:]...)
+}
+
+// Serve calls handle for each connection of a listener of trust.Mux, in a goroutine of its own,
+// until ctx ends. It closes the connections that are still being handled then, and waits for handle.
+func Serve(ctx context.Context, l net.Listener, handle func(*tls.Conn)) error {
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
+	defer context.AfterFunc(ctx, func() { l.Close() })()
 	for {
-		conn, err := d.port.Accept()
+		conn, err := l.Accept()
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return fmt.Errorf("accept raft connection: %w", err)
+			return fmt.Errorf("accept on the mesh port: %w", err)
 		}
-		l := d.cur.Load()
-		if l == nil || d.admit(conn.(*tls.Conn).ConnectionState()) != nil || !l.offer(ctx, conn) {
-			conn.Close()
+		handlers.Go(func() {
+			defer context.AfterFunc(ctx, func() { conn.Close() })()
+			handle(conn.(*tls.Conn))
+		})
+	}
+}
+
+// admit hands an accepted connection to the Raft server, or closes it.
+func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
+	l := d.cur.Load()
+	if l == nil {
+		conn.Close()
+		return
+	}
+	kept, err := d.identify(conn, d.Roster.admitRaft)
+	if err != nil {
+		d.Roster.log.Debug("raft connection refused", "from", conn.RemoteAddr(), "why", err)
+	} else if !l.offer(ctx, kept) {
+		kept.Close()
+	}
+}
+
+// identify runs the opening of a connection, and registers the connection or closes it.
+func (d *RaftPort) identify(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
+	c := &raftConn{Conn: conn, port: d}
+	err := conn.SetDeadline(time.Now().Add(helloTime * time.Duration(d.links.Slowdown())))
+	if err == nil {
+		c.peer, err = opening(conn)
+	}
+	if err == nil {
+		err = conn.SetDeadline(time.Time{})
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.open[c] = true
+	notify.Send(d.opened)
+	return c, nil
+}
+
+// recheck closes the connections of peers that are no Raft servers any more, until ctx ends. A peer
+// must fail twice in a row, so that the leader can still send a server the entry that removes it.
+func (d *RaftPort) recheck(ctx context.Context) {
+	for pause.For(ctx, pause.Tick(recheckEvery)) {
+		d.mu.Lock()
+		open := slices.Collect(maps.Keys(d.open))
+		d.mu.Unlock()
+		if len(open) == 0 {
+			select {
+			case <-ctx.Done():
+			case <-d.opened:
+			}
+			continue
+		}
+		view := d.Roster.raftView()
+		for _, c := range open {
+			refused := view.check(c.peer) != nil || d.Roster.Revoked(c.peer.hostID)
+			if refused && c.refused {
+				c.Close()
+			}
+			c.refused = refused
 		}
 	}
+}
+
+// raftConn is an open Raft connection.
+type raftConn struct {
+	net.Conn
+	port    *RaftPort
+	peer    raftPeer
+	refused bool // at the last check; belongs to recheck
+}
+
+// Close implements net.Conn.
+func (c *raftConn) Close() error {
+	c.port.mu.Lock()
+	delete(c.port.open, c)
+	c.port.mu.Unlock()
+	return c.Conn.Close()
 }
 
 // streamLayer implements consensus.StreamLayer.
@@ -91,10 +205,10 @@ func (l *streamLayer) Close() error {
 }
 
 // Addr implements net.Listener.
-func (l *streamLayer) Addr() net.Addr { return l.owner.port.Addr() }
+func (l *streamLayer) Addr() net.Addr { return l.owner.mux.Addr() }
 
-// Dial opens a Raft connection to the server at addr.
-func (l *streamLayer) Dial(addr string, timeout time.Duration) (net.Conn, error) {
+// Dial opens a Raft connection to a server at addr.
+func (l *streamLayer) Dial(server, addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	go func() { // its server ends without waiting for an answer
@@ -104,5 +218,10 @@ func (l *streamLayer) Dial(addr string, timeout time.Duration) (net.Conn, error)
 		case <-ctx.Done():
 		}
 	}()
-	return l.owner.links.Dial(ctx, addr, trust.ALPNRaft)
+	conn, err := l.owner.links.Dial(ctx, addr, trust.ALPNRaftProved, trust.ALPNRaft)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	return l.owner.identify(conn.(*tls.Conn), func(c *tls.Conn) (raftPeer, error) { return l.owner.Roster.greetRaft(c, server) })
 }

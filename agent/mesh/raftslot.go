@@ -22,6 +22,7 @@ type RaftSlot struct {
 	dir       string
 	mark      string // see consensus.Config.Watermark
 	host      string
+	hostID    string
 	addr      func() string                // the current advertised address
 	streams   func() consensus.StreamLayer // a fresh one for each server
 	resolve   func(serverID string) (addr string, ok bool)
@@ -66,7 +67,7 @@ type RaftConfig struct {
 // NewRaftSlot returns an empty RaftSlot.
 func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 	s := &RaftSlot{
-		dir: cfg.Dir, mark: cfg.Watermark, host: cfg.Self.Name, addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
+		dir: cfg.Dir, mark: cfg.Watermark, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
 		committed: cfg.Committed, slowdown: cfg.Slowdown,
 		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
 		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
@@ -115,7 +116,7 @@ func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, 
 		return nil, fmt.Errorf("open raft: %w", consensus.ErrStopped)
 	}
 	n, err := consensus.New(consensus.Config{
-		Dir: s.dir, Watermark: s.mark, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
+		Dir: s.dir, Watermark: s.mark, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
 		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
 	})
 	if err != nil {
@@ -276,12 +277,22 @@ func InQuorum(st consensus.Status) bool {
 	return false
 }
 
+// ServerOf returns the id of the Raft server that a member gossips. It is empty if the id belongs
+// to another host than that with hostID.
+func ServerOf(m gossip.Member, hostID string) string {
+	id := m.Tags[TagRaftID]
+	if host := consensus.HostOf(id); host != "" && host != hostID {
+		return ""
+	}
+	return id
+}
+
 // serverAddr returns the gossiped address of a Raft server. Voters that all return at new
 // addresses need it: the Raft configuration names the old ones, and only a leader can change
 // that. An id that two hosts claim has no address.
 func serverAddr(pool *gossip.Pool, id string) (addr string, ok bool) {
 	for _, h := range pool.Tagged(TagRaftID) {
-		if h.Tags[TagRaftID] != id {
+		if ServerOf(h, h.Tags[TagHostID]) != id {
 			continue
 		}
 		if ok {

@@ -28,7 +28,7 @@ func (s deafStreams) Close() error { close(s.closed); return nil }
 
 func (s deafStreams) Addr() net.Addr { return &net.TCPAddr{} }
 
-func (s deafStreams) Dial(string, time.Duration) (net.Conn, error) {
+func (s deafStreams) Dial(string, string, time.Duration) (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 

@@ -58,16 +58,6 @@ func (r *Roster) RevokedPeer(cs tls.ConnectionState) error {
 	return nil
 }
 
-// AdmitRaft refuses the Raft connections of removed hosts.
-func (r *Roster) AdmitRaft(cs tls.ConnectionState) error {
-	why := r.Stranger(cs)
-	if why == "" {
-		return nil
-	}
-	r.log.Debug("raft connection refused", "why", why)
-	return errors.New(why)
-}
-
 // NotEnrolled returns why a host, with that id if it is known, is not on the roster. Only a
 // Raft server in contact with the leader knows the roster well enough: one that catches up must
 // not refuse those it catches up from.

@@ -3,6 +3,7 @@ package server
 import (
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
@@ -22,6 +23,8 @@ type meshAPI struct {
 	freeze *freeze.Keeper
 	view   *leaderView
 	log    *slog.Logger
+
+	certLife time.Duration // see Config.CertificateLife
 }
 
 // getMesh returns the identity, settings and voters of the mesh.

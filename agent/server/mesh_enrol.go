@@ -45,7 +45,7 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	tr := state.Trust()
-	cert, err := (trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}).Sign(req.CSR, req.Host, stored.Role)
+	cert, err := s.signHost(state, req)
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}

@@ -29,7 +29,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 	settings := &meshAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
-		view: view, log: cfg.Logger,
+		view: view, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
 	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
 	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))
@@ -48,6 +48,10 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, to.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, to.atLeader(hosts.postRemove))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, to.here(hosts.postRetire))
+
+	rotation := &keysAPI{pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, reports: cfg.Reports}
+	s.mux.HandleFunc("GET /v1/keys", readMesh, to.atLeader(rotation.getKeyStatus))
+	s.mux.HandleFunc("POST /v1/keys/rotate", asAdmin, to.atLeader(rotation.postRotate))
 
 	freezes := &freezeAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, freeze: cfg.Freeze, log: cfg.Logger}
 	s.mux.HandleFunc("POST /v1/thaw", writeMesh, to.atLeader(freezes.postThaw))

@@ -54,6 +54,8 @@ type Config struct {
 	Emit     func(events.Draft)
 	Logger   *slog.Logger
 
+	CertificateLife time.Duration // of a host that renews its certificate
+
 	NeverVoter bool // refuse to start a Raft server
 	// Serve, if set, overrides the assignments that this voter serves. It is for tests.
 	Serve func(host string) (topology.HostAssignments, bool)

@@ -50,7 +50,7 @@ func levelOf(kind string) Level {
 	case "host.suspect", "host.paused", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout",
 		"rollout.rolledback", "reflex.suppressed", "reflex.reverted", "freeze.frozen", "mesh.missed":
 		return Warning
-	case "host.joined", "host.recovered", "host.vitals", "host.disk_recovered", "app.placed", "app.started",
+	case "host.joined", "host.recovered", "host.vitals", "host.disk_recovered", "host.certificate_renewed", "app.placed", "app.started",
 		"app.ready", "rollout.started", "rollout.progressed", "rollout.done", "reflex.cleared", "reflex.staged",
 		"intent.applied", "freeze.thawed":
 		return Well

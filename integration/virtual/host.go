@@ -30,7 +30,8 @@ const (
 type Host struct {
 	Name        string
 	Addr        string
-	*api.Client // of its agent; replaced at each start
+	ClockError  time.Duration // of its wall clock, from the next start on
+	*api.Client               // of its agent; replaced at each start
 
 	mesh   *Mesh
 	called string // name in the configuration of its agent, if it is another
@@ -215,6 +216,8 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Serve:     h.mesh.freshness.serve,
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
 			BootClock: h.bootClock(),
+
+			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
 		},
 	}
 }

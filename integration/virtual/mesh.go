@@ -50,6 +50,8 @@ type Config struct {
 	Settle time.Duration
 	Lease  topology.Timers // of singletons; default topology.DefaultTimers
 	Surge  int             // copies that an app may have beside its count at any time (S5)
+
+	CertificateLife time.Duration // of hosts; default 90 days
 }
 
 func (c *Config) validate() error {

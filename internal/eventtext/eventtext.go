@@ -63,6 +63,8 @@ var phrases = map[string]string{
 	"freeze.thawed":       "Host ${it} is thawed",
 	"mesh.changed":        "The setting ${setting} was changed",
 	"mesh.missed":         "The events of ${decisions} decisions are lost",
+
+	"host.certificate_renewed": "Host ${it} renewed its certificate, which now ends at ${ends}",
 }
 
 // Max bounds the bytes of a sentence before its ellipsis. A reason may hold output of a copy.

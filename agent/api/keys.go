@@ -1,0 +1,30 @@
+package api
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// KeyStatus is the answer of GET /v1/keys and POST /v1/keys/rotate. It holds no key.
+type KeyStatus struct {
+	Generation uint64               `json:"generation"` // number of the newest gossip key; the first is 1
+	Phase      topology.GossipPhase `json:"phase"`
+	Waiting    string               `json:"waiting,omitempty"` // why the phase is not complete
+	Hosts      []HostKeys           `json:"hosts"`             // by name
+}
+
+// HostKeys describes the gossip keys and the certificate of one host.
+type HostKeys struct {
+	Host            string    `json:"host"`
+	Current         bool      `json:"current"`                   // it has confirmed the present phase
+	Away            bool      `json:"away,omitempty"`            // a rotation does not wait for it
+	EarlierRelease  bool      `json:"earlier_release,omitempty"` // it neither changes its gossip key nor renews its certificate
+	CertificateEnds time.Time `json:"certificate_ends,omitzero"` // unknown until the host reports it to the present leader
+}
+
+// KeysReport is the part of a Report about the host's keys.
+type KeysReport struct {
+	GossipStep      uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
+	CertificateEnds int64  `json:"certificate_ends"`      // in Unix seconds
+}

@@ -1,0 +1,30 @@
+package agent
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/keys"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// newKeyKeeper builds the part that renews the certificate of a member and follows the gossip keys.
+func newKeyKeeper(m *member, farewell func(topology.HostAssignments) error) *keys.Keeper {
+	seeds := make([]string, len(m.cfg.Seeds))
+	for i, seed := range m.cfg.Seeds {
+		seeds[i] = withPort(seed, DefaultPorts().Mesh)
+	}
+	return keys.New(keys.Config{
+		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring,
+		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLife(), Now: m.cfg.Seams.now(),
+		Leading: m.leader.Leading, Farewell: farewell, Changed: func() { notify.Send(m.reportNow) },
+		Emit: m.events.emit, Logger: m.log,
+	})
+}
+
+func (s *Seams) certificateLife() time.Duration { return cmp.Or(s.CertificateLife, trust.HostLife) }
+
+// now returns the time on this host's wall clock.
+func (s *Seams) now() time.Time { return time.Now().Add(s.ClockError) }

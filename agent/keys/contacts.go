@@ -1,0 +1,122 @@
+package keys
+
+import (
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+)
+
+const (
+	contactsFile   = "contacts.json"
+	contactsFormat = 1
+
+	maxVoters   = 8  // addresses of voters in an answer
+	maxContacts = 24 // addresses that are stored
+	maxAsked    = 12 // hosts that are asked in one round
+)
+
+// contacts remembers mesh ports of other hosts, because a host that has missed a rotation learns
+// none from gossip.
+type contacts struct {
+	mesh  mesh.Membership
+	dir   string
+	seeds []string
+	log   *slog.Logger
+
+	stored []string
+}
+
+func (c *contacts) load() {
+	err := durable.ReadOrSetAside(filepath.Join(c.dir, contactsFile), contactsFormat, &c.stored, c.log, "it is written anew once other hosts are met")
+	if err != nil {
+		c.log.Warn("read the addresses of other hosts", "error", err)
+	}
+}
+
+// save stores the addresses of the voters and of some other hosts, if they have changed. Its cost
+// does not grow with the mesh.
+func (c *contacts) save() {
+	addrs, members := voterAddrs(c.mesh), c.mesh.Pool.Members()
+	for _, m := range members[:min(len(members), maxContacts-len(addrs))] {
+		if addr := m.Tags[mesh.TagMesh]; m.Status != gossip.StatusLeft && m.Name != c.mesh.Self.Name && !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	if slices.Sort(addrs); len(addrs) == 0 || slices.Equal(addrs, c.stored) {
+		return
+	}
+	b, err := durable.Marshal(contactsFormat, addrs)
+	if err == nil {
+		err = durable.Replace(filepath.Join(c.dir, contactsFile), b, 0o600)
+	}
+	if err != nil { // a full disk has a note of its own
+		c.log.Debug("store the addresses of other hosts", "error", err)
+		return
+	}
+	c.stored = addrs
+}
+
+// voterAddrs returns the mesh addresses of the other Raft servers that gossip calls alive.
+func voterAddrs(m mesh.Membership) (addrs []string) {
+	for _, h := range m.Pool.Tagged(mesh.TagRaftID) {
+		if h.Name != m.Self.Name && len(addrs) < maxVoters {
+			addrs = append(addrs, h.Tags[mesh.TagMesh])
+		}
+	}
+	return addrs
+}
+
+// queue returns the addresses for one round: living voters, then all others that this host has heard
+// of. Each group is in random order, so that the hosts of a mesh spread over the voters.
+func (c *contacts) queue() *queue {
+	others := slices.Concat(c.stored, c.seeds)
+	if node := c.mesh.Raft.Node(); node != nil {
+		for _, p := range node.Status().Peers {
+			others = append(others, p.Addr)
+		}
+	}
+	for _, peer := range c.mesh.Pool.Unmet() { // mostly, all hosts have the same mesh port
+		if host, _, err := net.SplitHostPort(peer); err == nil {
+			others = append(others, net.JoinHostPort(host, strconv.Itoa(c.mesh.Self.Port)))
+		}
+	}
+	q := &queue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}}
+	q.prefer(voterAddrs(c.mesh))
+	return q
+}
+
+// queue yields at most maxAsked addresses, each once.
+type queue struct {
+	addrs []string
+	seen  map[string]bool
+	asked int
+}
+
+func (q *queue) next() (string, bool) {
+	for len(q.addrs) > 0 && q.asked < maxAsked {
+		addr := q.addrs[0]
+		if q.addrs = q.addrs[1:]; !q.seen[addr] {
+			q.seen[addr], q.asked = true, q.asked+1
+			return addr, true
+		}
+	}
+	return "", false
+}
+
+// prefer puts the addresses of voters first.
+func (q *queue) prefer(voters []string) {
+	q.addrs = slices.Concat(shuffled(voters[:min(len(voters), maxVoters)]), q.addrs)
+}
+
+func shuffled(addrs []string) []string {
+	addrs = slices.Clone(addrs)
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	return addrs
+}

@@ -1,0 +1,111 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// Reports holds the last report of each host at the leader.
+type Reports interface {
+	// Last returns the last report of a host, and its mesh.Silence since.
+	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
+}
+
+// Status returns the keys of each host as the leader sees them, and what a rotation waits for.
+func Status(state *topology.State, members []gossip.Member, reports Reports, now time.Time) api.KeyStatus {
+	rotation, gossiped := state.Trust().Rotation, mesh.ByName(members)
+	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
+	for _, h := range state.Hosts() {
+		m := gossiped[h.Name]
+		r, silence, reported := reports.Last(h.Name, now)
+		reported = reported && r.HostID == h.ID
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
+		one := api.HostKeys{
+			Host:           h.Name,
+			Away:           m.Status != gossip.StatusAlive && (!reported || silence >= mesh.MissedReport),
+			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < topology.AccessLevel,
+			Current:        rotation.Step == 0,
+		}
+		if reported && r.Keys != nil {
+			one.Current, one.CertificateEnds = r.Keys.GossipStep == rotation.Step, time.Unix(r.Keys.CertificateEnds, 0).UTC()
+		}
+		st.Hosts = append(st.Hosts, one)
+	}
+	st.Waiting = waitsFor(st)
+	return st
+}
+
+// waitsFor returns why the present phase is not complete, empty if it is. A phase waits for every host
+// that is not away. It also waits for half of all hosts, because a leader that has just started, or
+// is cut off with the voters, takes the others for away.
+func waitsFor(st api.KeyStatus) string {
+	var lacking []string
+	current := 0
+	for _, h := range st.Hosts {
+		switch {
+		case h.Current:
+			current++
+		case h.Away:
+		case h.EarlierRelease && st.Phase != topology.GossipSteady:
+			lacking = append(lacking, h.Host+" (upgrade or remove it)")
+		case !h.EarlierRelease:
+			lacking = append(lacking, h.Host)
+		}
+	}
+	switch {
+	case len(lacking) > 0:
+		return "no confirmation from " + list(lacking)
+	case 2*current < len(st.Hosts) && st.Phase != topology.GossipSteady:
+		return fmt.Sprintf("only %d of %d hosts have confirmed, and half are needed: start or remove the hosts that are away", current, len(st.Hosts))
+	}
+	return ""
+}
+
+// list names some hosts, and counts the rest.
+func list(hosts []string) string {
+	const most = 10
+	if len(hosts) <= most {
+		return strings.Join(hosts, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(hosts[:most], ", "), len(hosts)-most)
+}
+
+// CheckReleases refuses a rotation that would cut off a running host of an earlier release.
+func CheckReleases(st api.KeyStatus) error {
+	var old []string
+	for _, h := range st.Hosts {
+		if h.EarlierRelease && !h.Away {
+			old = append(old, h.Host)
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	return api.Errorf(api.CodeRejected, "rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", list(old))
+}
+
+// Advance ends the present phase of a rotation if it is complete. The leader calls it after each
+// decision; without a rotation it does nothing.
+func Advance(ctx context.Context, node *consensus.Node, pool *gossip.Pool, reports Reports) error {
+	state := node.State()
+	rotation := state.Trust().Rotation
+	if rotation.Phase() == topology.GossipSteady || Status(state, pool.Members(), reports, time.Now()).Waiting != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	res, err := node.Apply(ctx, topology.Command{RotateGossip: &topology.RotateGossip{After: rotation.Step}})
+	if err == nil && res.Err != nil {
+		return res.Err
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package mesh
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// The purposes of the two messages that open a connection of trust.ALPNRaftProved.
+const (
+	raftCall   = "raft call"
+	raftAnswer = "raft answer"
+)
+
+// raftHello names the Raft server of its sender.
+type raftHello struct {
+	Server string `json:"server"`
+}
+
+// raftPeer is the other end of a Raft connection.
+type raftPeer struct {
+	hostID string // from its certificate
+	server string // the id that it claims, or that was dialled; empty for a caller of an earlier release
+	sealed bool   // it has proved that it holds the authority's key
+	calls  bool   // it has opened the connection
+}
+
+// raftView is this host's knowledge of the Raft servers.
+type raftView struct {
+	strict bool             // every server of the mesh proves itself
+	blind  bool             // this host has neither a log nor assignments, so strict is unknown
+	status consensus.Status // of its server
+}
+
+// check returns why a peer may not speak Raft with this host.
+//
+// A caller leads or campaigns, so it has the log and the authority's key in it. That proof needs no
+// configuration: it works for a server whose log is empty or old. A server that is called may have
+// no log yet. Its id names its host; an id of an earlier release does not, but that server has the key.
+func (v raftView) check(p raftPeer) error {
+	host := consensus.HostOf(p.server)
+	switch {
+	case host != "" && host != p.hostID:
+		return fmt.Errorf("raft server %s belongs to another host", p.server)
+	case p.server == "" && !v.strict && !v.blind:
+		return nil
+	case p.calls && !p.sealed, !p.calls && !p.sealed && host == "" && v.strict:
+		return errors.New("the host has not proved that it is a raft server")
+	case v.excludes(p.server):
+		return fmt.Errorf("raft server %s is not in the configuration", p.server)
+	}
+	return nil
+}
+
+// excludes reports whether this host knows the present configuration, and that it lacks a server.
+// A follower that catches up may not have the entry that added its leader yet.
+func (v raftView) excludes(server string) bool {
+	return FreshVoter(v.status) && server != v.status.LeaderID &&
+		!slices.ContainsFunc(v.status.Peers, func(p consensus.Peer) bool { return p.ID == server })
+}
+
+// AuthorityOf returns the mesh's authority from the log of a Raft server. It is the zero value if
+// node is nil or has no log yet.
+func AuthorityOf(node *consensus.Node) trust.Authority {
+	if node == nil {
+		return trust.Authority{}
+	}
+	t := node.Founded().Trust()
+	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}
+}
+
+// raftView returns this host's present knowledge of the Raft servers.
+func (r *Roster) raftView() raftView {
+	held := r.assignments.Current()
+	v := raftView{strict: held.Level >= topology.AccessLevel, blind: held.MeshID == ""}
+	if node := r.raft.Node(); node != nil {
+		founded := node.Founded()
+		v.strict = v.strict || founded.Level() >= topology.AccessLevel
+		v.blind = v.blind && founded.MeshID() == ""
+		v.status = node.Status()
+	}
+	return v
+}
+
+// admitRaft identifies the caller of an accepted connection, and answers it if it is admitted.
+func (r *Roster) admitRaft(conn *tls.Conn) (p raftPeer, err error) {
+	cs := conn.ConnectionState()
+	if why := r.Stranger(cs); why != "" {
+		return p, errors.New(why)
+	}
+	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), calls: true}
+	if cs.NegotiatedProtocol != trust.ALPNRaftProved {
+		return p, r.raftView().check(p)
+	}
+	var hello raftHello
+	if p.sealed, err = r.self.Identity.Receive(conn, raftCall, &hello); err != nil {
+		return p, err
+	}
+	p.server = hello.Server
+	if err := r.raftView().check(p); err != nil {
+		return p, err
+	}
+	return p, trust.Send(conn, AuthorityOf(r.raft.Node()), raftAnswer, raftHello{Server: r.raft.ServerID()})
+}
+
+// greetRaft proves this host's server on a connection that it has opened, and checks that the peer
+// is the server that is meant.
+func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error) {
+	cs := conn.ConnectionState()
+	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), server: server}
+	if cs.NegotiatedProtocol == trust.ALPNRaftProved {
+		if err := trust.Send(conn, AuthorityOf(r.raft.Node()), raftCall, raftHello{Server: r.raft.ServerID()}); err != nil {
+			return p, err
+		}
+		var hello raftHello
+		if p.sealed, err = r.self.Identity.Receive(conn, raftAnswer, &hello); err != nil {
+			return p, err
+		}
+		if hello.Server != server {
+			return p, errors.New("another raft server has that address")
+		}
+	}
+	v := r.raftView()
+	v.status = consensus.Status{} // raft chose the server, and may have to notify it of its removal
+	return p, v.check(p)
+}

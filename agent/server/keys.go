@@ -1,0 +1,58 @@
+package server
+
+import (
+	"crypto/rand"
+	"net/http"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/keys"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// keysAPI serves the rotation of the gossip key. The keys themselves never pass through the API.
+type keysAPI struct {
+	pool    *gossip.Pool
+	raft    *mesh.RaftSlot
+	reports HostReports
+}
+
+// getKeyStatus returns the phase of the rotation, and the keys and certificate of each host.
+func (s *keysAPI) getKeyStatus(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return keys.Status(state, s.pool.Members(), s.reports, time.Now()), nil
+}
+
+// postRotate begins a rotation. The leader's loop takes it through its phases.
+func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if err := keys.CheckReleases(keys.Status(state, s.pool.Members(), s.reports, time.Now())); err != nil {
+		return nil, err
+	}
+	key := make([]byte, topology.GossipKeyBytes)
+	rand.Read(key) //nolint:errcheck // never fails
+	if _, err := commit(r, s.raft, topology.Command{RotateGossip: &topology.RotateGossip{Key: key}}); err != nil {
+		return nil, err
+	}
+	if node := s.raft.Node(); node != nil { // no barrier: its failure would make the caller repeat the request
+		state = node.State()
+	}
+	return keys.Status(state, s.pool.Members(), s.reports, time.Now()), nil
+}
+
+// signHost signs the certificate of a host that joins. It is short-lived if the host renews it.
+func (s *meshAPI) signHost(state *topology.State, req trust.JoinRequest) ([]byte, error) {
+	life, t := trust.LongLife, state.Trust()
+	if req.Renews {
+		life = keys.LifeIn(state, s.certLife)
+	}
+	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}.SignHost(req.CSR, req.Host, s.self.Identity.Now(), life)
+}
