@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"log/slog"
 	"slices"
 	"testing"
 )
@@ -25,5 +26,16 @@ func TestKeyringHoldsExactlyTheKeysThatWereSet(t *testing.T) {
 	}
 	if k.Set(key(2), []byte("short")) == nil || !bytes.Equal(k.ring.GetPrimaryKey(), key(1)) {
 		t.Error("an invalid key is taken, or changes the others")
+	}
+}
+
+func TestHostWithARetiredKeyIsLoggedOnce(t *testing.T) {
+	var out bytes.Buffer
+	bridge := newLogBridge(slog.New(slog.NewTextHandler(&out, nil)))
+	for _, from := range []string{"10.0.0.1:50001", "10.0.0.1:50002", "10.0.0.2:50001"} {
+		bridge.Print("[ERR] memberlist: failed to receive: no installed keys could decrypt the message from=" + from)
+	}
+	if bytes.Count(out.Bytes(), []byte("\n")) != 2 {
+		t.Errorf("want one line for each host:\n%s", &out)
 	}
 }

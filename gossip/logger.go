@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 )
@@ -59,6 +60,9 @@ func (b *logBridge) Write(line []byte) (int, error) {
 
 // news reports whether a line was not logged lately, and takes note of it.
 func (b *logBridge) news(text string, now time.Time) bool {
+	if i := strings.LastIndexByte(text, ':'); i >= 0 && strings.Contains(text[:i], " from=") {
+		text = text[:i] // a host with a retired key calls from another port each time
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if at, ok := b.logged[text]; ok && now.Sub(at) < repeatAfter {

@@ -3,10 +3,9 @@ package keys
 import (
 	"log/slog"
 	"math/rand/v2"
-	"net"
+	"net/netip"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -82,9 +81,11 @@ func (c *contacts) queue() *queue {
 			others = append(others, p.Addr)
 		}
 	}
-	for _, peer := range c.mesh.Pool.Unmet() { // mostly, all hosts have the same mesh port
-		if host, _, err := net.SplitHostPort(peer); err == nil {
-			others = append(others, net.JoinHostPort(host, strconv.Itoa(c.mesh.Self.Port)))
+	// An earlier release stored only gossip ports. Mostly, the two ports lie as far apart as here.
+	_, gossipPort := c.mesh.Pool.LocalAddr()
+	for _, peer := range c.mesh.Pool.Unmet() {
+		if at, err := netip.ParseAddrPort(peer); err == nil && len(c.stored) == 0 {
+			others = append(others, netip.AddrPortFrom(at.Addr(), at.Port()+uint16(c.mesh.Self.Port-gossipPort)).String())
 		}
 	}
 	q := &queue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}}

@@ -29,10 +29,9 @@ type request struct {
 type answer struct {
 	Voters []string `json:"voters,omitempty"` // mesh addresses to ask next
 
-	Now    int64  `json:"now,omitempty"`    // in Unix milliseconds, see meshClock
-	Fresh  bool   `json:"fresh,omitempty"`  // the sender is in contact with the leader
-	Leads  bool   `json:"leads,omitempty"`  // the sender is the leader
-	Leader string `json:"leader,omitempty"` // its mesh address
+	Now   int64 `json:"now,omitempty"`   // in Unix milliseconds, see meshClock
+	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
+	Leads bool  `json:"leads,omitempty"` // the sender is the leader
 
 	Cert    []byte                    `json:"cert,omitempty"` // PEM
 	Gossip  *trust.GossipKeys         `json:"gossip,omitempty"`
@@ -120,7 +119,7 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 	case !enrolled:
 		return answer{Now: a.Now, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
 	}
-	a.Fresh, a.Leads, a.Leader = true, leads, st.LeaderAddr
+	a.Fresh, a.Leads = true, leads
 	if renew || !now.Before(trust.Due(cert)) {
 		a.Cert, a.Refused = s.sign(cert)
 	}

@@ -228,9 +228,6 @@ func (k *Keeper) take(a answer) {
 	if a.Gossip != nil {
 		k.takeGossipKeys(*a.Gossip, a.Leads)
 	}
-	if router := k.cfg.Mesh.Router; a.Leader != "" && !router.Contact.Holds() {
-		router.Hint.Announce(a.Leader) // gossip takes some seconds to join again
-	}
 }
 
 func (k *Keeper) takeCertificate(cert []byte) {

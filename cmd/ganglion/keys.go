@@ -23,12 +23,14 @@ The mesh completes a rotation without this command. If one is under way, the
 command waits for its end and then begins another.`
 
 func keysCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "keys", Short: "Rotate the gossip key; show the keys and certificates of hosts", Args: cobra.ArbitraryArgs}
+	cmd := keysStatusCommand(c)
+	cmd.Use, cmd.Short, cmd.Args = "keys", "Show the keys and certificates of hosts; rotate the gossip key", cobra.ArbitraryArgs
+	status := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return usagef("keys: say what to do: ganglion keys status, or ganglion keys rotate")
+		if len(args) > 0 {
+			return usagef("%s", unknownCommand(cmd, args[0]))
 		}
-		return usagef("%s", unknownCommand(cmd, args[0]))
+		return status(cmd, args)
 	}
 	cmd.AddCommand(keysStatusCommand(c), keysRotateCommand(c))
 	return cmd

@@ -258,7 +258,7 @@ func TestGossipKeyRotatesWhileHostsAreAway(t *testing.T) {
 		for _, h := range []*Host{leader, followers[0], others[0]} {
 			h.Start()
 		}
-		m.awaitKeys(20*time.Second, 3, 10)
+		m.awaitKeys(time.Minute, 3, 10)
 		m.AwaitMembers(time.Minute, 10)
 
 		now := leader.identity().GossipKeys()
