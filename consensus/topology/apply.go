@@ -118,6 +118,7 @@ type editors struct {
 	reflexes   *reflexEditor
 	actions    *actionEditor
 	transfers  *transferEditor
+	tokens     *tokenEditor
 	hosts      *hostEditor
 	apps       *appEditor
 	rollouts   *rolloutEditor
@@ -138,7 +139,8 @@ func newEditors(t *txn) *editors {
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
 	ed.actions = &actionEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
-	ed.hosts = &hostEditor{t.state, t, ed.homes, ed.actions}
+	ed.tokens = &tokenEditor{t.state, t}
+	ed.hosts = &hostEditor{t.state, t, ed.homes, ed.actions, ed.tokens}
 	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes}
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
@@ -169,9 +171,11 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.SetDrain != nil:
 		return ed.hosts.setDrain(*c.SetDrain)
 	case c.PutToken != nil:
-		return ed.hosts.putToken(*c.PutToken)
+		return ed.tokens.put(*c.PutToken)
 	case c.DropToken != nil:
-		return ed.hosts.dropToken(*c.DropToken)
+		return ed.tokens.drop(*c.DropToken)
+	case c.UseToken != nil:
+		return ed.tokens.use(*c.UseToken)
 	case c.Place != nil:
 		return ed.placements.place(*c.Place)
 	case c.SetRollout != nil:

@@ -138,7 +138,7 @@ func (ed *appEditor) put(spec intent.App, c PutIntents) {
 			Spec: spec, Version: version, Set: c.Set, Created: ed.tx.index, Modified: ed.tx.index,
 			Versions: map[string]intent.App{version: spec},
 			Rollout:  Rollout{Version: version, Started: ed.tx.index},
-			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At}},
+			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy()}},
 		}
 		made.Signed = ed.state.keyring.signedVersions(made, version)
 		ed.tx.setApp(made)
@@ -158,7 +158,7 @@ func (ed *appEditor) put(spec intent.App, c PutIntents) {
 	switch {
 	case version != e.Version:
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index}
-		next.History = withEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At})
+		next.History = withEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy()})
 	case e.Rollout.Outcome != "" || e.Spec.Update.Strategy != spec.Update.Strategy || e.Spec.Update.Canary != spec.Update.Canary:
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.onTrial()}
 		next.History = withOutcome(e.History, version, "", "")

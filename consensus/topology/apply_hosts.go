@@ -2,12 +2,13 @@ package topology
 
 import "github.com/ganglion-mesh/ganglion/intent"
 
-// hostEditor changes the roster, drains and join tokens.
+// hostEditor changes the roster and drains.
 type hostEditor struct {
 	state   *State
 	tx      *txn
 	homes   *homeEditor
 	actions *actionEditor
+	tokens  *tokenEditor
 }
 
 func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
@@ -33,6 +34,11 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 	}
 	if ed.state.hosts.Len() >= MaxHosts {
 		return reject(RejectLimit, "enrol host %s: the mesh has %d hosts, the limit", c.Name, MaxHosts)
+	}
+	if c.Token != "" {
+		if r := ed.tokens.spend(c.Token, c.Name, c.ID); r != nil {
+			return r
+		}
 	}
 	ed.state.hosts = insert(ed.state.hosts, c.Name, &hostEntry{
 		Host:             Host{Name: c.Name, ID: c.ID, Enrolled: ed.tx.index, Drain: DrainNone},
@@ -106,27 +112,6 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 	}
 	ed.state.hosts = insert(ed.state.hosts, c.Host, &next)
 	ed.tx.touched[c.Host] = true
-	ed.tx.changed = true
-	return nil
-}
-
-func (ed *hostEditor) putToken(c PutToken) *Rejected {
-	if c.ID == "" || len(c.ID) > maxID || len(c.Role) > maxID || len(c.Hash) > maxID {
-		return reject(RejectInvalid, "put token %q: id must have 1 to %d bytes, role and hash at most as many", c.ID, maxID)
-	}
-	if _, ok := ed.state.tokens.Get([]byte(c.ID)); !ok && ed.state.tokens.Len() >= MaxTokens {
-		return reject(RejectLimit, "put token %s: the mesh has %d tokens, the limit; revoke some", c.ID, MaxTokens)
-	}
-	ed.state.tokens = insert(ed.state.tokens, c.ID, c)
-	ed.tx.changed = true
-	return nil
-}
-
-func (ed *hostEditor) dropToken(c DropToken) *Rejected {
-	if _, ok := ed.state.tokens.Get([]byte(c.ID)); !ok {
-		return reject(RejectUnknown, "revoke token %s: there is no such token", c.ID)
-	}
-	ed.state.tokens = remove(ed.state.tokens, c.ID)
 	ed.tx.changed = true
 	return nil
 }

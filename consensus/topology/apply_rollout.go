@@ -127,7 +127,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		next = next.withVersion(to, ed.tx.index)
 		next.Rollout = Rollout{Version: to, Started: ed.tx.index, Back: true}
 	}
-	next.History = withEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, Back: true})
+	next.History = withEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy(), Back: true})
 	ed.homes.followSpec(&next, e.App)
 	ed.tx.setApp(next)
 	return nil

@@ -45,6 +45,9 @@ func (ed *settingsEditor) thaw(c Thaw) *Rejected {
 			return reject(RejectInvalid, "thaw: %v", err)
 		}
 	}
+	if len(c.User) > maxBy {
+		return reject(RejectInvalid, "thaw: the requester's name has %d bytes, the limit is %d", len(c.User), maxBy)
+	}
 	if c.Epoch > ed.state.thawed.Epoch {
 		ed.state.thawed, ed.tx.changed = c, true
 	}

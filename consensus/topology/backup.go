@@ -108,7 +108,7 @@ func decodeBackup(body []byte) (Backup, error) {
 	return b, nil
 }
 
-// WithoutSecrets returns the state without the CA key, the gossip key and the join tokens.
+// WithoutSecrets returns the state without the CA key, the gossip key and the tokens.
 func (s *State) WithoutSecrets() *State {
 	bare := *s
 	bare.trust = Trust{CACert: s.trust.CACert}

@@ -17,6 +17,7 @@ type Command struct {
 	SetDrain     *SetDrain        `json:"set_drain,omitempty"`
 	PutToken     *PutToken        `json:"put_token,omitempty"`
 	DropToken    *DropToken       `json:"drop_token,omitempty"`
+	UseToken     *UseToken        `json:"use_token,omitempty"`
 	Place        *Place           `json:"place,omitempty"`
 	SetRollout   *SetRollout      `json:"set_rollout,omitempty"`
 	Rollback     *Rollback        `json:"rollback,omitempty"`
@@ -51,7 +52,7 @@ type Command struct {
 	RequestID string `json:"request_id,omitempty"`
 
 	// By names the requester; it is empty for the mesh itself. At is the time of the proposal,
-	// in Unix milliseconds by the proposer's clock. Both are used only in events.
+	// in Unix milliseconds by the proposer's clock. Neither decides the result of a command.
 	By string `json:"by,omitempty"`
 	At int64  `json:"at,omitempty"`
 }
@@ -119,6 +120,8 @@ type RestartApp struct {
 type EnrolHost struct {
 	Name string `json:"name"`
 	ID   string `json:"id"` // made by the host at enrolment; distinguishes hosts of the same name
+	// Token is the id of the join token. A new host spends one of its uses.
+	Token string `json:"token,omitempty"`
 }
 
 // RemoveHost takes a host off the roster and revokes its identity. Its
@@ -150,14 +153,18 @@ type SetDrain struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// PutToken stores a join token by the hash of its secret.
+// PutToken stores a token by the hash of its secret.
 type PutToken struct {
 	ID   string `json:"id"`
 	Role string `json:"role"`
 	Hash []byte `json:"hash"`
+
+	Terms *TokenTerms `json:"terms,omitempty"`
+	// Ended lists tokens to remove; see EndedTokens. It is not stored.
+	Ended []string `json:"ended,omitempty"`
 }
 
-// DropToken revokes a join token.
+// DropToken revokes a token.
 type DropToken struct {
 	ID string `json:"id"`
 }

@@ -51,9 +51,10 @@ type IntentFact struct {
 
 // Values of HostFact.What.
 const (
-	HostJoined   = "joined"
-	HostDraining = "draining"
-	HostDrained  = "drained"
+	HostJoined    = "joined"
+	HostDraining  = "draining"
+	HostDrained   = "drained"
+	HostUndrained = "undrained"
 )
 
 // HostFact records that a host joined, is draining or is drained.
@@ -213,12 +214,15 @@ func (fb *factBuilder) recordIntents(differs Differs) {
 	}
 }
 
-// recordDrain records that a host is draining or drained. A cancelled drain has no fact of its
-// own; later placements show it.
+// recordDrain records that a host is draining or drained, or that its drain was ended. Voters
+// below AccessLevel record no end.
 func (fb *factBuilder) recordDrain(c SetDrain) {
 	name := c.Host
 	was, _ := fb.before.Host(name)
 	now, _ := fb.state.Host(name)
+	if was.Drain != DrainNone && now.Drain == DrainNone && fb.state.level >= AccessLevel {
+		fb.tx.note(Fact{Host: &HostFact{Name: name, What: HostUndrained}})
+	}
 	if now.Drain == was.Drain || now.Drain == DrainNone {
 		return
 	}

@@ -20,7 +20,8 @@ func (f Freeze) Any() bool { return f.All || len(f.Apps) > 0 }
 // requires. A Thaw whose epoch is not above the last one changes nothing.
 type Thaw struct {
 	Epoch uint64 `json:"epoch"`
-	By    string `json:"by,omitempty"` // the host that received the request
+	By    string `json:"by,omitempty"`   // the host that received the request
+	User  string `json:"user,omitempty"` // the requester, as in Command.By
 }
 
 // Thawed returns the last thaw; Epoch 0: there was none.

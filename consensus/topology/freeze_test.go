@@ -26,7 +26,7 @@ func TestThawOnlyRises(t *testing.T) {
 	if err := w.state.Write(&b); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := Read(&b); err != nil || s.Thawed() != (Thaw{7, "h1"}) {
+	if s, err := Read(&b); err != nil || s.Thawed() != (Thaw{Epoch: 7, By: "h1"}) {
 		t.Errorf("read back: %v, %v", s.Thawed(), err)
 	}
 }

@@ -48,6 +48,13 @@ func ThisRelease() Release {
 		"topology.image.Services":       ServiceLevel,
 		"topology.image.ServiceRange":   ServiceLevel,
 
+		"topology.PutToken.Terms":   AccessLevel,
+		"topology.PutToken.Ended":   AccessLevel,
+		"topology.EnrolHost.Token":  AccessLevel,
+		"topology.Command.UseToken": AccessLevel,
+		"topology.Applied.By":       AccessLevel,
+		"topology.Thaw.User":        AccessLevel,
+
 		"intent.Port.Scrape": 3,
 
 		"topology.PutIntents.Literal": 4,
@@ -86,6 +93,8 @@ var featureNames = map[string]string{
 	"intent.Stop.Delay":             "stop.delay",
 	"topology.PutIntents.Refers":    "a reference to another app",
 	"topology.Command.ServiceRange": "service_range",
+
+	"topology.PutToken.Terms": "a token with bounds or for an operator",
 
 	"intent.Port.Scrape": "scrape on a port",
 

@@ -55,6 +55,7 @@ type Applied struct {
 	Version string  `json:"version"`
 	Index   uint64  `json:"index"`             // of the command
 	At      int64   `json:"at,omitempty"`      // Unix seconds by the clock of the host that took the command; for display only
+	By      string  `json:"by,omitempty"`      // Command.By
 	Back    bool    `json:"back,omitempty"`    // by a rollback that a user asked for
 	Outcome Outcome `json:"outcome,omitempty"` // empty: under way
 	Reason  string  `json:"reason,omitempty"`  // why it failed

@@ -1,0 +1,225 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Limits of one token.
+const (
+	MaxTokenUses = 1000
+	MaxTokenApps = 100
+)
+
+// usedUpKept is how long a join token stays after its last use, so that a host can repeat a
+// join whose answer was lost.
+const usedUpKept = time.Hour
+
+// SettingTokens names the tokens in a SettingChange.
+const SettingTokens = "tokens"
+
+// TokenTerms bound a token and record its use. A token without terms admits any number of
+// hosts for ever. Times are Unix milliseconds by the clock of a leader.
+type TokenTerms struct {
+	Expires int64  `json:"expires,omitempty"` // 0: never
+	Uses    int    `json:"uses,omitempty"`    // how many keys the token admits; 0: any number
+	Host    string `json:"host,omitempty"`    // the only name under which a host may join
+
+	// Operator and Rights are set for the token of an operator, which admits no host. The
+	// operator's certificates name the token, and are good only while it is.
+	Operator string `json:"operator,omitempty"`
+	Rights   Rights `json:"rights,omitzero"`
+
+	// Apply sets the following fields.
+
+	Created  int64    `json:"created,omitempty"`
+	By       string   `json:"by,omitempty"`
+	Keys     []string `json:"keys,omitempty"` // ids of the admitted keys; only with Uses
+	LastUsed int64    `json:"last_used,omitempty"`
+}
+
+// UseToken spends one use of an operator's token on a key. A key that the token has admitted
+// before costs nothing.
+type UseToken struct {
+	ID  string `json:"id"`
+	Key string `json:"key"` // its id
+}
+
+// terms returns the terms of a token; all are zero if it has none.
+func (t PutToken) terms() TokenTerms {
+	if t.Terms == nil {
+		return TokenTerms{}
+	}
+	return *t.Terms
+}
+
+// Expired reports whether the token has ended at now.
+func (t PutToken) Expired(now time.Time) bool {
+	end := t.terms().Expires
+	return end != 0 && now.UnixMilli() >= end
+}
+
+// UsedUp reports whether the token admits no further key.
+func (t PutToken) UsedUp() bool {
+	terms := t.terms()
+	return terms.Uses > 0 && len(terms.Keys) >= terms.Uses
+}
+
+// OfOperator reports whether the token is an operator's.
+func (t PutToken) OfOperator() bool { return t.terms().Operator != "" }
+
+// Refuses returns why the token does not admit a key, or "". host is the name of a joining
+// host, and empty for an operator. Expiry needs a clock and is not checked.
+func (t PutToken) Refuses(host, key string) string {
+	switch terms := t.terms(); {
+	case t.OfOperator() && host != "":
+		return "token " + t.ID + " is for an operator and admits no host; use it with ganglion login"
+	case !t.OfOperator() && host == "":
+		return "token " + t.ID + " is for hosts; make one with ganglion token create --role operator"
+	case terms.Host != "" && terms.Host != host:
+		return fmt.Sprintf("token %s is for host %s, not for %s; make another with ganglion token create", t.ID, terms.Host, host)
+	case t.UsedUp() && !slices.Contains(terms.Keys, key):
+		return fmt.Sprintf("token %s is used up (%d of %d uses); make another with ganglion token create", t.ID, len(terms.Keys), terms.Uses)
+	}
+	return ""
+}
+
+// describe names a token and its terms in an event.
+func (t PutToken) describe() string {
+	terms, text := t.terms(), t.ID+" for hosts"
+	switch {
+	case t.OfOperator():
+		text = fmt.Sprintf("%s for operator %s (%s)", t.ID, terms.Operator, terms.Rights)
+	case terms.Host != "":
+		text = t.ID + " for host " + terms.Host
+	}
+	if terms.Uses > 0 {
+		text += fmt.Sprintf(", %d of %d uses", len(terms.Keys), terms.Uses)
+	}
+	if terms.Expires != 0 {
+		text += ", until " + time.UnixMilli(terms.Expires).UTC().Format(time.RFC3339)
+	}
+	return text
+}
+
+// EndedTokens returns the ids for PutToken.Ended: expired tokens, and join tokens that were
+// used up a while ago. In a full mesh every used-up join token counts.
+func EndedTokens(s *State, now time.Time) (ids []string) {
+	full := s.tokens.Len() >= MaxTokens
+	for t := range values(s.tokens) {
+		old := now.Sub(time.UnixMilli(t.terms().LastUsed)) >= usedUpKept
+		if t.Expired(now) || t.UsedUp() && !t.OfOperator() && (old || full) {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
+}
+
+// Check returns the first fault in the terms that a user can choose, or nil.
+func (t TokenTerms) Check() error {
+	switch {
+	case t.Uses < 0 || t.Uses > MaxTokenUses:
+		return fmt.Errorf("%d uses: want 1 to %d", t.Uses, MaxTokenUses)
+	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped()):
+		return fmt.Errorf("only the token of an operator has rights")
+	case t.Operator != "" && t.Host != "":
+		return fmt.Errorf("the token of an operator admits no host")
+	case t.Operator != "" && !t.Rights.Allows(CanRead):
+		return fmt.Errorf("can %.80q: want %s or %s", t.Rights.Can, CanRead, CanWrite)
+	case len(t.Rights.Apps) > MaxTokenApps:
+		return fmt.Errorf("%d apps, the limit is %d", len(t.Rights.Apps), MaxTokenApps)
+	}
+	names := slices.DeleteFunc([]string{t.Host, t.Operator}, func(name string) bool { return name == "" })
+	for _, name := range append(names, t.Rights.Apps...) {
+		if err := intent.CheckName(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tokenEditor stores, spends and revokes tokens.
+type tokenEditor struct {
+	state *State
+	tx    *txn
+}
+
+func (ed *tokenEditor) put(c PutToken) *Rejected {
+	if c.ID == "" || len(c.ID) > maxID || len(c.Role) > maxID || len(c.Hash) > maxID {
+		return reject(RejectInvalid, "put token %q: id must have 1 to %d bytes, role and hash at most as many", c.ID, maxID)
+	}
+	if c.Terms != nil {
+		terms := *c.Terms
+		if err := terms.Check(); err != nil {
+			return reject(RejectInvalid, "put token %s: %v", c.ID, err)
+		}
+		terms.Created, terms.By, terms.Keys, terms.LastUsed = ed.tx.at, ed.tx.by, nil, 0
+		c.Terms = &terms
+	}
+	for _, id := range c.Ended {
+		ed.state.tokens = remove(ed.state.tokens, id)
+	}
+	if _, ok := ed.state.Token(c.ID); !ok && ed.state.tokens.Len() >= MaxTokens {
+		return reject(RejectLimit, "put token %s: the mesh has %d tokens, the limit; revoke some", c.ID, MaxTokens)
+	}
+	c.Ended = nil
+	ed.state.tokens = insert(ed.state.tokens, c.ID, c)
+	ed.note("", c.describe())
+	return nil
+}
+
+func (ed *tokenEditor) drop(c DropToken) *Rejected {
+	t, ok := ed.state.Token(c.ID)
+	if !ok {
+		return reject(RejectUnknown, "revoke token %s: there is no such token", c.ID)
+	}
+	ed.state.tokens = remove(ed.state.tokens, c.ID)
+	ed.note(t.describe(), "")
+	return nil
+}
+
+// note marks the state as changed. Voters below AccessLevel record no fact about tokens.
+func (ed *tokenEditor) note(from, to string) {
+	if ed.tx.changed = true; ed.state.level >= AccessLevel {
+		ed.tx.noteSetting(SettingTokens, from, to)
+	}
+}
+
+func (ed *tokenEditor) use(c UseToken) *Rejected {
+	if c.Key == "" || len(c.Key) > maxID {
+		return reject(RejectInvalid, "use token %s: key id must have 1 to %d bytes", c.ID, maxID)
+	}
+	return ed.spend(c.ID, "", c.Key)
+}
+
+// spend counts one use of a token; host is as in PutToken.Refuses.
+func (ed *tokenEditor) spend(id, host, key string) *Rejected {
+	was, ok := ed.state.Token(id)
+	if !ok {
+		return reject(RejectConflict, "token %s was revoked; make another with ganglion token create", id)
+	}
+	if why := was.Refuses(host, key); why != "" {
+		return reject(RejectConflict, "%s", why)
+	}
+	terms := was.terms()
+	if terms.Uses == 0 || slices.Contains(terms.Keys, key) {
+		return nil
+	}
+	terms.Keys, terms.LastUsed = append(slices.Clone(terms.Keys), key), ed.tx.at
+	next := was
+	next.Terms = &terms
+	ed.state.tokens = insert(ed.state.tokens, id, next)
+	ed.note(was.describe(), next.describe())
+	return nil
+}
+
+// historyBy returns the requester for Applied.By. Voters below AccessLevel do not know the field.
+func (t *txn) historyBy() string {
+	if t.state.level < AccessLevel {
+		return ""
+	}
+	return t.by
+}
