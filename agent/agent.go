@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -106,7 +107,7 @@ func (a *Agent) Ready() <-chan struct{} { return a.ready }
 // Run runs the agent until ctx ends, the host has left its mesh (ErrLeft) or
 // the agent cannot go on.
 func (a *Agent) Run(ctx context.Context) error {
-	srv := &http.Server{Handler: a.localAPI(), ReadHeaderTimeout: 10 * time.Second}
+	srv := &http.Server{Handler: a.localAPI(), ReadHeaderTimeout: 10 * time.Second, ConnContext: server.WithSocketUser}
 	parts := []service{
 		{"driver", a.driver.run},
 		{"socket", func(ctx context.Context) error {

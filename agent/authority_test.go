@@ -105,7 +105,7 @@ const anyMember = "host handed-on operator local"
 const noPackage = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
 
 // endpoints lists every route with a harmless request and the callers that may send it.
-// SECURITY.md publishes this matrix.
+// TestAccessIsAsPublished sends the same requests.
 var endpoints = []struct {
 	route, path string
 	body        any
@@ -160,6 +160,9 @@ var endpoints = []struct {
 	{"GET /v1/snapshot/keys", "", nil, "operator local"},
 	{"POST /v1/restore", "", api.RestoreRequest{}, anyMember},
 	{"POST /v1/tokens", "", api.TokenRequest{Role: trust.RoleAgent}, anyMember},
+	{"GET /v1/tokens", "", nil, "handed-on operator local"},
+	{"DELETE /v1/tokens/{id}", "/v1/tokens/none", nil, "handed-on operator local"},
+	{"GET /v1/operators/{id}", "", nil, anyMember},
 	{"POST /v1/enrol", "", trust.JoinRequest{}, "host handed-on-agent"},
 	{"POST /v1/init", "", api.InitRequest{}, anyMember},
 	{"POST /v1/join", "", api.JoinRequest{}, anyMember},
@@ -235,6 +238,9 @@ func TestEveryEndpointWithEveryCredential(t *testing.T) {
 		method, path, _ := strings.Cut(e.route, " ")
 		if e.path != "" {
 			path = e.path
+		}
+		if e.route == "GET /v1/operators/{id}" { // an unknown token would be denied
+			path = "/v1/operators/" + h1.token(t, operatorToken("bob", topology.CanRead)).ID
 		}
 		for _, c := range creds {
 			if e.route == "POST /v1/leave" && c.name == "local" {

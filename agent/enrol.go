@@ -72,6 +72,9 @@ func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token 
 	if err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
+	if t.Role != trust.RoleAgent {
+		return nil, nil, api.Errorf(api.CodeInvalid, "join mesh: token %s is for an operator and admits no host; use it with ganglion login", t.ID)
+	}
 	hostID, err := mesh.CSRID(key.CSR)
 	if err != nil {
 		return nil, nil, err

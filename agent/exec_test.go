@@ -100,7 +100,7 @@ func TestExecFromAnyHost(t *testing.T) {
 	}
 	told := 0
 	err := hosts[0].Stream(t.Context(), "/v1/events", url.Values{"filter": {"app.web.*.exec"}}, func(line []byte) bool {
-		if told++; !bytes.Contains(line, []byte(`"by":"local"`)) {
+		if told++; !bytes.Contains(line, []byte(`"by":"local/`)) {
 			t.Errorf("who ran it is not told: %s", line)
 		}
 		return true

@@ -58,10 +58,10 @@ func (m *member) freezeChanged(before, after *freeze.View) {
 	switch {
 	case after.Frozen():
 		m.log.Warn("frozen: no automatic action", "epoch", after.Epoch, "hard", after.Hard(), "apps", after.Apps(), "by", after.By)
-		m.events.emit(events.New(subject, events.FreezeFrozen{Epoch: after.Epoch, Hard: after.Hard(), Apps: after.Apps(), By: after.By}))
+		m.events.emit(events.New(subject, events.FreezeFrozen{Epoch: after.Epoch, Hard: after.Hard(), Apps: after.Apps(), By: after.By, User: after.User}))
 	case before.Frozen():
 		m.log.Info("thawed", "epoch", after.Thawed, "by", after.By)
-		m.events.emit(events.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By}))
+		m.events.emit(events.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By, User: after.User}))
 	}
 	if m.copies != nil {
 		m.copies.Look()

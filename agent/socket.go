@@ -19,7 +19,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // localAPI is the API on the socket: that of the mesh this host is in, or the
@@ -109,7 +108,7 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), Token: token}, nil
+	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), Token: token.Token, Expires: token.Expires}, nil
 }
 
 // postJoin enrols this host.
@@ -165,7 +164,7 @@ func (a *Agent) become(ctx context.Context, done <-chan error) (*member, error) 
 }
 
 // firstToken makes the token that init prints, once the new mesh can commit.
-func (m *member) firstToken(ctx context.Context) (string, error) {
+func (m *member) firstToken(ctx context.Context) (api.Token, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {
@@ -176,23 +175,22 @@ func (m *member) firstToken(ctx context.Context) (string, error) {
 			}
 		}
 		if !pause.For(ctx, 20*time.Millisecond) {
-			return "", api.Errorf(api.CodeUnknown, "create mesh: the first voter has not elected itself in time; look with ganglion mesh")
+			return api.Token{}, api.Errorf(api.CodeUnknown, "create mesh: the first voter has not elected itself in time; look with ganglion mesh")
 		}
 	}
-	t, err := trust.NewToken(m.self.Identity.Credentials().CAPEM, trust.RoleAgent)
-	if err != nil {
-		return "", err
-	}
-	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
 	node := m.raft.Node()
 	if node == nil {
-		return "", &consensus.NotLeaderError{}
+		return api.Token{}, &consensus.NotLeaderError{}
 	}
-	res, err := node.Apply(ctx, topology.Command{PutToken: &put})
+	made, put, err := server.NewToken(node.State(), api.TokenRequest{}, time.Now())
+	if err != nil {
+		return made, err
+	}
+	res, err := node.Apply(ctx, topology.Command{PutToken: &put, By: server.SocketUser(ctx, m.self.Name)})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}
-	return t.String(), err
+	return made, err
 }
 
 // openLocal opens the listener of the local API.

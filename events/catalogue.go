@@ -65,7 +65,7 @@ func Catalogue() []Kind {
 	return []Kind{
 		kindOf[HostJoined](host), kindOf[HostSuspect](host), kindOf[HostFailed](host),
 		kindOf[HostRecovered](host), kindOf[HostLeft](host), kindOf[HostDraining](host),
-		kindOf[HostDrained](host), kindOf[HostRemoved](host), kindOf[HostVitals](host),
+		kindOf[HostDrained](host), kindOf[HostUndrained](host), kindOf[HostRemoved](host), kindOf[HostVitals](host),
 		kindOf[HostPaused](host), kindOf[HostDiskBlocked](host), kindOf[HostDiskRecovered](host),
 		kindOf[HostCertificateRenewed](host),
 

@@ -2,7 +2,8 @@ package events
 
 // HostJoined: a host has become a member of the mesh.
 type HostJoined struct {
-	ID string `json:"id"` // the host's identity; a later host of the same name gets another
+	ID string `json:"id"`           // the host's identity; a later host of the same name gets another
+	By string `json:"by,omitempty"` // the token that admitted it, as token/ID
 }
 
 // HostSuspect: the host's health is in doubt; nothing has been moved yet.
@@ -35,6 +36,11 @@ type HostDraining struct {
 // HostDrained: nothing runs on the host any more.
 type HostDrained struct {
 	TookMS int64 `json:"took_ms"` // time from draining to drained
+}
+
+// HostUndrained: the host takes copies again.
+type HostUndrained struct {
+	By string `json:"by,omitempty"` // who asked for it
 }
 
 // HostRemoved: the host was decommissioned and may not come back by itself.

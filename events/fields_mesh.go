@@ -142,9 +142,9 @@ type IntentRemoved struct {
 
 // MeshChanged: a mesh-wide setting has changed.
 type MeshChanged struct {
-	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, gossip_key, signatures (whether packages must be signed), or keys (whose signatures count)
-	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted
-	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted; for gossip_key, the phase that begins and the number of its key
+	Setting string `json:"setting"`        // rebalance, reflex_stage, service_range, gossip_key, tokens, signatures (whether packages must be signed), or keys (whose signatures count)
+	From    string `json:"from,omitempty"` // old value, as users write it; for keys, the name and key that is no longer trusted; for tokens, a token before it was used or revoked
+	To      string `json:"to,omitempty"`   // new value; for keys, the name and key that is now trusted; for gossip_key, the phase that begins and the number of its key; for tokens, a token that was made or used
 	By      string `json:"by,omitempty"`   // who changed it
 }
 
@@ -158,11 +158,13 @@ type FreezeFrozen struct {
 	Epoch uint64   `json:"epoch"`          // freeze epoch
 	Hard  bool     `json:"hard"`           // restarts in place stopped too
 	Apps  []string `json:"apps,omitempty"` // only these; empty means all
-	By    string   `json:"by,omitempty"`   // who froze it
+	By    string   `json:"by,omitempty"`   // the host that took the request
+	User  string   `json:"user,omitempty"` // who froze it
 }
 
 // FreezeThawed: the host acts again.
 type FreezeThawed struct {
-	Epoch uint64 `json:"epoch"`        // epoch of the thaw
-	By    string `json:"by,omitempty"` // who thawed it
+	Epoch uint64 `json:"epoch"`          // epoch of the thaw
+	By    string `json:"by,omitempty"`   // the host that took the request
+	User  string `json:"user,omitempty"` // who thawed it
 }

@@ -12,6 +12,7 @@ func (HostRecovered) EventType() string     { return "host.recovered" }
 func (HostLeft) EventType() string          { return "host.left" }
 func (HostDraining) EventType() string      { return "host.draining" }
 func (HostDrained) EventType() string       { return "host.drained" }
+func (HostUndrained) EventType() string     { return "host.undrained" }
 func (HostRemoved) EventType() string       { return "host.removed" }
 func (HostVitals) EventType() string        { return "host.vitals" }
 func (HostPaused) EventType() string        { return "host.paused" }

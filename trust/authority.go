@@ -146,7 +146,7 @@ func usageOf(role string) ([]x509.ExtKeyUsage, error) {
 	switch role {
 	case RoleAgent:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}, nil
-	case RoleOperator:
+	case RoleOperator, RoleToken:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, nil
 	}
 	return nil, fmt.Errorf("role %q: want %s or %s", role, RoleAgent, RoleOperator)

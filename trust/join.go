@@ -28,7 +28,7 @@ const (
 // that the token pins.
 var ErrOtherMesh = errors.New("the seed is not of the mesh that the token was made for")
 
-// JoinRequest asks the mesh to enrol a host.
+// JoinRequest asks the mesh to enrol a host. Login uses it too.
 type JoinRequest struct {
 	TokenID string `json:"token_id"`
 	Secret  string `json:"secret"`
@@ -199,7 +199,11 @@ func checkJoined(t Token, req JoinRequest, resp JoinResponse) error {
 	if err != nil {
 		return err
 	}
-	if err := checkLeaf(trust, leaf, Peer{MeshID: resp.MeshID, Role: t.Role, Host: req.Host}); err != nil {
+	want := Peer{MeshID: resp.MeshID, Role: t.Role, Host: req.Host}
+	if req.IsLogin() {
+		want.Role = RoleToken
+	}
+	if err := checkLeaf(trust, leaf, want); err != nil {
 		return err
 	}
 	key, err := parseCSR(req.CSR)

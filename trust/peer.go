@@ -16,6 +16,9 @@ const (
 	RoleAgent = "agent"
 	// RoleOperator is a person or a script: it calls the API and serves nothing.
 	RoleOperator = "operator"
+	// RoleToken is an operator with the rights of a token, whose id stands in place of the host.
+	// Earlier releases, which give RoleOperator all rights, refuse this role in the handshake.
+	RoleToken = "token"
 )
 
 // ErrNoPeer is returned by PeerOf for a connection whose other side showed no
@@ -30,7 +33,7 @@ var nameForm = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`)
 type Peer struct {
 	MeshID string
 	Role   string
-	Host   string // for RoleOperator: the operator's name
+	Host   string // for RoleOperator: the operator's name; for RoleToken: the token's id
 }
 
 // URI returns spiffe://<mesh id>/<role>/<host>.

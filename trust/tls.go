@@ -102,7 +102,7 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 // callers returns the roles that may call a protocol. The default is agents only.
 func callers(proto string) []string {
 	if proto == ALPNH2 {
-		return []string{RoleAgent, RoleOperator}
+		return []string{RoleAgent, RoleOperator, RoleToken}
 	}
 	return []string{RoleAgent}
 }

@@ -56,7 +56,7 @@ func (c *Client) HasArtifact(ctx context.Context, digest string) (bool, error) {
 		return true, nil
 	case http.StatusNotFound:
 		return false, nil
-	case http.StatusPreconditionFailed: // HEAD has no body: get the error's text with a GET
+	case http.StatusPreconditionFailed, http.StatusForbidden: // HEAD has no body: get the error's text with a GET
 		return false, c.Get(ctx, "/v1/mesh", nil, nil)
 	}
 	return false, Errorf(CodeInternal, "ask agent %s for package %s: it answered %s", c.addr, digest, resp.Status)

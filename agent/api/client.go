@@ -129,10 +129,22 @@ func (c *Client) StreamWithHeader(ctx context.Context, path string, query url.Va
 	if err := sc.Err(); err != nil && ctx.Err() == nil {
 		return c.lost(http.MethodGet, path, err)
 	}
+	if err := deniedSince(resp); err != nil {
+		return err
+	}
 	if len(resp.Trailer) > 0 {
 		head(resp.Trailer)
 	}
 	return ctx.Err()
+}
+
+// deniedSince returns the reason if the agent has ended an answer with the caller's rights. The
+// body must have been read to its end.
+func deniedSince(resp *http.Response) error {
+	if why := resp.Trailer.Get(HeaderDenied); why != "" {
+		return Errorf(CodeDenied, "%s", why)
+	}
+	return nil
 }
 
 func (c *Client) send(ctx context.Context, method, path string, query url.Values, key string, in any) (*http.Response, error) {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -105,5 +106,18 @@ func (c *Client) Exec(ctx context.Context, app, n string, in io.ReadCloser) (io.
 		defer resp.Body.Close()
 		return nil, readError(resp)
 	}
-	return resp.Body, nil
+	return execOutput{resp}, nil
 }
+
+// execOutput is the body of an answer. It ends with the error of deniedSince, if there is one.
+type execOutput struct{ resp *http.Response }
+
+func (o execOutput) Read(p []byte) (int, error) {
+	n, err := o.resp.Body.Read(p)
+	if err == io.EOF {
+		err = cmp.Or(deniedSince(o.resp), err)
+	}
+	return n, err
+}
+
+func (o execOutput) Close() error { return o.resp.Body.Close() }

@@ -26,6 +26,8 @@ const (
 const (
 	HeaderHops    = "Ganglion-Hops"    // how often a request was forwarded
 	HeaderCaller  = "Ganglion-Caller"  // the original caller of a forwarded request
+	HeaderUser    = "Ganglion-User"    // the user of the local socket who sent a forwarded request
+	HeaderDenied  = "Ganglion-Denied"  // trailer: why the rights of the caller have ended during the answer
 	HeaderHost    = "Ganglion-Host"    // the host that answered
 	HeaderRequest = "Ganglion-Request" // idempotency key of a write
 	HeaderMissing = "Ganglion-Missing" // a host whose part of the answer is missing; may repeat
@@ -185,8 +187,9 @@ type ApplyResponse struct {
 // AppVersion is one line of GET /v1/apps/{app}/history.
 type AppVersion struct {
 	Version string     `json:"version"`
-	Applied *time.Time `json:"applied"` // by the clock of the host that took it; null: not known
-	Outcome string     `json:"outcome"` // under way, done, held, rolledback or superseded
+	Applied *time.Time `json:"applied"`      // by the clock of the host that took it; null: not known
+	By      string     `json:"by,omitempty"` // who asked for it, if known
+	Outcome string     `json:"outcome"`      // under way, done, held, rolledback or superseded
 	Why     string     `json:"why,omitempty"`
 	Current bool       `json:"current,omitempty"` // the version that the app is to have
 	Back    bool       `json:"back,omitempty"`    // asked for by a rollback
@@ -233,10 +236,11 @@ type InitRequest struct {
 
 // InitResponse carries the details that another host needs to join.
 type InitResponse struct {
-	MeshID string `json:"mesh_id"`
-	Name   string `json:"name"`
-	Seed   string `json:"seed"`
-	Token  string `json:"token"`
+	MeshID  string     `json:"mesh_id"`
+	Name    string     `json:"name"`
+	Seed    string     `json:"seed"`
+	Token   string     `json:"token"`
+	Expires *time.Time `json:"expires,omitempty"` // of the token
 }
 
 // JoinRequest is the body of POST /v1/join. Name alone gives a machine that is a copy
@@ -272,18 +276,6 @@ type Removal struct {
 	Unproved []string `json:"unproved"`           // parts that could not be verified
 	// Data lists the data that apps had on the host before the removal.
 	Data []topology.AppData `json:"data,omitempty"`
-}
-
-// TokenRequest is the body of POST /v1/tokens.
-type TokenRequest struct {
-	Role string `json:"role"`
-}
-
-// Token is a new join token. Expires is null: tokens do not expire yet.
-type Token struct {
-	Token   string     `json:"token"`
-	Role    string     `json:"role"`
-	Expires *time.Time `json:"expires"`
 }
 
 // Why is the answer of GET /v1/why/{name}: the events that led to the current state.

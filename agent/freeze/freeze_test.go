@@ -94,7 +94,7 @@ func show(v *View) string {
 
 func (m mesh) thaw(t testing.TB, epoch uint64) []byte {
 	t.Helper()
-	b, err := SealThaw(m.Authority, epoch, "h9")
+	b, err := SealThaw(m.Authority, epoch, "h9", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func TestForgeries(t *testing.T) {
 		return s.encode()
 	}
 	hostThaw := func() []byte { // signed by a host as if it were the authority
-		b, _ := SealThaw(other.Authority, 99, "h2")
+		b, _ := SealThaw(other.Authority, 99, "h2", "")
 		s := &Signed{}
 		*s = Signed{body: b}
 		return s.encode()
@@ -237,7 +237,7 @@ func TestForgeries(t *testing.T) {
 	flipped := bytes.Clone(mine)
 	flipped[len(flipped)-1] ^= 1
 	foreign := record(other.host("h1"), Record{Epoch: 7})
-	strangerThaw, _ := SealThaw(other.Authority, 99, "h2")
+	strangerThaw, _ := SealThaw(other.Authority, 99, "h2", "")
 	for name, b := range map[string][]byte{
 		"nothing": nil, "noise": []byte("freeze!"), "one bit": flipped, "more after it": append(bytes.Clone(mine), 0),
 		"a freeze of another mesh": foreign, "a thaw of another mesh": strangerThaw, "a thaw by nobody": hostThaw,

@@ -135,15 +135,17 @@ func (k *Keeper) Changed() <-chan struct{} {
 // return the freeze is on disk and shown; other hosts learn of it in about a second. If the
 // disk refuses the write, the freeze still holds and the error says so.
 func (k *Keeper) Freeze(apps []string, hard bool) (*View, error) {
-	return k.FreezeUntil(apps, hard, 0)
+	return k.FreezeUntil(apps, hard, 0, "")
 }
 
 // FreezeUntil is Freeze with a Unix time from which the leader may thaw; 0: never. It never
-// shortens an earlier freeze.
-func (k *Keeper) FreezeUntil(apps []string, hard bool, until int64) (*View, error) {
+// shortens an earlier freeze. user names the requester.
+func (k *Keeper) FreezeUntil(apps []string, hard bool, until int64, user string) (*View, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r, err := sign(k.cfg.Identity, k.set.next(apps, hard, until))
+	next := k.set.next(apps, hard, until)
+	next.User = user
+	r, err := sign(k.cfg.Identity, next)
 	if err != nil {
 		return nil, fmt.Errorf("freeze: %w", err)
 	}

@@ -31,6 +31,8 @@ type Record struct {
 	By    string   `cbor:"5,keyasint,omitempty"` // the host that froze, or at which the thaw was asked for
 	// Until is the Unix time from which the leader may thaw a freeze; 0: never. Earlier releases ignore it.
 	Until int64 `cbor:"6,keyasint,omitempty"`
+	// User names the requester. Earlier releases ignore it.
+	User string `cbor:"7,keyasint,omitempty"`
 }
 
 // Signed is a record with the signature of the host that froze, or for a thaw of
@@ -71,6 +73,10 @@ func sign(id *trust.Identity, r Record) (*Signed, error) {
 	}
 	s := &Signed{Record: r, body: body, cert: cert, sig: sig}
 	if n := len(s.encode()); n > MaxRecord {
+		if r.User != "" { // the freeze matters more than the name
+			r.User = ""
+			return sign(id, r)
+		}
 		return nil, fmt.Errorf("it takes %d bytes to say which apps, the limit is %d: freeze everything", n, MaxRecord)
 	}
 	return s, nil
@@ -78,8 +84,8 @@ func sign(id *trust.Identity, r Record) (*Signed, error) {
 
 // SealThaw makes the thaw of an epoch that has been committed, in the name of the
 // mesh.
-func SealThaw(a trust.Authority, epoch uint64, by string) ([]byte, error) {
-	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: by})
+func SealThaw(a trust.Authority, epoch uint64, by, user string) ([]byte, error) {
+	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: by, User: user})
 	if err != nil {
 		return nil, fmt.Errorf("thaw: %w", err)
 	}

@@ -133,6 +133,7 @@ type View struct {
 	Epoch  uint64          // the highest of the current freezes; 0: nothing is frozen
 	Thawed uint64          // epoch of the last thaw
 	By     string          // the host of the last freeze or thaw
+	User   string          // who asked for it, if known
 	Until  time.Time       // when the last of the current freezes ends; zero: one has no end
 	whole  bool            // everything is frozen
 	hard   bool            // with whole: restarts in place too
@@ -142,13 +143,13 @@ type View struct {
 func (s set) view() *View {
 	v := &View{apps: map[string]bool{}}
 	if s.thaw != nil {
-		v.Thawed, v.By = s.thaw.Record.Epoch, s.thaw.Record.By
+		v.Thawed, v.By, v.User = s.thaw.Record.Epoch, s.thaw.Record.By, s.thaw.Record.User
 	}
 	var end int64
 	for i := len(s.freezes) - 1; i >= 0; i-- {
 		r := s.freezes[i].Record
 		end = max(end, r.end())
-		v.Epoch, v.By = r.Epoch, r.By // rising
+		v.Epoch, v.By, v.User = r.Epoch, r.By, r.User // rising
 		if len(r.Apps) == 0 {
 			v.whole, v.hard = true, v.hard || r.Hard
 		}

@@ -314,7 +314,7 @@ func (l *Leader) PublishThaw(state *topology.State) error {
 	if t.Epoch <= l.cfg.Freeze.View().Thawed {
 		return nil
 	}
-	record, err := freeze.SealThaw(trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}, t.Epoch, t.By)
+	record, err := freeze.SealThaw(trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}, t.Epoch, t.By, t.User)
 	if err != nil {
 		return err
 	}

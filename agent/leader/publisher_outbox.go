@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // ackAfter delays the log entry that acknowledges published facts, so that a burst of decisions
@@ -103,8 +104,15 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		return events.HostDraining{By: f.By, Copies: f.Host.Copies}
 	case topology.HostDrained:
 		return events.HostDrained{TookMS: t.took(drain, f.At)}
+	case topology.HostUndrained:
+		delete(t.begun, drain)
+		return events.HostUndrained{By: f.By}
 	}
-	return events.HostJoined{ID: f.Host.ID}
+	joined := events.HostJoined{ID: f.Host.ID}
+	if strings.HasPrefix(f.By, trust.RoleToken+"/") { // below topology.AccessLevel it names the seed
+		joined.By = f.By
+	}
+	return joined
 }
 
 // publishFacts publishes the outbox. From time to time it flushes the events to disk and then

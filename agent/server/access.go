@@ -35,7 +35,15 @@ func callerOf(r *http.Request) (caller, error) {
 	if err != nil {
 		return caller{}, api.Errorf(api.CodeDenied, "identify caller: %v", err)
 	}
+	if peer.Role == trust.RoleToken { // an operator forwards nothing
+		return caller{peer: peer}, nil
+	}
 	return caller{peer: peer, via: r.Header.Get(api.HeaderCaller)}, nil
+}
+
+// token returns the id of the token whose holder is the original caller, if there is one.
+func (c caller) token() (id string, ok bool) {
+	return strings.CutPrefix(c.origin(), trust.RoleToken+"/")
 }
 
 // isHost reports whether the caller is the agent of the named host, the only one that may speak
@@ -61,8 +69,8 @@ func (c caller) origin() string {
 	return c.peer.Role + "/" + c.peer.Host
 }
 
-// governs reports whether the caller may change which keys the mesh trusts. Operators and the
-// local root of any host may; an agent by itself may not.
+// governs reports whether the caller may change whom the mesh trusts. Operators without a token
+// and the local root of any host may; an agent by itself may not.
 func (c caller) governs() bool {
 	switch {
 	case c.local:

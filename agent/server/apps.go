@@ -44,6 +44,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err != nil {
 		return nil, err
 	}
+	if err := checkDeclaration(r, state, req, in); err != nil {
+		return nil, err
+	}
 	warnings, err := api.Warnings(in, declaredIn(state, ""))
 	if err != nil {
 		return nil, err
@@ -196,6 +199,9 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkDeclaration(r, state, req, in); err != nil {
+		return nil, err
+	}
 	for _, host := range slices.Concat(req.Lose, req.Drain) {
 		if _, ok := state.Host(host); !ok {
 			return nil, api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
@@ -215,7 +221,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	for _, f := range found {
 		preview.Warnings = append(preview.Warnings, api.WarningText(f))
 	}
-	return preview, err
+	return visiblePreview(r, preview), err
 }
 
 // postScale declares an app as it is, with another count.
@@ -251,7 +257,10 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	name, version := q.Get("name"), q.Get("version")
 	if name == "" {
-		return declaredIn(state, q.Get("set")), nil
+		return visibleIntents(r, declaredIn(state, q.Get("set"))), nil
+	}
+	if err := checkCovered(r, "show", name); err != nil {
+		return nil, err
 	}
 	if rule, ok := strings.CutPrefix(name, "reflex/"); ok {
 		if found, ok := state.Reflex(rule); ok {

@@ -28,7 +28,7 @@ func history(app topology.App) []api.AppVersion {
 	out := make([]api.AppVersion, 0, len(app.History))
 	current := false
 	for _, h := range slices.Backward(app.History) {
-		v := api.AppVersion{Version: h.Version, Index: h.Index, Back: h.Back, Outcome: string(h.Outcome), Why: h.Reason}
+		v := api.AppVersion{Version: h.Version, Index: h.Index, By: h.By, Back: h.Back, Outcome: string(h.Outcome), Why: h.Reason}
 		if h.Outcome == "" {
 			v.Outcome = "under way"
 		}

@@ -64,7 +64,7 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 			}
 			select {
 			case <-ctx.Done():
-				api.WriteError(w, s.host.NoLeader())
+				api.WriteError(w, endedBy(r, s.host.NoLeader()))
 				return
 			case <-time.After(100 * time.Millisecond):
 			}
@@ -179,7 +179,7 @@ func outgoing(r *http.Request, body []byte, addr string, hops int) (*http.Reques
 		return nil, err
 	}
 	req.Header.Set(api.HeaderHops, strconv.Itoa(hops))
-	req.Header.Set(api.HeaderCaller, c.origin())
+	forwardCaller(req, r, c)
 	if id := r.Header.Get(api.HeaderRequest); id != "" {
 		req.Header.Set(api.HeaderRequest, id)
 	}
@@ -198,12 +198,21 @@ func (s *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err 
 		}
 		api.WriteJSON(w, http.StatusOK, v)
 	default:
-		err = mesh.APIError(err)
+		err = endedBy(r, mesh.APIError(err))
 		if api.CodeOf(err) == api.CodeInternal && r.Context().Err() == nil {
 			s.log.Log(r.Context(), slog.LevelWarn, "request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
 		api.WriteError(w, err)
 	}
+}
+
+// endedBy returns why the caller of a read has lost its rights meanwhile, or else err. A write
+// keeps err, which says whether it may have happened.
+func endedBy(r *http.Request, err error) error {
+	if why := context.Cause(r.Context()); r.Method == http.MethodGet && api.CodeOf(why) == api.CodeDenied {
+		return why
+	}
+	return err
 }
 
 func isDialError(err error) bool {

@@ -83,9 +83,9 @@ func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.Header().Set(api.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
-	out := newLines(w)
+	out, has := newLines(w), rightsOf(r)
 	yield := func(e events.Event) bool {
-		return !q.filter.Match(e) || out.json(e)
+		return !q.filter.Match(e) || !showsEvent(has, e) || out.json(e)
 	}
 	if q.follow {
 		err = s.recorder.Follow(r.Context(), from, yield)
@@ -131,8 +131,8 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 			w.Header().Add(api.HeaderMissing, src.host)
 		}
 	}
-	out := newLines(w)
-	if mergeEvents(sources, func(e events.Event) bool { return out.json(e) }) {
+	out, has := newLines(w), rightsOf(r)
+	if mergeEvents(sources, func(e events.Event) bool { return !showsEvent(has, e) || out.json(e) }) {
 		for _, src := range sources {
 			if src.broken {
 				w.Header().Add(http.TrailerPrefix+api.HeaderMissing, src.host)
@@ -252,7 +252,7 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lines) 
 	defer wg.Wait()
 	defer cancel()
 	yield := func(line []byte) bool {
-		if !out.put(line) {
+		if showsLine(rightsOf(r), line) && !out.put(line) {
 			cancel()
 			return false
 		}

@@ -64,7 +64,7 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 			s.inquire(r.Context(), q, url.Values{"id": some}, missing)
 		}
 	}
-	return api.Why{Events: append([]events.Event{}, q.Why()...), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
+	return api.Why{Events: visibleCauses(r, q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil
 }
 
 // inquire queries all hosts that are not in missing, in parallel, and adds those that fail to missing.

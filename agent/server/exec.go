@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -12,18 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
-
-// mayExec allows only operators and local root to run commands beside copies.
-func (s *outputAPI) mayExec(r *http.Request) (caller, error) {
-	who, err := callerOf(r)
-	if err == nil && !who.governs() {
-		err = api.Errorf(api.CodeDenied, "run a command beside a copy: only local root and operators may, no host by itself")
-	}
-	return who, err
-}
 
 // duplex lets a handler write while it reads the request. An HTTP/1 connection is not used
 // again, because the handler may return before the request has ended.
@@ -38,7 +29,7 @@ func duplex(w http.ResponseWriter, r *http.Request) {
 func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 	duplex(w, r)
 	defer endInput(w)
-	who, err := s.mayExec(r)
+	who, err := callerOf(r)
 	var copies []topology.CopyStatus
 	if err == nil {
 		copies, _, err = s.whereIs(r, "")
@@ -62,7 +53,8 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, err)
 		return
 	}
-	req.Header.Set(api.HeaderCaller, who.origin())
+	forwardCaller(req, r, who)
+	defer endInputWith(r.Context(), w)() // the transport resets the stream only after its read of the body
 	resp, err := s.links.Bulk.RoundTrip(req)
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "run a command in %s on host %s: %v", c.ID, c.Host, err))
@@ -78,6 +70,20 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 // endInput aborts reads of a request's body, which may be waiting for an idle client.
 func endInput(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now())
+}
+
+// endInputWith calls endInput when ctx ends. The handler calls stop before it returns.
+func endInputWith(ctx context.Context, w http.ResponseWriter) (stop func()) {
+	done := make(chan struct{})
+	cancel := context.AfterFunc(ctx, func() {
+		endInput(w)
+		close(done)
+	})
+	return func() {
+		if !cancel() {
+			<-done
+		}
+	}
 }
 
 // firstRunning returns the first running copy, or why none runs.
@@ -109,11 +115,6 @@ func (f flushing) Write(b []byte) (int, error) {
 // frames, see api.ExecStart. When the client goes, the command ends.
 func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	duplex(w, r)
-	who, err := s.mayExec(r)
-	if err != nil {
-		api.WriteError(w, err)
-		return
-	}
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
@@ -125,9 +126,10 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in %s: the request does not say what to run", id))
 		return
 	}
-	s.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", who.origin())
+	by := requester(r)
+	s.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", by)
 	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), events.AppExec{
-		Command: commandText(start.Command), Terminal: start.Terminal, By: clip.Text(who.origin()),
+		Command: commandText(start.Command), Terminal: start.Terminal, By: by,
 	}))
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)

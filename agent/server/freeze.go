@@ -32,7 +32,7 @@ func frozenView(v *freeze.View) *api.Frozen {
 }
 
 // postFreeze freezes the mesh from this host, with no leader.
-func (s *freezeAPI) postFreeze(_ *http.Request, body []byte) (any, error) {
+func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 	var req api.FreezeRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -57,16 +57,20 @@ func (s *freezeAPI) postFreeze(_ *http.Request, body []byte) (any, error) {
 	case req.For > 0:
 		until = time.Now().Add(req.For.Std()).Unix() + 1
 	}
-	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until); err != nil {
+	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until, requester(r)); err != nil {
 		return nil, err
 	}
-	return s.getLocalFreeze(nil, nil)
+	return s.getLocalFreeze(r, nil)
 }
 
 // getLocalFreeze returns this host's view of the freeze.
-func (s *freezeAPI) getLocalFreeze(*http.Request, []byte) (any, error) {
+func (s *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
 	v := s.freeze.View()
-	return api.FreezeState{Host: s.self.Name, Frozen: frozenView(v), By: v.By, Thawed: v.Thawed, Records: s.freeze.Records()}, nil
+	out := api.FreezeState{Host: s.self.Name, Frozen: visibleFrozen(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
+	if !rightsOf(r).Scoped() { // records name apps
+		out.Records = s.freeze.Records()
+	}
+	return out, nil
 }
 
 // postThaw commits a thaw, which ends all freezes known to this leader or to the host that was
@@ -84,13 +88,16 @@ func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 		s.log.Warn("thaw: a freeze record of the asking host was refused", "error", err)
 	}
 	if !s.freeze.View().Frozen() {
-		return s.getLocalFreeze(nil, nil)
+		return s.getLocalFreeze(r, nil)
 	}
 	by := s.self.Name
 	if c, err := callerOf(r); err == nil && (c.isAgent() || c.via == callerLocal) {
 		by = c.peer.Host
 	}
 	thaw := topology.Thaw{Epoch: max(s.freeze.Epoch(), state.Thawed().Epoch) + 1, By: by}
+	if state.Level() >= topology.AccessLevel {
+		thaw.User = requester(r)
+	}
 	if _, err := commit(r, s.raft, topology.Command{Thaw: &thaw}); err != nil {
 		return nil, err
 	}
@@ -100,5 +107,5 @@ func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	if err := s.leader.PublishThaw(state); err != nil {
 		return nil, err
 	}
-	return s.getLocalFreeze(nil, nil)
+	return s.getLocalFreeze(r, nil)
 }

@@ -58,7 +58,7 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 			line.Note = strings.TrimSuffix(ports+"; "+line.Note, "; ")
 		}
 		if r.URL.Query().Get("data") == "true" {
-			line.Data = s.view.dataOn(state, h, now)
+			line.Data = visibleData(r, s.view.dataOn(state, h, now))
 		}
 		out = append(out, line)
 	}

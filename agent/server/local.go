@@ -56,15 +56,12 @@ func (s *localAPI) getReach(*http.Request, []byte) (any, error) { return s.host.
 
 // postLeave takes this host out of the mesh. The agent forgets its identity after the answer.
 func (s *localAPI) postLeave(r *http.Request, _ []byte) (any, error) {
-	if c, err := callerOf(r); err != nil || !c.local {
-		return nil, api.Errorf(api.CodeDenied, "leave: only through the host's own socket; use ganglion drain from afar")
-	}
 	return api.Version{Host: s.self.Name}, s.host.Leave(r.Context())
 }
 
 // getLocalStatus returns the copies of this host, without asking another.
 func (s *localAPI) getLocalStatus(r *http.Request, _ []byte) (any, error) {
-	return s.localStatus(r.URL.Query().Get("app")), nil
+	return visibleStatus(r, s.localStatus(r.URL.Query().Get("app"))), nil
 }
 
 // localStatus returns this host's own view of the copies of app, or of all if app is empty.
@@ -114,9 +111,6 @@ func (s *localAPI) postLocalVerb(r *http.Request, _ []byte) (any, error) {
 	}[r.PathValue("verb")]
 	if act == nil {
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", r.PathValue("app"), r.PathValue("verb"))
-	}
-	if c, err := callerOf(r); err != nil || !c.local {
-		return nil, api.Errorf(api.CodeDenied, "act on copies of host %s alone: only through its own socket", s.self.Name)
 	}
 	found := false
 	for _, c := range s.copies.Reports() {

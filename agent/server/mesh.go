@@ -10,10 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// meshAPI serves the settings, voters, tokens and snapshots of the mesh.
+// meshAPI serves the settings, voters, joins and snapshots of the mesh.
 type meshAPI struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
@@ -45,10 +44,13 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 			m.Voters = append(m.Voters, p.Name)
 		}
 	}
-	m.Frozen = frozenView(s.freeze.View())
+	m.Frozen = visibleFrozen(r, frozenView(s.freeze.View()))
 	m.Signing = meshSigning(state.Signing())
 	if d := s.leader.Decision(); d != nil {
 		m.Held, m.GateShut, m.Balance = heldWhy(*d), d.GateShut, d.Balance
+	}
+	if rightsOf(r).Scoped() {
+		m.Balance = "" // it names the copy that moves
 	}
 	return m, nil
 }
@@ -72,37 +74,6 @@ func heldWhy(d topology.Decision) string {
 		return "too many hosts look unhealthy to believe it: lost hosts would keep their copies"
 	}
 	return ""
-}
-
-// postToken makes a join token. The mesh keeps only the hash of its secret.
-func (s *meshAPI) postToken(r *http.Request, body []byte) (any, error) {
-	req := api.TokenRequest{Role: trust.RoleAgent}
-	if len(body) > 0 {
-		if err := Decode(body, &req); err != nil {
-			return nil, err
-		}
-	}
-	if req.Role == "" {
-		req.Role = trust.RoleAgent
-	}
-	if req.Role != trust.RoleAgent {
-		return nil, api.Errorf(api.CodeNotYet, "create token for role %q: not yet; this version makes tokens for the role %s alone", req.Role, trust.RoleAgent)
-	}
-	state, err := s.raft.Settled(r.Context())
-	if err != nil {
-		return nil, err
-	}
-	t, err := trust.NewToken(state.Trust().CACert, req.Role)
-	if err != nil {
-		return nil, err
-	}
-	// With an idempotency key, a repeated request would store nothing and return an invalid token.
-	r.Header.Del(api.HeaderRequest)
-	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
-	if _, err := commit(r, s.raft, topology.Command{PutToken: &put}); err != nil {
-		return nil, err
-	}
-	return api.Token{Token: t.String(), Role: t.Role}, nil
 }
 
 // postMesh changes settings of the mesh.

@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -15,32 +16,36 @@ import (
 // maxSeeds bounds the members that are sent to a joining host.
 const maxSeeds = 16
 
-// postEnrol checks a token and makes its bearer a host of the mesh.
+// postEnrol checks a token and makes its bearer a host or an operator of the mesh.
 func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	var req trust.JoinRequest
 	if err := decodeAgents(body, &req); err != nil {
 		return nil, err
 	}
-	c, err := callerOf(r)
-	if err != nil {
-		return nil, err
-	}
-	if !c.isAgent() {
-		return nil, api.Errorf(api.CodeDenied, "enrol host: only agents carry joins")
-	}
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	stored, ok := state.Token(req.TokenID)
-	if !ok || !req.Token().Verify(stored.Hash) {
-		return nil, api.Errorf(api.CodeDenied, "the token is not known in mesh %s, or was revoked; make one with ganglion token create", state.MeshName())
+	stored, err := presentedToken(state, req, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	if req.IsLogin() {
+		return login(r, s.raft, state, stored, req.CSR)
 	}
 	// Ids are public: without this check, any bearer of a token could get the certificate of an
 	// enrolled host.
 	if id, err := mesh.CSRID(req.CSR); err != nil || id != req.HostID {
 		return nil, api.Errorf(api.CodeInvalid, "enrol host %s: its id is not that of its key", req.Host)
 	}
+	if why := stored.Refuses(req.Host, req.HostID); why != "" {
+		return nil, api.Errorf(api.CodeDenied, "%s", why)
+	}
+	return s.enrol(r, state, stored, req)
+}
+
+// enrol makes the bearer of a valid join token a host of the mesh.
+func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.PutToken, req trust.JoinRequest) (any, error) {
 	if err := s.nameTaken(state, req); err != nil {
 		return nil, err
 	}
@@ -49,7 +54,11 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
-	if _, err := commit(r, s.raft, topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID}}); err != nil {
+	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID}}
+	if state.Level() >= topology.AccessLevel { // below it no token has terms
+		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
+	}
+	if _, err := commit(r, s.raft, cmd); err != nil {
 		return nil, err
 	}
 	return trust.JoinResponse{

@@ -163,9 +163,6 @@ func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c, err := callerOf(r); err != nil || !c.isAgent() {
-		return nil, api.Errorf(api.CodeDenied, "fetch package to host %s: only agents of the mesh may ask for it", s.self.Name)
-	}
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
 	for {
@@ -186,9 +183,6 @@ func (s *packagesAPI) deleteLocalArtifact(r *http.Request, _ []byte) (any, error
 	d, err := digestIn(r)
 	if err != nil {
 		return nil, err
-	}
-	if c, err := callerOf(r); err != nil || !c.local && !c.isAgent() {
-		return nil, api.Errorf(api.CodeDenied, "remove package from host %s alone: only agents of the mesh may ask for it", s.self.Name)
 	}
 	if s.packages.Pinned(d) {
 		return nil, api.Errorf(api.CodeRejected, "remove package %s from host %s: an app needs it", d.Short(), s.self.Name)

@@ -216,7 +216,7 @@ func (s *packagesAPI) getArtifacts(r *http.Request, _ []byte) (any, error) {
 		slices.Sort(found[digest].Hosts)
 		out = append(out, *found[digest])
 	}
-	return out, nil
+	return visibleArtifacts(r, out), nil
 }
 
 // localLists asks all hosts for their packages, and omits hosts that do not answer.

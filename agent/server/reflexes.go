@@ -44,7 +44,7 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 			out[i].Stage = st.String() + stageWait(s.leader.Decision(), st.Rule)
 		}
 	}
-	return out, nil
+	return visible(r, out, func(x api.Reflex) string { return x.App }), nil
 }
 
 // stageWait says what a staged reflex waits for.
@@ -83,7 +83,8 @@ func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 
 // getLocalReflexes answers with the state of this host's reflexes, or with ?name= of one.
 func (s *reflexesAPI) getLocalReflexes(r *http.Request, _ []byte) (any, error) {
-	return s.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
+	list, err := s.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
+	return visible(r, list, func(x api.LocalReflex) string { return x.App }), err
 }
 
 // getLocalVars answers with the variables that this host senses now.
@@ -92,9 +93,9 @@ func (s *reflexesAPI) getLocalVars(r *http.Request, _ []byte) (any, error) {
 }
 
 // postMute keeps reflexes of this host from acting for a while.
-func (s *reflexesAPI) postMute(r *http.Request, body []byte) (any, error) {
+func (s *reflexesAPI) postMute(_ *http.Request, body []byte) (any, error) {
 	var req api.ReflexMute
-	if err := s.decodeLocal(r, body, &req); err != nil {
+	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
 	return api.Version{Host: s.self.Name}, s.reflexes.Mute(req)
@@ -103,16 +104,8 @@ func (s *reflexesAPI) postMute(r *http.Request, body []byte) (any, error) {
 // postReset clears the limits and back-off of a reflex on this host.
 func (s *reflexesAPI) postReset(r *http.Request, body []byte) (any, error) {
 	var req api.ReflexAbout
-	if err := s.decodeLocal(r, body, &req); err != nil {
+	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
 	return api.Version{Host: s.self.Name}, s.reflexes.Reset(r.Context(), req)
-}
-
-// decodeLocal decodes a request that only users of the local socket may make.
-func (s *reflexesAPI) decodeLocal(r *http.Request, body []byte, into any) error {
-	if c, err := callerOf(r); err != nil || !c.local {
-		return api.Errorf(api.CodeDenied, "change how reflexes of host %s act: only through its own socket", s.self.Name)
-	}
-	return Decode(body, into)
 }

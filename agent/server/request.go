@@ -7,14 +7,12 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // handler serves a request, and returns a value to send as JSON.
@@ -70,8 +68,8 @@ func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topolog
 		return topology.Result{}, &consensus.NotLeaderError{}
 	}
 	cmd.RequestID = r.Header.Get(api.HeaderRequest)
-	if who, err := callerOf(r); err == nil { // a joining host has no identity yet
-		cmd.By = strings.ToValidUTF8(clip.Text(who.origin()), "")
+	if cmd.By == "" {
+		cmd.By = requester(r)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()

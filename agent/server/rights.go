@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -80,7 +81,21 @@ func (need right) grantedBy(has topology.Rights, app string) bool {
 // rightsOf returns the rights of the caller of r. A caller without an operator's token can
 // write the whole mesh; the right of the route has decided the rest.
 func rightsOf(r *http.Request) topology.Rights {
+	if op, ok := operatorOf(r); ok {
+		return op.Rights
+	}
 	return topology.Rights{Can: topology.CanWrite}
+}
+
+// appIn returns the app in the path of r. The route of why calls it name.
+func appIn(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathValue("name")) }
+
+// remedy says how an operator who lacks the right gets the request done.
+func (need right) remedy() string {
+	if need.can() == "" {
+		return "no token allows this request, so run it as root on a host"
+	}
+	return "ask for a token with more rights"
 }
 
 // Route is one route of the API with the name of the right that it needs.
@@ -88,8 +103,9 @@ type Route struct{ Pattern, Right string }
 
 // routeTable routes requests. It has no way to add a route without a right.
 type routeTable struct {
-	mux    *http.ServeMux
-	routes []Route
+	mux       *http.ServeMux
+	routes    []Route
+	operators *operators
 }
 
 // HandleFunc adds a route that serves only the callers with a right.
@@ -99,6 +115,10 @@ func (t *routeTable) HandleFunc(pattern string, need right, h http.HandlerFunc) 
 		c, err := callerOf(r)
 		if err != nil {
 			api.WriteError(w, err)
+			return
+		}
+		if _, ok := c.token(); ok {
+			t.operators.serve(w, r, c, need, h)
 			return
 		}
 		if who, ok := need.admits(c); !ok {

@@ -37,8 +37,13 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 	s.mux.HandleFunc("GET /v1/snapshot", writeMesh, to.atLeader(settings.getSnapshot))
 	s.mux.HandleFunc("GET /v1/snapshot/keys", readKeys, to.here(settings.getKeys))
 	s.mux.HandleFunc("POST /v1/restore", writeMesh, to.atLeader(settings.postRestore))
-	s.mux.HandleFunc("POST /v1/tokens", asMember, to.atLeader(settings.postToken))
 	s.mux.HandleFunc("POST /v1/enrol", asAgent, to.atLeader(settings.postEnrol))
+
+	tokens := &tokensAPI{raft: cfg.Mesh.Raft}
+	s.mux.HandleFunc("POST /v1/tokens", asMember, to.atLeader(tokens.postToken))
+	s.mux.HandleFunc("GET /v1/tokens", asAdmin, to.atLeader(tokens.getTokens))
+	s.mux.HandleFunc("DELETE /v1/tokens/{id}", asAdmin, to.atLeader(tokens.deleteToken))
+	s.mux.HandleFunc("GET /v1/operators/{id}", readAny, to.atLeader(s.mux.operators.getOperator))
 
 	hosts := &hostsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view,
@@ -56,7 +61,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
 	freezes := &freezeAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, freeze: cfg.Freeze, log: cfg.Logger}
 	s.mux.HandleFunc("POST /v1/thaw", writeMesh, to.atLeader(freezes.postThaw))
 	s.mux.HandleFunc("POST /v1/freeze", writeMesh, to.here(freezes.postFreeze))
-	s.mux.HandleFunc("GET /v1/local/freeze", readMesh, to.here(freezes.getLocalFreeze))
+	s.mux.HandleFunc("GET /v1/local/freeze", readAny, to.here(freezes.getLocalFreeze))
 }
 
 func (s *Server) routeHost(cfg *Config, to *dispatcher) {

@@ -157,6 +157,7 @@ type Server struct {
 // New returns a Server. It starts no goroutine.
 func New(cfg Config) *Server {
 	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
+	s.mux.operators = &operators{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
 	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
@@ -178,10 +179,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.mux.ServeHTTP(w, r)
 }
 
-// localKey marks the context of a request that came through the local socket.
+// localKey marks the context of a request that came through the local socket. Its value is
+// the name of this host.
 type localKey struct{}
 
 // ServeLocal serves a request of the local socket, whose users have the rights of root.
 func (s *Server) ServeLocal(w http.ResponseWriter, r *http.Request) {
-	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localKey{}, true)))
+	s.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), localKey{}, s.host)))
 }

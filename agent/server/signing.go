@@ -34,14 +34,10 @@ type signingAPI struct {
 
 // setSigning commits a change of the policy.
 func (s *signingAPI) setSigning(r *http.Request, c topology.SetSigning, what string) error {
-	who, err := callerOf(r)
-	if err != nil {
-		return err
-	}
 	if _, err := commit(r, s.raft, topology.Command{SetSigning: &c}); err != nil {
 		return err
 	}
-	s.log.Warn("the policy on signatures of packages was changed", "change", what, "by", who.origin())
+	s.log.Warn("the policy on signatures of packages was changed", "change", what, "by", requester(r))
 	return nil
 }
 

@@ -46,11 +46,14 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	}
 	cursor := s.cursor()
 	if app := q.Get("app"); app != "" {
+		if err := checkCovered(r, "read the status of", app); err != nil {
+			return nil, err
+		}
 		st, err := s.appStatus(r.Context(), app)
 		return cursored{st, cursor}, err
 	}
 	all, err := s.statuses(r.Context())
-	return cursored{all, cursor}, err
+	return cursored{visibleStatus(r, all), cursor}, err
 }
 
 // cursor identifies this leader's current state and reports.

@@ -32,7 +32,9 @@ func (s *usageAPI) local() api.HostUsage {
 }
 
 // getLocalUsage measures the copies of this host.
-func (s *usageAPI) getLocalUsage(*http.Request, []byte) (any, error) { return s.local(), nil }
+func (s *usageAPI) getLocalUsage(r *http.Request, _ []byte) (any, error) {
+	return visibleUsage(r, s.local()), nil
+}
 
 // getUsage asks every host that gossip calls alive.
 func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
@@ -47,6 +49,9 @@ func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add(api.HeaderMissing, host)
 	}
 	all = append(all, s.local())
+	for i, u := range all {
+		all[i] = visibleUsage(r, u)
+	}
 	slices.SortFunc(all, func(a, b api.HostUsage) int { return strings.Compare(a.Host, b.Host) })
 	api.WriteJSON(w, http.StatusOK, all)
 }

@@ -52,10 +52,10 @@ func (c *cli) getenv(key string) string {
 // trust.Identity.ClientTLS.
 func (c *cli) clientTLS(addr string) (*tls.Config, error) {
 	var pems [3][]byte
-	for i, key := range []string{"GANGLION_CERT", "GANGLION_KEY", "GANGLION_CA"} {
-		path := c.getenv(key)
+	for i, key := range credentialVars {
+		path := c.credentialPath(i)
 		if path == "" {
-			return nil, fmt.Errorf("connect agent %s: %s is not set; https needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA", addr, key)
+			return nil, fmt.Errorf("connect agent %s: %s is not set; https needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA, or ganglion login", addr, key)
 		}
 		b, err := os.ReadFile(path)
 		if err != nil {

@@ -37,7 +37,7 @@ func historyCommand(c *cli) *cobra.Command {
 }
 
 func printHistory(c *cli, list []api.AppVersion, whole bool) {
-	t := newTable("VERSION", "APPLIED", "OUTCOME", "WHY")
+	t := newTable("VERSION", "APPLIED", "OUTCOME", "BY", "WHY")
 	t.whole = whole
 	for _, v := range list {
 		applied, why := "-", oneLine(v.Why)
@@ -51,7 +51,7 @@ func printHistory(c *cli, list []api.AppVersion, whole bool) {
 		if v.Current {
 			version += " *"
 		}
-		t.row(version, applied, v.Outcome, why)
+		t.row(version, applied, v.Outcome, orDash(oneLine(v.By)), why)
 	}
 	c.printTable(t)
 }

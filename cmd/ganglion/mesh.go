@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +33,9 @@ func initCommand(c *cli) *cobra.Command {
 			return c.printJSON(resp)
 		}
 		fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, resp.Seed, resp.Token)
+		if resp.Expires != nil {
+			fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
+		}
 		return nil
 	}
 	return cmd
@@ -53,18 +55,9 @@ func joinCommand(c *cli) *cobra.Command {
 		if name != "" || len(args) == 0 {
 			return usagef("join: want ganglion join SEED --token T, or ganglion join --name NAME on a copy of another machine")
 		}
-		if token != "" && tokenFile != "" {
-			return usagef("join: --token and --token-file exclude each other")
-		}
-		if tokenFile != "" {
-			b, err := os.ReadFile(tokenFile)
-			if err != nil {
-				return usagef("join: read token: %w", err)
-			}
-			token = strings.TrimSpace(string(textfile.Decode(b)))
-		}
-		if token == "" {
-			return usagef("join: no token; say --token T (a member prints one with ganglion token create)")
+		token, err := tokenOf("join", token, tokenFile)
+		if err != nil {
+			return err
 		}
 		seeds := splitList(args[0])
 		if len(seeds) == 0 {
@@ -319,33 +312,6 @@ func peersCommand(c *cli) *cobra.Command {
 		return nil
 	}
 	return cmd
-}
-
-func tokenCommand(c *cli) *cobra.Command {
-	token := &cobra.Command{Use: "token", Short: "Make a token that lets hosts join", Args: cobra.ArbitraryArgs}
-	token.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return usagef("token: say what to do: ganglion token create")
-		}
-		return usagef("%s", unknownCommand(cmd, args[0]))
-	}
-	var req api.TokenRequest
-	create := &cobra.Command{Use: "create", Short: "Print a new join token", Args: args(cobra.NoArgs)}
-	create.Flags().StringVar(&req.Role, "role", "agent", "role that the token grants")
-	f := formatFlag(create)
-	create.RunE = func(cmd *cobra.Command, _ []string) error {
-		var t api.Token
-		if err := c.post(cmd.Context(), "/v1/tokens", req, &t); err != nil {
-			return err
-		}
-		if f.json() {
-			return c.printJSON(t)
-		}
-		fmt.Fprintln(c.out, t.Token)
-		return nil
-	}
-	token.AddCommand(create, laterCommand("list"), laterCommand("revoke"))
-	return token
 }
 
 func natsCommand(c *cli) *cobra.Command {

@@ -319,7 +319,8 @@ func afar(t *testing.T, local []string, dir string) {
 			t.Errorf("%s: %+v", addr, got)
 		}
 	}
-	if got := command(t, []string{https}, "mesh"); got.code != 2 || !strings.Contains(got.firstLine(), "GANGLION_CERT is not set") {
+	if got := command(t, []string{https, "XDG_CONFIG_HOME=" + keep}, "mesh"); got.code != 2 || !strings.Contains(got.firstLine(), "GANGLION_CERT is not set") {
 		t.Errorf("without credentials: %+v", got)
 	}
+	operating(t, local, strings.Fields(peers[i:])[0])
 }

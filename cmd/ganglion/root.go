@@ -63,7 +63,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), moveCommand(c), artifactCommand(c),
 		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), reflexCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
-		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), keysCommand(c), snapshotCommand(c), natsCommand(c))
+		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), snapshotCommand(c), natsCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
 	addLater(root)
 	addOtherTools(root)

@@ -297,7 +297,7 @@ func (r *toldRun) judgeWrites(s telling) {
 		told := slices.IndexFunc(s.order, func(e events.Event) bool {
 			var d struct{ By string }
 			return e.Kind() == w.kind && e.Revision > from[what] && e.Revision <= w.revision &&
-				strings.HasSuffix(e.Subject, "/"+w.name) && json.Unmarshal(e.Data, &d) == nil && d.By == "local"
+				strings.HasSuffix(e.Subject, "/"+w.name) && json.Unmarshal(e.Data, &d) == nil && strings.HasPrefix(d.By, "local@")
 		})
 		switch {
 		case told < 0:

@@ -24,6 +24,7 @@ var phrases = map[string]string{
 	"host.left":           "Host ${it} left",
 	"host.draining":       "Host ${it} is being drained",
 	"host.drained":        "Host ${it} is drained",
+	"host.undrained":      "Host ${it} takes copies again",
 	"host.removed":        "Host ${it} was removed",
 	"host.vitals":         "Host ${it} recorded its vitals",
 	"host.paused":         "Host ${it} did not run for ${gap_ms}",

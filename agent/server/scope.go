@@ -1,0 +1,202 @@
+package server
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// This file keeps operators whose rights name apps to those apps.
+
+// visible returns the elements of list that the caller of r may see. app returns the app of an
+// element, or a copy of it as in web/2.
+func visible[T any](r *http.Request, list []T, app func(T) string) []T {
+	has := rightsOf(r)
+	if !has.Scoped() {
+		return list
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool {
+		name, _, _ := strings.Cut(app(v), "/")
+		return !has.Covers(name)
+	})
+}
+
+// checkCovered refuses an app, reflex/NAME or sense/NAME that the caller's rights do not cover.
+func checkCovered(r *http.Request, verb, name string) error {
+	if rightsOf(r).Covers(name) {
+		return nil
+	}
+	return outOfScope(r, verb+" "+clip.Text(name))
+}
+
+func outOfScope(r *http.Request, what string) error {
+	op, _ := operatorOf(r)
+	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s; ask for a token with more rights", what, op.Name, op.Rights)
+}
+
+// checkDeclaration refuses an apply or a plan that reaches beyond the caller's apps. in holds
+// the checked intents of req.
+func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
+	switch {
+	case !rightsOf(r).Scoped():
+		return nil
+	case req.Prune: // another app may enter the set before the commit
+		return outOfScope(r, "prune a set")
+	case len(req.Lose)+len(req.Drain) > 0:
+		return outOfScope(r, "plan the loss or drain of hosts")
+	case len(in.Reflexes)+len(in.Senses) > 0:
+		return outOfScope(r, "declare a reflex or sense outside of an app")
+	}
+	for _, app := range in.Apps {
+		if err := checkCovered(r, "declare app", app.Name); err != nil {
+			return err
+		}
+		stored, _ := state.App(app.Name)
+		for _, reflex := range app.Reflexes {
+			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
+				return outOfScope(r, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
+			}
+		}
+	}
+	return nil
+}
+
+// staysInApp reports whether a reflex watches only its own app, and acts only on that app's
+// copies on the same host.
+func staysInApp(reflex intent.Reflex, app string) bool {
+	own := func(target string) bool { return target == app || strings.HasPrefix(target, app+"/") }
+	if kind, target, _ := strings.Cut(reflex.Scope, ":"); reflex.Scope != "" && (kind != "copy" && kind != "app" || !own(target)) {
+		return false
+	}
+	return !slices.ContainsFunc(reflex.Act, func(a intent.Action) bool {
+		switch a.Op {
+		case "emit", "webhook":
+			return false
+		case "restart", "stop", "signal", "throttle":
+			return a.Target != "" && !own(a.Target)
+		}
+		return true
+	})
+}
+
+// hasReflex reports whether an app has exactly this reflex. It compares the encoded forms, so
+// that nil equals empty.
+func hasReflex(app intent.App, reflex intent.Reflex) bool {
+	want, err := json.Marshal(reflex)
+	return err == nil && slices.ContainsFunc(app.Reflexes, func(stored intent.Reflex) bool {
+		got, err := json.Marshal(stored)
+		return err == nil && bytes.Equal(got, want)
+	})
+}
+
+func visibleIntents(r *http.Request, in intent.Intents) intent.Intents {
+	if !rightsOf(r).Scoped() {
+		return in
+	}
+	return intent.Intents{Apps: visible(r, in.Apps, func(a intent.App) string { return a.Name })}
+}
+
+func visibleStatus(r *http.Request, list []topology.AppStatus) []topology.AppStatus {
+	return visible(r, list, func(st topology.AppStatus) string { return st.App })
+}
+
+func visibleData(r *http.Request, list []topology.AppData) []topology.AppData {
+	return visible(r, list, func(d topology.AppData) string { return d.App })
+}
+
+func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
+	u.Copies = visible(r, u.Copies, func(c api.CopyUsage) string { return c.ID })
+	return u
+}
+
+// visibleFrozen returns a freeze as it applies to the caller's apps; nil if it does not.
+func visibleFrozen(r *http.Request, f *api.Frozen) *api.Frozen {
+	if f == nil || len(f.Apps) == 0 {
+		return f
+	}
+	own := *f
+	if own.Apps = visible(r, f.Apps, func(app string) string { return app }); len(own.Apps) == 0 {
+		return nil
+	}
+	return &own
+}
+
+// visibleArtifacts returns the packages that the caller's apps use.
+func visibleArtifacts(r *http.Request, list []api.Artifact) []api.Artifact {
+	if !rightsOf(r).Scoped() {
+		return list
+	}
+	out := []api.Artifact{}
+	for _, a := range list {
+		if a.Apps = visible(r, a.Apps, func(app string) string { return app }); len(a.Apps) > 0 {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
+func visiblePreview(r *http.Request, p topology.Preview) topology.Preview {
+	p.Rest, p.Data, p.Left = visibleRest(r, p.Rest), visibleData(r, p.Data), visibleData(r, p.Left)
+	p.Singletons = visible(r, p.Singletons, func(f topology.Failover) string { return f.App })
+	if p.IfRemoved != nil {
+		p.IfRemoved = new(visibleRest(r, *p.IfRemoved))
+	}
+	return p
+}
+
+func visibleRest(r *http.Request, p topology.Rest) topology.Rest {
+	placed, down := func(p topology.Placed) string { return p.Copy.App }, func(d topology.Down) string { return d.Copy.App }
+	p.Moves = visible(r, p.Moves, func(m topology.Move) string { return m.Copy.App })
+	p.Unplaced = visible(r, p.Unplaced, func(u topology.Unplaced) string { return u.Copy.App })
+	p.Placed, p.Ended = visible(r, p.Placed, placed), visible(r, p.Ended, placed)
+	p.Down, p.Stops = visible(r, p.Down, down), visible(r, p.Stops, down)
+	return p
+}
+
+// appOfEvent returns the app that an event is about; empty for an event of a host or the mesh.
+func appOfEvent(e events.Event) string {
+	area, rest, _ := strings.Cut(e.Subject, "/")
+	name, _, _ := strings.Cut(rest, "/")
+	if area == "app" || area == "rollout" {
+		return name
+	}
+	var data struct{ Kind, App string }
+	switch err := json.Unmarshal(e.Data, &data); {
+	case err == nil && area == "intent" && data.Kind == intent.ChangeApp:
+		return name
+	case err == nil && area == "reflex":
+		return data.App
+	}
+	return ""
+}
+
+// showsEvent reports whether a caller with these rights may see an event.
+func showsEvent(has topology.Rights, e events.Event) bool {
+	return !has.Scoped() || has.Covers(appOfEvent(e))
+}
+
+// showsLine is showsEvent for an encoded event.
+func showsLine(has topology.Rights, line []byte) bool {
+	if !has.Scoped() {
+		return true
+	}
+	e, err := events.Parse(line)
+	return err == nil && showsEvent(has, e)
+}
+
+// visibleCauses returns the events of an explanation that the caller may see. Events of hosts
+// stay, because they explain why copies have moved.
+func visibleCauses(r *http.Request, chain []events.Event) []events.Event {
+	has := rightsOf(r)
+	return slices.DeleteFunc(append([]events.Event{}, chain...), func(e events.Event) bool {
+		return !showsEvent(has, e) && !strings.HasPrefix(e.Subject, events.HostSubject(""))
+	})
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+func TestTokenCommands(t *testing.T) {
+	f := newFakeAgent(t)
+	end := time.Now().Add(time.Hour)
+	f.answers("POST /v1/tokens", api.Token{Token: "mesh1.t", Role: "agent"}, api.Token{Token: "mesh1.t", Role: "agent", Expires: &end})
+	f.answer("GET /v1/tokens", []api.TokenInfo{
+		{ID: "old", Role: "agent", State: api.TokenValid},
+		{ID: "ops", Role: "operator", State: api.TokenValid, Expires: &end, Uses: 1, Name: "ann", Can: "write", Apps: []string{"web"}},
+	})
+	for _, c := range []struct{ args, out, errs string }{
+		{"token create", "mesh1.t\n", "never expires"},
+		{"token create", "mesh1.t\n", "expires at"},
+		{"token list", "never", "Tokens that never expire: 1."},
+		{"token list", "write web", ""},
+	} {
+		if got := f.run(strings.Fields(c.args)...); got.code != 0 || !strings.Contains(got.out, c.out) || !strings.Contains(got.errs, c.errs) {
+			t.Errorf("%s: %+v", c.args, got)
+		}
+	}
+	if _, body := f.request("/v1/tokens"); len(body) > 0 || string(f.body[0]) != `{"role":"agent"}` {
+		t.Errorf("an earlier release would refuse the plain request %s", f.body[0])
+	}
+	if got := f.run("token", "revoke", "old"); got.code != 1 || !strings.Contains(got.errs, "earlier release") {
+		t.Errorf("revoke at an agent without the route: %+v", got)
+	}
+}
+
+// operating logs in to a real mesh from a machine without an agent, until the token is revoked.
+// env reaches the socket of an agent, and addr is a mesh port.
+func operating(t *testing.T, env []string, addr string) {
+	t.Helper()
+	home := t.TempDir()
+	laptop := []string{"HOME=" + home, "XDG_CONFIG_HOME=", "GANGLION_ADDR=https://" + addr}
+	want := func(env []string, code int, contains string, args ...string) string {
+		t.Helper()
+		got := command(t, env, args...)
+		if got.code != code || !strings.Contains(got.out+got.errs, contains) {
+			t.Errorf("ganglion %s: exit %d, want %d, and %q in\n%s%s", args[0], got.code, code, contains, got.out, got.errs)
+		}
+		return strings.TrimSpace(got.out)
+	}
+	token := want(env, 0, "expires at", "token", "create", "--role", "operator", "--can", "read", "--app", "nap", "--name", "ann")
+	want(laptop, 2, "ganglion login", "status")
+	want(laptop, 0, "may read nap until", "login", addr, "--token", token)
+	want(laptop, 1, "used up", "login", addr, "--token", token)
+	if info, err := os.Stat(filepath.Join(home, ".config/ganglion/key.pem")); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("the key: %v, %v", info, err)
+	}
+	want(laptop, 0, "local/", "history", "nap")
+	want(laptop, 1, "may only read nap", "stop", "nap")
+	want(env, 0, "ann has lost", "token", "revoke", token)
+	want(laptop, 1, "was revoked", "status")
+}
