@@ -16,7 +16,7 @@ import (
 
 // known lists the examples. One that is not here fails the test.
 var known = []string{
-	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "reflexes",
+	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "secrets", "reflexes",
 }
 
 func names(t *testing.T) []string {

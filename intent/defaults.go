@@ -73,6 +73,7 @@ func (a App) WithDefaults() App {
 		a.Checks[i] = a.Checks[i].withDefaults(a.onlyPort())
 	}
 	a.Ports, a.Volumes = normalPorts(a.Ports), normalVolumes(a.Volumes)
+	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
 	orElse(&a.Restart.Limit, 5)
 	orElse(&a.Restart.Window, 10*Minute)
 	orElse(&a.Restart.BackoffMax, 60*Second)

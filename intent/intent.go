@@ -28,6 +28,7 @@ type App struct {
 	Run        Run               `json:"run"`
 	Ports      map[string]Port   `json:"ports,omitempty"`
 	Volumes    map[string]Volume `json:"volumes,omitempty"` // data that stays on the host of its copy
+	Secrets    map[string]Secret `json:"secrets,omitempty"`
 	Resources  Resources         `json:"resources,omitzero"`
 	Place      Place             `json:"place,omitzero"`
 	Checks     []Check           `json:"checks,omitempty"`

@@ -8,7 +8,7 @@ import (
 )
 
 // The placeholders without a parameter; besides them there is PortPlaceholder
-// followed by the name of a port, and AppPlaceholder.
+// followed by the name of a port, SecretPlaceholder and AppPlaceholder.
 const (
 	PlaceholderCopy     = "copy.n"
 	PlaceholderHostName = "host.name"
@@ -83,8 +83,10 @@ func CheckPlaceholder(name string) error {
 	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir:
 		return nil
 	}
-	if port, ok := strings.CutPrefix(name, PortPlaceholder); ok && CheckName(port) == nil {
-		return nil
+	for _, prefix := range []string{PortPlaceholder, SecretPlaceholder} {
+		if rest, ok := strings.CutPrefix(name, prefix); ok && CheckName(rest) == nil {
+			return nil
+		}
 	}
 	if _, _, ok := ParseReference(name); ok {
 		return nil
@@ -100,7 +102,7 @@ func CheckPlaceholder(name string) error {
 
 // placeholderHelp lists the placeholders. It also shows how to expand other variables,
 // because a command has no shell.
-const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
+const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
 	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]; a literal ${ is $${ in HCL, ${$}{ in JSON`
 
 // PortEnv is the environment variable that carries the port of that name.

@@ -6,7 +6,7 @@ import (
 )
 
 // WithoutDefaults returns in with every field cleared that Normalize would fill with
-// the value that it has: the declarations as people write them. It does not change in.
+// the value that it has: the declarations as people write them, without the versions of secrets. It does not change in.
 func (in Intents) WithoutDefaults() Intents {
 	in.Apps = slices.Clone(in.Apps)
 	for i := range in.Apps {
@@ -38,6 +38,10 @@ func (a App) withoutDefaults() App {
 		unless(&v.OnLoss, OnLossWait)
 		a.Volumes[name] = v
 	}
+	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) {
+		unless(&s.OnChange, OnChangeRestart)
+		s.Version = 0
+	})
 	unless(&a.Restart.Limit, plain.Restart.Limit)
 	unless(&a.Restart.Window, plain.Restart.Window)
 	unless(&a.Restart.BackoffMax, plain.Restart.BackoffMax)

@@ -73,14 +73,25 @@ func (a App) References() []Reference {
 
 // eachReference calls found for each reference in a, with its place below f.
 func (a App) eachReference(found func(field, Reference), f field) {
+	a.eachPlaceholder(AppPlaceholder, f, func(at field, name string) {
+		if ref, _, ok := ParseReference(name); ok {
+			found(at, ref)
+		}
+	})
+}
+
+// eachPlaceholder calls found for each placeholder in a that begins with prefix, with its
+// place below f.
+func (a App) eachPlaceholder(prefix string, f field, found func(at field, name string)) {
+	opening := "${" + prefix
 	scan := func(s string, at func() field) {
-		if !strings.Contains(s, "${"+AppPlaceholder) {
+		if !strings.Contains(s, opening) {
 			return
 		}
 		names, _ := Placeholders(s) // Validate reports the error
 		for _, name := range names {
-			if ref, _, ok := ParseReference(name); ok {
-				found(at(), ref)
+			if strings.HasPrefix(name, prefix) {
+				found(at(), name)
 			}
 		}
 	}

@@ -34,6 +34,7 @@ func (a App) check(f field) {
 	for i, c := range a.Checks {
 		c.check(checks.item(i), a)
 	}
+	a.checkSecrets(f)
 	a.checkLife(f)
 	a.checkAfter(f)
 	checkJob(f, a)
@@ -111,15 +112,22 @@ func (r Run) checkEnv(f field, ports map[string]Port) {
 		return
 	}
 	for _, name := range sortedKeys(r.Env) {
-		switch {
-		case len(name) > MaxEnvName || !envForm.MatchString(name):
-			f.key(name).fail("%s is not the name of an environment variable", quote(name))
-			continue
-		case strings.HasPrefix(name, "GANGLION_") || strings.HasPrefix(name, "PORT_") || name == "STATE_DIR":
-			f.key(name).fail("%s is set by the agent; choose another name", quote(name))
+		if f.key(name).envName(name) {
+			f.key(name).filled(r.Env[name], ports)
 		}
-		f.key(name).filled(r.Env[name], ports)
 	}
+}
+
+// envName validates the name of a variable that an app sets, and reports whether it is well formed.
+func (f field) envName(name string) bool {
+	switch {
+	case len(name) > MaxEnvName || !envForm.MatchString(name):
+		f.fail("%s is not the name of an environment variable", quote(name))
+		return false
+	case strings.HasPrefix(name, "GANGLION_") || strings.HasPrefix(name, "PORT_") || name == "STATE_DIR":
+		f.fail("%s is set by the agent; choose another name", quote(name))
+	}
+	return true
 }
 
 // checkCommand validates an argv. Its first word is an absolute path, a path

@@ -7,8 +7,8 @@ import (
 )
 
 // Version is the first 12 hex digits of a hash over what a running copy
-// embodies: its process, ports, resources, checks and the paths of its volumes, with
-// defaults filled. Two
+// embodies: its process, ports, resources, checks, the paths of its volumes and the
+// versions of its secrets, with defaults filled. Two
 // apps with equal versions can take over each other's copies as they are.
 // Count, place, update, restart, stop, disconnect, after, reflexes, the timeout of a job and
 // the service numbers and scrape paths of ports are left out: to change them restarts nothing.
@@ -26,7 +26,8 @@ func (a App) Version() string {
 		Resources Resources         `json:"resources,omitzero"`
 		Checks    []Check           `json:"checks,omitempty"`
 		Volumes   map[string]string `json:"volumes,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, a.mounts()})
+		Secrets   map[string]Secret `json:"secrets,omitempty"`
+	}{a.Run, a.Ports, a.Resources, a.Checks, a.mounts(), a.versionedSecrets()})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

@@ -150,7 +150,7 @@ const (
 	mergeFirst   = "merge the files first: docker compose config | ganglion compose -"
 	hostNetwork  = "a copy uses the network of its host"
 	noContainer  = "a copy is a process of its host, not a container"
-	noSecrets    = "put the file on the hosts, or the value into run.env, which all users of the mesh can read"
+	noSecrets    = `run ganglion secret set NAME < FILE, and add secret "NAME" {}; the file is then ${secret.NAME}, not /run/secrets/NAME`
 	noConfigs    = "put the file on the hosts, or ship it with run.artifact"
 	noPrivileges = "a copy has the rights of its user; set run.user if it needs more"
 	noImages     = "ganglion runs no images"

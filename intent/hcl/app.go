@@ -10,8 +10,8 @@ import (
 func decodeApp(b top) intent.App {
 	b.read(b.body,
 		[]string{"count", "per_host", "singleton", "schedule", "once", "ttl_after_finished", "after", "after_timeout"},
-		[]string{"run", "port", "volume", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex"},
-		"port", "volume", "check", "reflex")
+		[]string{"run", "port", "volume", "secret", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex"},
+		"port", "volume", "secret", "check", "reflex")
 	a := intent.App{Name: b.name}
 	if b.attrs["count"] != nil {
 		a.Count = new(int)
@@ -25,6 +25,7 @@ func decodeApp(b top) intent.App {
 	b.strings("after", &a.After)
 	b.span("after_timeout", &a.AfterTimeout)
 	decodeRunning(b.block, &a)
+	decodeSecrets(b.block, &a)
 	decodeKeeping(b.block, &a)
 	b.listed("check", "checks", func(c *block, body hcl.Body) {
 		a.Checks = append(a.Checks, decodeCheck(c, body))
@@ -93,6 +94,19 @@ func decodeRunning(b *block, a *intent.App) {
 		c.strings("prefer", &a.Place.Prefer)
 		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
 		c.str("spread", &a.Place.Spread)
+	})
+}
+
+func decodeSecrets(b *block, a *intent.App) {
+	b.keyed("secret", "secrets", func(c *block, body hcl.Body) {
+		c.read(body, []string{"env", "on_change"}, nil)
+		var s intent.Secret
+		c.str("env", &s.Env)
+		c.str("on_change", &s.OnChange)
+		if a.Secrets == nil {
+			a.Secrets = make(map[string]intent.Secret)
+		}
+		a.Secrets[c.name] = s
 	})
 }
 

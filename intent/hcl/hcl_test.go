@@ -319,6 +319,10 @@ app "all" {
     path    = "/var/lib/all"
     on_loss = "empty"
   }
+  secret "pw" {
+    env       = "PASSWORD"
+    on_change = "none"
+  }
   place { prefer = ["disk == 'ssd'"] }
   check "tcp" {
     port     = "p-2"
@@ -393,6 +397,7 @@ app "all" {
 		"app.Reflexes[].Act[].Target": true, "app.Reflexes[].Act[].Args": true,
 		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintIsComplete
 		"app.Run.Timeout": true, "app.TTLAfterFinished": true, "app.Restart.Never": true, // of jobs: likewise
+		"app.Secrets[].Version": true, // set by the leader
 	})
 }
 

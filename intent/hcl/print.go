@@ -34,7 +34,7 @@ func Print(in intent.Intents) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("print declaration as HCL: %w", err)
 	}
-	if diff := intent.Diff(in, back); len(diff) > 0 {
+	if diff := intent.Diff(plain, back); len(diff) > 0 {
 		return nil, fmt.Errorf("print declaration as HCL: a file cannot hold %s of %s %s as it is; JSON can", differing(diff[0]), diff[0].Kind, diff[0].Name)
 	}
 	return text, nil
@@ -146,7 +146,7 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 }
 
 // placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|reflex\.(name|target|facts|result)|port\.([a-z][a-z0-9-]*|[0-9]+)|app(\.[a-z][a-z0-9-]*){2,3})\}`)
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|reflex\.(name|target|facts|result)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|app(\.[a-z][a-z0-9-]*){2,3})\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
 // escaped: a literal one, and a placeholder that must be doubled.

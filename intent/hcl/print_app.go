@@ -48,6 +48,12 @@ func (s section) app(a intent.App) {
 			s.text("on_loss", a.Volumes[name].OnLoss)
 		})
 	}
+	for _, name := range slices.Sorted(maps.Keys(a.Secrets)) {
+		s.labelled("secret", name, func(s section) {
+			s.text("env", a.Secrets[name].Env)
+			s.text("on_change", a.Secrets[name].OnChange)
+		})
+	}
 	s.block("resources", func(s section) {
 		if a.Resources.CPU != 0 {
 			s.body.SetAttributeValue("cpu", cty.NumberFloatVal(a.Resources.CPU))

@@ -125,6 +125,10 @@ app "db" {
     on_loss = "empty"
   }
   volume "state" {}
+  secret "pw" {
+    env       = "PASSWORD"
+    on_change = "none"
+  }
 }
 
 app "night" {
@@ -174,7 +178,7 @@ func TestPrintIsComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := map[string]bool{}
+	set := map[string]bool{"Secret.Version": true} // the leader sets it
 	note(set, reflect.ValueOf(in))
 	for path, is := range set {
 		if !is {

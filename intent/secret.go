@@ -1,0 +1,96 @@
+package intent
+
+import (
+	"maps"
+	"strings"
+)
+
+// Secret gives the copies of an app a secret of the mesh, as a file in CREDENTIALS_DIRECTORY.
+// Its key in App.Secrets is the name of the secret. The value is never part of a declaration.
+type Secret struct {
+	Env      string `json:"env,omitempty"`       // a variable that holds the value too
+	OnChange string `json:"on_change,omitempty"` // default restart
+	// Version is the version of the value. The leader sets it at each apply.
+	Version int `json:"version,omitempty"`
+}
+
+// How a running copy gets a new value: it restarts, or its file is replaced with or without a
+// SIGHUP.
+const (
+	OnChangeRestart = "restart"
+	OnChangeSignal  = "signal"
+	OnChangeNone    = "none"
+)
+
+// MaxSecrets is how many secrets an app may use.
+const MaxSecrets = 64
+
+// SecretPlaceholder begins ${secret.NAME}, the path of a secret's file.
+const SecretPlaceholder = "secret."
+
+// SecretsDirEnv is the variable that holds the directory of a copy's secrets.
+const SecretsDirEnv = "CREDENTIALS_DIRECTORY"
+
+// SecretPath returns the placeholder for the path of a secret's file.
+func SecretPath(name string) string { return "${" + SecretPlaceholder + name + "}" }
+
+// mapSecrets returns a copy of secrets with change applied to each.
+func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secret {
+	out := maps.Clone(secrets)
+	for name, s := range out {
+		change(&s)
+		out[name] = s
+	}
+	return out
+}
+
+// versionedSecrets returns the secrets as they count for the app's version. A job does not
+// run again for a new value of a secret with OnChangeNone.
+func (a App) versionedSecrets() map[string]Secret {
+	return mapSecrets(a.Secrets, func(s *Secret) {
+		if s.OnChange == OnChangeNone && (a.Once || a.Schedule != "") {
+			s.Version = 0
+		}
+	})
+}
+
+func (a App) checkSecrets(f field) {
+	secrets := f.at("secrets")
+	if len(a.Secrets) > MaxSecrets {
+		secrets.fail("%d secrets; at most %d are allowed", len(a.Secrets), MaxSecrets)
+		return
+	}
+	if _, set := a.Run.Env[SecretsDirEnv]; set && len(a.Secrets) > 0 {
+		f.at("run.env").key(SecretsDirEnv).fail("%s is set by the agent for an app with secrets; choose another name", SecretsDirEnv)
+	}
+	taken := map[string]string{SecretsDirEnv: "the agent"} // sources, by variable
+	for name := range a.Run.Env {
+		taken[name] = "run.env"
+	}
+	for _, name := range sortedKeys(a.Secrets) {
+		s, at := a.Secrets[name], secrets.key(name)
+		at.failIf(CheckName(name))
+		s.checkOnChange(at.at("on_change"), a)
+		if env := at.at("env"); s.Env != "" && env.envName(s.Env) && taken[s.Env] != "" {
+			env.fail("%s is set by %s too; keep one", quote(s.Env), taken[s.Env])
+		}
+		taken[s.Env] = "secret " + FieldKey(name)
+	}
+	a.eachPlaceholder(SecretPlaceholder, f, func(at field, placeholder string) {
+		name := strings.TrimPrefix(placeholder, SecretPlaceholder)
+		if _, ok := a.Secrets[name]; !ok {
+			at.fail("${%s}: the app declares no such secret; add secret %q {}", placeholder, name)
+		}
+	})
+}
+
+func (s Secret) checkOnChange(f field, a App) {
+	f.word(s.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
+	switch {
+	case s.OnChange != OnChangeSignal:
+	case s.Env != "":
+		f.fail("a signal cannot change the variable %s of a running process; use restart, or leave env out and read the file", quote(s.Env))
+	case a.Once || a.Schedule != "":
+		f.fail("a job reads its secrets when a run starts; use restart or none")
+	}
+}
