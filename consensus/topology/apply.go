@@ -93,6 +93,10 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 		t.state.outbox.add(t.facts, index)
 	}
 	editors.transfers.sweep()
+	editors.secrets.sweep()
+	if r := editors.secrets.checkLimits(); r != nil {
+		return refuse(r)
+	}
 	next := t.commit(s, kind, c.RequestID)
 	res := Result{Revision: next.revision, Changed: t.changed}
 	if c.Lend != nil {
@@ -123,6 +127,7 @@ type editors struct {
 	apps       *appEditor
 	rollouts   *rolloutEditor
 	placements *placementEditor
+	secrets    *secretEditor
 	restorer   *restorer
 }
 
@@ -144,7 +149,8 @@ func newEditors(t *txn) *editors {
 	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes}
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements}
+	ed.secrets = &secretEditor{t.state, t, ed.apps}
+	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets}
 	return ed
 }
 
@@ -230,6 +236,12 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.services.setRange(*c.ServiceRange)
 	case c.RotateGossip != nil:
 		return ed.settings.rotateGossip(*c.RotateGossip)
+	case c.PutSecret != nil:
+		return ed.secrets.put(*c.PutSecret)
+	case c.DeleteSecret != nil:
+		return ed.secrets.delete(*c.DeleteSecret)
+	case c.ShareSecrets != nil:
+		return ed.secrets.share(*c.ShareSecrets)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

@@ -23,16 +23,13 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := checkPut(c); r != nil {
 		return r
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Expect)) {
-		if modified, want := ed.modified(name), c.Expect[name]; want != modified {
-			kind := "app "
-			if strings.HasPrefix(name, ReflexKey("")) || strings.HasPrefix(name, SenseKey("")) {
-				kind = ""
-			}
-			return reject(RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again", kind, name, modified, want)
-		}
+	if r := ed.compare(c.Expect); r != nil {
+		return r
 	}
 	for _, spec := range c.Intents.Apps {
+		if r := ed.state.secrets.checkBound(spec); r != nil {
+			return r
+		}
 		if r := ed.homes.checkSpec(spec); r != nil {
 			return r
 		}
@@ -51,6 +48,20 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		return r
 	}
 	ed.stages.restage(apps, reflexes, c)
+	return nil
+}
+
+// compare rejects a command if an intent in expect has changed.
+func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
+	for _, name := range slices.Sorted(maps.Keys(expect)) {
+		if modified, want := ed.modified(name), expect[name]; want != modified {
+			kind := "app "
+			if strings.HasPrefix(name, ReflexKey("")) || strings.HasPrefix(name, SenseKey("")) {
+				kind = ""
+			}
+			return reject(RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again", kind, name, modified, want)
+		}
+	}
 	return nil
 }
 
@@ -194,6 +205,7 @@ func (ed *appEditor) drop(name string) {
 		ed.tx.unplace(p.Key())
 	}
 	ed.state.apps = remove(ed.state.apps, name)
+	ed.tx.dirty[name] = true
 	if l, ok := ed.state.leases.Get([]byte(name)); ok && l.Over {
 		ed.state.leases = remove(ed.state.leases, name)
 	}

@@ -68,7 +68,7 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 	ed.state.orphans.forgetHost(c.Name)
 	ed.homes.forgetHost(c.Name)
 	ed.state.hosts = remove(ed.state.hosts, c.Name)
-	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Unproved: c.Unproved}
+	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Unproved: c.Unproved, Secrets: ed.state.secrets.seenBy(e.Host)}
 	ed.revoke(revoked)
 	ed.tx.note(Fact{Removed: &revoked})
 	ed.tx.changed = true

@@ -87,7 +87,7 @@ func (a App) reverted(index uint64, reason string) App {
 func (a App) withVersion(version string, index uint64) App {
 	made := a.Versions[version]
 	a.Spec = a.Spec.WithVolumesOf(made).WithPortsOf(made)
-	a.Spec.Run, a.Spec.Resources, a.Spec.Checks = made.Run, made.Resources, made.Checks
+	a.Spec.Run, a.Spec.Resources, a.Spec.Checks, a.Spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
 	a.Version, a.Modified = version, index
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[version] = a.Spec
@@ -113,9 +113,12 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	case !kept:
 		return reject(RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, to)
 	}
-	next := e.App
+	next, to, r := ed.state.secrets.revive(e.App, to, c.As)
+	if r != nil {
+		return r
+	}
 	// Abandoning a trial needs no signature, because the old version still runs.
-	if r := ed.state.keyring.mayRun("roll back app "+c.App+" to version "+to, e.Versions[to].Run); r != nil && !(e.onTrial() && to == e.Stable) {
+	if r := ed.state.keyring.mayRun("roll back app "+c.App+" to version "+to, next.Versions[to].Run); r != nil && !(e.onTrial() && to == e.Stable) {
 		return r
 	}
 	next.Signed = ed.state.keyring.signedVersions(next, to)

@@ -39,6 +39,8 @@ type HostAssignments struct {
 	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // outside of apps, by name; those of apps are in Assignments
 	Stages   []RuleStage     `json:"stages,omitempty"`   // stages of both kinds of reflexes, by name
 
+	Secrets []SecretRef `json:"secrets,omitempty"` // the values that Assignments name, sorted; the host fetches them
+
 	SignaturesRequired bool        `json:"signatures_required,omitempty"` // Signing.Required
 	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures that admitted Packages
 
@@ -72,7 +74,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		app, _ := s.apps.Get([]byte(p.App))
 		out.Assignments = append(out.Assignments, app.assignment(*p))
 	}
-	out.Packages, out.Transfers = share.packages(), share.transfers()
+	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
 }
@@ -181,7 +183,7 @@ func (a App) assignment(p Placement) Assignment {
 func (a App) assigned(version string) intent.App {
 	made := a.Versions[version]
 	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
-	spec.Run, spec.Resources, spec.Checks = made.Run, made.Resources, made.Checks
+	spec.Run, spec.Resources, spec.Checks, spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
 	spec.Place = intent.Place{}
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil

@@ -44,6 +44,9 @@ type Command struct {
 	RecordData   *RecordData      `json:"record_data,omitempty"`
 	ServiceRange *SetServiceRange `json:"set_service_range,omitempty"`
 	RotateGossip *RotateGossip    `json:"rotate_gossip,omitempty"`
+	PutSecret    *PutSecret       `json:"put_secret,omitempty"`
+	DeleteSecret *DeleteSecret    `json:"delete_secret,omitempty"`
+	ShareSecrets *ShareSecrets    `json:"share_secrets,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
@@ -213,7 +216,9 @@ type SetRollout struct {
 type Rollback struct {
 	App string `json:"app"`
 	To  string `json:"to,omitempty"`
-	At  int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
+	// As names the resulting version if To has secrets whose values are deleted; see Proposal.
+	As string `json:"as,omitempty"`
+	At int64  `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
 }
 
 // Heartbeat is the no-op by which a leader proves that its log commits.

@@ -141,6 +141,8 @@ func (fb *factBuilder) record(c Command) {
 		fb.recordIntents(c.PutIntents.Differs)
 	case c.Restore != nil:
 		fb.recordIntents(c.Restore.Differs)
+	case c.PutSecret != nil:
+		fb.recordIntents(c.PutSecret.differs())
 	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil:
 		fb.recordIntents(nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:

@@ -107,6 +107,9 @@ var capacityFilters = []filter{
 			return "with an agent of an earlier release, which knows no " + n.level4Field()
 		},
 	}, {
+		check:   func(n *need, h *hostPlan) bool { return !h.obs.NoSecrets || len(n.spec.Secrets) == 0 },
+		explain: func(*need, *hostPlan) string { return "with an agent of an earlier release, which knows no secrets" },
+	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },
 	}, {

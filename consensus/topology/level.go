@@ -78,6 +78,18 @@ func ThisRelease() Release {
 
 		"topology.Command.RotateGossip": AccessLevel,
 		"topology.Trust.Rotation":       AccessLevel,
+		"intent.App.Secrets":            AccessLevel,
+		"topology.Command.PutSecret":    AccessLevel,
+		"topology.Command.DeleteSecret": AccessLevel,
+		"topology.Command.ShareSecrets": AccessLevel,
+		"topology.Rollback.As":          AccessLevel,
+		"topology.Restore.Secrets":      AccessLevel,
+		"topology.Placement.Reload":     AccessLevel,
+		"topology.Host.Secrets":         AccessLevel,
+		"topology.Host.HadSecretKey":    AccessLevel,
+		"topology.Revocation.Secrets":   AccessLevel,
+		"topology.Trust.SecretKeys":     AccessLevel,
+		"topology.image.Secrets":        AccessLevel,
 	}}
 }
 
@@ -117,6 +129,10 @@ var featureNames = map[string]string{
 	"topology.PutIntents.Bodies": "the body of a webhook",
 
 	"topology.Command.RotateGossip": "to rotate the gossip key",
+	"intent.App.Secrets":            "a secret",
+	"topology.Command.PutSecret":    "a secret",
+	"topology.Command.DeleteSecret": "a secret",
+	"topology.Restore.Secrets":      "a secret",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

@@ -125,6 +125,8 @@ type Placement struct {
 	// Goal is the host to which a user moves a copy without volumes. The copy leaves as in a
 	// drain.
 	Goal string `json:"goal,omitempty"`
+	// Reload is set by Apply if the process of an earlier generation can continue as this one.
+	Reload Reload `json:"reload,omitzero"`
 	// Cause, is the cause of this generation. Apply sets it, and it is used only in events.
 	Cause Cause `json:"cause,omitzero"`
 }
@@ -146,6 +148,10 @@ type Host struct {
 	// MayStop allows the drain to stop copies that no other host takes. They stay down until
 	// the drain ends.
 	MayStop bool `json:"may_stop,omitempty"`
+	// Secrets lists the values that copies on the host have got. HadSecretKey is set once the
+	// host has run a Raft server while secrets existed.
+	Secrets      []SecretRef `json:"secrets,omitempty"`
+	HadSecretKey bool        `json:"had_secret_key,omitempty"`
 	// Told refers to the latest fact about the host. It is used only in events.
 	Told Ref `json:"told,omitzero"`
 }
@@ -158,6 +164,9 @@ type Trust struct {
 	GossipKey []byte `json:"gossip_key"`
 
 	Rotation GossipRotation `json:"rotation,omitzero"`
+	// SecretKeys are the wrapping keys of secrets. Only the state of a backup has them, never that
+	// of a voter.
+	SecretKeys [][]byte `json:"secret_keys,omitempty"`
 }
 
 // Decision is the result of Decide: commands to propose in order, and reasons to report.

@@ -69,6 +69,8 @@ type HostObs struct {
 	NoServices bool `json:"-"`
 	// BelowLevel4 says that its agent is of a release that would ignore the fields of level 4.
 	BelowLevel4 bool `json:"-"`
+	// NoSecrets says that its agent is of a release that would run a copy without its secrets.
+	NoSecrets bool `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

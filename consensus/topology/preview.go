@@ -128,6 +128,8 @@ const (
 func Plan(s *State, obs Observations, w WhatIf) Preview {
 	preview := Preview{Changes: []intent.Change{}}
 	if w.Put != nil {
+		w.Put = new(*w.Put)
+		w.Put.Intents = s.secrets.Bind(w.Put.Intents)
 		if preview.Err = CheckDependencies(s, *w.Put); preview.Err != nil {
 			return preview
 		}

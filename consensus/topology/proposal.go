@@ -12,10 +12,16 @@ import (
 // Proposal returns c with the values that only the proposer may compute. Releases may compute
 // them differently, and voters must not diverge.
 func (s *State) Proposal(c Command) Command {
-	if c.PutIntents == nil {
-		return c
+	switch {
+	case c.PutIntents != nil:
+		c.PutIntents = new(proposedIntents(s, *c.PutIntents))
+	case c.Rollback != nil:
+		c.Rollback = new(proposedRollback(s, *c.Rollback))
 	}
-	put := *c.PutIntents
+	return c
+}
+
+func proposedIntents(s *State, put PutIntents) PutIntents {
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
@@ -26,8 +32,7 @@ func (s *State) Proposal(c Command) Command {
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 	}
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
-	c.PutIntents = &put
-	return c
+	return put
 }
 
 // explicitDaysLevel is the level from which voters read the result of cron.Explicit.

@@ -20,7 +20,7 @@ const MaxRestore = 32 << 20
 // each is an index of this log and therefore unique.
 //
 // Everything else describes the present mesh and is unchanged: hosts, drains, join tokens,
-// keys, leases, remembered requests, the signing policy and signatures.
+// keys, the values of existing secrets, leases, remembered requests, the signing policy and signatures.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
 	Era        uint64      `json:"era"`      // of the backup
@@ -29,13 +29,14 @@ type Restore struct {
 	Placements []Placement `json:"placements,omitempty"`
 	Reflexes   []Reflex    `json:"reflexes,omitempty"` // outside of apps
 	Senses     []Sense     `json:"senses,omitempty"`
-	Stages     []Stage     `json:"stages,omitempty"` // of the reflexes
+	Stages     []Stage     `json:"stages,omitempty"`  // of the reflexes
+	Secrets    []Secret    `json:"secrets,omitempty"` // see WithSecrets
 	Differs    Differs     `json:"differs,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages()}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All()}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -58,6 +59,19 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	c.Placements, c.Apps = kept, slices.Clone(c.Apps)
 	for i := range c.Apps {
 		c.Apps[i].Placed = 0 // the hosts may have changed since
+	}
+	return c
+}
+
+// Into returns c for present, a mesh other than the saved one. The hosts of the saved mesh mean
+// nothing there, so its placements and the homes of its data are left out.
+func (c Restore) Into(present *State) Restore {
+	if c.MeshID == present.meshID {
+		return c
+	}
+	c.MeshID, c.Era, c.Placements, c.Apps = present.meshID, 0, nil, slices.Clone(c.Apps)
+	for i := range c.Apps {
+		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
 	}
 	return c
 }
@@ -92,6 +106,7 @@ type restorer struct {
 	reflexes   *reflexEditor
 	apps       *appEditor
 	placements *placementEditor
+	secrets    *secretEditor
 }
 
 func (ed *restorer) restore(c Restore) *Rejected {
@@ -99,11 +114,17 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	case ed.state.meshID == "":
 		return reject(RejectConflict, "restore: there is no mesh yet to restore to")
 	case c.MeshID != ed.state.meshID:
-		return reject(RejectConflict, "restore: the snapshot is of another mesh (id %s), this is mesh %s (id %s); nothing was changed", c.MeshID, ed.state.meshName, ed.state.meshID)
+		return reject(RejectConflict, "restore: the snapshot is of another mesh (id %s), this is mesh %s (id %s); nothing was changed; --new-mesh declares its apps and secrets here", c.MeshID, ed.state.meshName, ed.state.meshID)
+	}
+	if r := ed.secrets.restore(c.Secrets); r != nil {
+		return r
 	}
 	named := map[string]bool{}
 	for _, a := range c.Apps {
 		if r := checkSaved(a); r != nil {
+			return r
+		}
+		if r := ed.state.secrets.checkBound(a.Spec); r != nil {
 			return r
 		}
 		if named[a.Spec.Name] {

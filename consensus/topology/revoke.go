@@ -15,6 +15,9 @@ type Revocation struct {
 	Left  bool   `json:"left,omitempty"`
 	// Unproved lists the items that could not be verified when the host was removed.
 	Unproved []string `json:"unproved,omitempty"`
+	// Secrets names the secrets with a value that the host could read, and that was still kept
+	// when the host was removed.
+	Secrets []string `json:"secrets,omitempty"`
 }
 
 // Revoked returns the revocation of a host id, if it was removed.

@@ -55,6 +55,8 @@ type image struct {
 
 	ServiceRange string    `json:"service_range,omitempty"`
 	Services     []Service `json:"services,omitempty"`
+
+	Secrets []Secret `json:"secrets,omitempty"`
 }
 
 type hostImage struct {
@@ -106,6 +108,7 @@ func (s *State) image() image {
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
+		Secrets:  s.secrets.All(),
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -210,6 +213,9 @@ func (im image) state() (*State, error) {
 	s.serviceRange = im.ServiceRange
 	for _, x := range im.Services {
 		s.services = insert(s.services, x.App, &x)
+	}
+	for _, x := range im.Secrets {
+		s.secrets.tree = insert(s.secrets.tree, x.Name, &x)
 	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {

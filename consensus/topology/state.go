@@ -47,6 +47,7 @@ type State struct {
 	senses   *iradix.Tree[*Sense]  // by name
 
 	keyring keyring
+	secrets Secrets
 
 	requests *iradix.Tree[remembered]
 	replay   *iradix.Tree[string] // request ids by the index they were accepted at
@@ -89,6 +90,7 @@ func New() *State {
 		stages:    iradix.New[*Stage](),
 		services:  iradix.New[*Service](),
 		keyring:   keyring{signatures: iradix.New[*Signature]()},
+		secrets:   Secrets{iradix.New[*Secret]()},
 		requests:  iradix.New[remembered](),
 		replay:    iradix.New[string](),
 		outbox:    outbox{batches: iradix.New[[]Fact]()},

@@ -20,6 +20,8 @@ type txn struct {
 	dirty   map[string]bool  // apps whose placements changed
 	shifted map[CopyKey]bool // copies whose placements changed
 	facts   []Fact           // for the outbox
+
+	secretsChanged bool // a secret was stored
 }
 
 func newTxn(s *State, index uint64, c Command) *txn {
@@ -37,7 +39,7 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 	}
 	for name := range t.touched {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {
-			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: e.Host, assignmentsIndex: t.index})
+			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withSeenSecrets(t.state, e.Host), assignmentsIndex: t.index})
 		}
 	}
 	if t.changed {
@@ -76,15 +78,18 @@ func (t *txn) placed(k CopyKey) bool {
 // one. The app must exist.
 func (t *txn) putPlacement(p Placement) {
 	app, _ := t.state.apps.Get([]byte(p.App))
-	if old, ok := t.state.copies.Get(copyKey(p.Key())); ok && old.Surge && !p.Surge && old.runsAs(p) {
+	old, had := t.state.copies.Get(copyKey(p.Key()))
+	if had && old.Surge && !p.Surge && old.runsAs(p) {
 		t.toggleSurge(*old)
 		return
 	}
-	if old, ok := t.state.copies.Get(copyKey(p.Key())); ok && old.Host != p.Host {
+	if had && old.Host != p.Host {
 		t.unplace(p.Key())
 	}
-	p.Generation = t.index
-	p.Stopped = app.stops(p)
+	p.Generation, p.Stopped, p.Reload = t.index, app.stops(p), Reload{}
+	if had {
+		p.Reload = app.reload(*old, p)
+	}
 	t.storePlacement(p)
 }
 

@@ -1,0 +1,245 @@
+package topology
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// PutSecret makes a version of a secret the current one, and begins its rollout in Apps.
+type PutSecret struct {
+	Name string `json:"name"`
+	// Value is the next version. Without an ID it selects a version that is kept.
+	Value SecretValue `json:"value"`
+	// Apps maps each app that gets the value to the name of its resulting version. Expect is as
+	// in PutIntents. NewPutSecret fills both.
+	Apps   map[string]string `json:"apps,omitempty"`
+	Expect map[string]uint64 `json:"expect,omitempty"`
+}
+
+// NewPutSecret returns the command that rolls a value out to all apps that declare the secret.
+func NewPutSecret(s *State, name string, value SecretValue) PutSecret {
+	c := PutSecret{Name: name, Value: value, Apps: map[string]string{}, Expect: map[string]uint64{}}
+	for e := range values(s.apps) {
+		if use, ok := e.Spec.Secrets[name]; ok && use.Version != value.Version {
+			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.rebound(e.Spec)), e.Modified
+		}
+	}
+	return c
+}
+
+// rebound returns spec with the secret at the version of c.
+func (c PutSecret) rebound(spec intent.App) intent.App {
+	return bound(spec, func(name string, version int) int {
+		if name == c.Name {
+			return c.Value.Version
+		}
+		return version
+	})
+}
+
+// Changes returns the changes of the apps in s that c makes.
+func (c PutSecret) Changes(s *State) []intent.Change {
+	var put PutIntents
+	for _, name := range sortedKeys(c.Apps) {
+		a, _ := s.App(name)
+		put.Intents.Apps = append(put.Intents.Apps, c.rebound(a.Spec))
+	}
+	return Changes(s, put)
+}
+
+// differs returns the changed field of each app, for events.
+func (c PutSecret) differs() Differs {
+	out := Differs{}
+	for app := range c.Apps { // order does not matter
+		out[intent.ChangeApp+"/"+app] = []string{"secrets." + c.Name + ".version"}
+	}
+	return out
+}
+
+// DeleteSecret deletes a secret that no app uses.
+type DeleteSecret struct {
+	Name string `json:"name"`
+}
+
+// ShareSecrets records that a host runs a Raft server, and so gets the wrapping keys.
+type ShareSecrets struct {
+	Host string `json:"host"`
+}
+
+// secretEditor stores and deletes secrets and their values.
+type secretEditor struct {
+	state *State
+	tx    *txn
+	apps  *appEditor
+}
+
+func (ed *secretEditor) put(c PutSecret) *Rejected {
+	next, _ := ed.state.secrets.Get(c.Name)
+	if c.Value.ID != "" {
+		if c.Value.Version != next.Last+1 {
+			return reject(RejectConflict, "set secret %s: it was changed meanwhile; try again", c.Name)
+		}
+		next.Last, next.Values = c.Value.Version, append(slices.Clone(next.Values), c.Value)
+	}
+	next.Name, next.Current = c.Name, c.Value.Version
+	if r := cmp.Or(ed.apps.compare(c.Expect), ed.store(next)); r != nil {
+		return r
+	}
+	for _, name := range sortedKeys(c.Apps) {
+		e, ok := ed.state.apps.Get([]byte(name))
+		if version := c.Apps[name]; !ok || version == "" || len(version) > maxID {
+			return reject(RejectInvalid, "set secret %s: app %q does not exist, or its version has no valid name", c.Name, name)
+		}
+		ed.apps.put(c.rebound(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.at / 1000})
+		ed.keepSigned(e.App)
+	}
+	return nil
+}
+
+// keepSigned gives an app's new version the admission of the previous one, whose package it has.
+func (ed *secretEditor) keepSigned(before App) {
+	e, _ := ed.state.apps.Get([]byte(before.Spec.Name))
+	if key := before.Signed[before.Version]; key != "" && e.Signed[e.Version] == "" {
+		next := e.App
+		next.Signed = maps.Clone(e.Signed)
+		next.Signed[e.Version] = key
+		ed.tx.setApp(next)
+	}
+}
+
+// store checks a secret and the limits, and stores it.
+func (ed *secretEditor) store(x Secret) *Rejected {
+	if err := x.check(); err != nil {
+		return reject(RejectInvalid, "set secret %q: %v", clip(x.Name), err)
+	}
+	before, _ := ed.state.secrets.Get(x.Name)
+	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
+	ed.tx.noteSetting(SettingSecret, before.current(), x.current())
+	ed.tx.changed, ed.tx.secretsChanged = true, true
+	return nil
+}
+
+// checkLimits rejects a command that leaves too many secrets. It follows sweep, so that a value
+// can be replaced in a full mesh.
+func (ed *secretEditor) checkLimits() *Rejected {
+	if !ed.tx.secretsChanged {
+		return nil
+	}
+	size := 0
+	for x := range values(ed.state.secrets.tree) {
+		for _, v := range x.Values {
+			size += len(v.Sealed)
+		}
+	}
+	if n := ed.state.secrets.Len(); n > MaxSecrets || size > maxAllSealed {
+		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxAllSealed)
+	}
+	return nil
+}
+
+func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
+	x, ok := ed.state.secrets.Get(c.Name)
+	if !ok {
+		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", clip(c.Name))
+	}
+	var apps []string
+	for _, use := range SecretUses(ed.state)[c.Name] {
+		apps = append(apps, use.App)
+	}
+	if len(apps) > 0 {
+		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout", c.Name, clip(strings.Join(slices.Compact(apps), ", ")))
+	}
+	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
+	ed.tx.noteSetting(SettingSecret, x.current(), "")
+	ed.tx.changed = true
+	return nil
+}
+
+func (ed *secretEditor) share(c ShareSecrets) *Rejected {
+	e, ok := ed.state.hosts.Get([]byte(c.Host))
+	if !ok {
+		return reject(RejectUnknown, "share secrets with host %s: there is no such host", c.Host)
+	}
+	if !e.HadSecretKey {
+		next := *e
+		next.HadSecretKey = true
+		ed.state.hosts, ed.tx.changed = insert(ed.state.hosts, c.Host, &next), true
+	}
+	return nil
+}
+
+// sweep deletes the values that are neither current nor in use.
+func (ed *secretEditor) sweep() {
+	if len(ed.tx.dirty) == 0 && !ed.tx.secretsChanged {
+		return
+	}
+	var uses map[string][]SecretUse
+	for x := range values(ed.state.secrets.tree) {
+		if len(x.Values) == 1 {
+			continue
+		}
+		if uses == nil {
+			uses = SecretUses(ed.state)
+		}
+		next := *x
+		next.Values = slices.DeleteFunc(slices.Clone(x.Values), func(v SecretValue) bool {
+			return v.Version != x.Current && !slices.ContainsFunc(uses[x.Name], func(u SecretUse) bool { return u.Version == v.Version })
+		})
+		if len(next.Values) < len(x.Values) {
+			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
+		}
+	}
+}
+
+// withKept returns a version of an app with each deleted value replaced, and whether there was one.
+func (x Secrets) withKept(a App, version string) (spec intent.App, replaced bool) {
+	spec = bound(a.Versions[version], func(name string, version int) int {
+		if _, ok := x.Value(name, version); ok {
+			return version
+		}
+		replaced = true
+		return x.inUse(a, name)
+	})
+	return spec, replaced
+}
+
+// inUse returns the version of a secret that an app has now, or else the current one. The two
+// differ after a value has failed.
+func (x Secrets) inUse(a App, name string) int {
+	secret, _ := x.Get(name)
+	return cmp.Or(a.Spec.Secrets[name].Version, secret.Current)
+}
+
+// proposedRollback names the version that results if the target has deleted values.
+func proposedRollback(s *State, c Rollback) Rollback {
+	a, _ := s.App(c.App)
+	if spec, replaced := s.secrets.withKept(a, cmp.Or(c.To, a.Earlier())); replaced {
+		c.As = s.VersionOf(spec)
+	}
+	return c
+}
+
+// revive returns the app and the version for a rollback to version to. If that version has
+// deleted values, the result is the version as, which has those that the app has now.
+func (x Secrets) revive(a App, to, as string) (App, string, *Rejected) {
+	spec, replaced := x.withKept(a, to)
+	if !replaced {
+		return a, to, nil
+	}
+	if r := x.checkBound(spec); r != nil {
+		return a, to, r
+	}
+	switch {
+	case as == "" || len(as) > maxID:
+		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
+	case as == a.Version:
+		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret, which was deleted when the new one was proved; set that value again, or name another version (ganglion history %s)", a.Spec.Name, to, a.Spec.Name)
+	}
+	a.Versions = maps.Clone(a.Versions)
+	a.Versions[as] = spec
+	return a, as, nil
+}

@@ -1,0 +1,273 @@
+package topology
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func uses(name, onChange string) func(*intent.App) {
+	return func(a *intent.App) {
+		if a.Secrets == nil {
+			a.Secrets = map[string]intent.Secret{}
+		}
+		a.Secrets[name] = intent.Secret{OnChange: onChange}
+	}
+}
+
+func runs(command string) func(*intent.App) {
+	return func(a *intent.App) { a.Run.Command = []string{command} }
+}
+
+func (w *world) nextValue(name string) Command {
+	x, _ := w.state.secrets.Get(name)
+	id := fmt.Sprint("id-", w.index)
+	return Command{PutSecret: new(NewPutSecret(w.state, name, SecretValue{Version: x.Last + 1, ID: id, Key: "key", Sealed: []byte(id)}))}
+}
+
+func (w *world) putBound(apps ...intent.App) {
+	w.t.Helper()
+	w.put(w.state.secrets.Bind(intent.Intents{Apps: apps}).Apps...)
+}
+
+// roll places copy 0 of an app on a host at the app's version, and returns the placement.
+func (w *world) roll(name, host string) Placement {
+	w.t.Helper()
+	w.must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.app(name).Version}}}})
+	p, _ := w.state.Placement(CopyKey{App: name})
+	return p
+}
+
+func (w *world) prove(name, host string) {
+	w.t.Helper()
+	w.roll(name, host)
+	w.must(w.ends(name, OutcomeDone))
+}
+
+func (w *world) keeps(name string, want ...int) {
+	w.t.Helper()
+	x, _ := w.state.secrets.Get(name)
+	var got []int
+	for _, v := range x.Values {
+		got = append(got, v.Version)
+	}
+	if !slices.Equal(got, want) {
+		w.t.Fatalf("secret %s has the versions %v, want %v", name, got, want)
+	}
+	if back, err := Read(bytes.NewReader(snapshot(w.t, w.state))); err != nil || !bytes.Equal(snapshot(w.t, back), snapshot(w.t, w.state)) {
+		w.t.Fatalf("the snapshot does not read back: %v", err)
+	}
+}
+
+// withSecret returns a world in which app db is proved on h1 with version 1 of secret pw.
+func withSecret(t *testing.T, onChange string) *world {
+	w := newWorld(t)
+	w.enrol("h1", "h2", "h3")
+	w.must(w.nextValue("pw"))
+	w.putBound(app("db", 1, uses("pw", onChange)))
+	w.prove("db", "h1")
+	return w
+}
+
+func TestAnOldValueIsKeptUntilTheNewOneIsProved(t *testing.T) {
+	w := withSecret(t, "")
+	first := w.app("db").Version
+	w.must(w.nextValue("pw"))
+	if a := w.app("db"); a.Version == first || !a.onTrial() || a.Spec.Secrets["pw"].Version != 2 {
+		t.Fatalf("after a new value: %+v", a)
+	}
+	w.roll("db", "h1")
+	w.keeps("pw", 1, 2)
+
+	w.must(Command{SetRollout: &SetRollout{App: "db", Rollout: w.app("db").Rollout, Revert: true}})
+	w.roll("db", "h1")
+	if got := w.state.AssignmentsOf("h1"); got.Assignments[0].Spec.Secrets["pw"].Version != 1 || len(got.Secrets) != 1 || got.Secrets[0].Version != 1 {
+		t.Fatalf("after the rollback: %+v", got)
+	}
+	plan := Plan(w.state, Observations{}, WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, uses("pw", ""))}}}})
+	if got := fmt.Sprint(plan.Changes); got != "[{change app db [{secrets.pw.version 1 2}]}]" {
+		t.Errorf("plan: %s", got)
+	}
+
+	w.must(w.nextValue("pw"))
+	w.keeps("pw", 1, 3)
+	w.prove("db", "h1")
+	w.keeps("pw", 3)
+}
+
+func TestPutSecretRejectsAStaleView(t *testing.T) {
+	w := withSecret(t, "")
+	stale := w.nextValue("pw")
+	w.putBound(app("db", 1, uses("pw", ""), runs("/bin/other")))
+	w.refuse(RejectConflict, stale)
+	stale = w.nextValue("other")
+	w.must(w.nextValue("other"))
+	w.refuse(RejectConflict, stale)
+	w.refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "pw", Value: SecretValue{Version: 7}}})
+	w.refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "../pw", Value: SecretValue{Version: 1, ID: "x"}}})
+	if why := w.refuse(RejectUnknown, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 1, uses("none", ""))}}}}); !strings.Contains(why, "ganglion secret set none") {
+		t.Error(why)
+	}
+}
+
+func TestSecretsAreBounded(t *testing.T) {
+	w := newWorld(t)
+	large := func(name string) Command {
+		c := w.nextValue(name)
+		c.PutSecret.Value.Sealed = make([]byte, MaxSecretBytes)
+		return c
+	}
+	for i := range maxAllSealed / MaxSecretBytes {
+		w.must(large(fmt.Sprint("s", i)))
+	}
+	w.refuse(RejectLimit, large("more"))
+	w.must(large("s0")) // the old value makes room
+}
+
+func TestDeleteSecretNamesItsApps(t *testing.T) {
+	w := withSecret(t, "")
+	w.putBound(app("web", 1, uses("pw", "")))
+	del := Command{DeleteSecret: &DeleteSecret{Name: "pw"}}
+	if why := w.refuse(RejectConflict, del); !strings.Contains(why, "used by db, web") {
+		t.Error(why)
+	}
+	w.must(Command{DeleteApp: &DeleteApp{Name: "web"}})
+	w.put(app("db", 1))
+	w.refuse(RejectConflict, del) // the rollout may still go back
+	w.prove("db", "h1")
+	w.must(del)
+	w.refuse(RejectUnknown, del)
+	if why := w.refuse(RejectUnknown, w.state.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, `no secret "pw"`) {
+		t.Error(why)
+	}
+}
+
+func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
+	w := withSecret(t, "")
+	first := w.app("db").Version
+	w.putBound(app("db", 1, uses("pw", ""), runs("/bin/next")))
+	w.prove("db", "h1")
+	w.must(w.nextValue("pw"))
+	w.prove("db", "h1")
+	if why := w.refuse(RejectConflict, w.state.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
+		t.Error(why)
+	}
+	w.must(Command{PutSecret: &PutSecret{Name: "pw", Value: w.nextValue("pw").PutSecret.Value}}) // without a rollout
+	w.must(w.state.Proposal(Command{Rollback: &Rollback{App: "db", To: first}}))
+	if a := w.app("db"); a.Spec.Run.Command[0] != "/bin/db" || a.Spec.Secrets["pw"].Version != 2 || a.Version != a.Spec.Version() {
+		t.Fatalf("%+v", a)
+	}
+}
+
+func TestWhichChangesReload(t *testing.T) {
+	w := newWorld(t)
+	w.enrol("h1", "h2")
+	all := []func(*intent.App){uses("restart", ""), uses("signal", intent.OnChangeSignal), uses("none", intent.OnChangeNone)}
+	set := func(names ...string) {
+		for _, name := range names {
+			w.must(w.nextValue(name))
+		}
+	}
+	set("restart", "signal", "none")
+	w.putBound(app("db", 1, all...))
+	started := w.roll("db", "h1").Generation
+
+	set("none")
+	if p := w.roll("db", "h1"); p.Reload != (Reload{Since: started}) {
+		t.Errorf("none: %+v", p)
+	}
+	set("signal")
+	signalled := w.roll("db", "h1")
+	set("none") // a host that skips a generation still sends the signal
+	if p := w.roll("db", "h1"); p.Reload != (Reload{Since: started, Signal: signalled.Generation}) {
+		t.Errorf("signal, then none: %+v", p)
+	}
+	for name, change := range map[string]func() (host string){
+		"restart":          func() string { set("signal", "restart"); return "h1" },
+		"no change":        func() string { return "h1" },
+		"other host":       func() string { set("signal"); return "h2" },
+		"asked to restart": func() string { set("signal"); w.must(Command{RestartApp: &RestartApp{App: "db"}}); return "h1" },
+		"other command": func() string {
+			set("signal")
+			w.putBound(app("db", 1, append(all, runs(fmt.Sprint("/", w.index)))...))
+			return "h1"
+		},
+	} {
+		w.roll("db", "h1")
+		if p := w.roll("db", change()); p.Reload != (Reload{}) {
+			t.Errorf("%s: %+v", name, p)
+		}
+	}
+}
+
+func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
+	w := withSecret(t, "")
+	w.enrol("h4")
+	w.must(w.nextValue("unused"))
+	w.must(Command{ShareSecrets: &ShareSecrets{Host: "h3"}})
+	w.must(w.nextValue("pw"))
+	w.prove("db", "h2")
+	w.roll("db", "h4") // h2 has no copy now, and has had the current value; h1 has had a deleted one
+	for host, want := range map[string][]string{"h1": nil, "h2": {"pw"}, "h3": {"pw", "unused"}} {
+		w.must(Command{RemoveHost: &RemoveHost{Name: host, ID: "id-" + host}})
+		if r, _ := w.state.RevokedName(host); !slices.Equal(r.Secrets, want) {
+			t.Errorf("%s: %v, want %v", host, r.Secrets, want)
+		}
+	}
+}
+
+func TestRestoreOfSecrets(t *testing.T) {
+	w := withSecret(t, "")
+	saved := w.state.Restoration()
+	restore := func(w *world, opens bool) []string {
+		c, lost := saved.Into(w.state).WithSecrets(w.state, func(v SecretValue) bool { return v.Key != "" }, func(_ string, v SecretValue) SecretValue {
+			if !opens {
+				v.Key, v.Sealed = "", nil
+			}
+			return v
+		})
+		w.must(Command{Restore: &c})
+		return lost
+	}
+	w.must(w.nextValue("pw"))
+	w.prove("db", "h1")
+	before := w.app("db")
+	if lost := restore(w, true); lost != nil || !sameStored(w.app("db"), before) {
+		t.Errorf("a restore took an app back to an old value: %+v, lost %v", w.app("db"), lost)
+	}
+	w.must(Command{DeleteApp: &DeleteApp{Name: "db"}})
+	restore(w, false)
+	if w.keeps("pw", 2); w.app("db").Version != before.Version {
+		t.Errorf("a deleted app came back as %+v", w.app("db"))
+	}
+
+	other := &world{t: t, state: New()}
+	other.must(Command{Found: &Found{MeshID: "other", Name: "new", CACert: []byte("c"), CAKey: []byte("k"), GossipKey: []byte("g")}})
+	if lost := restore(other, false); !slices.Equal(lost, []string{"pw"}) {
+		t.Errorf("without keys: lost %v", lost)
+	}
+	lost := restore(other, true)
+	if v, _ := other.state.secrets.Value("pw", 1); lost != nil || v.Key == "" || len(other.state.Placements()) > 0 {
+		t.Errorf("then with keys: %+v, lost %v", v, lost)
+	}
+}
+
+func TestSecretsNeedTheirLevel(t *testing.T) {
+	w := newWorld(t)
+	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, uses("pw", ""))}}}}} {
+		if err := ThisRelease().Fits(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+	w = withSecret(t, "")
+	w.putBound(app("web", 1, uses("pw", "")))
+	old := HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, NoSecrets: true}
+	d := Decide(w.state, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
+	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
+		t.Errorf("on hosts of an earlier release: %+v", d)
+	}
+}
