@@ -56,6 +56,9 @@ type Spec struct {
 	// Volumes are directories that the copy alone sees at a path of its own.
 	Volumes  []Volume `json:"volumes,omitempty"`
 	SelfHeal bool     `json:"self_heal,omitzero"` // whether the driver's own manager (PID 1) may restart the copy
+	// Secrets are sorted by name. SecretFiles provides their files; Start sets their variables.
+	// The Spec of an adopted copy has none.
+	Secrets []Secret `json:"-"`
 	// Once marks a job. The driver should keep its exit status for an agent that was not
 	// running at the time (see Ends).
 	Once bool `json:"once,omitzero"`

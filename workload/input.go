@@ -22,10 +22,11 @@ type Target struct {
 	Generation uint64
 	Policy     Policy
 	Stopped    string // why it should not run although it is placed; empty: it should run
+	Continues  Continues
 }
 
 // Input is something that happened to a copy. It is one of Want, Adopted,
-// Recalled, Started, StartFailed, Exited, StopEnded, Probed, RestartAsked and
+// Recalled, Started, StartFailed, Exited, StopEnded, Reloaded, Probed, RestartAsked and
 // Tick.
 type Input interface{ input() }
 
@@ -52,6 +53,11 @@ type (
 		Exit Exit
 		Err  error
 	}
+	// Reloaded answers a Reload. Err is why it did not succeed.
+	Reloaded struct {
+		Signalled bool
+		Err       error
+	}
 	// Probed is the result of probing check number Check.
 	Probed struct {
 		Check   int
@@ -73,6 +79,7 @@ func (Started) input()      {}
 func (StartFailed) input()  {}
 func (Exited) input()       {}
 func (StopEnded) input()    {}
+func (Reloaded) input()     {}
 func (Probed) input()       {}
 func (RestartAsked) input() {}
 func (Tick) input()         {}
@@ -105,7 +112,7 @@ type Output struct {
 	Wake    time.Time
 }
 
-// Action is one thing to do for a copy. It is one of Emit, Start, Stop and Probe.
+// Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload and Probe.
 type Action interface{ action() }
 
 type (
@@ -121,14 +128,18 @@ type (
 	// Stop asks for the end of the running copy by its stop rule; answer with
 	// StopEnded.
 	Stop struct{ Rule StopRule }
+	// Reload asks to replace the secrets of the running copy, and with Signal to send it SIGHUP;
+	// answer with Reloaded.
+	Reload struct{ Signal bool }
 	// Probe asks to probe a check; answer with Probed.
 	Probe struct{ Check int }
 )
 
-func (Emit) action()  {}
-func (Start) action() {}
-func (Stop) action()  {}
-func (Probe) action() {}
+func (Emit) action()   {}
+func (Start) action()  {}
+func (Stop) action()   {}
+func (Reload) action() {}
+func (Probe) action()  {}
 
 // NoteKind names an event in the life of a copy.
 type NoteKind string
@@ -143,6 +154,7 @@ const (
 	NoteRestarted  NoteKind = "restarted"
 	NoteStopped    NoteKind = "stopped"
 	NoteNeedsHuman NoteKind = "needs_human"
+	NoteReloaded   NoteKind = "reloaded"
 
 	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
 )
@@ -158,6 +170,8 @@ type Note struct {
 	Why      string        // unhealthy, stopped, needs_human
 	Check    string        // unhealthy: which check
 	Count    int           // unhealthy: failures in a row; needs_human: restarts within the window
+
+	Signalled bool // reloaded
 }
 
 func (o *Output) emit(n Note) { o.Actions = append(o.Actions, Emit{Note: n}) }

@@ -22,6 +22,10 @@ type Memory struct {
 	Why        string      // why the copy does not run
 	Held       bool        // it has ended, and a hard freeze keeps it from being restarted
 	Completed  uint64      // the last generation that ran to completion; 0: none
+	// ReloadedFrom is the generation that the driver knows the running instance by, if a reload
+	// has changed it. Version is then the instance's version.
+	ReloadedFrom uint64
+	Version      string
 	// Begun is the last generation of a job without retries that may have started. The caller saves it
 	// before the start, and it outlives a reboot. Supervisor.Memory leaves it 0.
 	Begun uint64
@@ -42,6 +46,9 @@ func (s *Supervisor) Memory() Memory {
 	if m.Up {
 		m.Began = s.run.began
 	}
+	if m.Up && s.reload.from != 0 {
+		m.ReloadedFrom, m.Version = s.reload.from, s.inst.Spec.Version
+	}
 	return m
 }
 
@@ -54,7 +61,8 @@ func (m Memory) Equal(o Memory) bool {
 
 func (m Memory) same(o Memory) bool {
 	return m.Generation == o.Generation && m.Up == o.Up && m.Token == o.Token && m.Starts == o.Starts && m.Tries == o.Tries && m.GaveUp == o.GaveUp &&
-		m.Failed == o.Failed && m.Streak == o.Streak && m.Why == o.Why && m.Held == o.Held && m.Completed == o.Completed
+		m.Failed == o.Failed && m.Streak == o.Streak && m.Why == o.Why && m.Held == o.Held && m.Completed == o.Completed &&
+		m.ReloadedFrom == o.ReloadedFrom && m.Version == o.Version
 }
 
 // recall restores the state that an earlier agent saved. An instance that ran then and was

@@ -11,6 +11,7 @@ type Desired struct {
 	Version    string
 	Generation uint64
 	Stopped    bool // placed here, but asked not to run
+	Continues  Continues
 }
 
 // Observed is a running copy, as a driver reports it. There may be several of
@@ -91,9 +92,10 @@ func planCopy(d Desired, running []Observed) []Op {
 	})
 	op := Op{Kind: OpKeep, ID: d.ID, Pid: main.Pid}
 	switch {
+	case d.matches(main):
 	case main.Version != d.Version:
 		op.Kind, op.Why = OpReplace, "runs version "+main.Version+", not "+d.Version
-	case main.Generation != d.Generation:
+	default:
 		op.Kind, op.Why = OpReplace, "placed or asked to restart since"
 	}
 	ops := []Op{op}
@@ -106,7 +108,7 @@ func planCopy(d Desired, running []Observed) []Op {
 }
 
 func (d Desired) matches(o Observed) bool {
-	return o.Version == d.Version && o.Generation == d.Generation
+	return o.Version == d.Version && o.Generation == d.Generation || d.Continues.Allows(o.Generation, d.Generation)
 }
 
 func boolRank(b bool) int {

@@ -9,7 +9,12 @@ type Settings struct {
 	OpenFiles  int    `json:"open_files,omitempty"`  // soft and hard limit; 0: the driver's own
 	RuntimeDir string `json:"runtime_dir,omitempty"` // name of the copy's directory in /run; empty: none
 	LowPorts   bool   `json:"low_ports,omitempty"`   // the copy may bind ports below FirstUnprivilegedPort
+	NoCore     bool   `json:"no_core,omitempty"`     // the copy has secrets, and leaves no core dump
 }
+
+// NoCoreLimit is the RLIMIT_CORE for NoCore. It is too small for a file. Unlike 0, it also stops a
+// dump to a program that core_pattern names.
+const NoCoreLimit = 1
 
 // DefaultUmask keeps a copy's files from all other users.
 const DefaultUmask = 0o077

@@ -31,8 +31,9 @@ type Supervisor struct {
 	rule    StopRule // of the last target
 
 	inst     *Instance
-	inFlight State // StateStarting or StateStopping during that action; else empty
+	inFlight State // StateStarting or StateStopping during that action, StateRunning during a Reload; else empty
 	health   health
+	reload   reload
 
 	// These fields belong to the current generation.
 	generation uint64
@@ -104,9 +105,11 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 			break
 		}
 		s.early = append(s.early, early{s.inst, in.Exit})
-		s.inst = in.Exit.Successor
+		s.inst = successor(s.inst, in.Exit)
 	case StopEnded:
 		s.onStopEnded(now, in, &out)
+	case Reloaded:
+		onReloaded(s, now, in, &out)
 	case Probed:
 		if s.inst != nil {
 			s.health.result(now, in)
@@ -169,20 +172,23 @@ func (s *Supervisor) begin(now time.Time, generation uint64) {
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
 	s.restart, s.failure, s.why = "", failure{}, ""
 	s.held, s.asked, s.fast, s.proved, s.emittedNeedsHuman = false, false, false, false, time.Time{}
-	s.tries, s.gaveUp, s.lapse, s.run = 0, false, Lapse{}, runTimer{}
+	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, runTimer{}, ""
 }
 
 // onAdopted keeps the instance; its health is judged once its policy is known.
 func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 	s.inst = &inst
-	if s.want != nil && s.want.Generation == inst.Spec.Generation {
+	if m := s.recalled; m.ReloadedFrom != 0 && m.ReloadedFrom == inst.Spec.Generation {
+		s.inst, s.reload.from = relabelled(inst, m.Version, m.Generation), m.ReloadedFrom
+	}
+	if s.want != nil && s.want.Generation == s.inst.Spec.Generation {
 		s.starts = inst.Start
 		s.health = newHealth(now, s.want.Policy, true)
 	}
 }
 
 func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
-	s.inFlight, s.inst, s.run = "", &inst, runTimer{}
+	s.inFlight, s.inst, s.run, s.reload = "", &inst, runTimer{}, reload{}
 	if inst.Spec.Generation == s.generation {
 		s.starts = inst.Start
 	}
@@ -254,7 +260,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		return
 	}
 	gone := *s.inst
-	s.exitAt = now
+	s.exitAt, exit.Successor = now, successor(&gone, exit)
 	if !exit.At.IsZero() && exit.At.Before(now) {
 		s.exitAt = exit.At // when the driver saw it
 	}
@@ -378,6 +384,11 @@ func (s *Supervisor) advance(now time.Time, out *Output) {
 // superviseRunning stops the running copy if it is not wanted, and otherwise watches its
 // health.
 func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
+	if s.reload.mayReload(s.inst, s.want) && !s.asked {
+		s.inFlight = StateRunning
+		out.Actions = append(out.Actions, Reload{Signal: s.inst.Spec.Generation < s.want.Continues.Signal})
+		return
+	}
 	if why := s.stopReason(); why != "" {
 		s.stop(now, why, "", out)
 		return
@@ -431,6 +442,8 @@ func (s *Supervisor) stopReason() string {
 		return "the leader has moved or removed it"
 	case s.want.Stopped != "":
 		return s.want.Stopped
+	case s.reload.failed != "":
+		return "replaced by version " + s.want.Version + ", because its reload failed: " + s.reload.failed
 	case spec.Version != s.want.Version:
 		return "replaced by version " + s.want.Version
 	case s.asked && s.askedWhy != "":

@@ -24,6 +24,8 @@ type world struct {
 	probe func(check int, age time.Duration) Outcome
 	// stopErr makes a stop fail.
 	stopErr error
+	// reloadErr makes a reload fail.
+	reloadErr error
 
 	inst    *Instance
 	ends    time.Time
@@ -92,6 +94,8 @@ func (w *world) do(a Action) Input {
 		}
 		w.inst = nil
 		return StopEnded{Exit: Exit{Known: true, Signal: syscall.SIGTERM}}
+	case Reload:
+		return Reloaded{Signalled: a.Signal, Err: w.reloadErr}
 	case Start:
 		return w.start(a)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
 // Config of the driver.
@@ -38,6 +39,7 @@ type Config struct {
 	Collector []string
 	// InUse reports whether an agent runs with a data_dir. Nil: none does.
 	InUse  func(dir string) bool
+	Main   bool         // the agent is the host's main one; see secretfiles.Roots
 	Logger *slog.Logger // default: none
 }
 
@@ -77,6 +79,8 @@ type Driver struct {
 	users  *users
 	cg     cgroups
 	exits  exitReader
+
+	secrets *secretfiles.Store
 
 	// For tests alone.
 	keepClass  bool   // copies inherit the agent's scheduling class
@@ -125,6 +129,7 @@ func New(cfg Config) (*Driver, error) {
 		dirs:      dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir))},
 		cg:        cgroups{log: cfg.Logger},
 	}
+	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d})
 	if err := d.acquire(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open process driver: %w", err), d.release())
 	}

@@ -93,7 +93,7 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err 
 	return p, d.prepareRecord(p)
 }
 
-// environ is Spec.Environ with the user's login, and without the variables that differ from
+// environ is Spec.Environ with the user's login and the secrets, and without the variables that differ from
 // start to start.
 func (d *Driver) environ(spec workload.Spec) []string {
 	name := spec.User
@@ -101,7 +101,7 @@ func (d *Driver) environ(spec workload.Spec) []string {
 		name = strconv.Itoa(os.Geteuid())
 	}
 	env := program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID))
-	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
+	return slices.DeleteFunc(spec.WithSecretEnviron(env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
 func (d *Driver) prepareRecord(p *prepared) (err error) {
@@ -353,7 +353,7 @@ func probe(dir string) error {
 
 func equalSpecs(a, b *workload.Spec) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
-		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) &&
+		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) && workload.EqualSecrets(a.Secrets, b.Secrets) &&
 		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
 		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
 		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)

@@ -186,10 +186,10 @@ func TestConforms(t *testing.T) {
 				d.Close()
 				return open(t, d.cfg)
 			},
-			Programs:  workloadtest.ShellPrograms(),
-			Attaches:  true,
-			KeepsDirs: true,
-			Now:       bootclock.Now,
+			Programs: workloadtest.ShellPrograms(),
+			Attaches: true,
+			DataDir:  func(d workload.Driver) string { return d.(*Driver).cfg.Dir },
+			Now:      bootclock.Now,
 			Runs: func(in workload.Instance) bool {
 				st, err := program.ReadStat(in.Pid)
 				return err == nil && st.Running() && st.Start == in.StartTime

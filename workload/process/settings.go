@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -18,29 +19,46 @@ import (
 
 // resolve finds the program of p's command, and sets the command that p executes.
 //
-// The limit of open files belongs to a process and not to a thread, and programs read it as they
-// start. So prlimit(1) sets it, and then executes the program in its own place.
+// Limits belong to a process and not to a thread, and programs read them as they start. So
+// prlimit(1) sets them, and then executes the program in its own place.
 func (p *prepared) resolve(own string) (err error) {
-	spec, files := p.spec, p.spec.Settings.OpenFiles
+	spec := p.spec
 	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if p.argv = spec.Command; files == 0 {
+	p.argv = spec.Command
+	limits, err := limitFlags(spec.Settings)
+	if err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
+	if len(limits) == 0 {
 		return nil
 	}
-	var limit unix.Rlimit
-	if err = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err == nil && uint64(files) > limit.Max {
-		err = fmt.Errorf("the agent's own hard limit is %d; raise it (LimitNOFILE= of its unit, or ulimit -Hn), or lower run.open_files", limit.Max)
-	}
-	prlimit, missing := program.Resolve(spec, "prlimit", "")
-	if err == nil && missing != nil {
-		err = errors.New("prlimit is not installed; install util-linux")
-	}
+	prlimit, err := program.Resolve(spec, "prlimit", "")
 	if err != nil {
-		return &workload.StartError{ID: spec.ID, Err: fmt.Errorf("allow %d open files: %w", files, err)}
+		return &workload.StartError{ID: spec.ID, Err: errors.New("set the limits for run.open_files or for secrets: prlimit is not installed; install util-linux")}
 	}
-	p.path, p.argv = prlimit, append([]string{prlimit, fmt.Sprintf("--nofile=%d:%d", files, files), "--", p.path}, p.argv[1:]...)
+	p.path, p.argv = prlimit, slices.Concat([]string{prlimit}, limits, []string{"--", p.path}, p.argv[1:])
 	return nil
+}
+
+// limitFlags returns the flags of prlimit(1) that a copy needs.
+func limitFlags(s workload.Settings) (flags []string, err error) {
+	var limit unix.Rlimit
+	if files := s.OpenFiles; files != 0 {
+		if err = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err == nil && uint64(files) > limit.Max {
+			err = fmt.Errorf("the agent's own hard limit is %d; raise it (LimitNOFILE= of its unit, or ulimit -Hn), or lower run.open_files", limit.Max)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("allow %d open files: %w", files, err)
+		}
+		flags = append(flags, fmt.Sprintf("--nofile=%d:%d", files, files))
+	}
+	if s.NoCore {
+		err = unix.Getrlimit(unix.RLIMIT_CORE, &limit)
+		flags = append(flags, fmt.Sprintf("--core=%[1]d:%[1]d", min(workload.NoCoreLimit, limit.Max)))
+	}
+	return flags, err
 }
 
 // claimFile is a link among the records of a copy with a runtime directory. It holds the boot id

@@ -120,13 +120,7 @@ func (d *Driver) specOf(id workload.CopyID, m marked) (s started, rebuilt bool) 
 		}
 		return s, false
 	}
-	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: map[string]string{}}
-	for kv := range strings.SplitSeq(string(m.env), "\x00") {
-		k, v, ok := strings.Cut(kv, "=")
-		if ok && k != "STATE_DIR" && k != "PATH" && !strings.HasPrefix(k, "GANGLION_") {
-			spec.Env[k] = v
-		}
-	}
+	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(m.env)}
 	if b, err := os.ReadFile("/proc/" + strconv.Itoa(m.pid) + "/cmdline"); err == nil {
 		spec.Command = strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
 	}

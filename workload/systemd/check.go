@@ -70,11 +70,12 @@ func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) er
 func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...property) (result string, svc service, err error) {
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	n, props := d.checkProps(s, p)
-	if err := d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n)); err != nil {
+	defer d.dirs.forget(unit)
+	env, err := d.writeEnvFiles(unit, p, n)
+	if err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
-	defer d.dirs.forget(unit)
-	props = append(append(props, more...), prop("EnvironmentFiles", []envFile{{Path: d.dirs.envFile(unit)}}))
+	props = append(append(props, more...), env)
 	c := &checkWatch{started: make(chan string, 1), done: make(chan service, 1)}
 	d.bus.watch(unit, c)
 	defer d.bus.unwatch(unit)

@@ -271,7 +271,7 @@ func (d dirs) forget(unit string) {
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.Recycle(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.ordersFile(unit)} {
+	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.ordersFile(unit), secretEnvFile(unit)} {
 		_ = os.Remove(path)
 	}
 	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // of a throttle

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
 // Config of the driver.
@@ -30,6 +31,7 @@ type Config struct {
 	Collector []string
 	// InUse reports whether an agent runs with a data_dir. Nil: none does.
 	InUse  func(dir string) bool
+	Main   bool         // the agent is the host's main one; see secretfiles.Roots
 	Logger *slog.Logger // default: none
 }
 
@@ -66,6 +68,7 @@ type Driver struct {
 	collecting sync.WaitGroup // collections of ended units, which need the bus
 
 	freezer *freezer
+	secrets *secretfiles.Store
 
 	mu        sync.Mutex
 	closed    bool
@@ -121,6 +124,7 @@ func New(cfg Config) (*Driver, error) {
 		bus: newBus(pid1.Socket, cfg.Logger), copies: map[workload.CopyID]*slot{}, displaced: map[workload.CopyID]string{},
 	}
 	d.freezer = &freezer{bus: d.bus, slots: d.slots}
+	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d.bus, d.tag})
 	var err error
 	if d.dirs, err = makeDirs(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("open systemd driver: %w", err)

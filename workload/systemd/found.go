@@ -6,7 +6,6 @@ import (
 	"context"
 	"maps"
 	"path/filepath"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -45,14 +44,7 @@ func userEnv(pid int) map[string]string {
 	if err != nil || len(b) == 0 {
 		return nil
 	}
-	env := map[string]string{}
-	for kv := range strings.SplitSeq(string(b), "\x00") {
-		k, v, ok := strings.Cut(kv, "=")
-		if ok && k != "STATE_DIR" && k != "PATH" && !strings.HasPrefix(k, "GANGLION_") {
-			env[k] = v
-		}
-	}
-	return env
+	return workload.DeclaredEnv(b)
 }
 
 // home returns the expected paths of a copy's files.

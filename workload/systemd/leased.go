@@ -104,7 +104,7 @@ func (d *Driver) keeperClient(unit string) *keeper.Client {
 // program returns the program for a keeper to run. Its environment bypasses PID 1,
 // so it needs no file.
 func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
-	env := slices.DeleteFunc(d.environ(spec, p.login, 0), func(kv string) bool { return kv == "GANGLION_START=0" })
+	env := slices.DeleteFunc(spec.WithSecretEnviron(d.environ(spec, p.login, 0)), func(kv string) bool { return kv == "GANGLION_START=0" })
 	return keeper.Program{
 		Path: p.path, Argv: spec.Command, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
 		Plain: spec.User == "root" || spec.User == "0", Grace: unitStopTime - 5*time.Second,

@@ -9,11 +9,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// settings returns the properties for the umask and the open files of a copy and its checks.
+// settings returns the properties for the umask and the limits of a copy and its checks.
 func settings(s workload.Settings) []property {
 	props := []property{prop("UMask", uint32(s.Mask()))}
 	if s.OpenFiles > 0 {
 		props = append(props, prop("LimitNOFILE", uint64(s.OpenFiles)), prop("LimitNOFILESoft", uint64(s.OpenFiles)))
+	}
+	if s.NoCore {
+		props = append(props, prop("LimitCORE", uint64(workload.NoCoreLimit)), prop("LimitCORESoft", uint64(workload.NoCoreLimit)))
 	}
 	return props
 }

@@ -87,14 +87,12 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID)
 func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
-	if err := errors.Join(d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n)), d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
+	env, err := d.writeEnvFiles(unit, p, n)
+	if err := errors.Join(err, d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
 		d.dirs.forget(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
-	props := append(slices.Clone(p.props),
-		prop("Description", describe(p.spec, n)),
-		prop("EnvironmentFiles", []envFile{{Path: d.dirs.envFile(unit)}}),
-	)
+	props := append(slices.Clone(p.props), prop("Description", describe(p.spec, n)), env)
 	if p.spec.SelfHeal && d.freezer.isFrozen(p.spec.ID.App) {
 		props = append(props, prop("Restart", restartNo)) // the last value wins
 	}

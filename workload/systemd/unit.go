@@ -104,7 +104,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err := checkUser(spec.User); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	env := d.environ(spec, p.login, 0)
+	env := spec.WithSecretEnviron(d.environ(spec, p.login, 0))
 	if _, err := encodeEnv(env); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
@@ -221,7 +221,7 @@ func (d *Driver) environ(spec workload.Spec, login program.Login, n int) []strin
 
 func equalSpecs(a, b *workload.Spec) bool {
 	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
-		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) &&
+		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) && workload.EqualSecrets(a.Secrets, b.Secrets) &&
 		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
 		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
 		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)

@@ -28,7 +28,8 @@ type Host struct {
 	faults   map[workload.CopyID][]error // of the next starts
 	gates    map[workload.CopyID]chan struct{}
 	doubled  []workload.CopyID
-	ends     map[workload.CopyID]workload.End // of copies that run once, until forgotten
+	ends     map[workload.CopyID]workload.End      // of copies that run once, until forgotten
+	secrets  map[workload.CopyID][]workload.Secret // the files of secrets
 	hideExit bool
 	watch    func(workload.Instance, *workload.Exit)
 }
@@ -39,9 +40,11 @@ type proc struct {
 	begun    time.Time
 	kind     string // its program
 	gone     chan struct{}
-	exit     workload.Exit // valid when gone is closed
-	keeper   *fakeKeeper   // of a copy under a lease
-	stopping bool          // a Stop has asked for its end
+	exit     workload.Exit     // valid when gone is closed
+	keeper   *fakeKeeper       // of a copy under a lease
+	loaded   []workload.Secret // the secrets that it read at its start or its last SIGHUP
+	hangups  int
+	stopping bool // a Stop has asked for its end
 	healed   []func(workload.Exit)
 	ended    []func(workload.Exit)
 }
@@ -51,7 +54,7 @@ func NewHost(name string) *Host {
 	return &Host{
 		name: name, booted: time.Now().Add(-time.Hour), procs: map[workload.CopyID]*proc{}, state: map[workload.CopyID]bool{},
 		faults: map[workload.CopyID][]error{}, gates: map[workload.CopyID]chan struct{}{},
-		ends: map[workload.CopyID]workload.End{},
+		ends: map[workload.CopyID]workload.End{}, secrets: map[workload.CopyID][]workload.Secret{},
 	}
 }
 
@@ -127,6 +130,7 @@ func (h *Host) heal(p *proc, e workload.Exit) {
 	h.notify(p.inst, &e)
 	h.pids++
 	p.inst.Pid, p.inst.StartTime, p.inst.Start, p.begun = h.pids, uint64(h.pids), p.inst.Start+1, time.Now()
+	p.loaded = h.secrets[p.inst.Spec.ID]
 	next := p.inst
 	e.Successor = &next
 	h.starts = append(h.starts, next)
@@ -239,7 +243,7 @@ func (m *Memory) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, fmt.Errorf("start %s: the copy is already running", spec.ID)
 	}
 	h.pids++
-	p := &proc{kind: spec.Command[0], gone: make(chan struct{}), begun: time.Now()}
+	p := &proc{kind: spec.Command[0], gone: make(chan struct{}), begun: time.Now(), loaded: h.secrets[spec.ID]}
 	p.inst = workload.Instance{Spec: spec, Start: n, Pid: h.pids, StartTime: uint64(h.pids), Since: p.begun}
 	if err := h.keep(p, n); err != nil {
 		return nil, err
@@ -313,9 +317,9 @@ func (m *Memory) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 		return nil, err
 	}
 	m.host.mu.Lock()
-	n := 0
+	n, loggedIn := 0, false
 	if p := m.host.procs[spec.ID]; p != nil {
-		n = p.inst.Start
+		n, loggedIn = p.inst.Start, p.logsIn()
 	}
 	known := m.host.state[spec.ID]
 	if len(argv) > 0 && argv[0] == progRemember {
@@ -332,7 +336,7 @@ func (m *Memory) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	case argv[0] == progSleep:
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case argv[0] == progExit && argv[1] != "0", argv[0] == progRecall && !known:
+	case argv[0] == progExit && argv[1] != "0", argv[0] == progRecall && !known, argv[0] == progLogin && !loggedIn:
 		return nil, errors.New("the check failed")
 	}
 	return nil, nil
@@ -397,6 +401,10 @@ func (h *memoryHandle) Signal(sig syscall.Signal) error {
 	case <-h.proc.gone:
 		return fmt.Errorf("signal %s: %w", h.proc.inst.Spec.ID, syscall.ESRCH)
 	default:
+	}
+	if sig == syscall.SIGHUP {
+		h.proc.loaded = h.host.secrets[h.proc.inst.Spec.ID]
+		h.proc.hangups++
 	}
 	if h.proc.heeds(sig) {
 		h.host.endProc(h.proc, workload.Exit{Known: true, Signal: sig})

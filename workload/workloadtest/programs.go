@@ -42,9 +42,10 @@ const (
 	progFlood    = "flood"
 	progRemember = "remember"
 	progRecall   = "recall"
+	progLogin    = "login" // a check: succeeds if the copy has read secrets, and none is WrongSecret
 )
 
-var programs = []string{progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall}
+var programs = []string{progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall, progLogin}
 
 // MemoryPrograms are those of the in-memory driver.
 func MemoryPrograms() Programs {

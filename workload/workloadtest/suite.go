@@ -37,9 +37,9 @@ type Harness struct {
 	VolumePath func(t *testing.T) string
 	// Attaches says that the driver runs commands of users beside copies.
 	Attaches bool
-	// KeepsDirs says that copies have directories and output on disk: the driver is a workload.Dirs,
-	// and its output store runs with a collector.
-	KeepsDirs bool
+	// DataDir returns the data directory of a driver whose copies have directories and output on
+	// disk: it is a workload.Dirs, and its output store runs with a collector. Nil: it has none.
+	DataDir func(workload.Driver) string
 	// Extra reports whether the driver may add a variable to the environment.
 	Extra func(name string) bool
 }
@@ -70,7 +70,7 @@ func Run(t *testing.T, h Harness) {
 	if h.Attaches {
 		t.Run("Attach", func(t *testing.T) { runAttach(t, h) })
 	}
-	if h.KeepsDirs {
+	if h.DataDir != nil {
 		t.Run("ReplaceDir", func(t *testing.T) { testReplaceDir(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 		t.Run("Output", func(t *testing.T) { testOutput(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 		t.Run("Settings", func(t *testing.T) { runSettings(t, h) })

@@ -26,6 +26,7 @@ func runSettings(t *testing.T, h Harness) {
 	}
 	run("Login", testLogin)
 	run("Attributes", testAttributes)
+	run("Secrets", testSecrets)
 	if os.Geteuid() == 0 {
 		run("LowPorts", testLowPorts)
 		run("RuntimeDir", testRuntimeDir)

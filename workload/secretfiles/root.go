@@ -1,0 +1,97 @@
+package secretfiles
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// DefaultRoot is the root for the agent of a host.
+const DefaultRoot = "/run/ganglion/secrets"
+
+// Roots returns the possible roots for the agent of a data directory, the best first.
+// Only the host's main agent may use DefaultRoot, because other agents can have copies of the same
+// names. /dev/shm is for an agent that is not root, and for containers whose /run is on a disk.
+func Roots(dataDir string, main bool) []string {
+	sum := sha256.Sum256([]byte(filepath.Clean(dataDir)))
+	tag := hex.EncodeToString(sum[:6])
+	shared := "/dev/shm/ganglion-secrets-" + tag
+	switch {
+	case os.Geteuid() != 0:
+		return []string{shared}
+	case main:
+		return []string{DefaultRoot, shared}
+	}
+	return []string{DefaultRoot + "-" + tag, shared}
+}
+
+// RemoveAll removes the secrets of an agent other than the main one, after its copies were killed.
+func RemoveAll(dataDir string) (err error) {
+	for _, root := range Roots(dataDir, false) {
+		if checkOwn(root) == nil {
+			err = errors.Join(err, os.RemoveAll(root))
+		}
+	}
+	return err
+}
+
+// choose returns the first of roots that lies in memory.
+func choose(roots []string) (string, error) {
+	for _, root := range roots {
+		if inMemory(root) {
+			return root, nil
+		}
+	}
+	return "", fmt.Errorf("find a place for secrets: none of %s is on a tmpfs; mount one there, and restart the agent", strings.Join(roots, ", "))
+}
+
+// inMemory reports whether path, which need not exist yet, is on a tmpfs or a ramfs.
+func inMemory(path string) bool {
+	var st unix.Statfs_t
+	err := unix.Statfs(path, &st)
+	if errors.Is(err, fs.ErrNotExist) && path != filepath.Dir(path) {
+		return inMemory(filepath.Dir(path))
+	}
+	kind := uint32(st.Type) //nolint:gosec // the field's type depends on the architecture
+	return err == nil && (kind == unix.TMPFS_MAGIC || kind == unix.RAMFS_MAGIC)
+}
+
+func makeRoot(root string) error {
+	if err := program.MountPoint(filepath.Dir(root)); err != nil {
+		return err
+	}
+	return makeOwn(root)
+}
+
+// makeOwn makes a directory that copies may pass through but not list.
+func makeOwn(dir string) error {
+	if err := ignoreExist(os.Mkdir(dir, 0o711)); err != nil {
+		return err
+	}
+	if err := checkOwn(dir); err != nil {
+		return err
+	}
+	return os.Chmod(dir, 0o711) //nolint:gosec // the umask may have cut it
+}
+
+// checkOwn refuses a link, and a directory of another user. Anybody can make one in /dev/shm.
+func checkOwn(dir string) error {
+	info, err := os.Lstat(dir)
+	if err != nil {
+		return err
+	}
+	if st, ok := info.Sys().(*syscall.Stat_t); !ok || !info.IsDir() || int(st.Uid) != os.Geteuid() {
+		return fmt.Errorf("%s is not a directory of the agent's user; remove it", dir)
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+// Package secretfiles keeps the secrets of copies as files on a tmpfs, for both drivers.
+package secretfiles
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Users provides the owners of the files.
+type Users interface {
+	// Reserve returns the user that a copy runs as. The ids stay that copy's until Release.
+	Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error)
+	Release(ctx context.Context, id workload.CopyID) error
+}
+
+// Store implements workload.SecretFiles. A copy's directory is <root>/<app>/<n>.
+type Store struct {
+	root  string
+	err   error // why there is no root
+	users Users
+
+	mu sync.Mutex // held while directories above those of copies are made or removed
+}
+
+// New returns a store in the first of roots that lies in memory. It creates nothing.
+func New(roots []string, users Users) *Store {
+	s := &Store{users: users}
+	s.root, s.err = choose(roots)
+	return s
+}
+
+// Dir implements workload.SecretFiles.
+func (s *Store) Dir(id workload.CopyID) (string, error) {
+	return filepath.Join(s.root, id.App, strconv.Itoa(id.N)), s.err
+}
+
+// Write implements workload.SecretFiles.
+func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
+	dir, err := s.Dir(spec.ID)
+	if err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
+	if err := s.makeDir(dir); err != nil { // first, so that List finds a reserved user after a crash
+		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
+	}
+	uid, gid, err := s.users.Reserve(ctx, spec)
+	if err != nil {
+		return err
+	}
+	if err := fill(dir, spec.Secrets, uid, gid); err != nil {
+		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
+	}
+	return nil
+}
+
+func (s *Store) makeDir(dir string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := makeRoot(s.root); err != nil {
+		return err
+	}
+	return errors.Join(makeOwn(filepath.Dir(dir)), ignoreExist(os.Mkdir(dir, 0o700)))
+}
+
+// fill makes dir hold exactly the secrets. The copy's user owns dir and may have put links there,
+// so each file is prepared in the parent, which the agent owns, and then renamed.
+func fill(dir string, secrets []workload.Secret, uid, gid int) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	stale := map[string]bool{}
+	for _, e := range entries {
+		stale[e.Name()] = true
+	}
+	for _, secret := range secrets {
+		delete(stale, secret.Name)
+		if err := replace(dir, secret, uid, gid); err != nil {
+			return err
+		}
+	}
+	for name := range stale {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	mode := fs.FileMode(0o500)
+	if os.Geteuid() != 0 {
+		mode = 0o700 // the agent is the same user, and has to write again
+	}
+	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
+}
+
+// newSuffix follows the name of a copy's directory in the names of files that are being written.
+const newSuffix = ".new-"
+
+func replace(dir string, secret workload.Secret, uid, gid int) error {
+	if !filepath.IsLocal(secret.Name) || filepath.Base(secret.Name) != secret.Name {
+		return fmt.Errorf("%q is not the name of a file", secret.Name)
+	}
+	f, err := os.OpenFile(dir+newSuffix+rand.Text(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o400)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(secret.Value)
+	if err = errors.Join(err, f.Chown(uid, gid), f.Chmod(0o400), f.Close()); err == nil {
+		err = os.Rename(f.Name(), filepath.Join(dir, secret.Name))
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // Remove tries again
+	}
+	return err
+}
+
+// Remove implements workload.SecretFiles.
+func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
+	dir, err := s.Dir(id)
+	if err != nil || checkOwn(s.root) != nil {
+		return nil //nolint:nilerr // without a root nothing was written
+	}
+	unfinished, _ := filepath.Glob(dir + newSuffix + "*")
+	for _, path := range append(unfinished, dir) {
+		if err := os.RemoveAll(path); err != nil {
+			return fmt.Errorf("remove the secrets of %s: %w", id, err)
+		}
+	}
+	s.mu.Lock()
+	if os.Remove(filepath.Dir(dir)) == nil { // fails while other copies have theirs
+		_ = os.Remove(s.root)
+	}
+	s.mu.Unlock()
+	return s.users.Release(ctx, id)
+}
+
+// List implements workload.SecretFiles.
+func (s *Store) List() (ids []workload.CopyID) {
+	if s.err != nil || checkOwn(s.root) != nil {
+		return nil
+	}
+	paths, _ := fs.Glob(os.DirFS(s.root), "*/*")
+	for _, path := range paths {
+		if id, err := workload.ParseCopyID(path); err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func ignoreExist(err error) error {
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,125 @@
+//go:build linux
+
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// SecretFiles implements workload.SecretsDriver.
+func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
+
+// secretOwners implements secretfiles.Users.
+//
+// PID 1 picks the id of a private user when a unit of that user starts, and frees it when the
+// last one ends. A copy's secrets need the id before its start, and no other service may get the
+// id while the files exist. So a unit without a process holds the user for as long.
+type secretOwners struct {
+	bus *bus
+	tag string
+}
+
+func (o secretOwners) unit(id workload.CopyID) string {
+	return userPrefix + id.App + "-" + strconv.Itoa(id.N) + "-" + o.tag + unitSuffix
+}
+
+func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error) {
+	if spec.User != "" {
+		return hostUser(spec)
+	}
+	name := program.PrivateUser(spec.ID.App)
+	if err := o.hold(ctx, spec, name); err != nil {
+		return 0, 0, fmt.Errorf("reserve user %s for the secrets of %s: %w", name, spec.ID, err)
+	}
+	var id uint32
+	if err := o.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
+		if spec.User = name; checkUser(name) == nil { // PID 1 prefers a user of the host with that name
+			return hostUser(spec)
+		}
+		return 0, 0, fmt.Errorf("look up user %s for the secrets of %s: %w", name, spec.ID, err)
+	}
+	return int(id), int(id), nil
+}
+
+// hold starts the unit that holds a private user, unless it is active.
+func (o secretOwners) hold(ctx context.Context, spec workload.Spec, user string) error {
+	unit := o.unit(spec.ID)
+	found, err := o.bus.list(ctx, unit)
+	if err != nil || len(found) > 0 && found[0].Active == "active" {
+		return err
+	}
+	if len(found) > 0 {
+		if err := o.bus.endUnit(ctx, unit); err != nil {
+			return err
+		}
+	}
+	path, err := program.Resolve(workload.Spec{}, "true", "")
+	if err != nil {
+		return err
+	}
+	w := &checkWatch{started: make(chan string, 1), done: make(chan service, 1)}
+	o.bus.watch(unit, w)
+	defer o.bus.unwatch(unit)
+	result, err := o.bus.launch(ctx, unit, []property{
+		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
+		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
+		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),
+	}, w.started)
+	if err == nil && result != "done" {
+		err = fmt.Errorf("systemd says %q of %s", result, unit)
+	}
+	return err
+}
+
+func (o secretOwners) Release(ctx context.Context, id workload.CopyID) error {
+	return o.bus.endUnit(ctx, o.unit(id))
+}
+
+// hostUser returns the ids of the user that a spec names.
+func hostUser(spec workload.Spec) (uid, gid int, err error) {
+	u, err := program.LookupUser(spec.User)
+	if err != nil {
+		return 0, 0, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("give the secrets to user %q: no such user; create it on this host or leave run.user out", spec.User)}
+	}
+	uid, err1 := strconv.Atoi(u.Uid)
+	gid, err2 := strconv.Atoi(u.Gid)
+	return uid, gid, errors.Join(err1, err2)
+}
+
+// secretEnvDir holds the variables with secrets, as files for EnvironmentFile=. Under systemd,
+// /run is always a tmpfs.
+const secretEnvDir = "/run/ganglion/environment"
+
+func secretEnvFile(unit string) string { return filepath.Join(secretEnvDir, unit+".env") }
+
+// writeEnvFiles writes the environment of a new unit, and returns the property that names the files.
+func (d *Driver) writeEnvFiles(unit string, p *prepared, n int) (property, error) {
+	files := []envFile{{Path: d.dirs.envFile(unit)}}
+	err := d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n))
+	if secrets := p.spec.SecretEnviron(); err == nil && secrets != nil {
+		files, err = append(files, envFile{Path: secretEnvFile(unit)}), writeSecretEnv(unit, secrets)
+	}
+	return prop("EnvironmentFiles", files), err
+}
+
+func writeSecretEnv(unit string, env []string) error {
+	b, err := encodeEnv(env)
+	if err == nil {
+		err = program.MountPoint(filepath.Dir(secretEnvDir))
+	}
+	if err == nil {
+		err = os.MkdirAll(secretEnvDir, 0o700)
+	}
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(secretEnvFile(unit), b, 0o600)
+}
