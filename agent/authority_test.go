@@ -156,6 +156,12 @@ var endpoints = []struct {
 	{"POST /v1/hosts/{host}/retire", "/v1/hosts/h2/retire", nil, "host"},
 	{"GET /v1/keys", "", nil, anyMember},
 	{"POST /v1/keys/rotate", "", nil, "handed-on operator local"},
+	{"GET /v1/secrets", "", nil, anyMember},
+	{"POST /v1/secrets/{name}", "/v1/secrets/none", api.SetSecretRequest{}, anyMember},
+	{"DELETE /v1/secrets/{name}", "/v1/secrets/none", nil, anyMember},
+	{"POST /v1/secret-values", "", api.SecretValuesRequest{Host: "h2"}, "host"},
+	{"POST /v1/secret-keys", "", api.SecretKeysRequest{}, ""}, // only another Raft server, with a voter's seal
+	{"POST /v1/secret-keys/fetch", "", api.FetchSecretKeys{}, "host handed-on-agent"},
 	{"GET /v1/snapshot", "", nil, anyMember},
 	{"GET /v1/snapshot/keys", "", nil, "operator local"},
 	{"POST /v1/restore", "", api.RestoreRequest{}, anyMember},

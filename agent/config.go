@@ -196,7 +196,7 @@ func (c *Config) defaults() error {
 		c.Name = strings.ToLower(first)
 	}
 	setDefault(&c.DataDir, "/var/lib/ganglion")
-	setDefault(&c.Socket, "/run/ganglion/agent.sock")
+	setDefault(&c.Socket, defaultSocket)
 	setDefault(&c.Bind, "0.0.0.0")
 	setDefault(&c.MeshName, "main")
 	setDefault(&c.Voter, "auto")
@@ -244,3 +244,6 @@ func setDefault(s *string, v string) {
 		*s = v
 	}
 }
+
+// defaultSocket is the socket of a host's main agent.
+const defaultSocket = "/run/ganglion/agent.sock"

@@ -19,6 +19,7 @@ type copyEvents struct {
 	assignments *assignmentStore
 	reflexes    *reflexer.Runtime
 	driver      hostDriver
+	redact      func(string) string // masks secrets
 	events      *eventLog
 	log         *slog.Logger
 }
@@ -33,7 +34,7 @@ func (c *copyEvents) lastOutput(id workload.CopyID) string {
 	if err != nil {
 		c.log.Debug("read the last output of a copy", "copy", id.String(), "error", err)
 	}
-	return workload.Cause(last)
+	return workload.Cause(c.redact(last))
 }
 
 // markOutput marks a start or an end in the output of a copy.
@@ -74,11 +75,11 @@ func (c *copyEvents) emitCopy(e copies.Event) (id string, spread func()) {
 	}
 }
 
-// placementCause returns the id of the leader's event that led to the start or stop of a copy,
+// placementCause returns the id of the leader's event that led to the start, reload or stop of a copy,
 // empty if there is none.
 func (c *copyEvents) placementCause(e copies.Event) string {
 	stopped := e.Type == string(workload.NoteStopped)
-	if !stopped && e.Type != string(workload.NoteStarted) {
+	if !stopped && e.Type != string(workload.NoteStarted) && e.Type != string(workload.NoteReloaded) {
 		return "" // no lookup between an exit and its restart
 	}
 	sl := c.assignments.Current()

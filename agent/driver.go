@@ -67,7 +67,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	case name == "systemd":
 		d, err = openSystemd(cfg, keep)
 	default:
-		d, err = process.New(process.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Logger: cfg.Logger})
+		d, err = process.New(process.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger})
 	}
 	if err != nil {
 		return hostDriver{}, fmt.Errorf("open %s driver: %w", name, err)
@@ -91,7 +91,7 @@ func openSystemd(cfg *Config, keep []string) (realDriver, error) {
 	if !isPID1Systemd() {
 		return nil, errors.New("PID 1 of this host is not systemd; set driver to process")
 	}
-	return systemd.New(systemd.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Logger: cfg.Logger})
+	return systemd.New(systemd.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger})
 }
 
 func waitDone(ctx context.Context) error {

@@ -34,7 +34,7 @@ func (l *eventLog) logFrom(ctx context.Context, from uint64) error {
 func logLevel(e events.Event) (slog.Level, bool) {
 	switch e.Kind() {
 	case "host.joined", "host.recovered", "host.draining", "host.drained", "host.left", "host.removed",
-		"app.started", "app.restarted", "app.stopped", "app.moved", "rollout.done":
+		"app.started", "app.restarted", "app.reloaded", "app.stopped", "app.moved", "rollout.done":
 		return slog.LevelInfo, true
 	case "host.failed", "app.unhealthy", "app.fenced", "app.needs_human", "rollout.failed", "rollout.rolledback":
 		return slog.LevelWarn, true

@@ -77,6 +77,7 @@ type member struct {
 	assignments  *assignmentStore
 	freeze       *freeze.Keeper
 	cache        *packageCache
+	secrets      hostSecrets
 	data         *data.Keeper
 	stored       *data.Meter
 	copies       *copies.Manager
@@ -174,6 +175,8 @@ func (m *member) run(ctx context.Context) error {
 		{"recorder", m.events.recorder.Run},
 		{"log of events", func(ctx context.Context) error { return m.events.logFrom(ctx, unlogged) }},
 		{"packages", m.cache.packages.Run},
+		{"secrets", m.secrets.cache.Run},
+		{"keys of secrets", m.secrets.vault.Run},
 		{"reflexes", m.reflexes.RunEngine},
 		{"senses", m.reflexes.Run},
 		{"copies", m.copies.Run},
@@ -259,6 +262,7 @@ func (m *member) found(ctx context.Context) error {
 // muted, before a copy starts or stops.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.cache.update()
+	m.secrets.cache.Want(now.Secrets)
 	m.reflexes.Deploying(now)
 	m.data.Set(now)
 	m.copies.Set(now)

@@ -81,6 +81,7 @@ const (
 	filePorts       = "ports.json"
 	filePeers       = "peers.json"
 	fileNames       = "names.json"
+	fileSecrets     = "secrets.json"
 
 	fileFreeze = "freeze.json"
 	askFreeze  = "freeze" // its presence requests a freeze
@@ -129,7 +130,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, filePeers, fileFreeze, dirEvents, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, filePeers, fileFreeze, dirEvents, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

@@ -63,6 +63,9 @@ func (m *member) openWork() error {
 	if err != nil {
 		return err
 	}
+	if m.secrets, err = openSecrets(m.store, m.membership(), m.tags, m.log); err != nil {
+		return err
+	}
 	m.names = table
 	directory := services.NewDirectory()
 	m.leader = leader.New(leader.Config{
@@ -74,7 +77,7 @@ func (m *member) openWork() error {
 	if m.data, err = data.New(m.dataConfig()); err != nil {
 		return err
 	}
-	recorded := &copyEvents{assignments: m.assignments, driver: m.driver, events: m.events, log: m.log}
+	recorded := &copyEvents{assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}
@@ -99,6 +102,7 @@ func (m *member) openWork() error {
 	}
 	if stored := m.assignments.Current(); stored.MeshID != "" {
 		m.cache.update()
+		m.secrets.cache.Want(stored.Secrets)
 		m.data.Set(stored)
 		m.copies.Resume(stored)
 	}
@@ -126,7 +130,7 @@ func (m *member) openAPI() {
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
+		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 	})
 }
@@ -164,7 +168,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	d := m.driver.driver
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock,
-		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, LastOutput: recorded.lastOutput, Frozen: m.frozen,
+		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Clear: func(ctx context.Context, id workload.CopyID, created uint64) error {
 			return m.assignments.clear(ctx, d, id, created)
 		},

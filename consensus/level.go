@@ -49,9 +49,9 @@ func (l *levels) in(term uint64) (all uint, known bool) {
 	return l.all, l.term == term
 }
 
-// checkLevel refuses a command that some voter may not understand. If all of them do by now, it
+// CheckLevel refuses a command that some voter may not understand. If all of them do by now, it
 // raises the level of the mesh first.
-func (n *Node) checkLevel(ctx context.Context, cmd topology.Command) error {
+func (n *Node) CheckLevel(ctx context.Context, cmd topology.Command) error {
 	err := n.machine.release.Fits(cmd, n.State().Level())
 	var above *topology.AboveLevelError
 	if !errors.As(err, &above) || above.Needs > n.machine.release.Level {

@@ -36,6 +36,9 @@ type Candidate struct {
 	// Level is the level that the host's agent understands, see topology.Level. A host that
 	// could not read the log gets no server.
 	Level uint
+	// LacksKeys means that the host has not yet fetched the keys of the secrets. It gets no vote
+	// before that, so the keys survive the replacement of all voters.
+	LacksKeys bool
 }
 
 // StepKind is the kind of a Step.
@@ -117,7 +120,7 @@ func (m member) aliveFor(now time.Time, d time.Duration) bool {
 
 // ready reports whether the server may be promoted now.
 func (m member) ready(now time.Time) bool {
-	return !m.voter && !m.leaving() && !m.unreachable() && m.heard() && m.synced && m.lag <= caughtUpLag && m.aliveFor(now, 0)
+	return !m.voter && !m.leaving() && !m.unreachable() && m.heard() && m.synced && m.lag <= caughtUpLag && m.aliveFor(now, 0) && !m.cand.LacksKeys
 }
 
 // leaving reports whether the host has asked to leave.

@@ -542,6 +542,16 @@ func TestUnreachableHostIsPassedOver(t *testing.T) {
 	}
 }
 
+func TestNonvoterWithoutTheKeysOfSecretsIsNotPromoted(t *testing.T) {
+	for _, lacks := range []bool{false, true} {
+		e := hostsOf(3, 3, 1)
+		e.candidates[2].LacksKeys = lacks
+		if p := planVoters(e); (p.Step.Kind == StepPromote) == lacks {
+			t.Errorf("lacks keys: %t: %+v", lacks, p.Step)
+		}
+	}
+}
+
 func TestNonvoterThatTrailsIsNotPromoted(t *testing.T) {
 	for name, c := range map[string]contact{
 		"trails":                         {synced: true, lag: caughtUpLag + 1, steady: time.Hour},

@@ -84,6 +84,13 @@ type AppAfterTimeout struct {
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
+// AppReloaded: the running copy has got new values of its secrets, without a restart.
+type AppReloaded struct {
+	Pid     int    `json:"pid"`              // of the copy's first process
+	Version string `json:"version"`          // that the copy has now
+	Signal  string `json:"signal,omitempty"` // SIGHUP, if a changed secret has on_change = "signal"
+}
+
 // AppDataRemoved: the copy is gone for good, and its host has set its data aside.
 type AppDataRemoved struct {
 	Path  string `json:"path"`  // where the data is now on the host

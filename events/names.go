@@ -32,6 +32,7 @@ func (AppStopped) EventType() string      { return "app.stopped" }
 func (AppMoved) EventType() string        { return "app.moved" }
 func (AppFenced) EventType() string       { return "app.fenced" }
 func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
+func (AppReloaded) EventType() string     { return "app.reloaded" }
 func (AppNeedsHuman) EventType() string   { return "app.needs_human" }
 func (AppDataRemoved) EventType() string  { return "app.data_removed" }
 func (AppExec) EventType() string         { return "app.exec" }

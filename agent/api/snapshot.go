@@ -21,4 +21,8 @@ type Keys struct {
 type RestoreRequest struct {
 	Restore topology.Restore `json:"restore"`
 	Check   bool             `json:"check,omitempty"`
+	// NewMesh allows a snapshot of another mesh.
+	NewMesh bool `json:"new_mesh,omitempty"`
+	// SecretKeys are the wrapping keys of the snapshot. The leader uses them, and stores none.
+	SecretKeys [][]byte `json:"secret_keys,omitempty"`
 }

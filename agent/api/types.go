@@ -182,6 +182,8 @@ type ApplyResponse struct {
 	Dangling []string `json:"dangling,omitempty"`
 	// UnknownLabels describes the labels that the apps name and no host has.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
+	// LostSecrets names the secrets of a restored snapshot that no known key opens.
+	LostSecrets []string `json:"lost_secrets,omitempty"`
 }
 
 // AppVersion is one line of GET /v1/apps/{app}/history.
@@ -276,6 +278,8 @@ type Removal struct {
 	Unproved []string `json:"unproved"`           // parts that could not be verified
 	// Data lists the data that apps had on the host before the removal.
 	Data []topology.AppData `json:"data,omitempty"`
+	// Secrets lists the secrets that the host could read.
+	Secrets []SeenSecret `json:"secrets,omitempty"`
 }
 
 // Why is the answer of GET /v1/why/{name}: the events that led to the current state.

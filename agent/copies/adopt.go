@@ -79,7 +79,7 @@ func (m *Manager) desired() (list []workload.Desired) {
 	for _, o := range m.orders {
 		o = m.effective(o)
 		list = append(list, workload.Desired{
-			ID: o.id, Version: o.target.Version, Generation: o.target.Generation, Stopped: o.target.Stopped != "",
+			ID: o.id, Version: o.target.Version, Generation: o.target.Generation, Stopped: o.target.Stopped != "", Continues: o.target.Continues,
 		})
 	}
 	return list

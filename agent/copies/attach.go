@@ -41,7 +41,9 @@ func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Com
 			}
 		}
 	})
-	return driver.Attach(ctx, inst.Spec, c)
+	spec := inst.Spec
+	spec.Secrets = m.secretsOf(spec)
+	return driver.Attach(ctx, spec, c)
 }
 
 // instance returns the running instance of a copy, or the reason why there is none. The

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// awaited is an order that waits for its package, for the address of a reference, or for the
+// awaited is an order that waits for its package, its secrets, the address of a reference, or the
 // apps that it starts after. The previous order stays in force until then, so the old version
 // never stops before the new one can start.
 type awaited struct {
@@ -23,7 +23,7 @@ type awaited struct {
 // consider takes an order, or defers it until it can start. An order that starts nothing waits
 // for nothing.
 func (r *runner) consider(ctx context.Context, o order) time.Time {
-	arrival, named := r.m.cfg.Packages.Changed(), r.m.cfg.Services.Changed()
+	arrival, named, fetched := r.m.cfg.Packages.Changed(), r.m.cfg.Services.Changed(), r.m.cfg.Secrets.Changed()
 	if o.unfilled != "" {
 		o = o.filled(&r.m.cfg)
 	}
@@ -35,11 +35,13 @@ func (r *runner) consider(ctx context.Context, o order) time.Time {
 		first := r.handle == nil && last.Generation != generation && last.Completed != generation
 		waits = cmp.Or(r.after.waits(o, first, r.m.cfg.Services, &r.outbox), o.unfilled)
 	}
-	if r.named = nil; waits != "" || o.unfilled != "" {
-		r.named = named
+	if r.named, r.fetched = nil, nil; waits != "" || o.unfilled != "" {
+		r.named, r.fetched = named, fetched
 	}
 	if starts && (!st.Ready || waits != "") {
-		if st.Ready {
+		if o.lost {
+			st.Why, st.Failed = o.unfilled, true
+		} else if st.Ready {
 			st.Why = waits
 		}
 		next := &awaited{order: o, since: time.Now(), state: st, arrival: arrival}

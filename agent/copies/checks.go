@@ -39,7 +39,7 @@ type checker struct {
 	probes   []probe
 	probedAt string // the host address that the probes were made for
 	results  chan probed
-	held     []int // checks of an adopted copy that wait for the address of a reference
+	held     []int // checks of an adopted copy that wait for the address of a reference, or for a secret
 
 	smoke  smoke
 	smoked chan smoke
@@ -68,7 +68,8 @@ func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1", "::1"}),
 		Ports: o.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
-			return c.cfg.Driver.Exec(ctx, o.spec, argv)
+			out, err := c.cfg.Driver.Exec(ctx, o.spec, argv)
+			return []byte(c.cfg.Secrets.Redact(string(out))), err
 		},
 	})
 	if err != nil {
@@ -118,7 +119,7 @@ func (c *checker) runProbe(life context.Context, p probe) workload.Probed {
 		return workload.Probed{Outcome: workload.Passed}
 	}
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
-	out := workload.Probed{Outcome: workload.Failed, Why: err.Error(), Timeout: late}
+	out := workload.Probed{Outcome: workload.Failed, Why: c.cfg.Secrets.Redact(err.Error()), Timeout: late}
 	if late {
 		out.Why = "no answer within " + intent.Duration(p.timeout).String() + " (check.timeout)"
 	}

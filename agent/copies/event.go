@@ -11,7 +11,7 @@ import (
 
 // Event is something that happened to a copy of this host.
 type Event struct {
-	Type  string // "started", "ready", "unhealthy", "exited", "fenced", "restarted", "stopped", "needs_human" or "after_timeout"
+	Type  string // "started", "ready", "unhealthy", "exited", "fenced", "restarted", "reloaded", "stopped", "needs_human" or "after_timeout"
 	Copy  workload.CopyID
 	Cause string // id of the event that led to this one; empty: none
 	Data  events.Payload
@@ -37,6 +37,12 @@ func eventFields(n workload.Note, ports map[string]int, took time.Duration) even
 		return exited(inst.Pid, n.Exit)
 	case workload.NoteRestarted:
 		return events.AppRestarted{Pid: inst.Pid, AfterUS: n.After.Microseconds(), By: n.By, Start: inst.Start}
+	case workload.NoteReloaded:
+		d := events.AppReloaded{Pid: inst.Pid, Version: inst.Spec.Version}
+		if n.Signalled {
+			d.Signal = "SIGHUP"
+		}
+		return d
 	case workload.NoteStopped:
 		return events.AppStopped{Reason: n.Why, Killed: n.Exit.Signal == syscall.SIGKILL, TookMS: took.Milliseconds()}
 	}

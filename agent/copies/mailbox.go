@@ -84,7 +84,7 @@ func (r *runner) handleInbox(ctx context.Context) (wake time.Time) {
 
 func (r *runner) readMail(ctx context.Context, in *mail) time.Time {
 	if in.order == nil {
-		r.awaited, r.named, r.after = nil, nil, startOrder{}
+		r.awaited, r.named, r.fetched, r.after = nil, nil, nil, startOrder{}
 		return r.step(ctx, workload.Want{})
 	}
 	// Before the order, so that a copy which the order starts is not started

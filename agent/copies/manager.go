@@ -33,6 +33,8 @@ type Config struct {
 	Packages Packages
 	// Services provides the addresses and the readiness of other apps. Nil: none is known.
 	Services Services
+	// Secrets provides the values of secrets. Nil: there are none.
+	Secrets Secrets
 	// Clear removes the files that an earlier app of the same name left to the copy.
 	// created is the index at which the current app was declared. It is called before every
 	// start except an immediate restart. Optional.
@@ -95,6 +97,9 @@ func (c *Config) validate() error {
 	if c.Services == nil {
 		c.Services = noServices{}
 	}
+	if c.Secrets == nil {
+		c.Secrets = noSecrets{}
+	}
 	if c.Jitter == nil {
 		c.Jitter = rand.Float64
 	}
@@ -152,6 +157,7 @@ type Manager struct {
 	waiting   bool                              // the assignments are resumed and unconfirmed: no new copy starts
 	confirmed bool                              // the mesh has sent or confirmed assignments
 	displaced map[workload.CopyID]displacedCopy // found at adoption
+	secrets   map[workload.CopyID]bool          // adopted copies that have files of secrets
 	orders    map[workload.CopyID]order         // of the current assignments
 	restarts  map[workload.CopyID]bool          // asked for, not yet handed on
 	local     localStops
@@ -229,7 +235,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		return fmt.Errorf("adopt running copies: %w", err)
 	}
 	m.takeEnds()
-	m.newest = newest(adopted)
+	m.newest, m.secrets = newest(adopted), adoptSecrets(ctx, &m.cfg, adopted)
 	m.findDisplaced(adopted)
 	defer m.wg.Wait()
 	if d, ok := m.cfg.Driver.(workload.Freezer); ok {

@@ -50,6 +50,9 @@ type memoryFile struct {
 	Why        string  `json:"why,omitempty"`
 	Held       bool    `json:"held,omitempty"`
 	Completed  uint64  `json:"completed,omitempty"`
+
+	ReloadedFrom uint64 `json:"reloaded_from,omitempty"`
+	Version      string `json:"version,omitempty"`
 }
 
 func newMemory(cfg *Config, id workload.CopyID) memory {
@@ -72,7 +75,7 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.Memory{
 		Generation: f.Generation, Up: f.Up, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
-		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun,
+		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun, ReloadedFrom: f.ReloadedFrom, Version: f.Version,
 	}
 	for _, ms := range f.RestartsMS {
 		out.Restarts = append(out.Restarts, at(ms))
@@ -116,7 +119,7 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
 	f := memoryFile{
 		Boot: boot, Generation: mem.Generation, Up: mem.Up, Token: mem.Token, Starts: mem.Starts, Tries: mem.Tries, GaveUp: mem.GaveUp, Failed: mem.Failed,
-		Streak: mem.Streak, Why: mem.Why, Held: mem.Held, Completed: mem.Completed,
+		Streak: mem.Streak, Why: mem.Why, Held: mem.Held, Completed: mem.Completed, ReloadedFrom: mem.ReloadedFrom, Version: mem.Version,
 	}
 	for _, t := range mem.Restarts {
 		f.RestartsMS = append(f.RestartsMS, ms(t))

@@ -25,7 +25,8 @@ type order struct {
 	smokes   []intent.Check
 	smoke    uint64 // each new value requests one run of smokes; 0: no request
 	fault    error  // why it cannot be carried out as it is
-	unfilled string // why a reference is not filled yet; empty: all are
+	unfilled string // why a reference or a secret is not filled yet; empty: all are
+	lost     bool   // the mesh cannot provide a secret
 
 	data      topology.Data
 	created   uint64 // index at which its app was declared
@@ -51,7 +52,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		policy, _ = workload.PolicyOf(app)
 	}
 	policy.Stable = cfg.Stable
-	o.target = workload.Target{Version: p.Version, Generation: p.Generation, Policy: policy}
+	o.target = workload.Target{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.Continues(p.Reload)}
 	if p.Stopped {
 		o.target.Stopped = "stopped; start it with: ganglion start " + o.id.String()
 	}
@@ -67,12 +68,13 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 }
 
 // filled returns o with the placeholders of its app filled. It sets unfilled if this host does
-// not provide the address of a reference yet; the caller then tries again later.
+// not provide the address of a reference or the value of a secret yet; the caller then tries again later.
 func (o order) filled(cfg *Config) order {
 	o.unfilled, o.checks, o.smokes = "", nil, nil
 	f := filler{cfg: cfg, o: &o}
 	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
 	o.spec.Settings.RuntimeDir = f.one(o.app.Run.RuntimeDir)
+	f.secrets()
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
 		if c.Headers != nil {
@@ -165,6 +167,10 @@ func (f *filler) value(name string) (string, error) {
 		if d, ok := f.cfg.Driver.(workload.StateDirs); ok {
 			return d.StateDir(f.o.id), nil
 		}
+	}
+	if secret, ok := strings.CutPrefix(name, intent.SecretPlaceholder); ok {
+		dir, err := f.secretsDir()
+		return dir + "/" + secret, err
 	}
 	if ref, part, ok := intent.ParseReference(name); ok {
 		return f.reference(ref, part), nil

@@ -26,7 +26,7 @@ type CopyReport struct {
 	Token     uint64                 // of the lease that the process runs under
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
-	Unchecked bool                   // the process was adopted, and its checks have no result yet
+	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
 	Timeouts  int                    // how many of the latest failures were timeouts

@@ -30,11 +30,13 @@ type runner struct {
 	memory  memory
 	taken   takenPorts
 	release releaser
+	secrets secretFiles
 
 	order    order
 	awaited  *awaited // the next order, which cannot start yet; nil: none
 	after    startOrder
 	named    <-chan struct{} // closed when the latest order may get its dependencies; nil: it has them
+	fetched  <-chan struct{} // likewise for its secrets
 	settled  uint64          // ID of the data that the copy's directory is known to hold
 	prepared bool            // order.spec has its package
 
@@ -63,6 +65,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		memory:  newMemory(&m.cfg, id),
 		taken:   takenPorts{},
 		release: releaser{cfg: &m.cfg},
+		secrets: secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
 	}
 	if leased != nil { // before Leases or Ended can see this runner
 		r.lease.token = leased.Lease().Token
@@ -114,6 +117,8 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.awaited.changed():
 			wake = r.consider(ctx, r.awaited.order)
 		case <-r.named:
+			wake = r.consider(ctx, r.awaited.orderOr(r.order))
+		case <-r.fetched:
 			wake = r.consider(ctx, r.awaited.orderOr(r.order))
 		case <-r.after.expired:
 			wake = r.consider(ctx, r.awaited.order)
@@ -178,8 +183,12 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 		return out.Wake
 	}
 	r.remember()
+	state := r.sup.Status().State
+	if r.handle == nil { // the supervisor learns of an adopted copy only in its second step
+		r.secrets.update(ctx, state)
+	}
 	r.publish()
-	r.release.update(ctx, &r.order.spec, r.sup.Status().State)
+	r.release.update(ctx, &r.order.spec, state)
 	return out.Wake
 }
 
@@ -216,6 +225,8 @@ func (r *runner) do(ctx context.Context, a workload.Action) workload.Input {
 		return r.start(ctx, a)
 	case workload.Stop:
 		return r.stop(ctx, a)
+	case workload.Reload:
+		return reload(ctx, r, a)
 	case workload.Probe:
 		r.checks.beginProbe(r.order, a.Check)
 	}

@@ -27,6 +27,9 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		r.settled = r.order.data.ID
 	}
 	spec := r.order.spec
+	if err := r.secrets.write(ctx, spec, a.Fast); err != nil {
+		return startFailed(err)
+	}
 	if r.order.singleton {
 		if spec.Lease = r.lease.acquire(r.order.target.Policy.Stop); spec.Lease == nil {
 			return workload.StartFailed{Kind: workload.FailedWaiting, Why: leaseNotGood}

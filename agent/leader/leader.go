@@ -98,7 +98,7 @@ func New(cfg Config) *Leader {
 	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterKeeper{
-		ports: l.ports, pool: m.Pool, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
+		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
 		asks: voterAsks{hosts: map[string]voterAsk{}}, retiring: map[string]time.Time{},
 	}
 	return l

@@ -344,7 +344,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.DownFor = ho.ReportAge
 	} else {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
-		ho.BelowLevel4 = level < 4
+		ho.BelowLevel4, ho.NoSecrets = level < 4, level < topology.AccessLevel
 	}
 	r, ok := o.byHost[h.Name]
 	if !ok || r.HostID != h.ID {

@@ -30,6 +30,7 @@ const retireFor = 30 * time.Second
 // sends the resulting orders to them. Only the leader's loop uses it.
 type voterKeeper struct {
 	pool    *gossip.Pool
+	tags    *mesh.Tags
 	pace    mesh.Pace
 	reports *HostReports
 	links   *mesh.Links
@@ -70,6 +71,7 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	candidates := k.candidates(state, node.Status().Peers, now)
+	k.shareSecrets(tctx, node, state)
 	plan, err := node.Tend(tctx, candidates)
 	if err != nil {
 		k.log.Warn("tend voters", "error", err)
@@ -84,6 +86,20 @@ func (k *voterKeeper) tend(ctx context.Context, node *consensus.Node, term uint6
 	}
 	for _, host := range plan.Stop {
 		k.ask(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
+	}
+}
+
+// shareSecrets records the hosts that can read all secrets, so that their removal lists them.
+func (k *voterKeeper) shareSecrets(ctx context.Context, node *consensus.Node, state *topology.State) {
+	if topology.SecretsOf(state).Len() == 0 {
+		return
+	}
+	for _, m := range k.pool.Tagged(mesh.TagRaftID) {
+		if h, ok := state.Host(m.Name); ok && !h.HadSecretKey {
+			if _, err := node.Apply(ctx, topology.Command{ShareSecrets: &topology.ShareSecrets{Host: h.Name}}); err != nil {
+				k.log.Debug("record a host that has the keys of secrets", "host", h.Name, "error", err)
+			}
+		}
 	}
 }
 
@@ -103,6 +119,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 	all := k.pool.Members()
 	members := mesh.ByName(all)
 	k.unfit = lasting(k.unfit, k.ports.unfit(all, now), now)
+	keys := k.tags.Snapshot()[mesh.TagSecretKeys]
 	var out []consensus.Candidate
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
@@ -120,7 +137,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 			Addr:  m.Tags[mesh.TagMesh],
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
-			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level),
+			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
 			Drained: h.Drain != topology.DrainNone, Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
 		})
 	}

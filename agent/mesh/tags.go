@@ -12,16 +12,17 @@ import (
 
 // The gossip tags by which a host advertises how it is reached.
 const (
-	TagHostID  = "id"   // made at enrolment
-	TagMesh    = "api"  // mesh port, host:port
-	TagRaftID  = "raft" // id of the host's Raft server, while it runs one
-	TagLeader  = "lead" // the term, while the host leads
-	TagNATS    = "nats" // client URL of an embedded server
-	TagCluster = "natsc"
-	TagHTTP    = "http"  // where metrics are served, host:port as it is bound
-	TagLevel   = "level" // see topology.Level
-	TagVersion = "v"     // of the agent, for people; agents of earlier releases have none
-	TagTried   = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
+	TagHostID     = "id"   // made at enrolment
+	TagMesh       = "api"  // mesh port, host:port
+	TagRaftID     = "raft" // id of the host's Raft server, while it runs one
+	TagLeader     = "lead" // the term, while the host leads
+	TagNATS       = "nats" // client URL of an embedded server
+	TagCluster    = "natsc"
+	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
+	TagLevel      = "level" // see topology.Level
+	TagVersion    = "v"     // of the agent, for people; agents of earlier releases have none
+	TagSecretKeys = "sk"    // a digest of the wrapping keys that the log names and the host has
+	TagTried      = "try"   // set: its NATS ports may be probed with an empty connection; older agents log that as a fault
 )
 
 // BitLowSpace says in a host's vitals that the disk of its Raft server is nearly full.

@@ -147,7 +147,22 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	s.reports.Forget(rm.Name)
 	out.Done, out.Revision = true, res.Revision
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
+	if node := s.raft.Node(); node != nil {
+		out.Secrets = seenSecrets(node.State(), rm.ID)
+	}
 	return out, nil
+}
+
+// seenSecrets returns the secrets that a removed host could read, as far as they still exist.
+func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret) {
+	r, _ := state.Revoked(hostID)
+	for _, name := range r.Secrets {
+		if x, ok := topology.SecretsOf(state).Get(name); ok {
+			v, _ := x.Value(x.Current)
+			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated})
+		}
+	}
+	return seen
 }
 
 // removedBefore answers for a host that is off the roster already, so that asking twice is harmless.
@@ -156,7 +171,7 @@ func removedBefore(state *topology.State, name string) (any, error) {
 	if !ok || r.Left {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
-	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
+	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index, Secrets: seenSecrets(state, r.ID)}
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }

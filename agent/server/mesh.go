@@ -24,6 +24,7 @@ type meshAPI struct {
 	log    *slog.Logger
 
 	certLife time.Duration // see Config.CertificateLife
+	secrets  *secretsAPI
 }
 
 // getMesh returns the identity, settings and voters of the mesh.

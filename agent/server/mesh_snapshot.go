@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -46,7 +47,12 @@ func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	if len(keys.CAKey) == 0 {
 		return nil, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
 	}
+	needed := topology.SecretsOf(node.State()).Keys()
+	if err := s.secrets.vault.Fetch(r.Context(), needed); err != nil && !secrets.IsLost(err) {
+		return nil, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
+	}
 	s.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
+	keys.SecretKeys = s.secrets.vault.AllKeys()
 	return api.Keys{Keys: keys}, nil
 }
 
@@ -63,11 +69,15 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := topology.Command{Restore: new(req.Restore.Trimmed(state, obs))}
-	resp := api.ApplyResponse{Revision: state.Revision(), Changes: topology.RestoreChanges(state, req.Restore), Versions: map[string]string{}}
-	if resp.Changes == nil {
-		resp.Changes = []intent.Change{}
+	if req.NewMesh {
+		req.Restore = req.Restore.Into(state)
 	}
+	resp := api.ApplyResponse{Revision: state.Revision(), Versions: map[string]string{}}
+	if req.Restore, resp.LostSecrets, err = s.secrets.restored(r, state, req); err != nil {
+		return nil, err
+	}
+	cmd := topology.Command{Restore: new(req.Restore.Trimmed(state, obs))}
+	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
 	resp.Data = s.view.removedData(state, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version

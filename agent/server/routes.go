@@ -26,10 +26,21 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 	s.mux.HandleFunc("POST /v1/local/reflexes/reset", atSocket, to.here(rules.postReset))
 }
 
-func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView) {
+func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
+	secrets := &secretsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, vault: cfg.Vault}
+	s.mux.HandleFunc("GET /v1/secrets", readAny, to.atLeader(secrets.getSecrets))
+	s.mux.HandleFunc("POST /v1/secrets/{name}", writeMesh, to.atLeader(secrets.postSecret))
+	s.mux.HandleFunc("DELETE /v1/secrets/{name}", writeMesh, to.atLeader(secrets.deleteSecret))
+	s.mux.HandleFunc("POST /v1/secret-values", asAgent, to.here(secrets.postValues))
+	s.mux.HandleFunc("POST /v1/secret-keys", asAgent, to.here(secrets.postKeys))
+	s.mux.HandleFunc("POST /v1/secret-keys/fetch", asAgent, to.here(secrets.postFetchKeys))
+	return secrets
+}
+
+func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secrets *secretsAPI) {
 	settings := &meshAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
-		view: view, log: cfg.Logger, certLife: cfg.CertificateLife,
+		view: view, secrets: secrets, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
 	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
 	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))
@@ -117,7 +128,7 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 
 	logs := &outputAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, host: cfg.Host, copies: cfg.Copies,
-		outputs: cfg.Outputs, emit: cfg.Emit, log: cfg.Logger,
+		outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
 	}
 	s.mux.HandleFunc("GET /v1/logs/{app}", readApp, logs.getLogs)
 	s.mux.HandleFunc("GET /v1/local/logs/{app}", readApp, logs.getLocalAppLogs)

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -49,6 +50,8 @@ type Config struct {
 	Data      *data.Keeper
 	Artifacts *artifact.Store
 	Packages  *packages.Keeper
+	Vault     *secrets.Vault
+	Redact    func(string) string // masks secrets in the output of copies
 
 	Recorder *events.Recorder
 	Emit     func(events.Draft)
@@ -162,7 +165,7 @@ func New(cfg Config) *Server {
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
 	s.routeApps(&cfg, to, view)
-	s.routeMesh(&cfg, to, view)
+	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to))
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)

@@ -37,6 +37,7 @@ var phrases = map[string]string{
 	"app.unhealthy":       "${it} on ${here} fails its ${check} check",
 	"app.exited":          "${it} on ${here} ${how} after ${ran_ms}",
 	"app.restarted":       "${it} was restarted on ${here}, pid ${pid}",
+	"app.reloaded":        "${it} on ${here} got the secrets of version ${version} without a restart",
 	"app.stopped":         "${it} was stopped on ${here}",
 	"app.moved":           "${it} moved from ${from} to ${to}",
 	"app.fenced":          "${it} was stopped on ${here} because its lease ended",

@@ -1,0 +1,80 @@
+package api
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Secret is one element of GET /v1/secrets. No route returns a value to a user.
+type Secret struct {
+	Name      string      `json:"name"`
+	Version   int         `json:"version"`   // the one that an apply binds
+	Set       time.Time   `json:"set"`       // when that version was set, by the leader's clock
+	Generated bool        `json:"generated"` // by the mesh
+	Lost      bool        `json:"lost"`      // the leader has no key for it
+	UsedBy    []SecretUse `json:"used_by"`
+}
+
+// SecretUse says that an app runs with a version of a secret, or can be rolled back to it.
+type SecretUse struct {
+	App     string `json:"app"`
+	Version int    `json:"version"`
+}
+
+// SeenSecret is a secret that a removed host could read.
+type SeenSecret struct {
+	Name      string `json:"name"`
+	Generated bool   `json:"generated"` // its current value was made by the mesh
+}
+
+// SetSecretRequest is the body of POST /v1/secrets/{name}. Exactly one of Value, Generate and
+// Rollback is set.
+type SetSecretRequest struct {
+	Value    []byte `json:"value,omitempty"`
+	Generate bool   `json:"generate,omitempty"` // the leader makes a random value
+	Rollback bool   `json:"rollback,omitempty"` // the value that apps still have becomes current again
+
+	IfMissing bool `json:"if_missing,omitempty"` // an existing secret keeps its value
+	NoRollout bool `json:"no_rollout,omitempty"` // each app gets the value with its next apply
+}
+
+// SetSecretResponse is the answer to a SetSecretRequest. Versions has the apps that roll it out.
+type SetSecretResponse struct {
+	ApplyResponse
+	Version int  `json:"version"`        // the current one
+	Kept    bool `json:"kept,omitempty"` // the secret existed, and IfMissing was set
+}
+
+// SecretValuesRequest is the body of POST /v1/secret-values, by which an agent asks a voter for
+// the values that its copies use. The answer is a list of SecretValue.
+type SecretValuesRequest struct {
+	Host   string               `json:"host"`
+	Wanted []topology.SecretRef `json:"wanted"`
+}
+
+// SecretValue is a decrypted value on its way to an agent.
+type SecretValue struct {
+	topology.SecretRef        // its String keeps the value out of formatted output
+	Value              []byte `json:"value,omitempty"`
+	Lost               bool   `json:"lost,omitempty"` // no voter has its key
+}
+
+// SecretKeysRequest is the body of POST /v1/secret-keys, by which a Raft server asks another for
+// wrapping keys.
+type SecretKeysRequest struct {
+	IDs    []string `json:"ids"`
+	Server string   `json:"server"` // the id of the caller's Raft server
+	Proof  []byte   `json:"proof"`  // the caller's host id, signed with the authority's key
+}
+
+// SecretKeys is the answer to a SecretKeysRequest.
+type SecretKeys struct {
+	Keys [][]byte `json:"keys"`
+}
+
+// FetchSecretKeys is the body of POST /v1/secret-keys/fetch. The voter answers once it has these
+// keys. Without IDs, it answers once it has all keys that the log names.
+type FetchSecretKeys struct {
+	IDs []string `json:"ids,omitempty"`
+}

@@ -1,0 +1,172 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Secrets provides the values of the secrets that the assignments name. No method blocks.
+type Secrets interface {
+	// Get returns a value, or nil while the host does not have it. It returns an error if the
+	// mesh cannot provide the value.
+	Get(name string, version int) ([]byte, error)
+	// Changed returns a channel that is closed when an answer may have changed.
+	Changed() <-chan struct{}
+	// Redact returns text with the values of this host masked.
+	Redact(text string) string
+}
+
+// noSecrets is a host that gets no secrets.
+type noSecrets struct{}
+
+func (noSecrets) Get(string, int) ([]byte, error) { return nil, errNoSecrets }
+func (noSecrets) Changed() <-chan struct{}        { return nil }
+func (noSecrets) Redact(text string) string       { return text }
+
+var errNoSecrets = errors.New("this host cannot give secrets to copies")
+
+// secretsDir returns the directory of the copy's secrets.
+func (f *filler) secretsDir() (string, error) {
+	d, ok := f.cfg.Driver.(workload.SecretsDriver)
+	if !ok {
+		return "", errNoSecrets
+	}
+	return d.SecretFiles().Dir(f.o.id)
+}
+
+// secrets adds the app's secrets to the order's spec, as far as the host has them.
+func (f *filler) secrets() {
+	o := f.o
+	if o.spec.Secrets, o.lost = nil, false; len(o.app.Secrets) == 0 {
+		return
+	}
+	dir, err := f.secretsDir()
+	o.spec.Env[intent.SecretsDirEnv], o.spec.Settings.NoCore, f.err = dir, true, cmp.Or(f.err, err)
+	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
+		use := o.app.Secrets[name]
+		value, err := f.cfg.Secrets.Get(name, use.Version)
+		switch {
+		case err != nil:
+			o.unfilled, o.lost = err.Error(), true
+		case value == nil:
+			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", name, use.Version))
+		case use.Env != "" && !fitsEnv(value):
+			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file", name, use.Version, use.Env, intent.MaxWord))
+		default:
+			o.spec.Secrets = append(o.spec.Secrets, workload.Secret{Name: name, Env: use.Env, Value: value})
+		}
+	}
+}
+
+// fitsEnv reports whether both drivers can pass a value in a variable.
+func fitsEnv(value []byte) bool {
+	control := func(r rune) bool { return r <= unicode.MaxASCII && unicode.IsControl(r) && r != '\t' && r != '\n' }
+	return len(value) <= intent.MaxWord && utf8.Valid(value) && !strings.ContainsFunc(string(value), control)
+}
+
+// secretFiles keeps the files of one copy's secrets. It belongs to the runner's goroutine.
+type secretFiles struct {
+	cfg     *Config
+	id      workload.CopyID
+	exist   bool              // the copy may have files
+	written []workload.Secret // by this agent process
+}
+
+// write brings the files in line with spec. A fast restart skips files that are known to be right.
+func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fast bool) error {
+	d, ok := s.cfg.Driver.(workload.SecretsDriver)
+	switch {
+	case !ok || len(spec.Secrets) == 0:
+		s.remove(ctx)
+		return nil
+	case fast && workload.EqualSecrets(s.written, spec.Secrets):
+		return nil
+	}
+	s.exist, s.written = true, nil
+	if err := d.SecretFiles().Write(ctx, spec); err != nil {
+		return err
+	}
+	s.written = spec.Secrets
+	return nil
+}
+
+// update removes the files once the copy is at rest.
+func (s *secretFiles) update(ctx context.Context, state workload.State) {
+	if state == workload.StateStopped || state == workload.StateFailed {
+		s.remove(ctx)
+	}
+}
+
+// remove removes the files of a copy that does not run.
+func (s *secretFiles) remove(ctx context.Context) {
+	if !s.exist {
+		return
+	}
+	err := s.cfg.Driver.(workload.SecretsDriver).SecretFiles().Remove(ctx, s.id)
+	if s.exist, s.written = err != nil, nil; err != nil && ctx.Err() == nil {
+		s.cfg.Logger.Warn("remove the secrets of a copy", "copy", s.id.String(), "error", err)
+	}
+}
+
+// adoptSecrets removes the secrets of copies that ended while no agent ran. It returns the
+// running copies that have some.
+func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) map[workload.CopyID]bool {
+	d, ok := cfg.Driver.(workload.SecretsDriver)
+	if !ok {
+		return nil
+	}
+	runs, kept := map[workload.CopyID]bool{}, map[workload.CopyID]bool{}
+	for _, h := range running {
+		runs[h.Instance().Spec.ID] = true
+	}
+	for _, id := range d.SecretFiles().List() {
+		if kept[id] = runs[id]; !runs[id] {
+			(&secretFiles{cfg: cfg, id: id, exist: true}).remove(ctx)
+		}
+	}
+	return kept
+}
+
+// reload gives the running copy the secrets of its order.
+func reload(ctx context.Context, r *runner, a workload.Reload) workload.Input {
+	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
+	err := r.order.fault
+	if err == nil {
+		err = r.secrets.write(ctx, r.order.spec, false)
+	}
+	if err == nil && a.Signal {
+		err = r.signal(syscall.SIGHUP)
+	}
+	if err != nil {
+		return workload.Reloaded{Err: err}
+	}
+	r.checks.beginLife(ctx)
+	r.checks.makeProbes(r.order)
+	r.m.mu.Lock()
+	r.view.unchecked = served // the copy keeps its connections until a check fails
+	r.m.mu.Unlock()
+	return workload.Reloaded{Signalled: a.Signal}
+}
+
+// secretsOf returns the secrets for a command beside a running copy. An adopted or reloaded
+// instance does not have the current ones in its spec.
+func (m *Manager) secretsOf(running workload.Spec) []workload.Secret {
+	m.mu.Lock()
+	o, ok := m.orders[running.ID]
+	m.mu.Unlock()
+	if !ok || o.target.Generation != running.Generation {
+		return running.Secrets
+	}
+	return o.filled(&m.cfg).spec.Secrets
+}

@@ -1,0 +1,24 @@
+package agent
+
+import (
+	"log/slog"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
+)
+
+// hostSecrets are the two parts that handle secrets on a host.
+type hostSecrets struct {
+	vault *secrets.Vault // the keys, while the host has a Raft server
+	cache *secrets.Cache // the values that its copies use
+}
+
+func openSecrets(st *store, m mesh.Membership, tags *mesh.Tags, log *slog.Logger) (s hostSecrets, err error) {
+	if s.vault, err = secrets.OpenVault(secrets.VaultConfig{Dir: st.path(dirIdentity), Mesh: m, Tags: tags, Logger: log}); err != nil {
+		return s, err
+	}
+	s.cache, err = secrets.OpenCache(secrets.CacheConfig{
+		Path: st.path(fileSecrets), HostKey: m.Self.Identity.Credentials().KeyPEM, Fetch: s.vault.FetchValues, Logger: log,
+	})
+	return s, err
+}

@@ -1,0 +1,235 @@
+package secrets
+
+import (
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/crypto/chacha20poly1305"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// CacheConfig configures a Cache.
+type CacheConfig struct {
+	Path    string // of its file
+	HostKey []byte // the private key of the host's identity; the file's key is derived from it
+	// Fetch asks the voters for values. It may return only some of them.
+	Fetch  func(ctx context.Context, wanted []topology.SecretRef) ([]api.SecretValue, error)
+	Logger *slog.Logger
+}
+
+// Cache holds the values that the copies of this host use, in memory and encrypted on disk. With
+// the file, a host that boots without a voter starts its copies. It is safe for concurrent use.
+type Cache struct {
+	cfg  CacheConfig
+	key  key
+	wake chan struct{} // cap 1: the wanted values have changed
+
+	mu      sync.Mutex
+	wanted  []topology.SecretRef
+	values  map[topology.SecretRef][]byte
+	lost    map[topology.SecretRef]bool
+	unsaved bool // the file differs from values
+	mask    redactor
+	changed chan struct{}
+}
+
+type cacheFile struct {
+	Values []cached `json:"values"`
+}
+
+type cached struct {
+	topology.SecretRef
+	Sealed []byte `json:"sealed"`
+}
+
+// OpenCache loads the stored values. It starts nothing.
+func OpenCache(cfg CacheConfig) (*Cache, error) {
+	k, err := hkdf.Key(sha256.New, cfg.HostKey, nil, "ganglion secrets of a host", chacha20poly1305.KeySize)
+	if err != nil {
+		return nil, fmt.Errorf("derive the key for secrets: %w", err)
+	}
+	c := &Cache{
+		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
+		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{},
+	}
+	var file cacheFile
+	if err := durable.ReadOrSetAside(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
+		return nil, err
+	}
+	for _, v := range file.Values {
+		if value, err := c.key.open(v.Name, v.Version, v.Sealed); err == nil {
+			c.keep(v.SecretRef, value)
+		}
+	}
+	c.unsaved = len(c.values) < len(file.Values) // the host has had another key
+	return c, nil
+}
+
+// keep is called with mu held.
+func (c *Cache) keep(ref topology.SecretRef, value []byte) {
+	forbidCoreDumps()
+	c.values[ref] = value
+	delete(c.lost, ref)
+	c.mask.add(ref.Name, value)
+}
+
+// Want sets the values that the host's assignments name, and drops all others.
+func (c *Cache) Want(refs []topology.SecretRef) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	had := len(c.values)
+	c.wanted = refs
+	maps.DeleteFunc(c.values, func(ref topology.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
+	maps.DeleteFunc(c.lost, func(ref topology.SecretRef, _ bool) bool { return !slices.Contains(refs, ref) })
+	if c.unsaved = c.unsaved || len(c.values) < had; c.unsaved || len(c.values) < len(refs) {
+		notify.Send(c.wake)
+	}
+}
+
+// Get implements copies.Secrets.
+func (c *Cache) Get(name string, version int) ([]byte, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, ref := range c.wanted {
+		switch {
+		case ref.Name != name || ref.Version != version:
+		case c.lost[ref]:
+			return nil, lostError(ref)
+		default:
+			return c.values[ref], nil
+		}
+	}
+	return nil, nil
+}
+
+// Changed implements copies.Secrets.
+func (c *Cache) Changed() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changed
+}
+
+// Redact returns text with each value masked that the host has, or has had recently.
+func (c *Cache) Redact(text string) string {
+	c.mu.Lock()
+	replacer := c.mask.replacer(c.values)
+	c.mu.Unlock()
+	if replacer == nil {
+		return text
+	}
+	return replacer.Replace(text)
+}
+
+// errMissing makes Run try again.
+var errMissing = errors.New("the voters have not sent all values")
+
+// Run fetches and stores the wanted values until ctx ends.
+func (c *Cache) Run(ctx context.Context) error {
+	var retry pause.Backoff
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-c.wake:
+			retry.Reset()
+		case <-again:
+		}
+		again = nil
+		if err := c.update(ctx); err != nil {
+			c.cfg.Logger.Debug("update secrets", "error", err)
+			again = time.After(retry.Next())
+		}
+	}
+}
+
+// update fetches the missing values and saves the file. Waiting copies start after the write, so
+// a host that loses power can start them again. A disk that refuses the write does not hold them up.
+func (c *Cache) update(ctx context.Context) (err error) {
+	var got []api.SecretValue
+	if missing := c.missing(); len(missing) > 0 {
+		got, err = c.cfg.Fetch(ctx, missing)
+	}
+	c.take(got)
+	err = errors.Join(err, c.save())
+	if len(got) > 0 {
+		c.mu.Lock()
+		close(c.changed)
+		c.changed = make(chan struct{})
+		c.mu.Unlock()
+	}
+	if err == nil && len(c.missing()) > 0 {
+		return errMissing
+	}
+	return err
+}
+
+func (c *Cache) missing() []topology.SecretRef {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.wanted), func(ref topology.SecretRef) bool { return c.values[ref] != nil })
+}
+
+func (c *Cache) take(got []api.SecretValue) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, v := range got {
+		switch {
+		case !slices.Contains(c.wanted, v.SecretRef):
+		case v.Lost:
+			c.lost[v.SecretRef] = true
+		default:
+			c.keep(v.SecretRef, v.Value)
+			c.unsaved = true
+		}
+	}
+}
+
+func (c *Cache) save() error {
+	c.mu.Lock()
+	values, unsaved := maps.Clone(c.values), c.unsaved
+	c.unsaved = false
+	c.mu.Unlock()
+	if !unsaved {
+		return nil
+	}
+	err := c.write(values)
+	if err != nil {
+		c.mu.Lock()
+		c.unsaved = true
+		c.mu.Unlock()
+	}
+	return err
+}
+
+func (c *Cache) write(values map[topology.SecretRef][]byte) error {
+	if len(values) == 0 {
+		return erase(c.cfg.Path)
+	}
+	var file cacheFile
+	for ref, value := range values {
+		sealed, err := c.key.seal(ref.Name, ref.Version, value)
+		if err != nil {
+			return err
+		}
+		file.Values = append(file.Values, cached{ref, sealed})
+	}
+	b, err := durable.Marshal(fileFormat, file)
+	if err != nil {
+		return err
+	}
+	return durable.Replace(c.cfg.Path, b, 0o600)
+}

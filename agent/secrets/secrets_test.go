@@ -1,0 +1,132 @@
+package secrets
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+var quiet = slog.New(slog.DiscardHandler)
+
+func TestAValueOpensOnlyAsItWasSealed(t *testing.T) {
+	k, value := newKey(), []byte("correct horse")
+	sealed, err := k.seal("db", 3, value)
+	again, _ := k.seal("db", 3, value)
+	if got, _ := k.open("db", 3, sealed); err != nil || !bytes.Equal(got, value) || bytes.Contains(sealed, value) {
+		t.Fatalf("opened %q, %v", got, err)
+	}
+	refused := func(what string, k key, name string, version int, sealed []byte) {
+		if got, err := k.open(name, version, sealed); err == nil {
+			t.Errorf("%s: opened %q", what, got)
+		}
+	}
+	refused("other key", newKey(), "db", 3, sealed)
+	refused("no key", nil, "db", 3, sealed)
+	refused("other name", k, "web", 3, sealed)
+	refused("other version", k, "db", 4, sealed)
+	refused("data key of another value", k, "db", 3, append(again[:wrappedSize:wrappedSize], sealed[wrappedSize:]...))
+	for i := range sealed {
+		flipped := bytes.Clone(sealed)
+		flipped[i] ^= 1
+		refused("flipped bit", k, "db", 3, flipped)
+		refused("cut short", k, "db", 3, sealed[:i])
+	}
+}
+
+func TestKeysSurviveOneDamagedFile(t *testing.T) {
+	dir, k := t.TempDir(), newKey()
+	if err := (&keyFile{dir: dir}).add(k); err != nil {
+		t.Fatal(err)
+	}
+	var f *keyFile
+	for _, name := range keyFileNames { // in turn, so the first must have been mended
+		f = &keyFile{dir: dir}
+		if err := errors.Join(os.WriteFile(filepath.Join(dir, name), []byte("{"), 0o600), f.load(quiet)); err != nil || find(f.all(), k.id()) == nil {
+			t.Fatalf("with a damaged %s: %v, %v", name, f.all(), err)
+		}
+	}
+	if dumpable, err := unix.PrctlRetInt(unix.PR_GET_DUMPABLE, 0, 0, 0, 0); err != nil || dumpable != 0 {
+		t.Errorf("a process with keys can dump core: %d, %v", dumpable, err)
+	}
+	err := f.forget()
+	if left, _ := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("left %v: %v", left, err)
+	}
+}
+
+// voters serve the values by id. An unknown id is lost.
+type voters map[string]string
+
+func (v voters) fetch(_ context.Context, wanted []topology.SecretRef) (out []api.SecretValue, _ error) {
+	if v == nil {
+		return nil, errors.New("no voter answers")
+	}
+	for _, ref := range wanted {
+		out = append(out, api.SecretValue{SecretRef: ref, Value: []byte(v[ref.ID]), Lost: v[ref.ID] == ""})
+	}
+	return out, nil
+}
+
+func TestCache(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "secrets.json")
+	open := func(hostKey, id string, v voters) *Cache {
+		c, err := OpenCache(CacheConfig{Path: path, HostKey: []byte(hostKey), Fetch: v.fetch, Logger: quiet})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Want([]topology.SecretRef{{Name: "db", Version: 1, ID: id}})
+		return c
+	}
+	has := func(what string, c *Cache, want string) {
+		t.Helper()
+		if got, err := c.Get("db", 1); err != nil || string(got) != want {
+			t.Errorf("%s: %q, %v; want %q", what, got, err, want)
+		}
+	}
+	c := open("host", "a", voters{"a": "first value"})
+	changed := c.Changed()
+	has("before the fetch", c, "")
+	if err := c.update(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	<-changed
+	has("fetched", c, "first value")
+	has("after a boot without voters", open("host", "a", nil), "first value")
+	has("on another host", open("other", "a", nil), "")
+	has("a new secret of the same name", open("host", "b", nil), "")
+
+	c.Want([]topology.SecretRef{{Name: "db", Version: 1, ID: "b"}})
+	if err := c.update(t.Context()); !errors.Is(err, errMissing) {
+		t.Errorf("a lost value is not asked for again: %v", err)
+	}
+	if _, err := c.Get("db", 1); err == nil {
+		t.Error("a lost value gives no error")
+	}
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the file outlives its last value: %v", err)
+	}
+	if got := c.Redact("login with first value failed"); got != "login with [secret db] failed" {
+		t.Errorf("a dropped value: %q", got)
+	}
+}
+
+func TestRedact(t *testing.T) {
+	var r redactor
+	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
+		r.add(name, []byte(value))
+	}
+	got := r.replacer(nil).Replace("pid 12345: hunter2, hunter2-and-more\nkey: second line\n")
+	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,124 @@
+package secrets
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// VaultConfig configures a Vault.
+type VaultConfig struct {
+	Dir    string // the identity directory
+	Mesh   mesh.Membership
+	Tags   *mesh.Tags
+	Logger *slog.Logger
+}
+
+// Vault encrypts and decrypts values on a host with a Raft server. On other hosts it has no keys.
+// It is safe for concurrent use.
+type Vault struct {
+	cfg     VaultConfig
+	keys    *keyFile
+	added   chan struct{} // cap 1: a key has arrived
+	sealing sync.Mutex    // held while a key is chosen or made
+}
+
+// OpenVault loads the keys of this host. It starts nothing.
+func OpenVault(cfg VaultConfig) (*Vault, error) {
+	v := &Vault{cfg: cfg, keys: &keyFile{dir: cfg.Dir}, added: make(chan struct{}, 1)}
+	return v, v.keys.load(cfg.Logger)
+}
+
+// held returns the wrapping keys with the given ids, as far as this host has them.
+func (v *Vault) held(ids []string) []key {
+	return slices.DeleteFunc(slices.Clone(v.keys.all()), func(k key) bool { return !slices.Contains(ids, k.id()) })
+}
+
+// AllKeys returns the wrapping keys for a snapshot. They include a key that only entries need which
+// this voter has not applied yet.
+func (v *Vault) AllKeys() [][]byte { return plain(v.keys.all()) }
+
+// Readable reports whether this host has the key of a value.
+func (v *Vault) Readable(value topology.SecretValue) bool {
+	return find(v.keys.all(), value.Key) != nil
+}
+
+// Sealer encrypts values with a key that a majority of the voters has stored.
+type Sealer struct{ key key }
+
+// Sealer returns the sealer of the leader. It makes the mesh's first key.
+func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, error) {
+	v.sealing.Lock()
+	defer v.sealing.Unlock()
+	if len(v.keys.all()) == 0 {
+		_ = v.Fetch(ctx, topology.SecretsOf(state).Keys()) // new values need no old key
+	}
+	if len(v.keys.all()) == 0 {
+		if err := v.add(newKey()); err != nil {
+			return Sealer{}, err
+		}
+	}
+	keys := v.keys.all()
+	k := keys[len(keys)-1]
+	return Sealer{k}, v.replicate(ctx, k.id())
+}
+
+// Seal returns a new value of a secret.
+func (s Sealer) Seal(name string, version int, value []byte) (topology.SecretValue, error) {
+	sealed, err := s.key.seal(name, version, value)
+	return topology.SecretValue{Version: version, ID: rand.Text(), Key: s.key.id(), Sealed: sealed}, err
+}
+
+// Reseal returns the function that brings the values of a snapshot under s. saved holds the keys
+// of that snapshot, if it has any.
+func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
+	keys := merged(v.keys.all(), saved)
+	return func(name string, value topology.SecretValue) topology.SecretValue {
+		opened, err := find(keys, value.Key).open(name, value.Version, value.Sealed)
+		if value.Key = s.key.id(); err == nil {
+			value.Sealed, err = s.key.seal(name, value.Version, opened)
+		}
+		if err != nil {
+			value.Key, value.Sealed = "", nil
+		}
+		return value
+	}
+}
+
+// Values decrypts those of wanted that the copies on a host use. It leaves out a value that this
+// voter cannot provide yet.
+func (v *Vault) Values(ctx context.Context, host string, wanted []topology.SecretRef) ([]api.SecretValue, error) {
+	node := v.cfg.Mesh.Raft.Node()
+	if node == nil || !mesh.FreshVoter(node.Status()) {
+		return nil, api.Errorf(api.CodeNoLeader, "read secrets at %s: it is not a voter in contact with the leader", v.cfg.Mesh.Self.Name)
+	}
+	state := node.State()
+	all := topology.SecretsOf(state)
+	fetchErr := v.Fetch(ctx, all.Keys())
+	out := []api.SecretValue{}
+	for _, ref := range topology.AssignedSecrets(state, host) {
+		if !slices.Contains(wanted, ref) {
+			continue
+		}
+		stored, _ := all.Value(ref.Name, ref.Version)
+		k := find(v.keys.all(), stored.Key)
+		if k == nil && stored.Key != "" && !IsLost(fetchErr) {
+			continue // a voter that did not answer may have the key
+		}
+		value, err := k.open(ref.Name, ref.Version, stored.Sealed)
+		out = append(out, api.SecretValue{SecretRef: ref, Value: value, Lost: err != nil})
+	}
+	return out, nil
+}
+
+// lostError explains a value that no voter can decrypt.
+func lostError(ref topology.SecretRef) error {
+	return fmt.Errorf("read secret %v: no voter has its key; restore a snapshot that has the keys, or run ganglion secret set %s", ref, ref.Name)
+}

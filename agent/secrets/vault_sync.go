@@ -1,0 +1,195 @@
+package secrets
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// askTimeout bounds one request to another host.
+const askTimeout = 3 * time.Second
+
+// errNoKey means that every other Raft server has answered, and none has a key.
+var errNoKey = errors.New("no voter has the key")
+
+// IsLost reports whether an error of Fetch means that no Raft server has a key.
+func IsLost(err error) bool { return errors.Is(err, errNoKey) }
+
+// Run keeps the keys of this host in line with its role until ctx ends. A host with a Raft server
+// fetches the keys that the log names. A host without one deletes its keys.
+func (v *Vault) Run(ctx context.Context) error {
+	var retry pause.Backoff
+	for {
+		moved := v.cfg.Mesh.Raft.Changed()
+		var changed <-chan struct{}
+		var needed []string
+		var err error
+		if node := v.cfg.Mesh.Raft.Node(); node != nil {
+			state := node.State()
+			changed, needed = node.Changed(state.Revision()), topology.SecretsOf(state).Keys()
+			err = v.Fetch(ctx, needed)
+		} else {
+			err = v.retire(ctx)
+		}
+		v.cfg.Tags.Set(mesh.TagSecretKeys, digest(v.held(needed)))
+		var again <-chan time.Time
+		if err != nil {
+			v.cfg.Logger.Debug("update the keys of secrets", "error", err)
+			again = time.After(retry.Next())
+		} else {
+			retry.Reset()
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-moved:
+		case <-changed:
+		case <-v.added:
+		case <-again:
+		}
+	}
+}
+
+// digest identifies a set of keys by their ids; empty for none.
+func digest(keys []key) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	var ids []string
+	for _, k := range keys {
+		ids = append(ids, k.id())
+	}
+	slices.Sort(ids)
+	sum := sha256.Sum256([]byte(strings.Join(ids, ",")))
+	return hex.EncodeToString(sum[:4])
+}
+
+func (v *Vault) add(k key) error {
+	defer notify.Send(v.added)
+	return v.keys.add(k)
+}
+
+// others returns the other servers in this host's Raft configuration.
+func (v *Vault) others() []consensus.Peer {
+	node := v.cfg.Mesh.Raft.Node()
+	if node == nil {
+		return nil
+	}
+	st := node.Status()
+	return slices.DeleteFunc(st.Peers, func(p consensus.Peer) bool { return p.ID == st.ID })
+}
+
+// Fetch gets the keys that this host lacks from the other Raft servers.
+func (v *Vault) Fetch(ctx context.Context, ids []string) error {
+	missing := v.keys.lacks(ids)
+	if len(missing) == 0 {
+		return nil
+	}
+	m := v.cfg.Mesh
+	proof, err := mesh.AuthorityOf(m.Raft.Node()).Seal(keysPurpose, []byte(m.Self.ID()))
+	if err != nil {
+		return fmt.Errorf("fetch a key of secrets: %w", err)
+	}
+	req := api.SecretKeysRequest{IDs: missing, Server: m.Raft.ServerID(), Proof: proof}
+	err = errors.Join(askAll(ctx, v.others(), func() bool { return len(v.keys.lacks(ids)) == 0 }, func(ctx context.Context, p consensus.Peer) error {
+		var got api.SecretKeys
+		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys", nil, req, &got)
+		for _, k := range got.Keys {
+			if err == nil && slices.Contains(missing, key(k).id()) {
+				err = v.add(k)
+			}
+		}
+		return err
+	})...)
+	if len(v.keys.lacks(ids)) == 0 {
+		return nil
+	}
+	if err == nil {
+		err = errNoKey
+	}
+	return fmt.Errorf("fetch a key of secrets: %w", err)
+}
+
+// keysPurpose is the purpose of the proof in a request for keys.
+const keysPurpose = "secret keys"
+
+// Share answers the Fetch of the host with the given id, which its certificate has proved. That
+// host must have a server in this host's Raft configuration. A server id of an earlier release names
+// no host, so the caller also proves that it has the log, by the authority's key in it.
+func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
+	listed := slices.ContainsFunc(v.others(), func(p consensus.Peer) bool { return p.ID == req.Server })
+	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
+		v.cfg.Mesh.Self.Identity.CheckSealed(keysPurpose, []byte(hostID), req.Proof) != nil {
+		return api.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
+	}
+	return api.SecretKeys{Keys: plain(v.held(req.IDs))}, nil
+}
+
+// askAll calls ask for all peers at once, and returns the errors. It cancels the remaining calls
+// once enough reports true.
+func askAll(ctx context.Context, peers []consensus.Peer, enough func() bool, ask func(context.Context, consensus.Peer) error) []error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	errs := make([]error, len(peers))
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		wg.Go(func() {
+			if errs[i] = ask(ctx, p); enough() {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return errs
+}
+
+// replicate returns once a majority of the voters has a key. A value that is committed under the
+// key is then as durable as the log.
+func (v *Vault) replicate(ctx context.Context, id string) error {
+	voters := slices.DeleteFunc(v.others(), func(p consensus.Peer) bool { return !p.Voter })
+	have := make(chan struct{}, len(voters))
+	enough := func() bool { return 2*(len(have)+1) > len(voters)+1 }
+	errs := askAll(ctx, voters, enough, func(ctx context.Context, p consensus.Peer) error {
+		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{IDs: []string{id}}, nil)
+		if err == nil {
+			have <- struct{}{}
+		}
+		return err
+	})
+	if enough() {
+		return nil
+	}
+	cause := errs[slices.IndexFunc(errs, func(err error) bool { return err != nil })]
+	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
+}
+
+// retire deletes the keys of a host that has no Raft server, once a voter confirms that it has all
+// keys that the log names. Without that, a voter that lost its log would lose the secrets in its
+// backup too.
+func (v *Vault) retire(ctx context.Context) error {
+	if len(v.keys.all()) == 0 {
+		return nil
+	}
+	m := v.cfg.Mesh
+	err := m.Router.InTurn(ctx, askTimeout, func(ctx context.Context, addr string) (bool, error) {
+		err := m.Links.Client(addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{}, nil)
+		return err == nil, err
+	})
+	if err != nil || m.Raft.Node() != nil {
+		return err
+	}
+	return v.keys.forget()
+}

@@ -1,0 +1,217 @@
+package server
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// secretsAPI sets, lists and deletes secrets for users, and serves keys and values to agents.
+type secretsAPI struct {
+	self  *mesh.Self
+	raft  *mesh.RaftSlot
+	vault *secrets.Vault
+}
+
+// getSecrets lists the secrets. An operator of named apps sees those that the apps use.
+func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
+	for _, x := range topology.SecretsOf(state).All() {
+		v, _ := x.Value(x.Current)
+		line := api.Secret{Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(), Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{}}
+		for _, use := range uses[x.Name] {
+			if rights.Covers(use.App) {
+				line.UsedBy = append(line.UsedBy, api.SecretUse(use))
+			}
+		}
+		if !rights.Scoped() || len(line.UsedBy) > 0 {
+			out = append(out, line)
+		}
+	}
+	return out, nil
+}
+
+// postSecret makes a value the current one of a secret, and rolls it out.
+func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
+	name := r.PathValue("name")
+	req, err := decodeSecret(name, body)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	old, exists := topology.SecretsOf(state).Get(name)
+	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: state.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
+	if v, _ := old.Value(old.Current); exists && req.IfMissing && v.Key != "" {
+		resp.Version, resp.Kept = old.Current, true
+		return resp, nil
+	}
+	value, err := s.nextValue(r, state, name, req)
+	if err != nil {
+		return nil, err
+	}
+	cmd := topology.PutSecret{Name: name, Value: value}
+	if !req.NoRollout {
+		cmd = topology.NewPutSecret(state, name, value)
+	}
+	res, err := commit(r, s.raft, topology.Command{PutSecret: &cmd})
+	if err != nil {
+		return nil, err
+	}
+	if resp.Revision, resp.Version = res.Revision, value.Version; res.Repeated { // state has the first attempt
+		resp.Version, cmd = old.Current, topology.PutSecret{}
+	}
+	resp.Changes = append(resp.Changes, cmd.Changes(state)...)
+	for app, version := range cmd.Apps {
+		resp.Versions[app] = version
+	}
+	return resp, nil
+}
+
+// decodeSecret reads a SetSecretRequest. No error quotes the body.
+func decodeSecret(name string, body []byte) (req api.SetSecretRequest, err error) {
+	if err := intent.CheckName(name); err != nil {
+		return req, api.Errorf(api.CodeInvalid, "set secret: %v", err)
+	}
+	if !json.Valid(body) || Decode(body, &req) != nil {
+		return req, api.Errorf(api.CodeInvalid, `set secret %s: want a JSON object with "value" in base64, or "generate" or "rollback"`, name)
+	}
+	switch given := len(req.Value) > 0; {
+	case given == (req.Generate || req.Rollback), req.Generate && req.Rollback:
+		return req, api.Errorf(api.CodeInvalid, `set secret %s: want exactly one of "value", "generate" and "rollback"; a value is not empty`, name)
+	case len(req.Value) > topology.MaxSecretBytes:
+		return req, api.Errorf(api.CodeInvalid, "set secret %s: the value has %d bytes, the limit is %d", name, len(req.Value), topology.MaxSecretBytes)
+	}
+	return req, nil
+}
+
+// nextValue returns the value that a request makes current.
+func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name string, req api.SetSecretRequest) (topology.SecretValue, error) {
+	old, exists := topology.SecretsOf(state).Get(name)
+	switch {
+	case req.Rollback && !exists:
+		return topology.SecretValue{}, api.Errorf(api.CodeNotFound, "roll back secret %s: there is no such secret (ganglion secret list)", name)
+	case req.Rollback && old.Previous() == 0:
+		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: only v%d is kept, because no app needs another value; set the value that you want", name, old.Current)
+	case req.Rollback:
+		return topology.SecretValue{Version: old.Previous()}, nil
+	case req.Generate:
+		req.Value = generated()
+	}
+	sealer, err := s.sealer(r, state)
+	if err != nil {
+		return topology.SecretValue{}, err
+	}
+	value, err := sealer.Seal(name, old.Last+1, req.Value)
+	value.Generated, value.At = req.Generate, time.Now().Unix()
+	return value, err
+}
+
+// sealer checks the level of the mesh first, because voters of an earlier release cannot store a key.
+func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sealer, error) {
+	if node := s.raft.Node(); node != nil {
+		if err := node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{}}); err != nil {
+			return secrets.Sealer{}, err
+		}
+	}
+	return s.vault.Sealer(r.Context(), state)
+}
+
+// generated returns 32 random letters and digits, which need no quoting in a URL or a shell. They
+// hold 160 bits.
+func generated() []byte { return []byte(rand.Text() + rand.Text())[:32] }
+
+func (s *secretsAPI) deleteSecret(r *http.Request, _ []byte) (any, error) {
+	res, err := commit(r, s.raft, topology.Command{DeleteSecret: &topology.DeleteSecret{Name: r.PathValue("name")}})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}
+
+// postValues returns the values that the copies of the calling host use.
+func (s *secretsAPI) postValues(r *http.Request, body []byte) (any, error) {
+	var req api.SecretValuesRequest
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	if c, err := callerOf(r); err != nil || !c.isHost(req.Host) {
+		return nil, api.Errorf(api.CodeDenied, "read secrets of host %s: only its own agent may", clip.Text(req.Host))
+	}
+	return s.vault.Values(r.Context(), req.Host, req.Wanted)
+}
+
+// postKeys returns wrapping keys to another Raft server.
+func (s *secretsAPI) postKeys(r *http.Request, body []byte) (any, error) {
+	var req api.SecretKeysRequest
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	return s.vault.Share(mesh.CertID(r.TLS.PeerCertificates[0]), req)
+}
+
+// maxKeyIDs bounds the keys that one request makes a voter fetch.
+const maxKeyIDs = 16
+
+// postFetchKeys answers once this voter has the keys.
+func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
+	var req api.FetchSecretKeys
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	node := s.raft.Node()
+	switch {
+	case len(req.IDs) > maxKeyIDs:
+		return nil, api.Errorf(api.CodeInvalid, "fetch the keys of secrets: %d keys, the limit is %d", len(req.IDs), maxKeyIDs)
+	case node == nil || !mesh.FreshVoter(node.Status()):
+		return nil, api.Errorf(api.CodeNoLeader, "fetch the keys of secrets at %s: it is not a voter in contact with the leader", s.self.Name)
+	case len(req.IDs) == 0:
+		req.IDs = topology.SecretsOf(node.State()).Keys()
+	}
+	if err := s.vault.Fetch(r.Context(), req.IDs); err != nil {
+		return nil, api.Errorf(api.CodeRejected, "host %s: %v", s.self.Name, err)
+	}
+	return nil, nil
+}
+
+// restored returns a restore with the secrets that the mesh lacks, and the names of those that
+// stay lost.
+func (s *secretsAPI) restored(r *http.Request, state *topology.State, req api.RestoreRequest) (topology.Restore, []string, error) {
+	if len(req.Restore.Secrets) == 0 {
+		return req.Restore, nil, nil
+	}
+	if err := s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()); err != nil && !secrets.IsLost(err) {
+		return req.Restore, nil, api.Errorf(api.CodeNoLeader, "restore: %v; nothing was changed; try again when all voters answer", err)
+	}
+	sealer, err := s.sealer(r, state)
+	if err != nil {
+		return req.Restore, nil, err
+	}
+	restore, lost := req.Restore.WithSecrets(state, s.vault.Readable, s.vault.Reseal(sealer, req.SecretKeys))
+	return restore, lost, nil
+}
+
+// bindSecrets binds the apps of an apply to the current values. An operator of named apps cannot
+// give an app a secret that it does not have, because the app could print the value.
+func bindSecrets(r *http.Request, state *topology.State, in intent.Intents) (intent.Intents, error) {
+	for _, spec := range in.Apps {
+		stored, _ := state.App(spec.Name)
+		for name := range spec.Secrets {
+			if _, has := stored.Spec.Secrets[name]; !has && rightsOf(r).Scoped() {
+				return in, api.Errorf(api.CodeDenied, "give app %s the secret %s: only an operator of the whole mesh may; ask one to apply the app once", clip.Text(spec.Name), clip.Text(name))
+			}
+		}
+	}
+	return topology.SecretsOf(state).Bind(in), nil
+}
