@@ -349,9 +349,15 @@ func printChanges(c *cli, changes []intent.Change) {
 		fmt.Fprintf(c.out, "%s %s %s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name))
 		width := 0
 		for _, f := range ch.Fields {
-			width = max(width, len(f.Path))
+			if _, ok := secretChange(f); !ok {
+				width = max(width, len(f.Path))
+			}
 		}
 		for _, f := range ch.Fields {
+			if line, ok := secretChange(f); ok {
+				fmt.Fprintf(c.out, "    %-*s  %s\n", width, "secret", line)
+				continue
+			}
 			if f.From == nil {
 				fmt.Fprintf(c.out, "    %-*s  %s\n", width, f.Path, valueText(f.To))
 				continue

@@ -69,8 +69,8 @@ func rollbackCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rollback APP", Short: "Take an app back to an earlier version",
 		Long: `Takes an app back to the last version that was proved, or with --to to another
-one of its history. These fields go back: run, ports, resources
-and checks. count, place, update and the like stay as they were last applied.
+one of its history. These fields go back: run, ports, resources,
+checks and secrets. count, place, update and the like stay as they were last applied.
 
 A version that failed and was rolled back by the mesh is gone already: then nothing
 is changed, unless --to names an earlier one.`,

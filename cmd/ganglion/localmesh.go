@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
 // localMesh is a mesh on this machine: every host is an agent in its own
@@ -296,6 +297,7 @@ func (m *localMesh) close() error {
 	for _, h := range m.hosts {
 		h.client.CloseIdle()
 		h.reaped.Wait()
+		errs = append(errs, secretfiles.RemoveAll(h.dataDir()))
 	}
 	return errors.Join(append(errs, os.RemoveAll(m.dir))...)
 }

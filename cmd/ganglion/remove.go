@@ -55,6 +55,7 @@ func removeCommand(c *cli) *cobra.Command {
 		}
 		fmt.Fprintln(c.out, removalLine(done))
 		printData(c.out, data)
+		printSeenSecrets(c, done)
 		return nil
 	}
 	return cmd

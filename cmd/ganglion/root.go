@@ -61,7 +61,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	add(groupHost, agentCommand(c), initCommand(c), joinCommand(c), leaveCommand(c))
 	add(groupApps, applyCommand(c), planCommand(c), validateCommand(c), fmtCommand(c), composeCommand(c), deleteCommand(c), statusCommand(c), endpointsCommand(c), servicesCommand(c),
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), moveCommand(c), artifactCommand(c),
-		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), reflexCommand(c))
+		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
 		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), snapshotCommand(c), natsCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
@@ -83,7 +83,7 @@ func unknownCommand(cmd *cobra.Command, name string) string {
 
 // later are the commands that docs/commands.md lists as not yet: known, so that
 // nobody takes them for typing errors, and absent from the help.
-var later = []string{"secret", "recover", "debug"}
+var later = []string{"recover", "debug"}
 
 func addLater(root *cobra.Command) {
 	for _, name := range later {

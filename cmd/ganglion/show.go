@@ -30,7 +30,7 @@ func showCommand(c *cli) *cobra.Command {
 Without a name it prints all declarations. The output is HCL, or JSON with -o json,
 and apply accepts it unchanged. Fields with default values and comments are left out.
 
-The values of run.env are printed as they were declared, secrets among them.`,
+The values of run.env are printed as they were declared; those of secrets never are.`,
 		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",
 		Args:    args(cobra.MaximumNArgs(1)),
 	}

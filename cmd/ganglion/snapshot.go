@@ -41,6 +41,7 @@ type snapshotLine struct {
 	Apps     int       `json:"apps"`
 	Copies   int       `json:"copies"`
 	Hosts    int       `json:"hosts"`
+	Secrets  int       `json:"secrets,omitempty"`
 	Keys     bool      `json:"keys"` // whether it holds the mesh's keys
 }
 
@@ -48,7 +49,7 @@ func describeBackup(file string, b topology.Backup) snapshotLine {
 	s := b.State
 	return snapshotLine{
 		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
-		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Keys: len(s.Trust().CAKey) > 0,
+		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: topology.SecretsOf(s).Len(), Keys: len(s.Trust().CAKey) > 0,
 	}
 }
 
@@ -56,6 +57,9 @@ func (l snapshotLine) String() string {
 	keys := "without the mesh's keys"
 	if l.Keys {
 		keys = "with the mesh's keys"
+	}
+	if l.Secrets > 0 {
+		keys = fmt.Sprintf("%d secrets, %s", l.Secrets, keys)
 	}
 	return fmt.Sprintf("mesh %s (%s), era %d, revision %d, saved %s: %d apps, %d copies, %d hosts, %s",
 		l.Mesh, l.MeshID, l.Era, l.Revision, l.Saved.UTC().Format(time.RFC3339), l.Apps, l.Copies, l.Hosts, keys)
@@ -69,9 +73,11 @@ func saveCommand(c *cli) *cobra.Command {
 standard output, never a terminal), with the leader's observations, so that
 plan --from FILE works with no agent.
 
-On a voter the file also holds the key of the mesh's authority and the gossip
-key. Anyone who reads it can add hosts to the mesh: keep it like a root
-password. Join tokens are not in it.`,
+On a voter the file also holds the key of the mesh's authority, the gossip key
+and the key of the secrets. Anyone who reads it can add hosts to the mesh and read
+all secrets: keep it like a root password. Join tokens are not in it.
+
+If the mesh has secrets, a file without keys needs --without-keys.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().BoolVar(&bare, "without-keys", false, "leave out the mesh's keys")
@@ -113,7 +119,11 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	if line.Keys {
-		fmt.Fprintf(c.errs, "%s holds the keys of mesh %s: anyone who reads it can add hosts to the mesh; keep it like a root password\n", path, line.Mesh)
+		can := "add hosts to the mesh"
+		if line.Secrets > 0 {
+			can += " and read its secrets"
+		}
+		fmt.Fprintf(c.errs, "%s holds the keys of mesh %s: anyone who reads it can %s; keep it like a root password\n", path, line.Mesh, can)
 	}
 	if asJSON {
 		return c.printJSON(line)
@@ -153,12 +163,19 @@ func fetchBackup(ctx context.Context, client *api.Client) (topology.Backup, erro
 func addKeys(ctx context.Context, c *cli, client *api.Client, b *topology.Backup) error {
 	var keys api.Keys
 	err := client.Get(ctx, "/v1/snapshot/keys", nil, &keys)
+	hasSecrets := topology.SecretsOf(b.State).Len() > 0
 	if isCode(err, api.CodeRejected) || isCode(err, api.CodeDenied) {
+		if hasSecrets {
+			return fmt.Errorf("save snapshot: %w; without the keys a new mesh cannot read the secrets in the file, so that needs --without-keys", err)
+		}
 		fmt.Fprintf(c.errs, "saved without the keys of the mesh (%v): the file restores a running mesh, not one that lost all its voters\n", err)
 		return nil
 	}
 	if err != nil {
 		return err
+	}
+	if !hasSecrets {
+		keys.Keys.SecretKeys = nil // an earlier release can read a file without them
 	}
 	b.State, err = b.State.WithKeys(keys.Keys)
 	return err
@@ -204,7 +221,7 @@ func readBackup(c *cli, path string) (topology.Backup, error) {
 }
 
 func restoreCommand(c *cli) *cobra.Command {
-	var yes bool
+	var yes, newMesh bool
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore the declarations in a snapshot",
 		Long: `Restores the declarations in FILE to the mesh that it was saved from, in a new era.
@@ -212,20 +229,24 @@ This works like an apply of all of them, and removes intents declared since. App
 go back by their own update rules. Copies that already match FILE are not touched.
 Deleted apps return to the hosts they were on.
 
-The roster, drains, join tokens and keys stay as they are now. Restore shows the
-changes and asks first; without a terminal it needs --yes. It returns when the
-change is committed, and ganglion status shows the progress.`,
+The roster, drains, join tokens, keys and existing secrets stay as they are now.
+Deleted secrets return. With --new-mesh, FILE may be of another mesh: its apps and
+secrets are declared here, without their data and packages.
+
+Restore shows the changes and asks first; without a terminal it needs --yes. It
+returns when the change is committed, and ganglion status shows the progress.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&newMesh, "new-mesh", false, "allow a snapshot of another mesh")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreSnapshot(cmd.Context(), c, args[0], yes, f.json())
+		return restoreSnapshot(cmd.Context(), c, args[0], api.RestoreRequest{NewMesh: newMesh}, yes, f.json())
 	}
 	return cmd
 }
 
-func restoreSnapshot(ctx context.Context, c *cli, path string, yes, asJSON bool) error {
+func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRequest, yes, asJSON bool) error {
 	what := "restore " + path
 	if !yes && (!c.asks || path == "-") {
 		c.asks = false // standard input is the snapshot, or is not a terminal
@@ -240,7 +261,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, yes, asJSON bool)
 		return err
 	}
 	defer client.CloseIdle()
-	req := api.RestoreRequest{Restore: b.State.Restoration(), Check: true}
+	req.Restore, req.SecretKeys, req.Check = b.State.Restoration(), b.State.Trust().SecretKeys, true
 	var resp api.ApplyResponse
 	if err := client.Post(ctx, "/v1/restore", nil, req, &resp); err != nil {
 		return err
@@ -250,6 +271,9 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, yes, asJSON bool)
 		fmt.Fprintln(c.out, line)
 		printChanges(c, resp.Changes)
 		printData(c.out, resp.Data)
+	}
+	for _, name := range resp.LostSecrets {
+		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
 	}
 	if err := c.confirm(yes, what, fmt.Sprintf("Take mesh %s back to that?", line.Mesh)); err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
 // Rig is a set of hosts on one switch.
@@ -168,6 +169,7 @@ func (r *Rig) close() {
 			r.t.Logf("agent of %s logged (the end):\n%s", h.Name, tail(h.logPath(), 12<<10))
 		}
 		exec.Command("ip", "netns", "del", h.ns).Run()
+		secretfiles.RemoveAll(h.DataDir())
 	}
 	exec.Command("ip", "netns", "del", r.sw).Run()
 	os.RemoveAll(r.dir)

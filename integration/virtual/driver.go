@@ -72,6 +72,32 @@ func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
 	return d.Driver.Purge(ctx, id)
 }
 
+// SecretFiles implements workload.SecretsDriver.
+func (d *lifeDriver) SecretFiles() workload.SecretFiles {
+	return lifeSecrets{d.Driver.(workload.SecretsDriver).SecretFiles(), d}
+}
+
+type lifeSecrets struct {
+	workload.SecretFiles
+	d *lifeDriver
+}
+
+// Write implements workload.SecretFiles.
+func (s lifeSecrets) Write(ctx context.Context, spec workload.Spec) error {
+	if err := s.d.alive(ctx); err != nil {
+		return err
+	}
+	return s.SecretFiles.Write(ctx, spec)
+}
+
+// Remove implements workload.SecretFiles.
+func (s lifeSecrets) Remove(ctx context.Context, id workload.CopyID) error {
+	if err := s.d.alive(ctx); err != nil {
+		return err
+	}
+	return s.SecretFiles.Remove(ctx, id)
+}
+
 // handle wraps h for this run of the agent. The result is Leased if h is.
 func (d *lifeDriver) handle(h workload.Handle) workload.Handle {
 	mine := &lifeHandle{h, d}

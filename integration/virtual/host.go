@@ -33,14 +33,15 @@ type Host struct {
 	ClockError  time.Duration // of its wall clock, from the next start on
 	*api.Client               // of its agent; replaced at each start
 
-	mesh   *Mesh
-	called string // name in the configuration of its agent, if it is another
-	dir    string
-	labels map[string]string
-	seeds  []string // configured, from the next start on
-	boot   int
-	kernel *workloadtest.Host // since the last boot; nil while switched off
-	life   *life              // the current or last run of its agent
+	mesh    *Mesh
+	removed bool   // the test removes it, so its agent ends by itself
+	called  string // name in the configuration of its agent, if it is another
+	dir     string
+	labels  map[string]string
+	seeds   []string // configured, from the next start on
+	boot    int
+	kernel  *workloadtest.Host // since the last boot; nil while switched off
+	life    *life              // the current or last run of its agent
 }
 
 // life is one run of an agent.
@@ -115,7 +116,7 @@ func (h *Host) Start() {
 		if errors.Is(err, agent.ErrIdentity) && l.ask() {
 			return // Renewed waits for it
 		}
-		if early := l.ask(); early || err != nil && !errors.Is(err, agent.ErrLeft) {
+		if early := l.ask(); early && !h.removed || err != nil && !errors.Is(err, agent.ErrLeft) {
 			t.Errorf("%s: agent of %s ended: %v", h.mesh.ledger.now(), h.Name, err)
 		}
 	}()
