@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -114,7 +115,7 @@ type execOutput struct{ resp *http.Response }
 
 func (o execOutput) Read(p []byte) (int, error) {
 	n, err := o.resp.Body.Read(p)
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		err = cmp.Or(deniedSince(o.resp), err)
 	}
 	return n, err

@@ -90,6 +90,8 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 	switch {
 	case ctx.Err() != nil:
 		return &exitError{exitNotRun, fmt.Errorf("exec %s: interrupted, and the command with it", t)}
+	case isCode(err, api.CodeDenied):
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: the command was ended: %w", t, err)}
 	case err != nil:
 		return &exitError{exitNotRun, fmt.Errorf("exec %s: the connection broke, and the command ended with it: %w", t, err)}
 	case end.Error != "":
