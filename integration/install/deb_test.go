@@ -52,6 +52,7 @@ func TestDeb(t *testing.T) {
 		{"sense a disk", d.senseDisk},
 		{"kill a copy", d.killCopy},
 		{"restart the agent", d.restartAgent},
+		{"secrets", d.secrets},
 		{"reinstall and upgrade", d.upgrade},
 		{"hang the agent", d.hangAgent},
 		{"remove", d.remove},
