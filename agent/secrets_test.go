@@ -1,8 +1,10 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -27,8 +29,9 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	}
 	web := sleeper("web", 0)
 	web.Count, web.PerHost, web.Secrets = nil, true, map[string]intent.Secret{"own": {}}
+	web.Update.HealthyFor, web.Update.Parallel = intent.Millisecond, 2
 	h2.apply(t, web)
-	h1.awaitReady(t, "web", 2)
+	first := h1.awaitReady(t, "web", 2).Version
 
 	asH2 := h2.agent.member.Load().links.Client(h1.addr())
 	var values []api.SecretValue
@@ -57,5 +60,16 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 		if err := ann.Post(t.Context(), path, nil, request, nil); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s with another secret: %v", path, err)
 		}
+	}
+	web.Secrets = nil
+	h2.apply(t, web)
+	await(t, time.Minute, "the secret is unused", func() error {
+		if err := ann.Get(t.Context(), "/v1/secrets", nil, &list); err != nil || len(list) > 0 {
+			return errors.Join(err, fmt.Errorf("%+v", list))
+		}
+		return nil
+	})
+	if err := ann.Post(t.Context(), "/v1/apps/web/rollback", nil, api.RollbackRequest{To: first}, nil); api.CodeOf(err) != api.CodeDenied {
+		t.Errorf("rollback to a secret that the app has lost: %v", err)
 	}
 }

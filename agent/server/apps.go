@@ -34,9 +34,7 @@ func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	if len(state.Hosts()) == 0 { // founding takes three commits, and the level is the second
 		return nil, &consensus.NotLeaderError{} // the dispatcher tries again
 	}
-	if req.Intents, err = bindSecrets(r, state, state.ExplicitDays(req.Intents)); err != nil {
-		return nil, err
-	}
+	req.Intents = topology.SecretsOf(state).Bind(state.ExplicitDays(req.Intents))
 	return s.declare(r, state, req)
 }
 
@@ -202,9 +200,6 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	if err := checkDeclaration(r, state, req, in); err != nil {
-		return nil, err
-	}
-	if in, err = bindSecrets(r, state, in); err != nil {
 		return nil, err
 	}
 	for _, host := range slices.Concat(req.Lose, req.Drain) {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -64,6 +65,9 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 			out.Earlier = before.Earlier()
 			return out, nil
 		}
+	}
+	if err := checkSecretsOf(r, before, before.Versions[cmp.Or(req.To, before.Earlier())]); err != nil {
+		return nil, err
 	}
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})

@@ -60,10 +60,25 @@ func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyReque
 			return err
 		}
 		stored, _ := state.App(app.Name)
+		if err := checkSecretsOf(r, stored, app); err != nil {
+			return err
+		}
 		for _, reflex := range app.Reflexes {
 			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
 				return outOfScope(r, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
+		}
+	}
+	return nil
+}
+
+// checkSecretsOf refuses a version with a secret that neither the declared nor the stable version
+// of the app has. The app could print the value.
+func checkSecretsOf(r *http.Request, stored topology.App, next intent.App) error {
+	for name := range next.Secrets {
+		_, declared := stored.Spec.Secrets[name]
+		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable && rightsOf(r).Scoped() {
+			return outOfScope(r, "give app "+next.Name+" the secret "+name)
 		}
 	}
 	return nil

@@ -201,17 +201,3 @@ func (s *secretsAPI) restored(r *http.Request, state *topology.State, req api.Re
 	restore, lost := req.Restore.WithSecrets(state, s.vault.Readable, s.vault.Reseal(sealer, req.SecretKeys))
 	return restore, lost, nil
 }
-
-// bindSecrets binds the apps of an apply to the current values. An operator of named apps cannot
-// give an app a secret that it does not have, because the app could print the value.
-func bindSecrets(r *http.Request, state *topology.State, in intent.Intents) (intent.Intents, error) {
-	for _, spec := range in.Apps {
-		stored, _ := state.App(spec.Name)
-		for name := range spec.Secrets {
-			if _, has := stored.Spec.Secrets[name]; !has && rightsOf(r).Scoped() {
-				return in, api.Errorf(api.CodeDenied, "give app %s the secret %s: only an operator of the whole mesh may; ask one to apply the app once", clip.Text(spec.Name), clip.Text(name))
-			}
-		}
-	}
-	return topology.SecretsOf(state).Bind(in), nil
-}
