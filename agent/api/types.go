@@ -477,6 +477,7 @@ type ReportAck struct {
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
 
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
+	MeshTime   int64  `json:"mesh_time,omitempty"`   // by which the leader checks certificates, in Unix milliseconds
 }
 
 // Duplicate is the body and the answer of POST /v1/duplicate, by which a host looks for

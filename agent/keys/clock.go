@@ -8,23 +8,32 @@ import (
 )
 
 const (
-	// clockTolerance is how far the leader's time may be from this host's to be taken at once.
+	// clockTolerance is how far the time on most hosts may be from the mesh's to be taken at once.
 	clockTolerance = time.Minute
-	// clockPatience is for how long the leader must name another time before it is taken. A new
-	// leader names the time of its own clock until hosts have reported theirs.
+	// clockPatience is for how long most hosts must have another time before it is taken. A new
+	// leader knows only its own clock until hosts have reported theirs.
 	clockPatience = time.Minute
 )
 
-// meshClock sets the time by which this host signs certificates and checks their ends. That is the
-// time on most hosts, as the leader names it, so that one wrong clock cuts nobody off.
+// meshClock sets the time by which this host signs certificates and checks their ends. The leader
+// takes the time on most hosts, and all others take the leader's, so that one wrong clock cuts nobody off.
 type meshClock struct {
 	id *trust.Identity
 
 	mu      sync.Mutex
-	differs time.Time // since when the leader has named another time; zero: it has not
+	differs time.Time // since when most hosts have had another time; zero: they have not
 }
 
-// hear takes the time in an answer of the leader.
+// follow takes the time of the leader.
+func (c *meshClock) follow(t time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.differs = time.Time{}
+	c.id.SetTime(t)
+}
+
+// hear takes the time on most hosts. The leader calls it, and so do the hosts of a leader of an
+// earlier release.
 func (c *meshClock) hear(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

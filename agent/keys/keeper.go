@@ -99,7 +99,9 @@ func (k *Keeper) Report() *api.KeysReport {
 // Acknowledged takes the leader's answer to a report. A relayed one counts too: a host with old
 // gossip keys may know a voter and not the leader.
 func (k *Keeper) Acknowledged(ack api.ReportAck) {
-	if ack.Clock != 0 {
+	if ack.MeshTime != 0 && !k.cfg.Leading() {
+		k.clock.follow(time.UnixMilli(ack.MeshTime))
+	} else if ack.Clock != 0 {
 		k.clock.hear(time.UnixMilli(ack.Clock))
 	}
 	if last := k.leaders.Swap(&ack.GossipStep); last == nil || *last != ack.GossipStep {
@@ -120,6 +122,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			continue
 		case now == need{}:
 			next = time.Now().Add(min(trust.Due(k.id.Certificate()).Sub(k.id.Now()), lookEvery))
+			k.failure = nil
 			k.contacts.save()
 		case !time.Now().Before(next):
 			k.round(ctx)

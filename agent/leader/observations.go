@@ -58,7 +58,7 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	ack := api.ReportAck{EveryMS: l.reports.report(rep, now).Milliseconds()}
 	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		ack.GossipStep = node.State().Trust().Rotation.Step
+		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()
 	}
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()

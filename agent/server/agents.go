@@ -110,7 +110,7 @@ func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	if resp.StatusCode >= http.StatusMultipleChoices || json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&ack) != nil {
 		return nil, deaf
 	}
-	return api.ReportAck{Relayed: true, EveryMS: ack.EveryMS, GossipStep: ack.GossipStep}, nil
+	return api.ReportAck{Relayed: true, EveryMS: ack.EveryMS, GossipStep: ack.GossipStep, MeshTime: ack.MeshTime}, nil
 }
 
 // getAssignments is the blocking read of a host's assignments, served by any voter in contact

@@ -168,7 +168,8 @@ func TestMeshComesBackAfterAllCertificatesEnded(t *testing.T) {
 	}
 }
 
-// The only voter of two hosts always leads, so its clock is the mesh's. Of three, the others outvote it.
+// All hosts start with ended certificates, and one voter has a wrong clock. Of two hosts it is the only
+// voter, and signs by that clock for a minute.
 func TestWrongClocksCutNobodyOff(t *testing.T) {
 	for _, c := range []struct {
 		hosts int
@@ -187,7 +188,7 @@ func TestWrongClocksCutNobodyOff(t *testing.T) {
 					for _, h := range m.Hosts {
 						h.Start()
 					}
-					Sleep(90 * time.Second) // a time that the leader names is taken after a minute
+					Sleep(90 * time.Second) // the leader takes another time after a minute
 					m.AwaitMembers(30*time.Second, c.hosts)
 					m.Apply(App("web", c.hosts))
 					m.AwaitReady(30*time.Second, "web", c.hosts)
