@@ -17,7 +17,7 @@ func newKeyKeeper(m *member, farewell func(topology.HostAssignments) error) *key
 		seeds[i] = withPort(seed, DefaultPorts().Mesh)
 	}
 	return keys.New(keys.Config{
-		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring,
+		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring, Invite: m.invite,
 		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLife(), Now: m.cfg.Seams.now(),
 		Leading: m.leader.Leading, Farewell: farewell, Changed: func() { notify.Send(m.reportNow) },
 		Emit: m.events.emit, Logger: m.log,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -60,6 +61,7 @@ type member struct {
 	mux       *trust.Mux
 	links     *mesh.Links
 	pool      *gossip.Pool
+	invite    chan netip.AddrPort // cap 1; see gossip.Config.Invitations
 	ring      *gossip.Keyring
 	keys      *keys.Keeper // set by run
 	tags      *mesh.Tags

@@ -3,6 +3,7 @@ package agent
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"strings"
@@ -59,10 +60,11 @@ func (m *member) openPorts(opened *closers) error {
 	if m.ring, err = gossip.NewKeyring(held.Primary, held.Other); err != nil {
 		return fmt.Errorf("open gossip port: %w", err)
 	}
+	m.invite = make(chan netip.AddrPort, 1)
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
 		Keyring: m.ring, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
-		Transport: m.cfg.Seams.Gossip, Slowdown: m.load.Slowdown, Logger: m.log,
+		Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.Slowdown, Logger: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("open gossip port: %w", err)

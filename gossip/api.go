@@ -148,8 +148,8 @@ func (p *Pool) SetTags(tags map[string]string) error {
 	if err := checkTags(tags, p.cfg.MeshID); err != nil {
 		return err
 	}
-	p.tagsMu.Lock()
-	defer p.tagsMu.Unlock()
+	p.tagsTurn <- struct{}{}
+	defer func() { <-p.tagsTurn }()
 	p.mu.Lock()
 	same := maps.Equal(p.tags, tags)
 	p.tags = maps.Clone(tags)

@@ -36,6 +36,9 @@ type Config struct {
 
 	Dir   string   // where the known peers are kept; empty: nowhere
 	Seeds []string // HOST or HOST:PORT of hosts to join by
+	// Invitations delivers members that the caller has learned of in another way. The pool joins each
+	// that it does not see alive. May be nil.
+	Invitations <-chan netip.AddrPort
 
 	// Transport replaces the network; nil means UDP and TCP. It is a test seam.
 	Transport memberlist.NodeAwareTransport

@@ -40,7 +40,7 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if p.alone() {
 			if !p.join(ctx, p.candidates(ctx, known)) {
 				attempt++
-				pause.For(ctx, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
+				awaitInvitation(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
 				continue
 			}
 			p.resync(ctx)
@@ -63,6 +63,26 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if strangers := p.candidates(ctx, nil); len(strangers) > 0 {
 			p.join(ctx, strangers[:1])
 		}
+	}
+}
+
+// awaitInvitation waits for d, or until an invitation comes, which it follows.
+func awaitInvitation(ctx context.Context, p *Pool, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	case at := <-p.cfg.Invitations:
+		followInvitation(ctx, p, at)
+	}
+}
+
+// followInvitation joins a member of Config.Invitations. Hosts that return together with a retired
+// key find only each other, and no longer count as alone.
+func followInvitation(ctx context.Context, p *Pool, at netip.AddrPort) {
+	if !slices.ContainsFunc(p.Members(), func(m Member) bool {
+		return m.Status == StatusAlive && m.Addr == at.Addr().String() && m.Port == int(at.Port())
+	}) && p.join(ctx, []netip.AddrPort{at}) {
+		p.resync(ctx)
 	}
 }
 
@@ -111,6 +131,8 @@ func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReaso
 			return leftAlone
 		case <-timer:
 			return timeIsUp
+		case at := <-p.cfg.Invitations:
+			followInvitation(ctx, p, at)
 		case <-changed:
 		}
 	}

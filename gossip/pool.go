@@ -52,7 +52,7 @@ type Pool struct {
 
 	leaving   sync.WaitGroup
 	tries     sync.WaitGroup // port checks in progress
-	tagsMu    sync.Mutex     // orders SetTags; held over the network
+	tagsTurn  chan struct{}  // capacity 1: orders SetTags; held over the network, where a mutex would stop virtual time
 	refreshMu sync.Mutex     // orders refresh; held while serf is read
 	doubts    doubts         // guarded by refreshMu
 
@@ -84,7 +84,7 @@ func New(cfg Config) (*Pool, error) {
 		cfg: cfg, transport: cfg.Transport, tags: cfg.Tags, move: make(chan string, 1),
 		lookup: net.DefaultResolver.LookupNetIP, tagged: map[string][]Member{},
 		dirty: make(chan struct{}, 1), moved: make(chan struct{}, 1), changed: make(chan struct{}),
-		conflicts: conflicts{ch: make(chan error, 1)},
+		conflicts: conflicts{ch: make(chan error, 1)}, tagsTurn: make(chan struct{}, 1),
 	}
 	p.table = newTable(cfg.Name, p.wake)
 	if cfg.Dir != "" {
@@ -193,12 +193,12 @@ func (p *Pool) await(ctx context.Context, s *serf.Serf) (to string, err error) {
 // catchUpTags gives serf the tags that were set while it was being created. They would
 // otherwise be lost.
 func (p *Pool) catchUpTags(s *serf.Serf) {
-	p.tagsMu.Lock()
-	defer p.tagsMu.Unlock()
+	p.tagsTurn <- struct{}{}
+	defer func() { <-p.tagsTurn }()
 	p.publishTags(s)
 }
 
-// publishTags gives serf the current tags. The caller holds tagsMu. memberlist drops the update
+// publishTags gives serf the current tags. The caller holds tagsTurn. memberlist drops the update
 // without an error if a refutation overtakes it, as after a restart, so the result is checked.
 func (p *Pool) publishTags(s *serf.Serf) {
 	const tries = 5

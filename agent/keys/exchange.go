@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -32,6 +33,8 @@ type answer struct {
 	Now   int64 `json:"now,omitempty"`   // in Unix milliseconds, see meshClock
 	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
 	Leads bool  `json:"leads,omitempty"` // the sender is the leader
+
+	GossipAddr string `json:"gossip_addr,omitempty"` // of a sender that is Fresh
 
 	Cert    []byte                    `json:"cert,omitempty"` // PEM
 	Gossip  *trust.GossipKeys         `json:"gossip,omitempty"`
@@ -119,7 +122,8 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 	case !enrolled:
 		return answer{Now: a.Now, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
 	}
-	a.Fresh, a.Leads = true, leads
+	ip, port := s.mesh.Pool.LocalAddr()
+	a.Fresh, a.Leads, a.GossipAddr = true, leads, net.JoinHostPort(ip, strconv.Itoa(port))
 	if renew || !now.Before(trust.Due(cert)) {
 		a.Cert, a.Refused = s.sign(cert)
 	}

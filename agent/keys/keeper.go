@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -47,6 +48,7 @@ type Config struct {
 	Assignments mesh.Assignments
 	Notes       *mesh.Notes
 	Ring        *gossip.Keyring
+	Invite      chan<- netip.AddrPort // see gossip.Config.Invitations
 
 	Dir   string        // of the identity
 	Seeds []string      // configured mesh addresses
@@ -230,6 +232,12 @@ func (k *Keeper) take(a answer) {
 	}
 	if a.Gossip != nil {
 		k.takeGossipKeys(*a.Gossip, a.Leads)
+	}
+	if at, err := netip.ParseAddrPort(a.GossipAddr); err == nil {
+		select {
+		case k.cfg.Invite <- at:
+		default: // another is waiting
+		}
 	}
 }
 

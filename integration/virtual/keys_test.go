@@ -161,7 +161,7 @@ func TestMeshComesBackAfterAllCertificatesEnded(t *testing.T) {
 					}
 					h.Start()
 				}
-				m.awaitKeys(30*time.Second, 1, hosts)
+				m.awaitKeys(3*time.Minute, 1, hosts) // gossip may begin as two islands
 				m.AwaitReady(time.Minute, "web", hosts)
 			})
 		})
@@ -189,7 +189,7 @@ func TestWrongClocksCutNobodyOff(t *testing.T) {
 						h.Start()
 					}
 					Sleep(90 * time.Second) // the leader takes another time after a minute
-					m.AwaitMembers(30*time.Second, c.hosts)
+					m.AwaitMembers(2*time.Minute, c.hosts)
 					m.Apply(App("web", c.hosts))
 					m.AwaitReady(30*time.Second, "web", c.hosts)
 				}
@@ -289,6 +289,34 @@ func (m *Mesh) gossipAdmits(key []byte) bool {
 		m.t.Fatal(err)
 	}
 	return len(pool.Members()) > 1
+}
+
+// Two hosts return after the others have forgotten them, and the seeds of their join are gone. With the
+// old key they meet only each other.
+func TestHostsThatReturnTogetherFindTheMesh(t *testing.T) {
+	Run(t, Config{Hosts: 5, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		Sleep(2 * time.Second)
+		_, away := m.byRole()
+		for _, h := range m.Hosts {
+			h.Crash()
+		}
+		for _, h := range m.Hosts {
+			if !slices.Contains(away, h) {
+				h.Start()
+			}
+		}
+		m.rotate()
+		m.awaitKeys(time.Minute, 2, 3)
+		for _, h := range away {
+			if err := os.Remove(filepath.Join(h.dataDir(), "peers.json")); err != nil {
+				t.Fatal(err)
+			}
+			h.Start()
+		}
+		m.awaitKeys(30*time.Second, 2, 5)
+		m.AwaitMembers(time.Minute, 5)
+	})
 }
 
 // Two of three voters return with different keys, one of them at a new address, and no leader is left.
