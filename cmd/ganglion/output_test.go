@@ -390,7 +390,7 @@ func TestRemoveSaysWhatIsProved(t *testing.T) {
 		t.Errorf("without --yes: %+v", got)
 	}
 	want := "h3: removed; gone for certain: its part in the quorum, its identity; not proved: its copies, their directories\n"
-	if got := f.run("remove", "h3", "--force", "--yes"); got.code != 0 || got.out != want {
+	if got := f.run("remove", "h3", "--force", "--yes"); got.code != 0 || got.out != want || !strings.Contains(got.errs, "ganglion keys rotate") {
 		t.Errorf("%+v", got)
 	}
 	f = newFakeAgent(t)
