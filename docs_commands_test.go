@@ -93,6 +93,7 @@ var (
 
 // groups maps commands to their sub-commands. "" means that the command also runs without one.
 var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "sign", "trust", "distrust", "policy"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
+	"secret": {"set", "generate", "list", "rollback", "delete"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
 // commands are those that the help lists, and the sub-commands of groups.
@@ -194,7 +195,7 @@ func (p program) checkKeys(t *testing.T) {
 func (p program) checkLater(t *testing.T) {
 	_, list, _ := strings.Cut(text(t, "docs/commands.md"), "\n## Not yet\n")
 	list, _, _ = strings.Cut(list, "\n## ")
-	if len(ticked(list)) < 3 {
+	if len(ticked(list)) == 0 {
 		t.Fatalf("list of later commands: %q", list)
 	}
 	for _, command := range ticked(list) {

@@ -70,7 +70,7 @@ func (a App) WithDefaults() App {
 	}
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
-		a.Checks[i] = a.Checks[i].withDefaults(a.onlyPort())
+		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.Ports))
 	}
 	a.Ports, a.Volumes = normalPorts(a.Ports), normalVolumes(a.Volumes)
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
@@ -114,10 +114,10 @@ func (c Check) withDefaults(onlyPort string) Check {
 	return c
 }
 
-// onlyPort is the name of the app's port if it has exactly one.
-func (a App) onlyPort() string {
-	if len(a.Ports) == 1 {
-		for name := range a.Ports {
+// onlyPort returns the name of the port if there is exactly one.
+func onlyPort(ports map[string]Port) string {
+	if len(ports) == 1 {
+		for name := range ports {
 			return name
 		}
 	}

@@ -31,7 +31,7 @@ func (a App) withoutDefaults() App {
 	}
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
-		a.Checks[i] = a.Checks[i].withoutDefaults(a.onlyPort())
+		a.Checks[i] = a.Checks[i].withoutDefaults(onlyPort(a.Ports))
 	}
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {

@@ -46,9 +46,9 @@ func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secr
 
 // versionedSecrets returns the secrets as they count for the app's version. A job does not
 // run again for a new value of a secret with OnChangeNone.
-func (a App) versionedSecrets() map[string]Secret {
-	return mapSecrets(a.Secrets, func(s *Secret) {
-		if s.OnChange == OnChangeNone && (a.Once || a.Schedule != "") {
+func versionedSecrets(secrets map[string]Secret, job bool) map[string]Secret {
+	return mapSecrets(secrets, func(s *Secret) {
+		if s.OnChange == OnChangeNone && job {
 			s.Version = 0
 		}
 	})

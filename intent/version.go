@@ -27,7 +27,7 @@ func (a App) Version() string {
 		Checks    []Check           `json:"checks,omitempty"`
 		Volumes   map[string]string `json:"volumes,omitempty"`
 		Secrets   map[string]Secret `json:"secrets,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, a.mounts(), a.versionedSecrets()})
+	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != "")})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

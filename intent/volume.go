@@ -53,9 +53,9 @@ func (a App) VolumeDirs() (dirs []string) {
 
 // mounts returns the volumes that a copy sees under a path of their own. A volume without
 // one changes nothing about a process.
-func (a App) mounts() map[string]string {
+func mounts(volumes map[string]Volume) map[string]string {
 	var out map[string]string
-	for name, v := range a.Volumes {
+	for name, v := range volumes {
 		if v.Path != "" {
 			if out == nil {
 				out = make(map[string]string)

@@ -46,9 +46,6 @@ type demo struct {
 	groups map[string]bool // cgroups that copies ran in
 }
 
-// errInterrupted ends a demo that received a signal.
-var errInterrupted = errors.New("interrupted")
-
 // run runs the steps in order, and always cleans up.
 func (d *demo) run(ctx context.Context) error {
 	begun := time.Now()

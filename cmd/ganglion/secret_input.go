@@ -15,6 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
+// errInterrupted ends a command that received a signal.
+var errInterrupted = errors.New("interrupted")
+
 // readSecret asks for the value of a secret on a terminal, and otherwise reads standard input.
 func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {

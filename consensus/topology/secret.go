@@ -251,7 +251,7 @@ func SecretUses(s *State) map[string][]SecretUse {
 // liveVersions returns the versions of an app that can run without a user's rollback. It returns
 // nil for an app that has no version with secrets.
 func liveVersions(s *State, a App) []string {
-	if !a.hasSecrets() {
+	if !useSecrets(a.Versions) {
 		return nil
 	}
 	live := []string{a.Version, a.Stable}
@@ -266,8 +266,8 @@ func liveVersions(s *State, a App) []string {
 	return live
 }
 
-func (a App) hasSecrets() bool {
-	for _, spec := range a.Versions { // order does not matter
+func useSecrets(versions map[string]intent.App) bool {
+	for _, spec := range versions { // order does not matter
 		if len(spec.Secrets) > 0 {
 			return true
 		}

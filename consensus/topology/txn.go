@@ -88,7 +88,7 @@ func (t *txn) putPlacement(p Placement) {
 	}
 	p.Generation, p.Stopped, p.Reload = t.index, app.stops(p), Reload{}
 	if had {
-		p.Reload = app.reload(*old, p)
+		p.Reload = reloadOf(app.App, *old, p)
 	}
 	t.storePlacement(p)
 }

@@ -71,7 +71,7 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	n, props := d.checkProps(s, p)
 	defer d.dirs.forget(unit)
-	env, err := d.writeEnvFiles(unit, p, n)
+	env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
 	if err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}

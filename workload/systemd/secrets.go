@@ -101,10 +101,10 @@ const secretEnvDir = "/run/ganglion/environment"
 func secretEnvFile(unit string) string { return filepath.Join(secretEnvDir, unit+".env") }
 
 // writeEnvFiles writes the environment of a new unit, and returns the property that names the files.
-func (d *Driver) writeEnvFiles(unit string, p *prepared, n int) (property, error) {
-	files := []envFile{{Path: d.dirs.envFile(unit)}}
-	err := d.dirs.writeEnv(unit, d.environ(p.spec, p.login, n))
-	if secrets := p.spec.SecretEnviron(); err == nil && secrets != nil {
+func (d dirs) writeEnvFiles(unit string, env, secrets []string) (property, error) {
+	files := []envFile{{Path: d.envFile(unit)}}
+	err := d.writeEnv(unit, env)
+	if err == nil && secrets != nil {
 		files, err = append(files, envFile{Path: secretEnvFile(unit)}), writeSecretEnv(unit, secrets)
 	}
 	return prop("EnvironmentFiles", files), err

@@ -87,7 +87,7 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID)
 func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
-	env, err := d.writeEnvFiles(unit, p, n)
+	env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
 	if err := errors.Join(err, d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
 		d.dirs.forget(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)

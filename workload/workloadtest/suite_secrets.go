@@ -47,7 +47,7 @@ func (b *bench) checkSecrets(s workload.Spec) {
 	if os.Geteuid() == 0 {
 		b.refusesOtherApp(filepath.Join(dir, "key"))
 	}
-	b.notRecorded(s, password[:26])
+	notRecorded(b.t, b.DataDir(b.d), password[:26])
 
 	b.d = b.Restart(t, b.d)
 	files = b.d.(workload.SecretsDriver).SecretFiles()
@@ -80,18 +80,18 @@ func (b *bench) refusesOtherApp(file string) {
 }
 
 // notRecorded searches the driver's data directory for a value.
-func (b *bench) notRecorded(s workload.Spec, value string) {
+func notRecorded(t *testing.T, dir, value string) {
 	read := 0
-	_ = filepath.WalkDir(b.DataDir(b.d), func(path string, e fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
 			content, _ := os.ReadFile(path)
 			if read++; bytes.Contains(content, []byte(value)) {
-				b.t.Errorf("%s: %s holds a secret", s.ID, path)
+				t.Errorf("%s holds a secret", path)
 			}
 		}
 		return nil
 	})
 	if read == 0 {
-		b.t.Errorf("%s: found no records to search", s.ID)
+		t.Errorf("found no records to search in %s", dir)
 	}
 }
