@@ -26,6 +26,12 @@ func openat(dir *os.File, name string, flag int, perm uint32) (*os.File, error) 
 	return os.NewFile(uintptr(fd), path), nil
 }
 
+// openDir opens a directory below root. With O_NONBLOCK, package os does not switch the mode
+// of the descriptor twice to find out that it cannot be polled.
+func openDir(root *os.Root, name string) (*os.File, error) {
+	return root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NONBLOCK, 0)
+}
+
 // openKind is openat for a file that must be of one kind: regular (0), or a pipe.
 func openKind(dir *os.File, name string, flag int, kind fs.FileMode) (*os.File, error) {
 	f, err := openat(dir, name, flag, 0o600)

@@ -304,7 +304,7 @@ func (s *Store) makeDir(id workload.CopyID) (*os.File, error) {
 	if err := s.root.MkdirAll(dirOf(id), 0o700); err != nil {
 		return nil, err
 	}
-	return s.root.Open(dirOf(id))
+	return openDir(s.root, dirOf(id))
 }
 
 func dirOf(id workload.CopyID) string { return filepath.Join(id.App, strconv.Itoa(id.N)) }

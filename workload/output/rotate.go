@@ -51,7 +51,7 @@ func (s *stream) rotate(limit int64, keep int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.listed.Store(nil)
-	dir, err := s.root.Open(s.dir)
+	dir, err := s.openDir()
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func (s *source) drain(buf []byte, cfg Config) (n int, err error) {
 }
 
 func (s *source) openPipe() (fd int, err error) {
-	dir, err := s.root.Open(s.dir)
+	dir, err := s.openDir()
 	if err != nil {
 		return -1, err
 	}

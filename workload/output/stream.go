@@ -154,7 +154,7 @@ func (s *stream) withPipe(do func(fd int)) {
 // holdPipe opens the stream's pipe until dropPipe, if it has one.
 func (s *stream) holdPipe() {
 	var held *os.File
-	if dir, err := s.root.Open(s.dir); err == nil {
+	if dir, err := s.openDir(); err == nil {
 		held, _ = openKind(dir, pipeName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without one the copy writes to the file
 		dir.Close()
 	}
@@ -191,27 +191,26 @@ func (s *stream) measureFile() (extent, error) {
 	return e, err
 }
 
-// list is measureFile by the names in the directory.
+// list is measureFile by the names in the directory. The size of the live file counts if the
+// pieces end at the same position before and after it is read. A stream begins without pieces.
 func (f files) list() (extent, error) {
-	before, err := f.pieces()
-	for try := 0; err == nil; try++ {
+	var before int64
+	for range tries {
 		info, liveErr := os.Lstat(f.path(live(f.name)))
-		var ps []piece
-		switch ps, err = f.pieces(); {
+		switch ps, err := f.pieces(); {
 		case err != nil:
-		case base(ps) != base(before) && try == tries:
-			err = errRotates
-		case base(ps) != base(before):
-			before = ps
+			return extent{}, err
+		case base(ps) != before:
+			before = base(ps)
 		case liveErr == nil:
-			return extent{base: base(ps), size: info.Size(), wrote: info.ModTime()}, nil
+			return extent{base: before, size: info.Size(), wrote: info.ModTime()}, nil
 		case errors.Is(liveErr, fs.ErrNotExist) && len(ps) > 0: // in the middle of a rotation
-			return extent{base: base(ps)}, nil
+			return extent{base: before}, nil
 		default:
-			err = liveErr
+			return extent{}, liveErr
 		}
 	}
-	return extent{}, err
+	return extent{}, errRotates
 }
 
 // readAt reads at an absolute position and returns where it really read: later, if
@@ -260,7 +259,7 @@ func pieceName(name string, start int64) string { return fmt.Sprintf("%s.%020d.l
 
 // pieces lists the rotated pieces, oldest first.
 func (f files) pieces() ([]piece, error) {
-	entries, err := fs.ReadDir(f.root.FS(), filepath.ToSlash(f.dir))
+	entries, err := os.ReadDir(f.path("")) // the same through root would stat every entry
 	if err != nil {
 		return nil, err
 	}
@@ -318,10 +317,12 @@ func (f files) readFile(file string, buf []byte, off int64) (int, error) {
 
 // open opens a regular file in the stream's directory.
 func (f files) open(file string, flag int) (*os.File, error) {
-	dir, err := f.root.Open(f.dir)
+	dir, err := f.openDir()
 	if err != nil {
 		return nil, err
 	}
 	defer dir.Close()
 	return openKind(dir, file, flag, 0)
 }
+
+func (f files) openDir() (*os.File, error) { return openDir(f.root, f.dir) }

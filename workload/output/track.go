@@ -15,12 +15,13 @@ func (s *Store) follow(id workload.CopyID) *ledger {
 	s.tracking.Lock()
 	defer s.tracking.Unlock()
 	delete(s.released, id)
-	l := s.track(id)
-	for _, st := range l.streams {
-		st.holdPipe()
+	for _, name := range names {
+		s.stream(id, name).holdPipe()
 	}
-	s.ledgers.rewatch(l)
-	return l
+	if l := s.ledgers.get(id); l != nil {
+		s.ledgers.rewatch(l)
+	}
+	return s.track(id)
 }
 
 func (s *Store) track(id workload.CopyID) *ledger {

@@ -116,7 +116,8 @@ func readRun(dir string) (run, error) {
 }
 
 // writeSpec stores a spec under its hash and returns the hash. It does not rewrite
-// an identical file, because the disk may be full.
+// an identical file, because the disk may be full. It does not flush: a spec is read only
+// for a process of the same boot.
 func writeSpec(dir string, s started) (hash string, err error) {
 	b, err := durable.Marshal(recordFormat, s)
 	if err != nil {
@@ -128,7 +129,7 @@ func writeSpec(dir string, s started) (hash string, err error) {
 	if kept, err := os.ReadFile(path); err == nil && bytes.Equal(kept, b) {
 		return hash, nil
 	}
-	return hash, durable.Replace(path, b, 0o600)
+	return hash, durable.Swap(path, b, 0o600)
 }
 
 func readSpec(dir, hash string) (started, error) {
