@@ -49,6 +49,7 @@ var house = map[string]room{
 	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
 	"internal/overload":            {may: []string{"internal/pause"}, why: "measures how late timers fire; knows nobody"},
+	"internal/resident":            {why: "unmaps the executable; knows nobody"},
 	"internal/pause":               {why: "waits; knows nobody"},
 	"internal/durable":             {why: "files that outlive a crash, for whoever keeps some; knows nobody"},
 	"internal/durable/durabletest": {may: []string{"internal/durable"}, why: "damages files, for tests"},
@@ -65,7 +66,7 @@ var house = map[string]room{
 	"workload/bootclock":      {why: "one clock, for drivers, keepers, packages and the agent"},
 	"workload/program":        {may: []string{"workload", "internal/durable", "internal/textfile"}, why: "what drivers share about a copy's program; knows no driver"},
 	"workload/hook":           {may: []string{"workload/program"}, why: "runs one command of a user's, bounded: knows no copy and no reflex"},
-	"workload/keeper":         {may: []string{"workload", "workload/bootclock", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
+	"workload/keeper":         {may: []string{"internal/resident", "workload", "workload/bootclock", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
 	"workload/process":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
 	"workload/secretfiles":    {may: []string{"workload", "workload/program"}, why: "files of secrets on a tmpfs, shared by the drivers"},
@@ -104,7 +105,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/pause", "internal/textfile"}, why: "a client of the API and a shell around agent"},
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/pause", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/resident"
 )
 
 func agentCommand(c *cli) *cobra.Command {
@@ -230,6 +231,7 @@ func parseNATS(v value) ([]string, error) {
 func runAgent(ctx context.Context, cfg agent.Config) error {
 	raisePriority(cfg.Logger)
 	relaxTimers(cfg.Logger)
+	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
 	var notifying sync.WaitGroup
 	defer notifying.Wait() // or the process could exit before systemd is notified
 	ending, stop := context.WithCancel(ctx)
@@ -250,6 +252,9 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 		cfg.Init, cfg.Seeds = false, nil
 	}
 }
+
+// startedAfter is how long an agent takes to start and join, as a rule.
+const startedAfter = 10 * time.Second
 
 // openAgent waits for the disk of data_dir, if it is not mounted yet.
 func openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {

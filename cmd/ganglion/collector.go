@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/ganglion-mesh/ganglion/internal/resident"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
@@ -14,6 +15,7 @@ import (
 const collectorCommand = output.Command
 
 func runCollector(dir string, errs io.Writer) int {
+	resident.UnmapProgram()
 	if err := output.RunCollector(dir); err != nil {
 		fmt.Fprintln(errs, "ganglion: "+err.Error())
 		return exitFailed
