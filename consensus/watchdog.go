@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // watchdogTick is the watchdog's own clock. It counts ticks instead of
@@ -56,14 +57,13 @@ func (v *commitWatchdog) answered(err error) {
 // watchLog proves, while this server leads, that its log commits. A leader
 // whose disk hangs still heartbeats, and nobody would ever replace it.
 func (n *Node) watchLog(ctx context.Context, l *link) {
-	ticker := time.NewTicker(watchdogTick)
-	defer ticker.Stop()
 	v := commitWatchdog{every: ticks(n.cfg.HeartbeatEvery), limit: ticks(n.cfg.StuckAfter)}
 	var proof chan error // of the attempt in progress; nil if none
 	for {
-		role, tick := n.Leadership(), ticker.C
-		if !n.Status().Leader {
-			tick = nil // nothing to prove, and no need to wake up
+		role := n.Leadership()
+		var tick <-chan time.Time // others have nothing to prove, and need not wake up
+		if n.Status().Leader {
+			tick = time.After(pause.Tick(watchdogTick))
 		}
 		select {
 		case <-ctx.Done():

@@ -52,7 +52,7 @@ func BenchmarkApply100(b *testing.B) {
 				}
 			}
 			running = append(running, time.Duration(last-begun))
-			r.Hosts[0].Must("delete", app, "--yes")
+			r.Hosts[0].Must("stop", app) // after a delete, ext4 without a journal is slow to find free inodes
 			bare = append(bare, forkExec(b, stamp, copies))
 		}
 	}
@@ -103,9 +103,9 @@ func forkExec(b *testing.B, program string, n int) time.Duration {
 // the program's own file, of which the kernel drops pages when memory is short.
 func mostRSS(votes bool) float64 {
 	if votes {
-		return 60
+		return 50
 	}
-	return 44
+	return 40
 }
 
 // BenchmarkIdle prints what an idle agent of a five-host mesh costs: resident

@@ -158,8 +158,6 @@ func (l *link) run(ctx context.Context) {
 	if l.connect(false) == nil && l.outdated() {
 		l.end(ctx, quitSignal)
 	}
-	tick := time.NewTicker(l.cfg.Interval)
-	defer tick.Stop()
 	for n := 1; ctx.Err() == nil; n++ {
 		if n%pingTicks == 0 && l.runs() && !l.ping() {
 			l.cfg.Logger.Warn("the output collector does not read; replacing it")
@@ -168,10 +166,7 @@ func (l *link) run(ctx context.Context) {
 		if !l.runs() {
 			l.start(ctx)
 		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
+		pause.For(ctx, pause.Tick(l.cfg.Interval))
 	}
 }
 

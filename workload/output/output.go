@@ -26,6 +26,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -147,19 +148,15 @@ func (s *Store) Run(ctx context.Context) error {
 	if s.ledgers.watcher != nil {
 		helpers.Go(func() { s.ledgers.watch(ctx) })
 	}
-	tick := time.NewTicker(s.cfg.Interval)
-	defer tick.Stop()
 	for n := 1; ; n++ {
 		s.ledgers.poll(n%slowTicks == 0)
 		s.release()
-		select {
-		case <-ctx.Done():
+		if !pause.For(ctx, pause.Tick(s.cfg.Interval)) {
 			s.ledgers.poll(false)
 			return nil
-		case <-tick.C:
-			if err := s.rotate(n%slowTicks == 0); err != nil {
-				s.cfg.Logger.Warn("rotate output", "error", err)
-			}
+		}
+		if err := s.rotate(n%slowTicks == 0); err != nil {
+			s.cfg.Logger.Warn("rotate output", "error", err)
 		}
 	}
 }

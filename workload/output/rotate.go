@@ -44,7 +44,7 @@ func (s *Store) rotate(piped bool) error {
 // a copy that makes a file of a terabyte of holes costs no more than any other. If
 // the disk is full the output is dropped rather than left to grow.
 func (s *stream) rotate(limit int64, keep int) error {
-	info, err := s.root.Lstat(filepath.Join(s.dir, live(s.name)))
+	info, err := os.Lstat(s.path(live(s.name)))
 	if err != nil || info.Size() <= limit {
 		return err
 	}
