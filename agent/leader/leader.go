@@ -22,7 +22,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // leaderTick is how often a leader looks again when nothing has changed: ages
@@ -310,11 +309,11 @@ func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID s
 // PublishThaw seals and spreads the last committed thaw, unless it is known already. Every
 // leader does so, so that a thaw survives the leader that committed it.
 func (l *Leader) PublishThaw(state *topology.State) error {
-	t, tr := state.Thawed(), state.Trust()
+	t := state.Thawed()
 	if t.Epoch <= l.cfg.Freeze.View().Thawed {
 		return nil
 	}
-	record, err := freeze.SealThaw(trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}, t.Epoch, t.By, t.User)
+	record, err := freeze.SealThaw(mesh.AuthorityIn(state), t.Epoch, t.By, t.User)
 	if err != nil {
 		return err
 	}

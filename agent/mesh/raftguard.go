@@ -70,7 +70,12 @@ func AuthorityOf(node *consensus.Node) trust.Authority {
 	if node == nil {
 		return trust.Authority{}
 	}
-	t := node.Founded().Trust()
+	return AuthorityIn(node.Founded())
+}
+
+// AuthorityIn returns the mesh's authority from a state.
+func AuthorityIn(state *topology.State) trust.Authority {
+	t := state.Trust()
 	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}
 }
 

@@ -16,9 +16,8 @@ const sealVoter = "voter"
 
 // SealOrder seals req for one host with the mesh's authority.
 func SealOrder(state *topology.State, host string, req api.VoterRequest) (api.VoterRequest, error) {
-	tr := state.Trust()
 	var err error
-	req.Seal, err = trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}.Seal(sealVoter, orderText(host, req))
+	req.Seal, err = AuthorityIn(state).Seal(sealVoter, orderText(host, req))
 	return req, err
 }
 

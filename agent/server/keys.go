@@ -50,9 +50,9 @@ func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 
 // signHost signs the certificate of a host that joins. It is short-lived if the host renews it.
 func (s *meshAPI) signHost(state *topology.State, req trust.JoinRequest) ([]byte, error) {
-	life, t := trust.LongLife, state.Trust()
+	life := trust.LongLife
 	if req.Renews {
 		life = keys.LifeIn(state, s.certLife)
 	}
-	return trust.Authority{CertPEM: t.CACert, KeyPEM: t.CAKey}.SignHost(req.CSR, req.Host, s.self.Identity.Now(), life)
+	return mesh.AuthorityIn(state).SignHost(req.CSR, req.Host, s.self.Identity.Now(), life)
 }

@@ -185,8 +185,8 @@ func login(r *http.Request, raft *mesh.RaftSlot, state *topology.State, t topolo
 	if why := t.Refuses("", key); why != "" {
 		return nil, api.Errorf(api.CodeDenied, "%s", why)
 	}
-	tr := state.Trust()
-	cert, err := (trust.Authority{CertPEM: tr.CACert, KeyPEM: tr.CAKey}).Sign(csr, t.ID, trust.RoleToken)
+	authority := mesh.AuthorityIn(state)
+	cert, err := authority.Sign(csr, t.ID, trust.RoleToken)
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
@@ -194,5 +194,5 @@ func login(r *http.Request, raft *mesh.RaftSlot, state *topology.State, t topolo
 	if _, err := commit(r, raft, use); err != nil {
 		return nil, err
 	}
-	return trust.JoinResponse{MeshID: state.MeshID(), MeshName: state.MeshName(), Role: trust.RoleToken, Cert: cert, CA: tr.CACert}, nil
+	return trust.JoinResponse{MeshID: state.MeshID(), MeshName: state.MeshName(), Role: trust.RoleToken, Cert: cert, CA: authority.CertPEM}, nil
 }
