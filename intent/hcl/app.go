@@ -68,20 +68,14 @@ func decodeRunning(b *block, a *intent.App) {
 		c.whole("service", &p.Service, true)
 		c.str("protocol", &p.Protocol)
 		c.str("scrape", &p.Scrape)
-		if a.Ports == nil {
-			a.Ports = make(map[string]intent.Port)
-		}
-		a.Ports[c.name] = p
+		put(&a.Ports, c.name, p)
 	})
 	b.keyed("volume", "volumes", func(c *block, body hcl.Body) {
 		c.read(body, []string{"path", "on_loss"}, nil)
 		var v intent.Volume
 		c.str("path", &v.Path)
 		c.str("on_loss", &v.OnLoss)
-		if a.Volumes == nil {
-			a.Volumes = make(map[string]intent.Volume)
-		}
-		a.Volumes[c.name] = v
+		put(&a.Volumes, c.name, v)
 	})
 	b.one("resources", func(c *block, body hcl.Body) {
 		c.read(body, []string{"cpu", "memory"}, nil)
@@ -97,16 +91,21 @@ func decodeRunning(b *block, a *intent.App) {
 	})
 }
 
+// put sets a key of a map, and makes the map if it is nil.
+func put[V any](m *map[string]V, key string, v V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	(*m)[key] = v
+}
+
 func decodeSecrets(b *block, a *intent.App) {
 	b.keyed("secret", "secrets", func(c *block, body hcl.Body) {
 		c.read(body, []string{"env", "on_change"}, nil)
 		var s intent.Secret
 		c.str("env", &s.Env)
 		c.str("on_change", &s.OnChange)
-		if a.Secrets == nil {
-			a.Secrets = make(map[string]intent.Secret)
-		}
-		a.Secrets[c.name] = s
+		put(&a.Secrets, c.name, s)
 	})
 }
 
