@@ -70,7 +70,7 @@ func find(keys []key, id string) key {
 	return nil
 }
 
-func plain(keys []key) (out [][]byte) {
+func keyBytes(keys []key) (out [][]byte) {
 	for _, k := range keys {
 		out = append(out, k)
 	}
@@ -103,7 +103,7 @@ func (f *keyFile) add(k key) error {
 }
 
 func (f *keyFile) save(keys []key) error {
-	b, err := durable.Marshal(fileFormat, storedKeys{plain(keys)})
+	b, err := durable.Marshal(fileFormat, storedKeys{keyBytes(keys)})
 	for _, name := range keyFileNames {
 		if err == nil {
 			err = durable.Replace(filepath.Join(f.dir, name), b, 0o600)

@@ -43,7 +43,7 @@ func (v *Vault) held(ids []string) []key {
 
 // AllKeys returns the wrapping keys for a snapshot. They include a key that only entries need which
 // this voter has not applied yet.
-func (v *Vault) AllKeys() [][]byte { return plain(v.keys.all()) }
+func (v *Vault) AllKeys() [][]byte { return keyBytes(v.keys.all()) }
 
 // Readable reports whether this host has the key of a value.
 func (v *Vault) Readable(value topology.SecretValue) bool {

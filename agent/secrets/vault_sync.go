@@ -135,7 +135,7 @@ func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys,
 		v.cfg.Mesh.Self.Identity.CheckSealed(keysPurpose, []byte(hostID), req.Proof) != nil {
 		return api.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
 	}
-	return api.SecretKeys{Keys: plain(v.held(req.IDs))}, nil
+	return api.SecretKeys{Keys: keyBytes(v.held(req.IDs))}, nil
 }
 
 // askAll calls ask for all peers at once, and returns the errors. It cancels the remaining calls

@@ -110,7 +110,7 @@ func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name stri
 	case req.Rollback:
 		return topology.SecretValue{Version: old.Previous()}, nil
 	case req.Generate:
-		req.Value = generated()
+		req.Value = randomValue()
 	}
 	sealer, err := s.sealer(r, state)
 	if err != nil {
@@ -131,9 +131,9 @@ func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sea
 	return s.vault.Sealer(r.Context(), state)
 }
 
-// generated returns 32 random letters and digits, which need no quoting in a URL or a shell. They
+// randomValue returns 32 random letters and digits, which need no quoting in a URL or a shell. They
 // hold 160 bits.
-func generated() []byte { return []byte(rand.Text() + rand.Text())[:32] }
+func randomValue() []byte { return []byte(rand.Text() + rand.Text())[:32] }
 
 func (s *secretsAPI) deleteSecret(r *http.Request, _ []byte) (any, error) {
 	res, err := commit(r, s.raft, topology.Command{DeleteSecret: &topology.DeleteSecret{Name: r.PathValue("name")}})
