@@ -11,13 +11,17 @@ func (r Run) LocalArtifact() bool {
 	return r.Artifact != "" && !strings.HasPrefix(r.Artifact, "sha256:") && !strings.HasPrefix(r.Artifact, "https://")
 }
 
-// LocalArtifacts lists the artifacts that have yet to be pushed.
+// LocalArtifacts lists the artifacts and images that have yet to be pushed.
 func (in Intents) LocalArtifacts() []Problem {
 	var out []Problem
 	for i, a := range in.Apps {
 		if a.Run.LocalArtifact() {
 			out = append(out, Problem{appPath(i, a) + ".run.artifact", quote(a.Run.Artifact) +
 				" is a path, and hosts know packages by their digest alone: ganglion apply pushes it; or push it with ganglion artifact push and name the sha256:… that it prints"})
+		}
+		if a.Run.UnresolvedImage() {
+			out = append(out, Problem{appPath(i, a) + ".run.image", quote(a.Run.Image) +
+				" is not resolved, and hosts ask no registry: declare the app with ganglion apply, which sets run.digest and run.layers"})
 		}
 	}
 	return out

@@ -84,7 +84,9 @@ func (a App) WithDefaults() App {
 	orElse(&a.Update.OnFailure, OnFailureRollback)
 	orElse(&a.Disconnect.Policy, DisconnectReplace)
 	orElse(&a.Disconnect.Grace, 5*Second)
-	orElse(&a.Stop.Signal, "SIGTERM")
+	if !a.Run.UnresolvedImage() { // else the default is the image's
+		orElse(&a.Stop.Signal, "SIGTERM")
+	}
 	orElse(&a.Stop.Grace, 10*Second)
 	a.Reflexes = normalReflexes(a.Reflexes)
 	return a

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // The operations of a Change, and the kinds of what changes.
@@ -104,7 +105,7 @@ func diffFields(old, new any) []FieldChange {
 	}
 	fields := []FieldChange{}
 	for _, p := range sortedKeys(both) {
-		if !reflect.DeepEqual(was[p], is[p]) {
+		if !reflect.DeepEqual(was[p], is[p]) && !strings.HasPrefix(p, "run.layers.") { // they follow from run.digest
 			fields = append(fields, FieldChange{Path: p, From: was[p], To: is[p]})
 		}
 	}

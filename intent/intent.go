@@ -43,7 +43,7 @@ type App struct {
 type Run struct {
 	Command  []string          `json:"command"`            // argv, no shell; a relative first word is inside the package
 	Artifact string            `json:"artifact,omitempty"` // a path, sha256:…, or https://… with Digest
-	Digest   string            `json:"digest,omitempty"`   // sha256:… of an https artifact
+	Digest   string            `json:"digest,omitempty"`   // sha256:… of an https artifact, or of the image as the mesh stores it
 	Env      map[string]string `json:"env,omitempty"`
 	User     string            `json:"user,omitempty"` // empty: a private unprivileged user
 	Dir      string            `json:"dir,omitempty"`  // working directory; empty: the package, else the copy's own directory
@@ -53,6 +53,17 @@ type Run struct {
 	Umask      string `json:"umask,omitempty"`       // octal; empty: 0077
 	OpenFiles  int    `json:"open_files,omitempty"`  // limit of each process; 0: the host's default
 	RuntimeDir string `json:"runtime_dir,omitempty"` // name of a directory in /run for sockets; may hold ${copy.n}
+
+	// Image is a container image to run instead of a package: a name, a local path or sha256:….
+	// Command then replaces its ENTRYPOINT and CMD, and Args its CMD alone. User and Dir are the image's.
+	Image        string   `json:"image,omitempty"`
+	Args         []string `json:"args,omitempty"`
+	Capabilities []string `json:"capabilities,omitempty"` // beyond Docker's default set: NET_ADMIN
+	Devices      []string `json:"devices,omitempty"`      // of the host: /dev/net/tun, or HOST:COPY
+	Privileged   bool     `json:"privileged,omitempty"`   // all capabilities and devices
+	PID          string   `json:"pid,omitempty"`          // PIDOwn or PIDHost; default: own for root and for an init
+	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
+	Layers map[string][]string `json:"layers,omitempty"`
 }
 
 // Resources are the needs of a copy. Zero means unstated.

@@ -6,7 +6,8 @@ import (
 )
 
 // WithoutDefaults returns in with every field cleared that Normalize would fill with
-// the value that it has: the declarations as people write them, without the versions of secrets. It does not change in.
+// the value that it has: the declarations as people write them, without the versions of secrets and
+// the layers of images. It does not change in.
 func (in Intents) WithoutDefaults() Intents {
 	in.Apps = slices.Clone(in.Apps)
 	for i := range in.Apps {
@@ -52,7 +53,9 @@ func (a App) withoutDefaults() App {
 	unless(&a.Update.OnFailure, plain.Update.OnFailure)
 	unless(&a.Disconnect.Policy, plain.Disconnect.Policy)
 	unless(&a.Disconnect.Grace, plain.Disconnect.Grace)
-	unless(&a.Stop.Signal, plain.Stop.Signal)
+	if a.Run.Layers = nil; a.Run.Image == "" { // the default of an image is not known here
+		unless(&a.Stop.Signal, plain.Stop.Signal)
+	}
 	unless(&a.Stop.Grace, plain.Stop.Grace)
 	a.Reflexes = plainReflexes(a.Reflexes)
 	return a

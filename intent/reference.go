@@ -98,6 +98,9 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	for i, word := range a.Run.Command {
 		scan(word, func() field { return f.at("run.command").item(i) })
 	}
+	for i, word := range a.Run.Args {
+		scan(word, func() field { return f.at("run.args").item(i) })
+	}
 	for _, name := range sortedKeys(a.Run.Env) {
 		scan(a.Run.Env[name], func() field { return f.at("run.env").key(name) })
 	}

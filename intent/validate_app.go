@@ -66,9 +66,16 @@ func (a App) checkKind(f field) {
 }
 
 func (r Run) check(f field, ports map[string]Port) {
-	checkCommand(f.at("command"), r.Command, r.Artifact != "", ports)
-	r.checkArtifact(f)
+	if r.Image == "" || len(r.Command) > 0 {
+		checkCommand(f.at("command"), r.Command, r.packaged(), ports)
+	}
+	if r.Image == "" {
+		r.checkArtifact(f)
+	}
 	r.checkEnv(f.at("env"), ports)
+	if r.checkImage(f, ports); r.Image != "" {
+		return
+	}
 	if r.User != "" && !userForm.MatchString(r.User) {
 		f.at("user").fail("%s is not the name or number of a user", quote(r.User))
 	}
@@ -82,6 +89,9 @@ func (r Run) check(f field, ports map[string]Port) {
 		dir.fail("%s leaves the package", quote(r.Dir))
 	}
 }
+
+// packaged reports whether a relative program has files to refer to.
+func (r Run) packaged() bool { return r.Artifact != "" || r.Image != "" }
 
 func (r Run) checkArtifact(f field) {
 	artifact, digest := f.at("artifact"), f.at("digest")
@@ -100,7 +110,7 @@ func (r Run) checkArtifact(f field) {
 	switch {
 	case r.Digest == "":
 	case !remote:
-		digest.fail("run.digest is for an https:// artifact")
+		digest.fail("run.digest is for an https:// artifact or an image")
 	case !digestForm.MatchString(r.Digest):
 		digest.fail("%s is not sha256: and 64 hex digits", quote(r.Digest))
 	}
@@ -219,7 +229,9 @@ func (a App) checkLife(f field) {
 	}
 	f.at("disconnect.policy").word(a.Disconnect.Policy, DisconnectReplace, DisconnectKeep)
 	f.at("disconnect.grace").span(a.Disconnect.Grace)
-	f.at("stop.signal").word(a.Stop.Signal, signals...)
+	if a.Stop.Signal != "" {
+		f.at("stop.signal").word(a.Stop.Signal, signals...)
+	}
 	f.at("stop.grace").span(a.Stop.Grace)
 	f.at("stop.delay").span(a.Stop.Delay)
 }

@@ -58,7 +58,7 @@ func (c Check) checkSubject(f field, a App) {
 		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", quote(c.Port), c.Type)
 	}
 	if runs {
-		checkCommand(f.at("command"), c.Command, a.Run.Artifact != "", a.Ports)
+		checkCommand(f.at("command"), c.Command, a.Run.packaged(), a.Ports)
 	} else if len(c.Command) > 0 {
 		f.at("command").fail("a command is for exec and smoke checks, not %s", c.Type)
 	}

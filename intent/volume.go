@@ -125,6 +125,7 @@ func (a App) checkVolumes(f field) {
 			switch {
 			case v.Path == "" && other == "":
 				at.fail("volume %s has no path either; only one volume can be STATE_DIR", quote(seen[other]))
+			case a.Run.Image != "" && v.Path != other: // images nest their volumes
 			case v.Path != "" && other != "" && (within(v.Path, other) || within(other, v.Path)):
 				at.at("path").fail("%s and the path %s of volume %s lie in one another; give them separate directories", quote(v.Path), quote(other), quote(seen[other]))
 			}

@@ -242,6 +242,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.secrets.delete(*c.DeleteSecret)
 	case c.ShareSecrets != nil:
 		return ed.secrets.share(*c.ShareSecrets)
+	case c.ImageRoot != nil:
+		return ed.settings.setImageRoot(*c.ImageRoot)
+	case c.NameImage != nil:
+		return ed.settings.nameImage(*c.NameImage)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

@@ -294,10 +294,10 @@ func unknownCopy(verb string, k CopyKey) *Rejected {
 	return reject(RejectUnknown, "%s copy %s: there is no such copy; see the app's status", verb, k)
 }
 
-// admit rejects an app whose package the signing policy does not admit.
+// admit rejects an app that the policies on signatures and images do not admit.
 func (ed *appEditor) admit(spec intent.App) *Rejected {
 	if !ed.state.needsAdmission(spec) {
 		return nil
 	}
-	return ed.state.keyring.mayRun("apply app "+spec.Name, spec.Run)
+	return mayRun(ed.state, "apply app "+spec.Name, spec.Run)
 }

@@ -44,6 +44,8 @@ type HostAssignments struct {
 	SignaturesRequired bool        `json:"signatures_required,omitempty"` // Signing.Required
 	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures that admitted Packages
 
+	ImageRootOff bool `json:"image_root_off,omitempty"` // Images.RootOff
+
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
 
 	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
@@ -69,7 +71,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if s.level >= AccessLevel {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
-	out.Leases = share.leases()
+	out.Leases, out.ImageRootOff = share.leases(), s.images.RootOff
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		out.Assignments = append(out.Assignments, app.assignment(*p))

@@ -47,6 +47,8 @@ type Command struct {
 	PutSecret    *PutSecret       `json:"put_secret,omitempty"`
 	DeleteSecret *DeleteSecret    `json:"delete_secret,omitempty"`
 	ShareSecrets *ShareSecrets    `json:"share_secrets,omitempty"`
+	ImageRoot    *SetImageRoot    `json:"set_image_root,omitempty"`
+	NameImage    *NamedImage      `json:"name_image,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of

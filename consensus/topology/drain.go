@@ -25,7 +25,7 @@ func usesNumber(spec intent.App) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(spec.Run.Command, says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
+	return slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
 		return says(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), says) || slices.ContainsFunc(c.Command, says)
 	})
 }

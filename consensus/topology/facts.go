@@ -9,7 +9,9 @@ const (
 	SettingReflexStage  = "reflex_stage"
 	SettingServiceRange = "service_range"
 	SettingGossipKey    = "gossip_key" // To names a phase and the number of a key, never the key
-	SettingSecret       = "secret"     // the current version of a secret
+	SettingImageRoot    = "image_root"
+	SettingImage        = "image"  // the digest that a name stands for
+	SettingSecret       = "secret" // the current version of a secret
 )
 
 const (

@@ -90,6 +90,9 @@ var hostFilters = []filter{
 
 var capacityFilters = []filter{
 	{
+		check:   func(n *need, h *hostPlan) bool { return imageRefuses(n.spec.Run, h.obs) == "" },
+		explain: func(n *need, h *hostPlan) string { return imageRefuses(n.spec.Run, h.obs) },
+	}, {
 		check: func(n *need, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
 		explain: func(n *need, _ *hostPlan) string {
 			return "unable to run copies as user " + strconv.Quote(n.spec.Run.User)

@@ -10,7 +10,7 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // ThisRelease.
-const Level = 5
+const Level = 6
 
 // AccessLevel is the level of secrets, bounded tokens, operators and key rotation.
 const AccessLevel = 5
@@ -90,6 +90,17 @@ func ThisRelease() Release {
 		"topology.Revocation.Secrets":   AccessLevel,
 		"topology.Trust.SecretKeys":     AccessLevel,
 		"topology.image.Secrets":        AccessLevel,
+
+		"intent.Run.Image":           ImageLevel,
+		"intent.Run.Args":            ImageLevel,
+		"intent.Run.Capabilities":    ImageLevel,
+		"intent.Run.Devices":         ImageLevel,
+		"intent.Run.Privileged":      ImageLevel,
+		"intent.Run.PID":             ImageLevel,
+		"intent.Run.Layers":          ImageLevel,
+		"topology.Command.ImageRoot": ImageLevel,
+		"topology.Command.NameImage": ImageLevel,
+		"topology.image.Images":      ImageLevel,
 	}}
 }
 
@@ -133,6 +144,10 @@ var featureNames = map[string]string{
 	"topology.Command.PutSecret":    "a secret",
 	"topology.Command.DeleteSecret": "a secret",
 	"topology.Restore.Secrets":      "a secret",
+
+	"intent.Run.Image":           "an image",
+	"topology.Command.NameImage": "an image",
+	"topology.Command.ImageRoot": "image_root",
 }
 
 // AboveLevelError says that nothing was proposed, because some voter may not

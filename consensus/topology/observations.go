@@ -71,6 +71,10 @@ type HostObs struct {
 	BelowLevel4 bool `json:"-"`
 	// NoSecrets says that its agent is of a release that would run a copy without its secrets.
 	NoSecrets bool `json:"-"`
+	// NoImages says that it cannot run images. ImageArch is the architecture of those that it
+	// runs; empty: unknown, as in a snapshot file.
+	NoImages  bool   `json:"-"`
+	ImageArch string `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

@@ -19,10 +19,21 @@ type Package struct {
 	// Key is the key whose signature admitted the package. It is empty if no signature was
 	// required when the version was declared.
 	Key string `json:"key,omitempty"`
+	// Kind is empty for an archive or a plain file.
+	Kind string `json:"kind,omitempty"`
 }
+
+// The kinds of packages that an image consists of.
+const (
+	PackageImage = "image" // its settings and the list of its layers
+	PackageLayer = "layer"
+)
 
 // Run returns the part of a declaration that names the package.
 func (p Package) Run() intent.Run {
+	if p.Kind == PackageImage {
+		return intent.Run{Image: p.Artifact, Digest: p.Artifact}
+	}
 	return intent.Run{Artifact: p.Artifact, Digest: p.Digest, Command: []string{p.Program}}
 }
 
@@ -32,12 +43,19 @@ func (a App) Packages() []Package {
 	var list []Package
 	for _, version := range sortedKeys(a.Versions) {
 		run := a.Versions[version].Run
-		if run.Artifact == "" || len(run.Command) == 0 {
+		p := Package{Next: version == a.Version, Key: a.Signed[version]}
+		switch {
+		case run.Image != "":
+			p.Artifact, p.Kind = run.Digest, PackageImage
+		case run.Artifact != "" && len(run.Command) > 0:
+			p.Artifact, p.Digest, p.Program = run.Artifact, run.Digest, run.Command[0]
+		default:
 			continue
 		}
-		p := Package{Artifact: run.Artifact, Digest: run.Digest, Program: run.Command[0], Next: version == a.Version, Key: a.Signed[version]}
-		if !slices.Contains(list, p) {
-			list = append(list, p)
+		for _, p := range append([]Package{p}, layerPackages(run.Layers)...) {
+			if !slices.Contains(list, p) {
+				list = append(list, p)
+			}
 		}
 	}
 	return list

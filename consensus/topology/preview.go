@@ -386,11 +386,13 @@ func (h *hostPlan) capacityState() string {
 	}
 }
 
-// refusals returns the apps of an apply that the signing policy would reject, in declared
+// refusals returns the apps of an apply that the policies would reject, in declared
 // order.
 func refusals(s *State, put PutIntents) (list []Refusal) {
 	for _, spec := range put.Intents.Apps {
-		if why := s.keyring.unsigned(spec.Run); why != "" && s.needsAdmission(spec) {
+		if why := s.images.forbidden(spec.Run); why != "" {
+			list = append(list, Refusal{App: spec.Name, Reason: why})
+		} else if why := s.keyring.unsigned(spec.Run); why != "" && s.needsAdmission(spec) {
 			list = append(list, Refusal{spec.Name, packageOf(spec.Run), why})
 		}
 	}

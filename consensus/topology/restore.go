@@ -20,7 +20,8 @@ const MaxRestore = 32 << 20
 // each is an index of this log and therefore unique.
 //
 // Everything else describes the present mesh and is unchanged: hosts, drains, join tokens,
-// keys, the values of existing secrets, leases, remembered requests, the signing policy and signatures.
+// keys, the values of existing secrets, leases, remembered requests, the signing policy, signatures, image_root
+// and the names of images.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
 	Era        uint64      `json:"era"`      // of the backup

@@ -108,19 +108,10 @@ func (kr *keyring) admittingKey(digest string) string {
 
 // packageOf is the digest of the package that run names; empty if it names none.
 func packageOf(run intent.Run) string {
-	if strings.HasPrefix(run.Artifact, "https://") {
+	if run.Image != "" || strings.HasPrefix(run.Artifact, "https://") {
 		return run.Digest
 	}
 	return run.Artifact
-}
-
-// mayRun rejects a package that the policy does not admit. what names the operation in the
-// rejection.
-func (kr *keyring) mayRun(what string, run intent.Run) *Rejected {
-	if why := kr.unsigned(run); why != "" {
-		return reject(RejectConflict, "%s: %s; nothing was changed", what, why)
-	}
-	return nil
 }
 
 // unsigned returns why the policy does not admit a package, or "".

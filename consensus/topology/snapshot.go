@@ -57,6 +57,7 @@ type image struct {
 	Services     []Service `json:"services,omitempty"`
 
 	Secrets []Secret `json:"secrets,omitempty"`
+	Images  Images   `json:"images,omitzero"`
 }
 
 type hostImage struct {
@@ -108,7 +109,7 @@ func (s *State) image() image {
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
-		Secrets:  s.secrets.All(),
+		Secrets: s.secrets.All(), Images: s.images,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -206,7 +207,7 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Senses {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
-	s.reflexStage = im.ReflexStage
+	s.reflexStage, s.images = im.ReflexStage, im.Images
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
 	}

@@ -48,6 +48,7 @@ type State struct {
 
 	keyring keyring
 	secrets Secrets
+	images  Images
 
 	requests *iradix.Tree[remembered]
 	replay   *iradix.Tree[string] // request ids by the index they were accepted at

@@ -49,7 +49,11 @@ func decodeSchedule(b *block, into *string) {
 // decodeRunning reads the run, port, volume, resources and place blocks.
 func decodeRunning(b *block, a *intent.App) {
 	b.one("run", func(c *block, body hcl.Body) {
-		c.read(body, []string{"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir"}, nil)
+		c.read(body, []string{
+			"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir",
+			"image", "args", "capabilities", "devices", "privileged", "pid",
+		}, nil)
+		decodeImage(c, &a.Run)
 		c.strings("command", &a.Run.Command)
 		c.parsed("timeout", &a.Run.Timeout)
 		c.str("artifact", &a.Run.Artifact)
@@ -89,6 +93,16 @@ func decodeRunning(b *block, a *intent.App) {
 		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
 		c.str("spread", &a.Place.Spread)
 	})
+}
+
+// decodeImage reads the fields of a run block that belong to an image.
+func decodeImage(c *block, r *intent.Run) {
+	c.str("image", &r.Image)
+	c.strings("args", &r.Args)
+	c.strings("capabilities", &r.Capabilities)
+	c.strings("devices", &r.Devices)
+	c.boolean("privileged", &r.Privileged)
+	c.str("pid", &r.PID)
 }
 
 // put sets a key of a map, and makes the map if it is nil.

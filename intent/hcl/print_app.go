@@ -23,7 +23,9 @@ func (s section) app(a intent.App) {
 	s.list("after", a.After)
 	s.span("after_timeout", a.AfterTimeout)
 	s.block("run", func(s section) {
+		s.text("image", a.Run.Image)
 		s.list("command", a.Run.Command)
+		s.list("args", a.Run.Args)
 		s.span("timeout", a.Run.Timeout)
 		s.text("artifact", a.Run.Artifact)
 		s.text("digest", a.Run.Digest)
@@ -33,6 +35,10 @@ func (s section) app(a intent.App) {
 		s.text("umask", a.Run.Umask)
 		s.whole("open_files", a.Run.OpenFiles)
 		s.text("runtime_dir", a.Run.RuntimeDir)
+		s.list("capabilities", a.Run.Capabilities)
+		s.list("devices", a.Run.Devices)
+		s.flag("privileged", a.Run.Privileged)
+		s.text("pid", a.Run.PID)
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
 		s.labelled("port", name, func(s section) {

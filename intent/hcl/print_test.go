@@ -131,6 +131,20 @@ app "db" {
   }
 }
 
+app "vpn" {
+  run {
+    image        = "vpn:1"
+    args         = ["--port", "1194"]
+    capabilities = ["NET_ADMIN"]
+    devices      = ["/dev/net/tun"]
+    privileged   = true
+    pid          = "host"
+  }
+  stop {
+    signal = "SIGTERM"
+  }
+}
+
 app "night" {
   schedule = "0 3 * * *"
   run {
@@ -178,7 +192,7 @@ func TestPrintIsComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := map[string]bool{"Secret.Version": true} // the leader sets it
+	set := map[string]bool{"Secret.Version": true, "Run.Layers": true} // the leader and apply set them
 	note(set, reflect.ValueOf(in))
 	for path, is := range set {
 		if !is {

@@ -1,0 +1,147 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// ImageLevel is the level of container images.
+const ImageLevel = 6
+
+// MaxNamedImages is how many images a mesh keeps by name.
+const MaxNamedImages = 256
+
+// Images holds the mesh's policy on container images, and the images that were pushed under a name.
+type Images struct {
+	RootOff bool         `json:"root_off,omitempty"` // no copy of an image gets the rights of root
+	Named   []NamedImage `json:"named,omitempty"`    // by name
+}
+
+// NamedImage is an image that the voters keep, whether or not an app runs it. As a command, it
+// sets the name; without Digest it removes the name.
+type NamedImage struct {
+	Name   string              `json:"name"`
+	Digest string              `json:"digest,omitempty"`
+	Layers map[string][]string `json:"layers,omitempty"` // as intent.Run
+}
+
+// SetImageRoot sets whether copies of images may have the rights of root.
+type SetImageRoot struct {
+	Off bool `json:"off,omitempty"`
+}
+
+// ImagesOf returns the policy on images and the named images.
+func ImagesOf(s *State) Images { return s.images }
+
+// Root returns the setting image_root as users write it.
+func (im Images) Root() string {
+	if im.RootOff {
+		return "off"
+	}
+	return "on"
+}
+
+// ParseImageRoot reads the value of the setting image_root.
+func ParseImageRoot(value string) (SetImageRoot, error) {
+	if value != "on" && value != "off" {
+		return SetImageRoot{}, fmt.Errorf("set image_root: %.40q is neither on nor off", value)
+	}
+	return SetImageRoot{Off: value == "off"}, nil
+}
+
+// Packages returns the packages that the image consists of.
+func (n NamedImage) Packages() []Package {
+	return append([]Package{{Artifact: n.Digest, Kind: PackageImage}}, layerPackages(n.Layers)...)
+}
+
+func layerPackages(layers map[string][]string) (list []Package) {
+	for _, digest := range intent.ImageLayers(layers) {
+		list = append(list, Package{Artifact: digest, Kind: PackageLayer})
+	}
+	return list
+}
+
+// forbidden returns why the policy does not admit run, or "".
+func (im Images) forbidden(run intent.Run) string {
+	switch field := run.RootField(); {
+	case !im.RootOff || field == "":
+		return ""
+	case field == "run.user":
+		return "its image would run as root, and this mesh has image_root=off; set run.user to another user of the image, or to a number"
+	default:
+		return field + " gives rights of root, and this mesh has image_root=off; remove the field"
+	}
+}
+
+// mayRun rejects a version that the signing policy or the policy on images does not admit. what
+// names the operation in the rejection.
+func mayRun(s *State, what string, run intent.Run) *Rejected {
+	if why := cmp.Or(s.images.forbidden(run), s.keyring.unsigned(run)); why != "" {
+		return reject(RejectConflict, "%s: %s; nothing was changed", what, why)
+	}
+	return nil
+}
+
+// setImageRoot refuses to forbid root while an app needs it, because hosts would refuse that
+// app's next start.
+func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
+	before, next := ed.state.images, Images{RootOff: c.Off, Named: ed.state.images.Named}
+	if before.RootOff == c.Off {
+		return nil
+	}
+	var apps []string
+	for _, a := range ed.state.Apps() {
+		if next.forbidden(a.Spec.Run) != "" || next.forbidden(a.Versions[a.Stable].Run) != "" {
+			apps = append(apps, a.Spec.Name)
+		}
+	}
+	if len(apps) > 0 {
+		return reject(RejectConflict, "set image_root=off: these apps run an image with rights of root: %s; change or delete them first", strings.Join(apps, ", "))
+	}
+	ed.tx.noteSetting(SettingImageRoot, before.Root(), next.Root())
+	ed.state.images, ed.tx.changed = next, true
+	ed.tx.touchAll() // assignments name the setting
+	return nil
+}
+
+func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
+	named := slices.Clone(ed.state.images.Named)
+	i, found := slices.BinarySearchFunc(named, c.Name, func(n NamedImage, name string) int { return strings.Compare(n.Name, name) })
+	was := ""
+	if found {
+		was = named[i].Digest
+	}
+	switch {
+	case c.Digest == "" && !found:
+		return reject(RejectUnknown, "remove image %q: no image was pushed under that name (ganglion image list)", c.Name)
+	case c.Digest == was:
+		return nil
+	case c.Digest == "":
+		named = slices.Delete(named, i, i+1)
+	case found:
+		named[i] = c
+	case len(named) >= MaxNamedImages:
+		return reject(RejectLimit, "push image %q: the mesh keeps %d images by name; remove one with ganglion image remove", c.Name, MaxNamedImages)
+	default:
+		named = slices.Insert(named, i, c)
+	}
+	ed.tx.noteSetting(SettingImage, c.Name+" "+cmp.Or(was, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
+	ed.state.images.Named, ed.tx.changed = named, true
+	return nil
+}
+
+// imageRefuses returns why a host cannot run the image of run, or "".
+func imageRefuses(run intent.Run, h HostObs) string {
+	switch _, has := run.Layers[h.ImageArch]; {
+	case run.Image == "":
+	case h.NoImages:
+		return "unable to run images (its agent is not root, may not mount, or is of an earlier release)"
+	case h.ImageArch != "" && !has:
+		return "of the architecture " + h.ImageArch + ", for which the mesh has no image (apply again to get it)"
+	}
+	return ""
+}
