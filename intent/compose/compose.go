@@ -1,4 +1,4 @@
-// Package compose converts a Compose file to HCL. It declares only what means the same in
+// Package compose converts a Compose file to apps. It declares only what means the same in
 // ganglion, and reports everything else as a Note with its line.
 //
 // The package does no I/O. The caller supplies the environment and the files that the Compose
@@ -8,7 +8,6 @@ package compose
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -24,7 +23,7 @@ import (
 // MaxFile is the size limit of a Compose file and of each env file, in bytes.
 const MaxFile = intent.MaxSpec
 
-// Blank marks a place in a command that the user has to fill in. No host has a program of this
+// Blank marks a place in a command or an image that the user has to fill in. No program has this
 // name, so a copy with an incomplete command fails instead of running something else.
 const Blank = "CHANGE-ME"
 
@@ -34,6 +33,11 @@ const maxNotes = 3000
 // Input is a Compose file with its surroundings.
 type Input struct {
 	Source []byte
+	// Dir is the name of the file's directory, and the default name of the project.
+	Dir string
+	// IsDir reports whether the source of a bind mount is a directory. It returns an error if the
+	// source cannot be examined. nil: the name decides.
+	IsDir func(path string) (bool, error)
 	// ReadFile reads .env and env files by their path relative to the Compose file. It returns an
 	// error that wraps fs.ErrNotExist for a missing file. nil: there are no files.
 	ReadFile func(path string) ([]byte, error)
@@ -41,13 +45,16 @@ type Input struct {
 	LookupEnv func(name string) (string, bool)
 	// Secrets allows values from the environment and from env files that look like secrets.
 	Secrets bool
+	// Direct means that the apps are applied and nobody edits the HCL. It implies Secrets, and
+	// Convert refuses a file that lacks a value which an app needs.
+	Direct bool
 }
 
 // Result is a converted file.
 type Result struct {
-	HCL   []byte // valid declarations, with the notes as comments
-	Apps  int
-	Notes []Note // those of the file, then those of each app; by line
+	HCL     []byte         // valid declarations, with the notes as comments
+	Intents intent.Intents // the declarations in HCL
+	Notes   []Note         // those of the file, then those of each app; by line
 }
 
 // Note reports a part of the file that was left out or needs the user's attention.
@@ -80,12 +87,13 @@ func tooLarge() error {
 
 // project is the state of one conversion.
 type project struct {
-	notes    // of the whole file
+	notes           // of the whole file
+	name     string // as Compose chooses it
 	vars     *variables
 	services []*service
 	named    map[string]*service   // by the name in the file
 	hosts    map[string][]*service // by each name that other containers can resolve
-	mounts   map[string][]*service // by named volume
+	mounts   map[string][]*service // by the source of a volume
 	searched int                   // bytes of commands and variables that were searched for names
 }
 
@@ -102,14 +110,15 @@ func Convert(in Input) (Result, error) {
 	case len(list.entries) > intent.MaxApps:
 		return Result{}, refuse(list.line, "%d services; at most %d are allowed, so split the file", len(list.entries), intent.MaxApps)
 	}
-	p := &project{notes: notes{total: new(int)}, named: map[string]*service{}, hosts: map[string][]*service{}, mounts: map[string][]*service{}}
+	p := &project{notes: newNotes(new(int)), named: map[string]*service{}, hosts: map[string][]*service{}, mounts: map[string][]*service{}}
 	if p.vars, err = newVariables(in); err != nil {
 		return Result{}, err
 	}
 	p.readTop(root)
+	p.readName(root)
 	p.declare(list)
 	// A step needs the results of the steps before it for all services.
-	for _, step := range []func(*service){readService, readDependencies, readRun, finishLife, noteSharing} {
+	for _, step := range []func(*service){readImage, readService, readDependencies, readRun, finishLife, avoidImagePorts, noteSharing} {
 		for _, s := range p.services {
 			step(s)
 		}
@@ -122,10 +131,41 @@ func Convert(in Input) (Result, error) {
 	case p.full():
 		return Result{}, refuse(0, "more than %d entries have no equivalent; split the file", maxNotes)
 	}
-	if used := p.vars.sources(); len(used) > 0 {
+	if in.Direct {
+		if err := p.finishDirect(); err != nil {
+			return Result{}, err
+		}
+	} else if used := p.vars.sources(); len(used) > 0 {
 		p.note(0, "the HCL holds values from %s: look for secrets before you share it", strings.Join(used, ", "))
 	}
 	return p.print()
+}
+
+// finishDirect prepares apps that are applied without an edit. The user does not see the header
+// of the HCL, so the differences that can do harm become notes.
+func (p *project) finishDirect() error {
+	p.services = slices.DeleteFunc(p.services, func(s *service) bool {
+		n := s.source.get("profiles")
+		unused := !n.empty() && !s.needed // apply would fetch an image that Compose does not need
+		if unused {
+			p.note(n.line, "service %s is left out: it runs only in a profile", quote(s.source.key))
+		}
+		return unused
+	})
+	firstSecret := 0
+	for _, s := range p.services {
+		if s.gap != nil {
+			return refuse(s.gap.Line, "service %s: %s", quote(s.source.key), s.gap.Text)
+		}
+		for line := range s.secret {
+			firstSecret = min(line, cmp.Or(firstSecret, line))
+		}
+	}
+	p.note(0, "copies use the network of their hosts, so ports that the file does not publish are open there too. Volumes do not get the data that Docker has")
+	if firstSecret > 0 {
+		p.note(firstSecret, "values that look like secrets become part of the apps: whoever reads an app reads them, and plan and apply may print them. To avoid that, convert the file with ganglion compose, and use ganglion secret")
+	}
+	return nil
 }
 
 // readTop reports the top-level keys besides services.
@@ -170,8 +210,8 @@ func (p *project) declare(list *node) {
 		taken[n.key] = true
 	}
 	for _, n := range list.entries {
-		s := &service{notes: notes{total: p.total}, project: p, source: n, portLines: map[string]int{}}
-		s.app = intent.App{Name: n.key, Run: intent.Run{Command: []string{Blank}}}
+		s := &service{notes: newNotes(p.total), project: p, source: n, portLines: map[string]int{}}
+		s.app = intent.App{Name: n.key, Run: intent.Run{Image: blankImage}}
 		if intent.CheckName(n.key) != nil {
 			s.app.Name = freeName(n.key, "app", func(name string) bool { return taken[name] })
 			taken[s.app.Name] = true
@@ -185,17 +225,16 @@ func (p *project) declare(list *node) {
 // header lists the differences that hold for every service.
 const header = `# Converted from a Compose file. The comments above an app say what is left to do.
 # These differences hold for all apps:
-# - A copy runs a program of its host. Paths and users are those of the host; without run.user,
-#   the user is unprivileged.
+# - An app without a port or a check gets those of its image.
 # - A copy runs on any host of the mesh and uses its network, so others can reach all its ports.
 # - A copy that exits is restarted, unless its app has once = true.
-# - A volume begins empty, and belongs to one copy.
+# - A volume begins with the files that the image has at its path, and belongs to one copy.
 # - after waits until the other apps are ready, for at most after_timeout (1m).
 `
 
 func (p *project) print() (Result, error) {
 	out := bytes.NewBufferString(header)
-	result := Result{Apps: len(p.services)}
+	result := Result{}
 	comment := func(list []Note, app string) {
 		slices.SortStableFunc(list, func(a, b Note) int { return a.Line - b.Line })
 		for _, n := range slices.Compact(list) {
@@ -219,10 +258,11 @@ func (p *project) print() (Result, error) {
 			return Result{}, tooLarge()
 		}
 	}
-	if _, err := hcl.Parse("HCL", out.Bytes()); err != nil { // the limits of all apps together
+	parsed, err := hcl.Parse("HCL", out.Bytes())
+	if err != nil { // the limits of all apps together
 		return Result{}, refuse(0, "%v", err)
 	}
-	result.HCL = out.Bytes()
+	result.HCL, result.Intents = out.Bytes(), parsed
 	return result, nil
 }
 
@@ -241,41 +281,3 @@ func writeComment(out *bytes.Buffer, n Note) {
 	}
 	out.WriteString(line + "\n")
 }
-
-// notes collects the notes of a file or of a service.
-type notes struct {
-	list  []Note
-	total *int // of the conversion
-}
-
-func (l *notes) full() bool { return *l.total > maxNotes }
-
-func (l *notes) note(line int, format string, args ...any) {
-	if *l.total++; !l.full() {
-		l.list = append(l.list, Note{Line: line, Text: textfile.Escaped(fmt.Sprintf(format, args...))})
-	}
-}
-
-// leaveOut reports an entry of a mapping that has no equivalent. prefix is the path of the mapping.
-func (l *notes) leaveOut(n *node, prefix string) {
-	l.note(n.line, "%s is left out: %s", clip(prefix+n.key), cmp.Or(advice[prefix+n.key], "ganglion has no equivalent"))
-}
-
-// reason returns the first problem in a validation error.
-func reason(err error) string {
-	if invalid, ok := errors.AsType[*intent.ValidationError](err); ok {
-		return invalid.Problems[0].Why
-	}
-	return err.Error()
-}
-
-// clip shortens the user's text for a note.
-func clip(s string) string {
-	const most = 100
-	if len(s) > most {
-		return strings.ToValidUTF8(s[:most], "") + "…"
-	}
-	return s
-}
-
-func quote(s string) string { return strconv.Quote(clip(s)) }

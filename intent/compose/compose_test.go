@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/shop.hcl")
+var update = flag.Bool("update", false, "rewrite testdata/*.hcl")
 
 // files are the neighbours of every Compose file in these tests.
 var files = map[string]string{
@@ -29,7 +29,13 @@ var files = map[string]string{
 
 func input(src string) Input {
 	return Input{
-		Source: []byte(src),
+		Source: []byte(src), Dir: "My Shop",
+		IsDir: func(path string) (bool, error) {
+			if path == "plain" || path == "example.org" {
+				return path != "plain", nil
+			}
+			return false, fs.ErrNotExist
+		},
 		ReadFile: func(path string) ([]byte, error) {
 			if text, ok := files[path]; ok {
 				return []byte(text), nil
@@ -52,31 +58,45 @@ func convert(t *testing.T, in Input) (Result, error) {
 		if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
 			t.Errorf("not one line of text: %q", text)
 		}
+		if strings.Contains(text, "hunter2") && in.Dir != "" { // the fuzzer, which has no Dir, may give the value any name
+			t.Errorf("a note has a secret: %s", text)
+		}
 	}
 	if _, refused := errors.AsType[*Error](err); refused {
 		return result, err
 	}
-	if back, parseErr := hcl.Parse("out.hcl", result.HCL); err != nil || parseErr != nil || len(back.Apps) != result.Apps {
+	if back, parseErr := hcl.Parse("out.hcl", result.HCL); err != nil || parseErr != nil || len(back.Apps) != len(result.Intents.Apps) {
 		t.Fatalf("%v, %v:\n%s", err, parseErr, result.HCL)
 	}
 	return result, nil
 }
 
-func shop(t testing.TB) string {
-	src, err := os.ReadFile("testdata/shop.yaml")
+func example(t testing.TB, name string) string {
+	src, err := os.ReadFile("testdata/" + name + ".yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(src)
 }
 
-// TestShop converts a whole file, as each editor may have saved it.
-func TestShop(t *testing.T) {
-	src := shop(t)
-	if result, _ := convert(t, input(src)); *update {
-		os.WriteFile("testdata/shop.hcl", result.HCL, 0o644)
+// TestExamples converts whole files: shop to be edited, and photos to be applied as it is.
+func TestExamples(t *testing.T) {
+	t.Run("shop", func(t *testing.T) { testExample(t, "shop", false) })
+	t.Run("photos", func(t *testing.T) { testExample(t, "photos", true) })
+}
+
+// testExample converts a file as each editor may have saved it.
+func testExample(t *testing.T, name string, direct bool) {
+	input := func(src string) Input {
+		in := input(src)
+		in.Direct = direct
+		return in
 	}
-	want, _ := os.ReadFile("testdata/shop.hcl")
+	src, golden := example(t, name), "testdata/"+name+".hcl"
+	if result, _ := convert(t, input(src)); *update {
+		os.WriteFile(golden, result.HCL, 0o644)
+	}
+	want, _ := os.ReadFile(golden)
 	windows := func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") }
 	var wide []byte
 	for _, unit := range utf16.Encode([]rune(windows(src))) {
@@ -99,14 +119,30 @@ func TestShop(t *testing.T) {
 }
 
 // cases hold the keys of a service "a", a part of its HCL, and a part of a note. The file also has
-// the services db with a port, and mq without one.
+// the services db with a port, and mq and cache without one. "a" has the image x unless it has build
+// or image.
 var cases = []struct{ keys, hcl, note string }{
-	{`image: redis`, `command = ["CHANGE-ME"]`, "only the image has the command"},
-	{`command: [server, /data]`, `["server", "/data"]`, "if the image has an ENTRYPOINT"},
-	{`entrypoint: "", command: 'x ''a b'' "c d" e\ f ""'`, `["x", "a b", "c d", "e f", ""]`, ""},
-	{`entrypoint: ./run.sh`, `["/CHANGE-ME/run.sh"]`, "is a path in the image"},
+	{`image: "registry.example.org:5000/a/b:${NEVER:-1}"`, `run { image = "registry.example.org:5000/a/b:1" } }`, ""},
+	{`image: "x:${NEVER}"`, `image = "./CHANGE-ME"`, "NEVER is not set"},
+	{`image: ./app.tar`, `image = "./CHANGE-ME"`, "not the name of an image"},
+	{`image: null`, `image = "./CHANGE-ME"`, "add image or build"},
+	{`build: .`, `image = "myshop-a"`, "docker compose build a && docker save myshop-a | ganglion image push myshop-a"},
+	{`build: {context: .}, image: "shop:1"`, `image = "shop:1"`, "ganglion image push shop:1"},
+	{`image: "${COMPOSE_PROJECT_NAME}/x"`, `image = "myshop/x"`, ""},
+	{`image: store, command: work`, `port "unused" { protocol = "udp" }`, "ports free for app db"},
+	{`image: store`, `run { image = "store" } }`, "app db has the same image"},
+	{`command: [mq, /data]`, `image = "x" args = ["mq", "/data"] }`, ""},
+	{`entrypoint: [a], command: -v`, `command = ["a"] args = ["-v"]`, ""},
+	{`entrypoint: null, command: b`, `image = "x" args = ["b"]`, ""},
+	{`entrypoint: [], command: b`, `image = "x" command = ["b"] }`, ""},
+	{`entrypoint: [""]`, `image = "x" }`, "the empty entrypoint"},
+	{`command: []`, `image = "x" }`, "the empty command"},
+	{`entrypoint: "", command: 'x ''a b'' "c d" e\ f ""'`, `command = ["x", "a b", "c d", "e f", ""]`, ""},
+	{`entrypoint: ./run.sh`, `["./run.sh"]`, ""},
+	{`entrypoint: ../run.sh`, `["CHANGE-ME"]`, "command is left out"},
+	{`command: [$NEVER]`, `command = ["CHANGE-ME"] args = ["CHANGE-ME"]`, "NEVER is not set"},
 	{`entrypoint: a && b`, `["a", "&&", "b"]`, "no shell"},
-	{`entrypoint: a 'b`, `["CHANGE-ME"]`, "a quote is not closed"},
+	{`entrypoint: a 'b`, `["CHANGE-ME"`, "a quote is not closed"},
 	{`entrypoint: [sh, -c, "echo $${A}$${B}/ $$C"]`, `"echo $${A}$${B}/ $C"`, ""},
 	{`entrypoint: [sh, -c, "echo $${A}b"]`, `["sh", "-c", "echo $${A}b"]`, ""},
 	{`entrypoint: [echo, "$${host.name}"]`, `["echo", "$${host.name}"]`, ""},
@@ -135,31 +171,61 @@ var cases = []struct{ keys, hcl, note string }{
 	{`environment: {A: "jdbc:postgresql://store:5432/x"}`, `A = "jdbc:postgresql://${app.db.port-5432}/x"`, ""},
 	{`environment: {A: "amqp://mq"}`, `A = "amqp://${app.mq.port-5672}"`, "port 5672 is added"},
 	{`environment: {PGHOST: db, PGPORT: 5432}`, `PGHOST = "${app.db.port-5432.host}" PGPORT = "${app.db.port-5432.port}"`, ""},
-	{`environment: {DB_HOST: db}`, `DB_HOST = "${app.db.port-5432.host}"`, "no variable for its port"},
-	{`environment: {MQ_HOST: mq}`, `MQ_HOST = "mq"`, "does not resolve"},
+	{`environment: {DB_HOST: db}`, `DB_HOST = "${app.db.port-5432.host}"`, "pass the port too"},
+	{`environment: {MQ_HOST: mq}`, `MQ_HOST = "mq.main.internal"`, "list the port of mq in expose"},
+	{`environment: {REDIS_HOST: cache}`, `"${app.cache.port-6379.host}"`, "pass the port too"},
+	{`environment: {A: "cache:6379"}`, `"${app.cache.port-6379}"`, ""},
+	{`environment: {A: "postgresql+asyncpg://u@db/x"}`, `u@${app.db.port-5432}/x"`, ""},
+	{`environment: {A: "host=db user=db"}`, `"host=${app.db.port-5432.host} user=db"`, "pass the port too"},
+	{`command: ["--to=db:5432", "db:5432"]`, `args = ["--to=${app.db.port-5432}", "${app.db.port-5432}"]`, ""},
+	{`command: [sh, -c, "psql -h db"]`, `"psql -h ${app.db.port-5432.host}"`, "pass the port too"},
+	{`command: ping db`, `["ping", "db"]`, "write db.main.internal"},
 	{`environment: {A: "db:17"}`, `A = "db:17"`, "does not resolve"},
 	{`environment: {A: "https://db:5432"}`, `A = "https://db:5432"`, "does not resolve"},
 	{`environment: {A: "http://a:8000"}`, `A = "http://a:8000"`, "does not resolve"},
 	{`environment: {A: /var/db, B: "db.example:5432", DB_USER: db}`, `{ A = "/var/db" B = "db.example:5432" DB_USER = "db" }`, ""},
-	{`entrypoint: psql -h db`, `["psql", "-h", "db"]`, "does not resolve"},
+	{`entrypoint: psql -h db`, `["psql", "-h", "${app.db.port-5432.host}"]`, "pass the port too"},
 
-	{`ports: ["8053:5353/udp", 5353]`, `port "port-5353" { static = 5353 protocol = "tcp+udp" }`, "write static = 8053 and service = 5353"},
+	{`ports: ["8053:5353/udp", 5353]`, `port "port-5353" { static = 5353 protocol = "tcp+udp" }`, "clients use 5353"},
 	{`ports: ["[::1]:7000-7001:7000-7001"]`, `static = 7000 } port "port-7001"`, `host address "[::1]"`},
 	{`ports: ["80:80"]`, `static = 80`, ""},
-	{`ulimits: {nofile: 65536}`, "", "run.open_files"},
 	{`ports: [10000-20000, 70000, x]`, "", "a range of at most 32"},
 	{`expose: [5432]`, `static = 5432`, "need different hosts"},
-	{`volumes: ["data:/srv/data/", /srv/cache]`, `volume "cache" { path = "/srv/cache" } volume "data" { path = "/srv/data" }`, "is not shared with app a"},
-	{`volumes: ['C:\x:/x']`, "", `write volume "NAME" { path = "/x" }`},
-	{`volumes: [{type: tmpfs, target: /x}]`, "", "mount of type"},
-	{`volumes: ["x:/tmp"]`, "", "hosts refuse"},
-	{`volumes: ["x:/x", "y:/x/y"]`, `volume "x"`, "lie in one another"},
+	{`volumes: ["data:/srv/data/", /srv/cache]`, `volume "cache" { path = "/srv/cache" } volume "data" { path = "/srv/data" }`, "cannot be shared with app a"},
+	{`volumes: ["data:/data:ro"]`, `image = "x" } }`, "cannot be shared with app a"},
+	{`volumes: ['C:\x:/y']`, `volume "x" { path = "/y" }`, "starts empty"},
+	{`volumes: ["./data:/var/lib/x"]`, `volume "data" { path = "/var/lib/x" }`, "starts empty"},
+	{`volumes: ["~/.n8n:/home/node/.n8n"]`, `volume "n8n"`, "starts empty"},
+	{`volumes: ["./example.org:/srv/example.org"]`, `volume "example-org"`, "starts empty"},
+	{`volumes: [{type: bind, source: /srv/x, target: /x, bind: {create_host_path: true}}]`, `volume "x"`, "starts empty"},
+	{`volumes: ["./plain:/plain"]`, `image = "x" } }`, "it is a file"},
+	{`volumes: ["./a.conf:/etc/a.conf", "./Caddyfile:/etc/Caddyfile"]`, `image = "x" } }`, "it is a file"},
+	{`volumes: ["./conf:/conf:z,ro", "./sql:/docker-entrypoint-initdb.d"]`, `image = "x" } }`, "into an image of your own"},
+	{`volumes: ["/run/x.sock:/x.sock"]`, `image = "x" } }`, "connect over a port"},
+	{`volumes: ["/:/host", "/proc:/host/proc"]`, `image = "x" } }`, "does not see the files of its host"},
+	{`volumes: ["/dev/dri:/dev/dri"]`, `image = "x" } }`, "in devices"},
+	{`build: ., volumes: ["./:/app"]`, `image = "myshop-a" } }`, "the source of the image"},
+	{`volumes: [{type: tmpfs, target: /x}]`, `image = "x" } }`, "the tmpfs"},
+	{`volumes: ["x:/a b"]`, `image = "x" } }`, "hosts refuse"},
+	{`volumes: ["x:/tmp", "y:/tmp/y"]`, `volume "x" { path = "/tmp" } volume "y"`, ""},
+
+	{`user: "1000:users", working_dir: /app`, `user = "1000:users" dir = "/app"`, ""},
+	{`cap_add: [net_admin, CAP_NET_ADMIN, ALL, NET_ADMN]`, `capabilities = ["NET_ADMIN"]`, "did you mean"},
+	{`devices: ["/dev/a:/dev/a", "/dev/b:/dev/c:rwm", {source: /dev/d, target: /dev/e}]`, `["/dev/a", "/dev/b:/dev/c", "/dev/d:/dev/e"]`, ""},
+	{`devices: ["/dev/a:r", vendor/gpu=all]`, `["/dev/a"]`, "may read and write"},
+	{`privileged: true, pid: host`, `privileged = true pid = "host"`, ""},
+	{`privileged: maybe, pid: "service:db"`, `image = "x" } }`, "not true or false"},
+	{`ulimits: {nofile: 65536}`, `open_files = 65536`, ""},
+	{`ulimits: {nofile: {soft: 1024, hard: -1}, nproc: 5}`, `open_files = 1048576`, "ulimits.nproc is left out"},
 
 	{`healthcheck: {test: [CMD, x], start_period: 5m}`, `grace = "5m" live = false } update { deadline = "6m35s" }`, ""},
-	{`healthcheck: {interval: 5s}`, "", "only the image has its test"},
-	{`healthcheck: {test: "curl http://a:80"}`, `"curl http://a:80"`, "write localhost"},
-	{`entrypoint: x, healthcheck: {test: x, disable: true}`, `["x"] } }`, ""},
-	{`entrypoint: x, healthcheck: {test: [NONE]}`, `["x"] } }`, ""},
+	{`healthcheck: {interval: 5s}`, "", "the image's check applies"},
+	{`healthcheck: {test: "curl http://a:80"}`, `"curl http://localhost:80"`, ""},
+	{`healthcheck: {test: [CMD, ping, -h, a, "db:5432"]}`, `"-h", "localhost", "db:5432"`, "write db.main.internal"},
+	{`healthcheck: {test: x, disable: true}`, `check "process" {}`, ""},
+	{`healthcheck: {test: [NONE]}`, `check "process" {}`, ""},
+	{`healthcheck: {disable: false}`, `image = "x" } }`, ""},
+	{`depends_on: {db: {condition: service_healthy}}`, `after_timeout = "5m"`, ""},
 	{`depends_on: [a, nobody, db], links: ["mq:queue"]`, `after = ["db", "mq"]`, "wait for each other"},
 	{`deploy: {mode: global, replicas: 2}`, `per_host = true`, "exclude each other"},
 	{`deploy: {mode: replicated-job}, restart: on-failure`, `once = true`, ""},
@@ -168,7 +234,6 @@ var cases = []struct{ keys, hcl, note string }{
 	{`mem_limit: 1.5gb`, `memory = "1536MiB"`, "also a reservation"},
 	{`deploy: {placement: {constraints: [node.labels.in == a]}}`, "", "give the hosts a label"},
 	{`profiles: [debug]`, `count = 0`, "only in a profile"},
-	{`restart: "no"`, "", "always restarted"},
 	{`stop_signal: 3, stop_grace_period: 0s`, `signal = "SIGQUIT" grace = "1ms"`, ""},
 	{`stop_signal: SIGRTMIN+3`, "", "is not known"},
 	{`extends: db`, "", "docker compose config"},
@@ -176,7 +241,11 @@ var cases = []struct{ keys, hcl, note string }{
 }
 
 func caseFile(keys string) string {
-	return "services:\n  a: {" + keys + "}\n  db: {entrypoint: db, expose: [5432], networks: {n: {aliases: [store]}}, volumes: [\"data:/data\"]}\n  mq: {entrypoint: mq}\n"
+	if !strings.HasPrefix(keys, "image:") && !strings.HasPrefix(keys, "build:") {
+		keys = "image: x, " + keys
+	}
+	return "services:\n  a: {" + keys + "}\n  db: {image: store, expose: [5432], networks: {n: {aliases: [store]}}, volumes: [\"data:/data\"]}\n" +
+		"  mq: {image: mq}\n  cache: {image: \"redis:7\"}\n"
 }
 
 func TestKeys(t *testing.T) {
@@ -194,7 +263,7 @@ func TestKeys(t *testing.T) {
 		found := tc.note == ""
 		for _, n := range result.Notes {
 			found = found || strings.Contains(n.Text, tc.note)
-			if tc.note == "" && n.App == "a" && !strings.Contains(n.Text, "only the image has the command") {
+			if tc.note == "" && n.App == "a" {
 				t.Errorf("%s: unexpected note: %s", tc.keys, n.Text)
 			}
 		}
@@ -208,10 +277,90 @@ func TestKeys(t *testing.T) {
 }
 
 func TestSecretsOnRequest(t *testing.T) {
-	in := input(shop(t))
+	in := input(example(t, "shop"))
 	in.Secrets = true
 	if result, err := convert(t, in); err != nil || bytes.Count(result.HCL, []byte("hunter2")) != 2 {
 		t.Errorf("%v\n%s", err, result.HCL)
+	}
+}
+
+func TestJobOrService(t *testing.T) {
+	const steady = `, z: {image: z, restart: always}`
+	for services, want := range map[string]string{
+		`a: {image: x, restart: "no"}` + steady:                                                      "job, no retry",
+		`a: {image: x, restart: "no"}, z: {image: z, restart: "no"}`:                                 "service",
+		`a: {image: x, restart: "no", ports: [80]}` + steady:                                         "service",
+		`a: {image: x, restart: "no", healthcheck: {test: x}}` + steady:                              "service",
+		`a: {image: postgres, restart: "no"}` + steady:                                               "service",
+		`a: {image: x, restart: "no"}, b: {image: b, command: [-h, a]}` + steady:                     "service",
+		`a: {image: x, restart: on-failure}` + steady:                                                "service",
+		`a: {image: x}` + steady:                                                                     "service",
+		`db_init: {image: x}`:                                                                        "job",
+		`migrate: {image: x, restart: "on-failure:2"}`:                                               "job, 2 retries",
+		`migrate: {image: x, restart: always}`:                                                       "service",
+		`a: {image: x}, b: {image: b, depends_on: {a: {condition: service_completed_successfully}}}`: "job",
+	} {
+		result, err := convert(t, input("services: {"+services+"}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := "job"
+		switch a := result.Intents.Apps[0]; {
+		case !a.Once:
+			got = "service"
+		case a.Restart.Never:
+			got += ", no retry"
+		case a.Restart.Limit == 2:
+			got += ", 2 retries"
+		}
+		if got != want {
+			t.Errorf("%s: %s, want %s", services, got, want)
+		}
+	}
+}
+
+func direct(src string) Input {
+	in := input(src)
+	in.Direct = true
+	return in
+}
+
+func TestDirectRefusesGaps(t *testing.T) {
+	for keys, want := range map[string]string{
+		`image: "x:$NEVER"`:                    "NEVER is not set",
+		`image: null, extends: db`:             "docker compose config",
+		`command: [a, $NEVER]`:                 "NEVER is not set",
+		`entrypoint: ../a`:                     "command is left out",
+		`volumes: ["$NEVER:/data"]`:            "NEVER is not set",
+		`environment: {A: "$OTHER${NEVER:?}"}`: "NEVER is not set",
+		`user: "${EMPTY:?}"`:                   "EMPTY is not set",
+		`env_file: no.env`:                     "does not exist",
+		`env_file: bad.env`:                    "line 2 is invalid",
+		`environment: {A: $NEVER}`:             "",
+		`command: [echo, CHANGE-ME]`:           "",
+		`image: $NEVER, profiles: [debug]`:     "",
+	} {
+		_, err := convert(t, direct(caseFile(keys)))
+		if (err == nil) != (want == "") || err != nil && (!strings.HasPrefix(err.Error(), `line 2: service "a": `) || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: %v, want %q", keys, err, want)
+		}
+	}
+}
+
+// TestNotesHideSecrets puts a secret into each place from which a note quotes. convert checks the notes.
+func TestNotesHideSecrets(t *testing.T) {
+	for _, keys := range []string{
+		`image: "X $S"`, `build: ., image: $S`, `user: "a b$S"`, `working_dir: $S`, `ports: [$S]`, `stop_signal: $S`, `restart: $S`,
+		`volumes: ["./$S:/x"]`, "volumes: [{type: bind,\n source: ./$S,\n target: /x}]", "devices: [{\nsource: $S}]", `pid: $S`,
+		"entrypoint: ../$S,\n command: x", "healthcheck: {\ntest: [CMD, ../$S]}", `mem_limit: $S`, `env_file: $S`, `environment: {"a b": $S}`,
+	} {
+		result, err := convert(t, direct(caseFile(strings.ReplaceAll(keys, "$S", "$DB_PASSWORD"))))
+		if notes := fmt.Sprint(result.Notes); err == nil && strings.Count(notes, "whoever reads an app") != 1 {
+			t.Errorf("%s: want one note about secrets: %s", keys, notes)
+		}
+	}
+	if result, _ := convert(t, direct(caseFile(`environment: {A: $SET}`))); strings.Contains(fmt.Sprint(result.Notes), "secret") {
+		t.Errorf("no secret: %v", result.Notes)
 	}
 }
 
@@ -250,8 +399,8 @@ func TestRefusals(t *testing.T) {
 		"an alias contains itself":          "services: &s {a: *s}",
 		"merges only mappings":              "services: {<<: a}",
 		"entries have no equivalent":        "services: {a: {ports: [" + strings.Repeat("x,", maxNotes+1) + "]}}",
-		"a file cannot hold run.command":    "services: {a: {command: e\u0301}}",
-		"the HCL would have more than 256 ": "services: {a: {volumes: [" + strings.Repeat("./a:/a,\n", 1800) + "]}}",
+		"a file cannot hold run.args":       "services: {a: {command: e\u0301}}",
+		"the HCL would have more than 256 ": "services: {a: {volumes: [" + strings.Repeat("./a:/a:ro,\n", 2500) + "]}}",
 	} {
 		if _, err := convert(t, input(src)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
@@ -266,14 +415,19 @@ func TestRefusals(t *testing.T) {
 
 // FuzzConvert checks that a file is either refused for a cause in the file, or gives valid HCL.
 func FuzzConvert(f *testing.F) {
-	f.Add(shop(f), files["forms.env"])
-	for _, tc := range cases {
-		f.Add(caseFile(tc.keys), files[".env"])
+	f.Add(example(f, "shop"), files["forms.env"], false)
+	f.Add("\ufeff"+strings.ReplaceAll(example(f, "photos"), "\n", "\r\n"), files[".env"], true)
+	for i, tc := range cases {
+		f.Add(caseFile(tc.keys), files[".env"], i%2 == 0)
 	}
-	f.Fuzz(func(t *testing.T, src, env string) {
-		in := input(src)
+	f.Fuzz(func(t *testing.T, src, env string, direct bool) {
+		in := Input{Source: []byte(src), Direct: direct}
 		in.ReadFile = func(string) ([]byte, error) { return []byte(env), nil }
-		if _, err := convert(t, in); err != nil && (strings.Contains(err.Error(), "declaration:") || strings.HasPrefix(err.Error(), "HCL:")) {
+		result, err := convert(t, in)
+		if direct && !strings.Contains(src+env, "CHANGE") && bytes.Contains(result.HCL, []byte(Blank)) && !strings.Contains(fmt.Sprint(result.Notes), Blank) {
+			t.Errorf("apps to apply are incomplete:\n%s", result.HCL)
+		}
+		if err != nil && (strings.Contains(err.Error(), "declaration:") || strings.HasPrefix(err.Error(), "HCL:")) {
 			t.Errorf("invalid HCL: %v", err)
 		}
 	})

@@ -142,34 +142,3 @@ func readOrder(s *service, n *node) {
 		s.note(n.line, "order %s is left out: a new copy starts before the old one stops, unless the app has a volume or singleton = true", quote(order))
 	}
 }
-
-// finishLife decides how the app runs and ends, now that all other keys are read.
-func finishLife(s *service) {
-	if n := s.source.get("profiles"); !n.empty() {
-		s.app.Count, s.app.PerHost = new(0), false
-		s.note(n.line, "the service runs only in a profile, so the app has count = 0; raise it to run the app")
-	} else if s.awaited {
-		s.try(s.source.line, "once = true", func(a *intent.App) { a.Once = true })
-	}
-	for _, n := range []*node{s.source.get("restart"), s.source.get("deploy").get("restart_policy").get("condition")} {
-		if n.empty() {
-			continue
-		}
-		switch policy, ok := s.text(n, n.key); {
-		case !ok:
-		case slices.Contains([]string{"always", "unless-stopped", "any"}, policy) && !s.app.Once:
-		case s.app.Once && policy == "on-failure":
-		case s.app.Once:
-			s.note(n.line, "%s %s is left out: a job is tried again after a failure, restart.limit (5) times, and not after a success", n.key, quote(policy))
-		default:
-			s.note(n.line, "%s %s is left out: a copy that exits is always restarted; write once = true for a program that runs to its end", n.key, quote(policy))
-		}
-	}
-	// A slow start that the healthcheck tolerates must not fail the update.
-	full := s.app.WithDefaults()
-	for _, c := range full.Checks {
-		if need := c.Grace + intent.Duration(c.Failures)*c.Every + full.Update.HealthyFor; need > full.Update.Deadline {
-			s.app.Update.Deadline = min(need, intent.MaxSpan)
-		}
-	}
-}

@@ -61,8 +61,11 @@ func readDependencies(s *service) {
 			s.note(n.line, "%s is left out: the services would wait for each other", what)
 		case s.try(n.line, what, func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
 			s.after, other.needed = append(s.after, other), true
-			if c := n.get("condition"); c != nil && c.text == "service_completed_successfully" {
-				other.awaited = true
+			switch cmp.Or(n.get("condition"), &node{}).text {
+			case "service_completed_successfully":
+				s.gated, other.awaited = true, true
+			case "service_healthy":
+				s.gated, other.reached = true, true
 			}
 			if r := n.get("restart"); r != nil && r.text != "false" {
 				s.note(r.line, "restart is left out: an update of app %s restarts no other app", other.app.Name)
@@ -84,16 +87,21 @@ func (s *service) follows(first *service, seen map[*service]bool) bool {
 type address struct {
 	from, to int // the name and its port in the text
 	host     string
-	port     int  // 0: none
-	url      bool // it follows :// or @
-	scheme   string
+	port     int    // 0: none
+	url      bool   // it follows :// or @
+	option   bool   // it follows -h, --host or host=
+	scheme   string // without a driver, as in postgresql+asyncpg
 }
 
 // candidate matches a word that may be a host. The groups are scheme, user, host and port.
 var candidate = pattern(`(?:([A-Za-z][\w+.-]{0,30})://)?([^\s/@,=]{0,200}@)?([\w.-]+)(?::([0-9]+))?`)
 
-// addresses finds the names of services in a text, except in paths and in longer words.
-func addresses(p *project, text string) (found []address) {
+// hostOption matches the end of a text after which a host follows.
+var hostOption = pattern(`(?i)(?:(?:^|\s)(?:-h|--[a-z-]*host)\s+|host=)$`)
+
+// addresses finds the names of services in a text, except in paths and in longer words. before is
+// the previous word of a command.
+func addresses(p *project, before, text string) (found []address) {
 	if p.searched += len(text); p.searched > intent.MaxSpec {
 		return nil // Convert refuses the file
 	}
@@ -103,7 +111,12 @@ func addresses(p *project, text string) (found []address) {
 			continue
 		}
 		if a.url {
-			a.scheme = strings.ToLower(text[m[2]:m[3]])
+			a.scheme, _, _ = strings.Cut(strings.ToLower(text[m[2]:m[3]]), "+")
+		}
+		if a.from == 0 {
+			a.option = hostOption().MatchString(before + " ")
+		} else {
+			a.option = hostOption().MatchString(text[max(0, a.from-40):a.from])
 		}
 		if m[8] >= 0 {
 			a.port = portNumber(text[m[8]:m[9]])
@@ -134,39 +147,72 @@ var (
 	tlsSchemes    = []string{"https", "wss", "rediss", "amqps", "mqtts", "ldaps"}
 )
 
+// meshName returns the name that hosts resolve to the service address, in a mesh with the default name.
+func meshName(s *service) string { return s.app.Name + ".main.internal" }
+
 // linkText replaces the addresses of other services in a text by references. It reports the
-// names that it cannot replace with certainty. what is "command" or the name of a variable.
-func linkText(s *service, line int, what, text string) string {
+// names that it cannot replace with certainty. what is the key or the name of a variable, and
+// before is the previous word of a command.
+func linkText(s *service, line int, what, before, text string) string {
 	var out strings.Builder
 	done := 0
-	for _, a := range addresses(s.project, text) {
-		owners := s.project.hosts[a.host]
-		other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
-		// "redis:7" may be an image, and a certificate is valid for a name only.
-		certain := len(owners) == 1 && other != s && number > 0 && !slices.Contains(tlsSchemes, a.scheme) &&
-			(a.url || portNamed(other, number) != "" || addressVariable().MatchString(what))
-		if certain {
-			if port := usePort(s, other, line, number); port != "" {
-				out.WriteString(text[done:a.from] + intent.AppRef(other.app.Name).Addr(port))
-				done = a.to
-				continue
-			}
-		}
-		if a.url || a.port > 0 || hostVariable().MatchString(what) || other != s && !otherVariable().MatchString(what) {
-			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write ${app.%s.PORT} with a port of that app", clip(what), quote(a.host), other.app.Name)
+	for _, a := range addresses(s.project, before, text) {
+		other := s.project.hosts[a.host][0]
+		switch link := linkAddress(s, line, what, a); {
+		case link != "":
+			out.WriteString(text[done:a.from] + link)
+			done = a.to
+		case other == s && (a.url || a.option || a.port > 0 || hostVariable().MatchString(what)):
+			s.note(line, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(what), quote(a.host), meshName(s))
+		case other != s && (a.url || a.port > 0 || !otherVariable().MatchString(what) && !secretName().MatchString(what)):
+			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(what), quote(a.host), meshName(other))
 		}
 	}
 	return out.String() + text[done:]
 }
 
+// linkAddress returns the replacement for an address, or "" if it is not certain.
+func linkAddress(s *service, line int, what string, a address) string {
+	owners := s.project.hosts[a.host]
+	other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
+	switch {
+	case len(owners) > 1 || other == s || slices.Contains(tlsSchemes, a.scheme): // a certificate is valid for a name only
+	case number == 0 && (a.url || a.option):
+		return useHost(s, other, line, what)
+	case number == 0:
+	case a.url || a.option || portNamed(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(what): // "redis:7" may be an image
+		if port := usePort(s, other, line, number); port != "" {
+			return intent.AppRef(other.app.Name).Addr(port)
+		}
+	}
+	return ""
+}
+
+// useHost returns the host at which s reaches other, for a program that chooses the port itself.
+// All ports of an app share its service address, and keep their static numbers there.
+func useHost(s, other *service, line int, what string) string {
+	other.needed, other.reached = true, true
+	if number := imagePort(other); number > 0 && len(other.app.Ports) == 0 {
+		usePort(s, other, line, number)
+	}
+	if len(other.app.Ports) == 0 {
+		s.note(line, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip(what), meshName(other), other.app.Name)
+		return meshName(other)
+	}
+	ref, port := intent.AppRef(other.app.Name), slices.Min(slices.Collect(maps.Keys(other.app.Ports)))
+	s.note(line, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip(what), other.app.Name)
+	return ref.Host(port)
+}
+
 // usePort returns the name of the port at which s reaches other, or "". Containers reach ports that
 // the file does not list, so usePort declares a missing one.
 func usePort(s, other *service, line, number int) string {
+	other.needed, other.reached = true, true
 	if name := portNamed(other, number); name != "" {
 		return name
 	}
 	name := addPort(other, line, intent.Port{Static: number}, "")
-	if name != "" {
+	if name != "" && number != imagePort(other) {
 		other.note(line, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
 	}
 	return name
@@ -176,7 +222,7 @@ func usePort(s, other *service, line, number int) string {
 func linkEnvironment(s *service, env map[string]string, source map[string]variable) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if line := source[name].line; env[name] == source[name].text && !linkHost(s, line, name, env) {
-			env[name] = linkText(s, line, name, env[name])
+			env[name] = linkText(s, line, name, "", env[name])
 		}
 	}
 }
@@ -197,12 +243,6 @@ func linkHost(s *service, line int, name string, env map[string]string) bool {
 		}
 		return port != ""
 	}
-	if len(other.app.Ports) != 1 {
-		return false
-	}
-	for port := range other.app.Ports {
-		env[name] = ref.Host(port)
-		s.note(line, "%s has no variable for its port: pass %s to the program too, because the port differs in ganglion dev and without nftables", clip(name), ref.Port(port))
-	}
+	env[name] = useHost(s, other, line, name)
 	return true
 }

@@ -66,7 +66,7 @@ func declarePorts(s *service, line int, m mapping) {
 	case portNumber(m.published) == 0:
 		s.note(line, "the host ports %s are left out: no port is translated, so clients use %s", quote(m.published), m.target)
 	default:
-		s.note(line, "host port %s is left out: no port is translated. To keep it, make the program listen there, and write static = %[1]s and service = %d", m.published, first)
+		s.note(line, "host port %s is left out: no port is translated, so clients use %d. To keep it, make the program listen there", m.published, first)
 	}
 	if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, m.hostIP) {
 		s.note(line, "the host address %s is left out: make the program listen only there, or the port is open on all addresses", quote(m.hostIP))
@@ -118,10 +118,11 @@ func addPort(s *service, line int, port intent.Port, label string) string {
 
 // noteSharing reports the ports and volumes that containers had apart or in common, and copies do not.
 func noteSharing(s *service) {
-	for _, name := range slices.Sorted(maps.Keys(s.app.Ports)) {
+	for _, name := range slices.Sorted(maps.Keys(s.portLines)) {
 		number, line := s.app.Ports[name].Static, s.portLines[name]
-		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && portNamed(o, number) != "" })
-		switch remedy := fmt.Sprintf("To share a host, make the program listen on ${port.%s} and replace static by service", name); {
+		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.idle() && portNamed(o, number) != "" })
+		switch remedy := fmt.Sprintf("To share a host, make the program listen on ${port.%s}, and replace static by service in the HCL", name); {
+		case s.idle():
 		case s.app.Copies() > 1:
 			s.note(line, "each copy needs a host of its own for port %d. %s", number, remedy)
 		case rival >= 0:

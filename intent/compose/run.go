@@ -14,86 +14,84 @@ import (
 
 // readRun converts the command and the environment, which may name other services.
 func readRun(s *service) {
-	noteProgram(s)
 	readCommand(s)
 	readEnvironment(s)
 	linkCheck(s)
 }
 
-// noteProgram says how the program gets onto the hosts.
-func noteProgram(s *service) {
-	if n := s.source.get("build"); !n.empty() {
-		s.note(n.line, "build is left out: %s. Build the program yourself, and ship its directory with run.artifact", noImages)
-	} else if n := s.source.get("image"); !n.empty() {
-		s.note(n.line, "image %s is left out: %s. Install the program on the hosts, or ship it with run.artifact", quote(n.text), noImages)
-	}
-}
-
-// readCommand joins entrypoint and command. The image has the parts that the file omits, so the
-// command is complete only if the file has an entrypoint.
+// readCommand converts entrypoint to run.command, and command to run.args.
 func readCommand(s *service) {
 	first, second := s.source.get("entrypoint"), s.source.get("command")
-	entrypoint, lacksFirst := words(s, first)
-	command, lacksSecond := words(s, second)
-	argv, lacks := append(entrypoint, command...), cmp.Or(lacksFirst, lacksSecond)
-	if len(argv) == 0 && lacks == "" {
-		s.note(s.source.line, "only the image has the command: replace %s by the program and its arguments, so that it stays in the foreground", Blank)
+	var command, args []string
+	if !first.cleared() {
+		command = commandWords(s, first)
+	}
+	if !second.cleared() {
+		args = commandWords(s, second)
+	}
+	switch {
+	case first.cleared() && len(args) > 0:
+		command, args = args, nil
+	case first.cleared():
+		s.note(first.line, "the empty entrypoint is left out: name the program in entrypoint or command")
+	case second.cleared() && len(command) == 0:
+		s.note(second.line, "the empty command is left out: the image's CMD applies, unless the service has an entrypoint")
+	}
+	if len(command)+len(args) == 0 {
 		return
 	}
+	if slices.ContainsFunc(slices.Concat(command, args), func(w string) bool { return strings.Contains(w, Blank) }) && s.gap != nil {
+		command = slices.Insert(command, 0, Blank)
+	}
 	line := cmp.Or(second, first).line
+	s.use(line, value{secret: first != nil && s.secret[first.line]})
+	if !s.try(line, "command", func(a *intent.App) { a.Run.Command, a.Run.Args = command, args }) {
+		s.app.Run.Command = []string{Blank} // the image's own command is another program
+		s.blame()
+	}
+}
+
+// commandWords returns entrypoint or command, with references to other services.
+func commandWords(s *service, n *node) []string {
+	argv, whole := words(s, n)
+	if whole.lacks != "" {
+		s.lack(n.line, "%s is incomplete: %s", n.key, whole.lacks)
+	}
+	if slices.ContainsFunc(argv, func(w string) bool { return slices.Contains([]string{"&&", "||", "|", ">", ">>", "<"}, w) }) {
+		s.note(n.line, `%s has shell operators, but no shell: write ["sh", "-c", "…"]`, n.key)
+	}
 	for i, word := range argv {
 		if i > 0 {
-			argv[i] = linkText(s, line, "command", word)
+			argv[i] = linkText(s, n.line, n.key, argv[i-1], word)
+		} else if strings.ContainsAny(word, ":= ") { // a plain first word is a program or a subcommand
+			argv[i] = linkText(s, n.line, n.key, "", word)
 		}
 	}
-	switch {
-	case lacks != "":
-		s.note(line, "command is incomplete: %s. The first %s keeps it from running", lacks, Blank)
-		argv = slices.Insert(argv, 0, Blank)
-	case argv[0] == "" || strings.HasPrefix(argv[0], "-"):
-		s.note(line, "command has only arguments: replace %s by the program", Blank)
-		argv = slices.Insert(argv, 0, Blank)
-	case first.empty():
-		s.note(line, "if the image has an ENTRYPOINT, put its program before %s", quote(argv[0]))
-	}
-	argv[0] = program(s, line, argv[0])
-	if slices.ContainsFunc(argv, func(w string) bool { return slices.Contains([]string{"&&", "||", "|", ">", ">>", "<"}, w) }) {
-		s.note(line, `command has shell operators, but no shell: write ["sh", "-c", "…"]`)
-	}
-	s.try(line, "command", func(a *intent.App) { a.Run.Command = argv })
+	return argv
 }
 
-// program resolves a path that is relative to the working directory in the image.
-func program(s *service, line int, name string) string {
-	switch {
-	case path.IsAbs(name) || !strings.Contains(name, "/"):
-		return name
-	case s.app.Run.Dir != "":
-		return path.Join(s.app.Run.Dir, name)
-	}
-	s.note(line, "%s is a path in the image: replace /%s by its directory on the hosts, or by . with run.artifact", quote(name), Blank)
-	return "/" + Blank + "/" + strings.TrimPrefix(name, "./")
-}
-
-// words returns a command in list or string form, and why it is incomplete, if it is.
-func words(s *service, n *node) (argv []string, lacks string) {
+// words returns a command in list or string form, and the properties of all its values.
+func words(s *service, n *node) (argv []string, whole value) {
 	for _, item := range n.list() {
 		v := s.project.vars.expand(item.text, nil, 0)
 		if !item.scalar {
 			v = lacking("want a string or a list of strings")
 		}
-		argv, lacks = append(argv, v.text), cmp.Or(lacks, v.lacks)
+		v.secret = v.secret || secretValue().MatchString(v.text)
+		argv = append(argv, v.text)
+		whole.add(v)
+		s.use(n.line, v)
 	}
 	if n != nil && n.scalar {
 		var closed bool
 		if argv, closed = split(argv[0]); !closed {
-			return nil, "a quote is not closed"
+			return []string{Blank}, lacking("a quote is not closed")
 		}
 	}
 	for i := range argv {
 		argv[i] = intent.Literal(argv[i])
 	}
-	return argv, lacks
+	return argv, whole
 }
 
 // split divides a line into words by the quoting rules of a shell. Like Compose, it runs no shell.
@@ -154,14 +152,17 @@ func readEnvironment(s *service) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		v := env[name]
 		v.text = intent.Literal(v.text)
+		report := s.use(v.line, v.value)
 		if why := unusable(name, v.value, len(kept)); why != "" {
-			s.note(v.line, "variable %s is left out: %s", clip(name), why)
+			report(v.line, "variable %s is left out: %s", clip(name), why)
 			continue
 		}
 		env[name], kept[name], line = v, v.text, v.line
 	}
 	linkEnvironment(s, kept, env)
-	s.try(line, "the environment", func(a *intent.App) { a.Run.Env = kept })
+	if !s.try(line, "the environment", func(a *intent.App) { a.Run.Env = kept }) {
+		s.blame()
+	}
 }
 
 // readVariable adds one entry of environment. A name without a value takes it from outside.
@@ -180,16 +181,18 @@ func readVariable(s *service, n *node, env map[string]variable) {
 	if secretName().MatchString(n.key) { // lookup has judged the parts by their own names and values
 		v = vars.guard(n.key, v)
 	}
+	v.secret = v.secret || secretValue().MatchString(v.text)
 	env[n.key] = variable{v, n.line}
 }
 
 func readEnvFile(s *service, n *node, env map[string]variable) {
 	name, ok := s.text(cmp.Or(n.get("path"), n), "env_file")
 	if !ok || s.full() {
+		s.blame()
 		return
 	}
 	if !n.get("format").empty() {
-		s.note(n.line, "env_file %s is left out: only the default format is read", quote(name))
+		s.lack(n.line, "env_file %s is not read: only the default format is read", quote(name))
 		return
 	}
 	name = path.Clean(name)
@@ -197,11 +200,11 @@ func readEnvFile(s *service, n *node, env map[string]variable) {
 	switch missing := errors.Is(file.err, fs.ErrNotExist); {
 	case missing && required != nil && required.text == "false":
 	case missing:
-		s.note(n.line, "env_file %s is left out: the file does not exist", quote(name))
+		s.lack(n.line, "env_file %s is not read: the file does not exist", quote(name))
 	case file.err != nil:
-		s.note(n.line, "env_file %s is left out: %v", quote(name), file.err)
+		s.lack(n.line, "env_file %s is not read: %v", quote(name), file.err)
 	case len(file.values) > intent.MaxEnv:
-		s.note(n.line, "env_file %s is left out: an app has at most %d variables", quote(name), intent.MaxEnv)
+		s.lack(n.line, "env_file %s is not read: an app has at most %d variables", quote(name), intent.MaxEnv)
 	default:
 		for key, v := range file.values {
 			s.project.vars.spent += len(key) + len(v.text) + 1

@@ -17,11 +17,16 @@ type service struct {
 	source    *node
 	app       intent.App     // valid at all times
 	portLines map[string]int // by the name of the port
-	volumes   []mount        // the named volumes that are declared
+	volumes   []mount        // the volumes and bind mounts that other services may have too
 	after     []*service     // those in app.After
-	needed    bool           // another service starts after this one
+	needed    bool           // another service starts after this one, or connects to it
+	reached   bool           // another service connects to this one, or waits until it is healthy
+	gated     bool           // this service waits until another is healthy or has completed
 	awaited   bool           // another service waits until this one has completed
 }
+
+// idle reports whether the app has no copies.
+func (s *service) idle() bool { return s.app.Count != nil && *s.app.Count == 0 }
 
 // readers maps the keys of a mapping to the functions that convert them. A nil function marks a
 // key that is read elsewhere.
@@ -41,18 +46,21 @@ func (s *service) read(n *node, prefix string, known readers) {
 		case read != nil:
 			read(s, e)
 		}
+		s.use(n.line, value{secret: s.secret[e.line] && n != s.source}) // notes about e may name the line of n
 	}
 }
 
 // readService converts the keys that do not depend on other services.
 func readService(s *service) {
 	s.read(s.source, "", readers{
-		"image": nil, "build": nil, "command": nil, "entrypoint": nil, "environment": nil, "env_file": nil, // readRun
+		"image": nil, "build": nil, // readImage
+		"command": nil, "entrypoint": nil, "environment": nil, "env_file": nil, // readRun
 		"depends_on": nil, "restart": nil,
 
 		"ports": readPorts, "expose": readPorts, "volumes": readVolumes, "healthcheck": readHealthcheck,
 		"deploy": readDeploy, "scale": readReplicas, "cpus": readCPUs, "mem_limit": readMemory, "profiles": nil,
 		"user": readUser, "working_dir": readDir, "stop_signal": readStopSignal, "stop_grace_period": readStopGrace,
+		"cap_add": readCapabilities, "devices": readDevices, "privileged": readPrivileged, "pid": readPID, "ulimits": readUlimits,
 		"container_name": readHostName, "hostname": readHostName, "networks": readNetworks, "links": readLinks,
 		"network_mode": func(s *service, n *node) {
 			if n.text != "host" {
@@ -69,10 +77,20 @@ func (s *service) text(n *node, what string) (string, bool) {
 		return "", false
 	}
 	v := s.project.vars.expand(n.text, nil, 0)
-	if v.lacks != "" {
-		s.note(n.line, "%s is left out: %s", what, v.lacks)
+	if report := s.use(n.line, v); v.lacks != "" {
+		report(n.line, "%s is left out: %s", what, v.lacks)
 	}
 	return v.text, v.lacks == ""
+}
+
+// flag returns a boolean. Compose also takes the words of YAML 1.1.
+func (s *service) flag(n *node) bool {
+	text, ok := s.text(n, n.key)
+	on := slices.Contains([]string{"true", "yes", "y", "on"}, strings.ToLower(text))
+	if ok && !on && !slices.Contains([]string{"false", "no", "n", "off"}, strings.ToLower(text)) {
+		s.note(n.line, "%s is left out: %s is not true or false", n.key, quote(text))
+	}
+	return on
 }
 
 // number returns a whole number that is not negative.
@@ -114,10 +132,8 @@ func (s *service) try(line int, what string, change func(*intent.App)) bool {
 }
 
 func readUser(s *service, n *node) {
-	text, ok := s.text(n, n.key)
-	user, group, _ := strings.Cut(text, ":")
-	if ok && s.try(n.line, n.key, func(a *intent.App) { a.Run.User = user }) && group != "" {
-		s.note(n.line, "the group %s is left out: a copy has the groups of its user", quote(group))
+	if user, ok := s.text(n, n.key); ok {
+		s.try(n.line, n.key, func(a *intent.App) { a.Run.User = strings.TrimSuffix(user, ":") })
 	}
 }
 
@@ -147,36 +163,34 @@ func readStopGrace(s *service, n *node) {
 }
 
 const (
-	mergeFirst   = "merge the files first: docker compose config | ganglion compose -"
-	hostNetwork  = "a copy uses the network of its host"
-	noContainer  = "a copy is a process of its host, not a container"
-	noSecrets    = `run ganglion secret set NAME < FILE, and add secret "NAME" {}; the file is then ${secret.NAME}, not /run/secrets/NAME`
-	noConfigs    = "put the file on the hosts, or ship it with run.artifact"
-	noPrivileges = "a copy has the rights of its user; set run.user if it needs more"
-	noImages     = "ganglion runs no images"
-	hostDevices  = "a copy uses the devices of its host, with the rights of run.user"
-	limitIsBoth  = "resources is a limit as well as a reservation; set it to the most that a copy may use"
+	mergeFirst    = "merge the files first: docker compose config | ganglion compose -"
+	hostNetwork   = "a copy uses the network of its host"
+	noSecrets     = `run ganglion secret set NAME < FILE, and add secret "NAME" {} to the HCL; the file is then ${secret.NAME}, not /run/secrets/NAME`
+	noFiles       = "copy the files into an image of your own, or pass a file as a secret, at ${secret.NAME}"
+	defaultRights = "a copy has Docker's default capabilities and those of cap_add"
+	limitIsBoth   = "resources is a limit as well as a reservation; set it to the most that a copy may use"
 )
 
 // advice explains the keys that are left out, by their path in the file or in a service.
 var advice = map[string]string{
 	"include": mergeFirst, "extends": mergeFirst,
-	"secrets": noSecrets, "configs": noConfigs,
+	"secrets": noSecrets, "configs": noFiles,
 
 	"networks": hostNetwork, "network_mode": hostNetwork, "external_links": hostNetwork, "mac_address": hostNetwork,
 	"dns": hostNetwork, "dns_search": hostNetwork, "dns_opt": hostNetwork, "domainname": hostNetwork,
 	"extra_hosts": "add the names to /etc/hosts of the hosts",
 
 	"container_name": "a copy is named after its app", "hostname": "a copy has the name of its host",
-	"init": noContainer, "ipc": noContainer, "pid": noContainer, "runtime": noContainer, "shm_size": noContainer,
-	"read_only": noContainer, "security_opt": noContainer, "userns_mode": noContainer,
-	"privileged": noPrivileges, "cap_add": noPrivileges, "cap_drop": noPrivileges, "group_add": noPrivileges,
-	"devices": hostDevices, "gpus": hostDevices,
-	"platform": noImages, "pull_policy": noImages,
+	"init":      "no init process is added; if the program needs one, put tini into the entrypoint",
+	"read_only": "a copy can write to its own layer above the image",
+	"cap_drop":  defaultRights, "security_opt": defaultRights,
+	"group_add":   "a copy has the groups that the image gives its user; user takes USER:GROUP",
+	"gpus":        "list the files of the GPU in devices, such as /dev/dri/renderD128",
+	"platform":    "a copy runs the image for the architecture of its host",
+	"pull_policy": "each apply resolves the tag, and hosts never ask a registry",
 
-	"ulimits":      "nofile is run.open_files; set other limits in a shell that starts the program",
 	"sysctls":      "set them on the hosts",
-	"tmpfs":        "let the program write to /tmp or $STATE_DIR",
+	"tmpfs":        "the program writes to the copy's own layer above the image",
 	"volumes_from": "a volume belongs to one copy",
 	"logging":      "ganglion logs reads stdout and stderr of a copy",
 	"stdin_open":   "the standard input of a copy is empty",

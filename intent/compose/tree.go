@@ -22,6 +22,7 @@ type node struct {
 	line    int    // of the key, if the node has one
 	key     string // in its mapping
 	scalar  bool   // false for null
+	null    bool
 	text    string
 	items   []*node // of a sequence
 	entries []*node // of a mapping, in the order of the file
@@ -42,6 +43,12 @@ func (n *node) get(key string) *node {
 
 // empty reports whether n is absent, null, [] or {}.
 func (n *node) empty() bool { return n == nil || !n.scalar && len(n.items)+len(n.entries) == 0 }
+
+// cleared reports whether n is "", [] or [""], which override a value of the image. null does not.
+func (n *node) cleared() bool {
+	list := n.list()
+	return n != nil && !n.null && (len(list) == 0 || len(list) == 1 && list[0].scalar && strings.TrimSpace(list[0].text) == "")
+}
 
 // list returns the items of a sequence. Any other value counts as a sequence of one.
 func (n *node) list() []*node {
@@ -111,6 +118,7 @@ func (r *resolver) resolve(y *yaml.Node, depth int) (*node, error) {
 	n := &node{line: y.Line}
 	switch {
 	case y.Tag == "!reset" || y.Tag == "!!null":
+		n.null = true
 	case y.Kind == yaml.AliasNode:
 		return r.resolve(y.Alias, depth+1)
 	case y.Kind == yaml.MappingNode:

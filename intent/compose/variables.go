@@ -11,20 +11,32 @@ import (
 
 // value is text after interpolation.
 type value struct {
-	text    string
-	lacks   string // why the text is incomplete; it has Blank in that place
-	outside bool   // a part comes from the environment or from an env file
+	text     string
+	lacks    string // why the text is incomplete; it has Blank in that place
+	outside  bool   // a part comes from the environment or from an env file
+	secret   bool   // a part looks like a secret
+	required bool   // it lacks a variable that the file requires by ${NAME:?}
+}
+
+// add merges the properties of a part into v.
+func (v *value) add(part value) {
+	if part.required && !v.required {
+		v.lacks = part.lacks
+	}
+	v.lacks, v.outside = cmp.Or(v.lacks, part.lacks), v.outside || part.outside
+	v.secret, v.required = v.secret || part.secret, v.required || part.required
 }
 
 func lacking(why string) value { return value{text: Blank, lacks: why} }
 
 // variables interpolates as Compose does, from the environment and then from .env.
 type variables struct {
-	in     Input
-	dotenv map[string]value
-	files  map[string]envFile // by path
-	used   map[string]bool    // the sources that have supplied a value
-	spent  int                // bytes produced so far
+	in      Input
+	dotenv  map[string]value
+	project string             // the default of projectVariable
+	files   map[string]envFile // by path
+	used    map[string]bool    // the sources that have supplied a value
+	spent   int                // bytes produced so far
 }
 
 func newVariables(in Input) (*variables, error) {
@@ -50,6 +62,9 @@ func (v *variables) lookup(name string, local map[string]value) (value, bool) {
 	if found, ok := v.dotenv[name]; ok {
 		return v.from(".env", name, found), true
 	}
+	if name == projectVariable && v.project != "" {
+		return value{text: v.project}, true
+	}
 	found, ok := local[name]
 	return v.guard(name, found), ok
 }
@@ -67,14 +82,17 @@ var (
 	secretValue = pattern(`(?i)://[^/@\s]*:[^@\s]+@|(password|pwd|token|secret|key)=|PRIVATE KEY`)
 )
 
-// guard withholds a value from outside of the Compose file that looks like a secret. People keep
-// such values out of the files that they share, and the HCL is such a file.
+// guard marks a value that looks like a secret, and withholds it if it comes from outside of the
+// Compose file. People keep such values out of the files that they share, and the HCL is such a file.
 func (v *variables) guard(name string, val value) value {
-	if v.in.Secrets || !val.outside || val.text == "" || val.lacks != "" {
+	if val.text == "" || val.lacks != "" {
 		return val
 	}
 	if secretName().MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue().MatchString(val.text) {
-		return lacking(clip(name) + " looks like a secret; --secrets prints it")
+		if val.outside && !v.in.Secrets && !v.in.Direct {
+			return lacking(clip(name) + " looks like a secret; --secrets prints it")
+		}
+		val.secret = true
 	}
 	return val
 }
@@ -93,7 +111,7 @@ func (v *variables) expand(s string, local map[string]value, depth int) value {
 			return lacking("it is too long")
 		}
 		text.WriteString(head + part.text)
-		out.lacks, out.outside = cmp.Or(out.lacks, part.lacks), out.outside || part.outside
+		out.add(part)
 	}
 	out.text = text.String()
 	return out
@@ -132,7 +150,9 @@ func (v *variables) substitute(s string, local map[string]value, depth int) (val
 	case modifier == "+":
 		return value{}, rest
 	case !set:
-		return unset(name), rest
+		missing := unset(name)
+		missing.required = modifier == "?"
+		return missing, rest
 	}
 	return found, rest
 }
