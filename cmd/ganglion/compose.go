@@ -13,16 +13,18 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 const composeLong = `Prints the services of a Compose file as apps, and changes nothing. No agent is needed.
 FILE may be a directory, or - for standard input. The default is the Compose file of
 the current directory.
 
-ganglion runs programs, not images: install each program on the hosts, or ship it
-with run.artifact. Everything that is left out is a comment above its app, and a
-line on standard error.
+Everything that is left out is a comment above its app, and a line on standard error.
+apply, plan and validate also take a Compose file as it is. Convert it to add what
+Compose cannot say, such as secrets and reflexes.
 
 Variables come from the environment, .env and env_file. Values from there that look
 like secrets are left out, unless you give --secrets.`
@@ -49,7 +51,7 @@ func composeCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-const composeSteps = "run ganglion compose FILE > apps.hcl, edit apps.hcl, then run ganglion apply apps.hcl"
+const composeSteps = "ganglion apply FILE runs a Compose file, and ganglion compose FILE > apps.hcl converts it"
 
 func convertCompose(c *cli, path string, secrets bool) error {
 	if path != "-" && isDir(path) {
@@ -59,38 +61,83 @@ func convertCompose(c *cli, path string, secrets bool) error {
 		}
 		path = file
 	}
-	name := asTyped(path)
-	if path == "-" {
-		name = "standard input"
-	}
 	src, err := readCompose(c, path)
 	if err != nil {
-		return usagef("compose %s: %w", name, withoutPath(err))
+		return usagef("compose %s: %w", sourceName(path), withoutPath(err))
 	}
-	result, err := compose.Convert(compose.Input{
-		Source: src, LookupEnv: c.env, Secrets: secrets,
-		ReadFile: func(file string) ([]byte, error) { return readEnvFile(filepath.Dir(path), file) },
-	})
+	in := composeInput(c, path, src)
+	in.Secrets = secrets
+	result, err := compose.Convert(in)
 	if err != nil {
-		return usagef("compose %s: %w", name, err)
+		return usagef("compose %s: %w", sourceName(path), err)
 	}
 	if _, err := c.out.Write(result.HCL); err != nil {
-		return fmt.Errorf("compose %s: %w", name, err)
+		return fmt.Errorf("compose %s: %w", sourceName(path), err)
 	}
-	for _, n := range result.Notes {
-		place := name
-		if n.Line > 0 {
-			place += fmt.Sprintf(":%d", n.Line)
-		}
+	printComposeNotes(c, path, result.Notes, "compose")
+	return nil
+}
+
+// composeIntents returns the apps of a Compose file for apply, plan and validate.
+func composeIntents(c *cli, path string, src []byte) (intent.Intents, error) {
+	in := composeInput(c, path, src)
+	in.Direct = true
+	result, err := compose.Convert(in)
+	if refused, ok := errors.AsType[*compose.Error](err); ok {
+		return intent.Intents{}, usagef("%s: %s", placeIn(path, refused.Line), refused.Text)
+	} else if err != nil {
+		return intent.Intents{}, err
+	}
+	printComposeNotes(c, path, result.Notes, "apply")
+	return result.Intents, nil
+}
+
+// composeInput returns a Compose file with its surroundings. Those of standard input are in the
+// current directory.
+func composeInput(c *cli, path string, src []byte) compose.Input {
+	dir := filepath.Dir(path)
+	abs, _ := filepath.Abs(dir) // without it, the project gets a default name
+	return compose.Input{
+		Source: src, Dir: filepath.Base(abs), LookupEnv: c.env,
+		ReadFile: func(file string) ([]byte, error) { return readEnvFile(dir, file) },
+		IsDir: func(file string) (bool, error) {
+			if !filepath.IsAbs(file) {
+				file = filepath.Join(dir, file)
+			}
+			info, err := os.Stat(file)
+			return err == nil && info.IsDir(), err
+		},
+	}
+}
+
+// printComposeNotes prints the notes, and reports an override file. command is the one to run with
+// the merged files.
+func printComposeNotes(c *cli, path string, notes []compose.Note, command string) {
+	for _, n := range notes {
+		place := placeIn(path, n.Line)
 		if n.App != "" {
 			place += ": " + n.App
 		}
 		fmt.Fprintf(c.errs, "%s: %s\n", place, n.Text)
 	}
 	if override := overrideOf(path); override != "" {
-		fmt.Fprintf(c.errs, "%s: the file is not read; to include it, run: docker compose config | ganglion compose -\n", asTyped(override))
+		fmt.Fprintf(c.errs, "%s: the file is not read; to include it, run: docker compose config | ganglion %s -\n", asTyped(override), command)
 	}
-	return nil
+}
+
+func sourceName(path string) string {
+	if path == "-" {
+		return "standard input"
+	}
+	return asTyped(path)
+}
+
+// placeIn returns FILE:LINE, or FILE for line 0.
+func placeIn(path string, line int) string {
+	if line == 0 {
+		return sourceName(path)
+	}
+	return fmt.Sprintf("%s:%d", sourceName(path), line)
 }
 
 // readCompose reads up to just over the size limit.
@@ -134,7 +181,11 @@ func composeFileIn(dir string) string {
 
 // overrideOf returns the file that Compose merges into path by default, or "".
 func overrideOf(path string) string {
-	return firstFile(strings.TrimSuffix(path, filepath.Ext(path)) + ".override")
+	dir, stem := filepath.Dir(path), strings.TrimSuffix(path, filepath.Ext(path))
+	if name := filepath.Base(stem); name == "compose" || name == "docker-compose" {
+		return firstFile(filepath.Join(dir, "compose.override"), filepath.Join(dir, "docker-compose.override"))
+	}
+	return firstFile(stem + ".override")
 }
 
 // firstFile returns the first YAML file that exists with one of the stems, or "".
@@ -151,12 +202,8 @@ func firstFile(stems ...string) string {
 
 var (
 	composeName = regexp.MustCompile(`compose[^/]*\.ya?ml$`)
-	servicesKey = regexp.MustCompile(`(?m)\A(?:\x{feff})?services:|^services:`)
+	servicesKey = regexp.MustCompile(`(?m)^["']?services["']? *:`)
 )
 
 // isCompose reports whether src looks like a Compose file.
-func isCompose(src []byte) bool { return servicesKey.Match(src) }
-
-func composeHint(path string) string {
-	return "Convert the Compose file first: " + use("compose", "", []string{path}) + " > apps.hcl"
-}
+func isCompose(src []byte) bool { return servicesKey.Match(textfile.Decode(src)) }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -21,26 +20,19 @@ import (
 // maxSketch is how many lines of HCL a message may hold.
 const maxSketch = 60
 
-// foreignFile is the error for a YAML file. It names the command that converts a Compose file, and
-// suggests equivalent HCL for a Kubernetes manifest.
-func foreignFile(name string) error {
-	line := fmt.Sprintf("read intents %s: it is YAML, but intents are written in HCL or Go", name)
-	src, err := readSome(name)
-	if err != nil {
-		return usagef("read intents: %w", err)
-	}
-	if isCompose(src) {
-		return usagef("%s. %s", line, composeHint(name))
-	}
+// foreignFile is the error for YAML other than a Compose file. It suggests equivalent HCL for a
+// Kubernetes manifest.
+func foreignFile(name string, src []byte) error {
+	line := fmt.Sprintf("read intents %s: it is YAML but no Compose file, and intents are written in HCL or Go", name)
 	apps := fromYAML(src)
 	if len(apps) == 0 {
 		return usagef("%s: see ganglion apply --help", line)
 	}
 	text, err := hcl.Print(intent.Intents{Apps: apps})
 	if err != nil || bytes.Count(text, []byte("\n")) > maxSketch {
-		return usagef("%s. Write an app for each workload: app \"NAME\" { run { command = [\"/usr/bin/PROGRAM\"] } }", line)
+		return usagef("%s. Write an app for each workload: app \"NAME\" { run { image = \"IMAGE\" } }", line)
 	}
-	return usagef("%s. Begin with this, and put the program that each image starts into command; run.artifact ships files that hosts lack:\n\n%s", line, text)
+	return usagef("%s. Begin with this, which has the first container of each workload and no volumes:\n\n%s", line, text)
 }
 
 // readSome reads a file up to just over the size limit of declarations.
@@ -110,7 +102,7 @@ func (s podSpec) containers() []container {
 }
 
 func (m manifest) app(c container) intent.App {
-	a := sketch(m.Metadata.Name, c.Image, append(slices.Clip(c.Command), c.Args...), c.Env, c.Ports)
+	a := sketch(m.Metadata.Name, c)
 	switch {
 	case m.Kind == "CronJob":
 		a.Schedule = m.Spec.Schedule
@@ -131,23 +123,14 @@ func nameOf(s string) string {
 	return strings.Trim(notInNames.ReplaceAllString(strings.ToLower(s), "-"), "-")
 }
 
-// sketch builds an app from the fields of a YAML file. A missing command is guessed from
-// the name of the image.
-func sketch(name, image string, command []string, env []variable, ports []containerPort) intent.App {
-	a := intent.App{Name: nameOf(name)}
-	if a.Run.Command = command; len(command) == 0 {
-		program, _, _ := strings.Cut(path.Base(image), ":")
-		a.Run.Command = []string{orElse(program, a.Name)}
-	}
-	if program := a.Run.Command[0]; !path.IsAbs(program) { // the path is inside the image, not inside a package
-		a.Run.Command = append([]string{path.Base(program)}, a.Run.Command[1:]...)
-	}
-	a.Run.Env = map[string]string{}
-	for _, v := range env {
+// sketch builds an app from a container. No port is translated, so the app has the container's ports.
+func sketch(name string, c container) intent.App {
+	a := intent.App{Name: nameOf(name), Run: intent.Run{Image: c.Image, Command: c.Command, Args: c.Args, Env: map[string]string{}}}
+	for _, v := range c.Env {
 		a.Run.Env[v.Name] = v.Value
 	}
-	for i, port := range ports {
-		p := cmp.Or(port.Host, port.Container)
+	for i, port := range c.Ports {
+		p := cmp.Or(port.Container, port.Host)
 		if p == 0 {
 			continue
 		}

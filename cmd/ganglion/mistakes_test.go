@@ -41,7 +41,7 @@ func TestMistakesNameTheRemedy(t *testing.T) {
 		"app list":                       "use ganglion status",
 		"service logs web":               "use ganglion logs web",
 		"host drain h1":                  "use ganglion drain h1",
-		"stack deploy -c compose.yaml x": "use ganglion compose compose.yaml",
+		"stack deploy -c compose.yaml x": "use ganglion apply compose.yaml",
 		"swarm init":                     "use ganglion init",
 		"images":                         "use ganglion artifact list",
 		"build .":                        "run.artifact",

@@ -44,9 +44,9 @@ var otherWords = map[string]func(words []string) string{
 
 	"swarm":  always("ganglion init on the first host, and the ganglion join that it prints on the others"),
 	"info":   always("ganglion mesh or ganglion hosts"),
-	"images": always("ganglion artifact list for packages; there are no images"),
-	"build":  always(noImages),
-	"pull":   always(noImages),
+	"images": always("ganglion artifact list for packages, or ganglion show APP for the image of an app"),
+	"build":  always("docker build and run.image, or ship a program without an image by run.artifact"),
+	"pull":   always("ganglion apply PATH, which fetches the image that run.image names"),
 	"update": always("ganglion apply PATH with the changed file"),
 	"backup": always("ganglion snapshot save FILE, which holds the declarations but no data of apps"),
 	"edit": func(w []string) string {
@@ -102,12 +102,10 @@ func inGroup(words map[string]func([]string) string) func([]string) string {
 
 func applyHint(words []string) string {
 	if i := slices.IndexFunc(words, func(w string) bool { return composeName.MatchString(w) }); i >= 0 {
-		return use("compose", "", words[i:i+1]) + " > apps.hcl, then ganglion apply apps.hcl"
+		return use("apply", "", words[i:i+1])
 	}
 	return use("apply", "PATH", words)
 }
-
-const noImages = "a program of the hosts in run.command, or ship yours with run.artifact; there are no images"
 
 func always(hint string) func([]string) string { return func([]string) string { return hint } }
 

@@ -141,7 +141,9 @@ spec:
 `, "Begin with this", `app "web" {
   count = 2
   run {
-    command = ["/usr/sbin/nginx", "-g", "daemon off;"]
+    image   = "nginx"
+    command = ["/usr/sbin/nginx"]
+    args    = ["-g", "daemon off;"]
     env = {
       MODE = "prod"
     }
@@ -154,6 +156,7 @@ spec:
 app "night-job" {
   schedule = "0 3 * * *"
   run {
+    image   = "x"
     command = ["/bin/night"]
   }
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // readIntents reads the intents in PATH: an HCL file or a directory of them, a directory
-// with a Go main package, or "-" for HCL or the JSON that the Go form prints. Invalid
-// content is a usage error.
+// with a Go main package, a Compose file or its directory, or "-" for HCL, Compose or the
+// JSON that the Go form prints. Invalid content is a usage error.
 func readIntents(ctx context.Context, c *cli, path string) (intent.Intents, error) {
 	if path == "-" {
 		b, err := io.ReadAll(io.LimitReader(c.in, intent.MaxIntents+1))
@@ -35,7 +35,7 @@ func readIntents(ctx context.Context, c *cli, path string) (intent.Intents, erro
 		}
 		in, err := judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParseJudged("standard input", b, judge) })
 		if err != nil && isCompose(b) {
-			return intent.Intents{}, usagef("read intents from standard input: it is YAML, but intents are written in HCL or Go. %s", composeHint("-"))
+			return composeIntents(c, "-", b)
 		}
 		return in, err
 	}
@@ -47,9 +47,24 @@ func readIntents(ctx context.Context, c *cli, path string) (intent.Intents, erro
 		return runGo(ctx, path)
 	}
 	if kind == sourceYAML {
-		return intent.Intents{}, foreignFile(path)
+		return readYAML(c, path)
 	}
 	return judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParsePathJudged(path, judge) })
+}
+
+// readYAML reads a Compose file or the one in a directory, and explains other YAML.
+func readYAML(c *cli, path string) (intent.Intents, error) {
+	if isDir(path) {
+		path = composeFileIn(path)
+	}
+	src, err := readSome(path)
+	if err != nil {
+		return intent.Intents{}, usagef("read intents: %w", err)
+	}
+	if isCompose(src) || composeName.MatchString(path) && len(fromYAML(src)) == 0 {
+		return composeIntents(c, path, src)
+	}
+	return intent.Intents{}, foreignFile(path, src)
 }
 
 // judged reads HCL with a judge that validates reflexes.
@@ -66,7 +81,7 @@ func judged(read func(hcl.Judge) (intent.Intents, error)) (intent.Intents, error
 const (
 	sourceHCL  = "hcl"
 	sourceGo   = "go"
-	sourceYAML = "yaml" // which is not read, but explained
+	sourceYAML = "yaml"
 )
 
 // kindOf returns the form that PATH is written in.
@@ -109,11 +124,10 @@ func kindOf(path string) (string, error) {
 		return sourceGo, nil
 	case inHCL:
 		return sourceHCL, nil
+	case composeFileIn(path) != "":
+		return sourceYAML, nil
 	}
-	if file := composeFileIn(path); file != "" {
-		return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it. %s", path, composeHint(file))
-	}
-	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it", path)
+	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it, and no compose.yaml", path)
 }
 
 // runGo runs the Go program in dir, which prints its intents as JSON.
