@@ -88,7 +88,7 @@ func (r Run) checkImage(f field, ports map[string]Port) {
 	if r.Image == "" {
 		set := map[string]bool{
 			"args": len(r.Args) > 0, "capabilities": len(r.Capabilities) > 0, "devices": len(r.Devices) > 0,
-			"privileged": r.Privileged, "pid": r.PID != "", "layers": len(r.Layers) > 0,
+			"privileged": r.Privileged, "pid": r.PID != "", "expose": r.NoExpose, "layers": len(r.Layers) > 0,
 		}
 		for _, name := range sortedKeys(set) {
 			if set[name] {

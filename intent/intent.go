@@ -62,6 +62,7 @@ type Run struct {
 	Devices      []string `json:"devices,omitempty"`      // of the host: /dev/net/tun, or HOST:COPY
 	Privileged   bool     `json:"privileged,omitempty"`   // all capabilities and devices
 	PID          string   `json:"pid,omitempty"`          // PIDOwn or PIDHost; default: own for root and for an init
+	NoExpose     bool     `json:"no_expose,omitempty"`    // the app does not take the image's ports; HCL writes it expose = false
 	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
 	Layers map[string][]string `json:"layers,omitempty"`
 }

@@ -143,7 +143,7 @@ func (d *dependencies) problems(a App) []Problem {
 		other, known := d.declared[ref.App]
 		_, has := other.Ports[ref.Port]
 		switch {
-		case has:
+		case has, len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose it
 		case !known && d.whole:
 			f.fail("%v: %s", ref, d.undeclared(ref.App))
 		case !known:

@@ -47,7 +47,7 @@ func (c Check) checkSubject(f field, a App) {
 	switch {
 	case !onPort && c.Port != "":
 		port.fail("a port is for http and tcp checks, not %s", c.Type)
-	case !onPort:
+	case !onPort, len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose one
 	case len(a.Ports) == 0:
 		port.fail("the check needs a port, but the app declares none; add port \"http\" {}")
 	case c.Port == "":

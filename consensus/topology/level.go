@@ -97,6 +97,7 @@ func ThisRelease() Release {
 		"intent.Run.Devices":         ImageLevel,
 		"intent.Run.Privileged":      ImageLevel,
 		"intent.Run.PID":             ImageLevel,
+		"intent.Run.NoExpose":        ImageLevel,
 		"intent.Run.Layers":          ImageLevel,
 		"topology.Command.ImageRoot": ImageLevel,
 		"topology.Command.NameImage": ImageLevel,

@@ -129,7 +129,7 @@ var cases = []struct{ keys, hcl, note string }{
 	{`build: .`, `image = "myshop-a"`, "docker compose build a && docker save myshop-a | ganglion image push myshop-a"},
 	{`build: {context: .}, image: "shop:1"`, `image = "shop:1"`, "ganglion image push shop:1"},
 	{`image: "${COMPOSE_PROJECT_NAME}/x"`, `image = "myshop/x"`, ""},
-	{`image: store, command: work`, `port "unused" { protocol = "udp" }`, "ports free for app db"},
+	{`image: store, command: work`, `expose = false`, "ports free for app db"},
 	{`image: store`, `run { image = "store" } }`, "app db has the same image"},
 	{`command: [mq, /data]`, `image = "x" args = ["mq", "/data"] }`, ""},
 	{`entrypoint: [a], command: -v`, `command = ["a"] args = ["-v"]`, ""},

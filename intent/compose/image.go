@@ -89,8 +89,8 @@ func avoidImagePorts(s *service) {
 		}
 		twin = o
 		if s.ownCommand() && !s.reached && (len(o.portLines) > 0 || !o.ownCommand()) {
-			s.app.Ports = map[string]intent.Port{"unused": {Protocol: intent.ProtocolUDP}} // the mesh tries no UDP port
-			s.note(s.source.line, "the port unused keeps the image's ports free for app %s. If this service listens too, list its port in expose", o.app.Name)
+			s.app.Run.NoExpose = true
+			s.note(s.source.line, "expose = false keeps the image's ports free for app %s. If this service listens too, list its port in expose", o.app.Name)
 			return
 		}
 	}

@@ -51,7 +51,7 @@ func decodeRunning(b *block, a *intent.App) {
 	b.one("run", func(c *block, body hcl.Body) {
 		c.read(body, []string{
 			"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir",
-			"image", "args", "capabilities", "devices", "privileged", "pid",
+			"image", "args", "capabilities", "devices", "privileged", "pid", "expose",
 		}, nil)
 		decodeImage(c, &a.Run)
 		c.strings("command", &a.Run.Command)
@@ -103,6 +103,8 @@ func decodeImage(c *block, r *intent.Run) {
 	c.strings("devices", &r.Devices)
 	c.boolean("privileged", &r.Privileged)
 	c.str("pid", &r.PID)
+	var expose bool
+	r.NoExpose = c.boolean("expose", &expose) && !expose
 }
 
 // put sets a key of a map, and makes the map if it is nil.

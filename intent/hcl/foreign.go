@@ -13,7 +13,7 @@ import (
 // foreign maps names from the files of other tools to advice. Each function receives the
 // user's value, or the first label of the block.
 var foreign = map[string]func(written string) string{
-	"image": says("a copy runs a program, not an image: run { command = [\"/usr/bin/PROGRAM\"] }, with run { artifact = \"./PACKAGE.tar.gz\" } for what hosts lack"),
+	"image": says("an image is named in the run block: run { image = \"redis:7\" }"),
 
 	"environment": inRun("env = { KEY = \"value\" }"),
 	"env":         inRun("env = { KEY = \"value\" }"),

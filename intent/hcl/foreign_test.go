@@ -9,7 +9,7 @@ import (
 // shows ganglion's equivalent, with the user's own value.
 func TestNamesOfOtherTools(t *testing.T) {
 	for line, want := range map[string]string{
-		`image = "redis:7"`:                       `image is not known: a copy runs a program, not an image: run { command = ["/usr/bin/PROGRAM"] }`,
+		`image = "redis:7"`:                       `image is not known: an image is named in the run block: run { image = "redis:7" }`,
 		`environment = { A = "b" }`:               `environment is not known: it stands in run: run { env = { KEY = "value" } }`,
 		`env { }`:                                 `env is not known: it stands in run: run { env = { KEY = "value" } }`,
 		`command = "redis"`:                       `command is not known: it stands in run: run { command = [`,

@@ -398,7 +398,7 @@ app "all" {
 		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintIsComplete
 		"app.Run.Timeout": true, "app.TTLAfterFinished": true, "app.Restart.Never": true, // of jobs: likewise
 		"app.Run.Image": true, "app.Run.Args": true, "app.Run.Capabilities": true, "app.Run.Devices": true, // of images: likewise
-		"app.Run.Privileged": true, "app.Run.PID": true, "app.Run.Layers": true,
+		"app.Run.Privileged": true, "app.Run.PID": true, "app.Run.NoExpose": true, "app.Run.Layers": true,
 		"app.Secrets[].Version": true, // set by the leader
 	})
 }

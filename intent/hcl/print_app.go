@@ -39,6 +39,9 @@ func (s section) app(a intent.App) {
 		s.list("devices", a.Run.Devices)
 		s.flag("privileged", a.Run.Privileged)
 		s.text("pid", a.Run.PID)
+		if a.Run.NoExpose {
+			s.body.SetAttributeValue("expose", cty.False)
+		}
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
 		s.labelled("port", name, func(s section) {

@@ -139,6 +139,7 @@ app "vpn" {
     devices      = ["/dev/net/tun"]
     privileged   = true
     pid          = "host"
+    expose       = false
   }
   stop {
     signal = "SIGTERM"

@@ -72,7 +72,7 @@ app "web" {
   }
 }
 
-# line 41: the port unused keeps the image's ports free for app web. If this service listens too,
+# line 41: expose = false keeps the image's ports free for app web. If this service listens too,
 #   list its port in expose
 # line 45: volume "media" cannot be shared with app web: each copy has its own, and does not see the
 #   files of the other
@@ -91,9 +91,7 @@ app "worker" {
     }
     user    = "1000:1000"
     devices = ["/dev/dri/renderD128"]
-  }
-  port "unused" {
-    protocol = "udp"
+    expose  = false
   }
   volume "media" {
     path = "/srv/media"
