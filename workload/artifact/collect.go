@@ -122,10 +122,13 @@ func (s *Store) saveOrder() error {
 }
 
 // runsFrom returns a process that executes from dir, is in it or has mapped a
-// file of it; 0 if there is none that can be seen.
+// file of it, or whose root is an overlay of it; 0 if there is none that can be seen.
 func runsFrom(dir string) int {
 	procs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, p := range procs {
+		if strings.HasSuffix(dir, suffixImage) && overlays(p, dir) {
+			return pidOf(p)
+		}
 		for _, link := range []string{"exe", "cwd", "root"} {
 			if to, err := os.Readlink(filepath.Join(p, link)); err == nil && inside(dir, to) {
 				return pidOf(p)
@@ -136,6 +139,15 @@ func runsFrom(dir string) int {
 		}
 	}
 	return 0
+}
+
+// overlays reports whether a process has mounted an image.
+func overlays(proc, dir string) bool {
+	mounts, _ := os.ReadFile(filepath.Join(proc, "mountinfo"))
+	if strings.ContainsAny(dir, " \t\n\\,:=") { // escaped there; another store's image then counts too
+		dir = filepath.Base(dir)
+	}
+	return strings.Contains(string(mounts), dir+"/")
 }
 
 func inside(dir, path string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // Settle flushes the unpacked trees that are not flushed yet, so that they need
@@ -35,7 +36,23 @@ func (s *Store) settle(ctx context.Context, name string) error {
 	if err := readJSON(path, &m); err != nil || m.Settled {
 		return err
 	}
-	err := filepath.WalkDir(s.disk.path(dirTrees, name), func(path string, d fs.DirEntry, err error) error {
+	if err := flushTree(ctx, s.disk.path(dirTrees, name)); err != nil {
+		return err
+	}
+	m.Settled = true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, err := os.Lstat(path); err != nil {
+		return err
+	}
+	return errors.Join(s.disk.writeJSON(path, m), s.disk.syncDir(s.disk.path(dirTrees)))
+}
+
+func flushTree(ctx context.Context, dir string) error {
+	if strings.HasSuffix(dir, suffixImage) || strings.HasSuffix(dir, suffixLayer) {
+		return errors.Join(ctx.Err(), syncAll(dir))
+	}
+	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -48,14 +65,4 @@ func (s *Store) settle(ctx context.Context, name string) error {
 		}
 		return errors.Join(f.Sync(), f.Close())
 	})
-	if err != nil {
-		return err
-	}
-	m.Settled = true
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, err := os.Lstat(path); err != nil {
-		return err
-	}
-	return errors.Join(s.disk.writeJSON(path, m), s.disk.syncDir(s.disk.path(dirTrees)))
 }

@@ -56,6 +56,8 @@ func (c *Config) validate() error {
 // complete and verified: everything is made elsewhere, flushed, and put in place
 // by one rename. Its methods may be called from any goroutine.
 type Store struct {
+	Images *Images
+
 	cfg   Config
 	disk  *disk
 	parts *partStore
@@ -114,6 +116,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare}, entries: index{}}
+	s.Images = &Images{store: s}
 	s.parts = &partStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
 		return nil, fmt.Errorf("open artifact store: %w", err)

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bufio"
 	"bytes"
-	"compress/gzip"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,8 +13,6 @@ import (
 	"io/fs"
 	"os"
 	"strings"
-
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
@@ -91,7 +88,7 @@ func unpack(ctx context.Context, t *tree, f file, plain string) (Digest, error) 
 		t.plain = true
 		err = t.file(plain, true, r)
 	default:
-		err = untarAs(ctx, form, t, r)
+		err = untarCompressed(ctx, t, r)
 	}
 	if err == nil {
 		err = t.finish()
@@ -111,26 +108,15 @@ func rest(r io.Reader, sum hash.Hash) (Digest, error) {
 	return digestOf(sum.Sum(nil)), nil
 }
 
-// untarAs unpacks a tar behind its compression. Decoders read ahead of the tar,
+// untarCompressed unpacks a tar behind its compression. Decoders read ahead of the tar,
 // but always through r, so the digest covers those bytes.
-func untarAs(ctx context.Context, form format, t *tree, r io.Reader) error {
-	buf := bufio.NewReaderSize(r, 256<<10)
-	switch form {
-	case formatGzip:
-		z, err := gzip.NewReader(buf)
-		if err != nil {
-			return refused("the archive is damaged: %v", err)
-		}
-		return untar(ctx, t, z)
-	case formatZstd:
-		z, err := zstd.NewReader(buf, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderLowmem(true))
-		if err != nil {
-			return refused("the archive is damaged: %v", err)
-		}
-		defer z.Close()
-		return untar(ctx, t, z)
+func untarCompressed(ctx context.Context, t *tree, r io.Reader) error {
+	plain, done, err := Decompress(bufio.NewReaderSize(r, 256<<10))
+	if err != nil {
+		return refused("the archive is damaged: %v", err)
 	}
-	return untar(ctx, t, buf)
+	defer done()
+	return untar(ctx, t, plain)
 }
 
 // untar unpacks the entries of a tar. Headers count too: they were decompressed.
@@ -261,15 +247,23 @@ func digestOfTree(name string) (Digest, error) {
 // Plain is as for Unpack.
 func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
 	for _, name := range treeNames(d, plain) {
-		if dir = s.disk.path(dirTrees, name); !s.hasTree(d, name) {
-			continue
-		}
-		if _, err := os.Lstat(dir); err == nil { // otherwise it was removed from outside
-			s.use(d)
+		if dir, ok = s.findTree(d, name); ok {
 			return dir, true
 		}
 	}
 	return "", false
+}
+
+// findTree returns the directory for a tree of a package, and whether the tree exists.
+func (s *Store) findTree(d Digest, name string) (dir string, ok bool) {
+	if dir = s.disk.path(dirTrees, name); !s.hasTree(d, name) {
+		return dir, false
+	}
+	if _, err := os.Lstat(dir); err != nil { // it was removed from outside
+		return dir, false
+	}
+	s.use(d)
+	return dir, true
 }
 
 func (s *Store) hasTree(d Digest, name string) bool {
@@ -317,7 +311,7 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 		names = names[:1]
 	}
 	dir = s.disk.path(dirTrees, names[len(names)-1])
-	if err := s.placeTree(temp, dir, d, t); err != nil {
+	if err := s.placeTree(temp, dir, d, treeMeta{Bytes: t.bytes, Files: len(t.names)}, modeDir); err != nil {
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
 	return dir, nil
@@ -373,7 +367,7 @@ func (s *Store) forget(d Digest) error {
 }
 
 // placeTree makes an unpacked tree visible.
-func (s *Store) placeTree(temp, dir string, d Digest, t *tree) error {
+func (s *Store) placeTree(temp, dir string, d Digest, m treeMeta, mode fs.FileMode) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := dir[strings.LastIndex(dir, "/")+1:]
@@ -383,19 +377,19 @@ func (s *Store) placeTree(temp, dir string, d Digest, t *tree) error {
 			return err
 		}
 	}
-	boot, _ := bootclock.Read()
-	err := s.disk.writeJSON(dir+metaSuffix, treeMeta{Bytes: t.bytes, Files: len(t.names), Boot: boot})
+	m.Boot, _ = bootclock.Read()
+	err := s.disk.writeJSON(dir+metaSuffix, m)
 	if err == nil {
 		err = os.Rename(temp, dir)
 	}
 	if err == nil { // only now: a read-only directory cannot be moved
-		err = os.Chmod(dir, modeDir)
+		err = os.Chmod(dir, mode)
 	}
 	if err == nil {
 		err = s.disk.syncDir(s.disk.path(dirTrees))
 	}
 	if err == nil {
-		e.trees[name] = t.bytes
+		e.trees[name] = m.Bytes
 	}
 	return err
 }

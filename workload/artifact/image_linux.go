@@ -1,0 +1,201 @@
+package artifact
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// Dir returns the directory that an image is unpacked to, and whether it is.
+func (s *Images) Dir(d Digest) (dir string, ok bool) { return s.treeDir(d, suffixImage) }
+
+// UnpackedLayer reports whether Unpack has the files of a layer, and does not need its package.
+func (s *Images) UnpackedLayer(d Digest) bool {
+	_, ok := s.treeDir(d, suffixLayer)
+	return ok
+}
+
+// Unpack unpacks a platform of the image d, once, and returns the directory that
+// image.Unpacked describes. The layers must be here, and the caller must be root.
+//
+// Each layer is unpacked once, to numbered files. The root file system of an image is made of
+// hard links to them, so images share the files of their common layers. No name from a layer
+// reaches the disk before image.Tree has resolved it.
+func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
+	dir, err := s.build(ctx, d, suffixImage, func(temp string) (int64, error) {
+		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.unpackLayer(ctx, d) })
+		if err != nil {
+			return 0, err
+		}
+		about, err := json.Marshal(image.Unpacked{Config: p.Config, Accounts: t.Accounts()})
+		if err == nil {
+			err = os.WriteFile(filepath.Join(temp, image.AboutFile), about, 0o600)
+		}
+		if err != nil {
+			return 0, err
+		}
+		w := rootWriter{root: filepath.Join(temp, image.RootDir), layers: layers}
+		err = w.write(ctx, t)
+		if w.lost != nil { // removed from outside
+			err = errors.Join(err, s.dropTree(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
+		}
+		return w.bytes, err
+	})
+	if err != nil {
+		return "", fmt.Errorf("unpack image %s: %w", d.Short(), err)
+	}
+	return dir, nil
+}
+
+func (s *Images) unpackLayer(ctx context.Context, d Digest) (string, error) {
+	return s.build(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
+		room, buf := &spaceWriter{disk: s.store.disk}, make([]byte, 256<<10)
+		listing, err := s.scanLayer(ctx, d, temp, func(i int, e image.Entry, content io.Reader) error {
+			size += e.Size
+			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
+				room.w = f
+				_, err := io.CopyBuffer(room, content, buf)
+				return err
+			})
+		})
+		return size + listing, err
+	})
+}
+
+// createFile makes a regular file with the attributes of e. fill writes the content.
+func createFile(path string, e image.Entry, fill func(*os.File) error) error {
+	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+	if err != nil {
+		return &fs.PathError{Op: "create", Path: path, Err: err}
+	}
+	f := os.NewFile(uintptr(fd), path) // os.OpenFile would try to register it with the poller
+	if err := errors.Join(fill(f), f.Close()); err != nil {
+		return err
+	}
+	return setAttributes(path, e)
+}
+
+// setAttributes sets the owner first, because that clears setuid bits and capabilities.
+func setAttributes(path string, e image.Entry) error {
+	err := unix.Lchown(path, int(e.UID), int(e.GID))
+	if err == nil && e.Type != tar.TypeSymlink {
+		err = unix.Chmod(path, e.Mode)
+	}
+	if err == nil && e.Caps != "" {
+		if err = unix.Lsetxattr(path, "security.capability", []byte(e.Caps), 0); errors.Is(err, unix.EINVAL) {
+			return refused("%q has capabilities that the kernel cannot read", clip(e.Name))
+		} else if errors.Is(err, unix.ENOTSUP) {
+			err = nil // the program runs without them, as under Docker
+		}
+	}
+	if err == nil {
+		at := unix.Timespec{}
+		setSeconds(&at.Sec, e.Time)
+		err = unix.UtimesNanoAt(unix.AT_FDCWD, path, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
+	}
+	if err != nil {
+		return &fs.PathError{Op: "set the owner, mode and time of", Path: strconv.Quote(clip(e.Name)), Err: err}
+	}
+	return nil
+}
+
+func setSeconds[T int32 | int64](to *T, seconds int64) { *to = T(seconds) }
+
+// rootWriter writes the root file system of an image.
+type rootWriter struct {
+	root   string
+	layers []string    // their directories
+	bytes  int64       // that it does not share with them
+	lost   *image.File // a file that its layer's directory lacks
+}
+
+// dirBytes is what a directory is counted as.
+const dirBytes = 4 << 10
+
+func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
+	type dir struct {
+		path string
+		file *image.File
+	}
+	var dirs []dir
+	for name, f := range t.All() {
+		path := filepath.Join(w.root, name)
+		if f.Type == tar.TypeDir {
+			dirs, w.bytes = append(dirs, dir{path, f}), w.bytes+dirBytes
+		}
+		if err := errors.Join(ctx.Err(), w.create(path, name, f)); err != nil {
+			return err
+		}
+	}
+	for _, d := range slices.Backward(dirs) { // last, because new entries change the time
+		if err := setAttributes(d.path, d.file.Entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *rootWriter) create(path, name string, f *image.File) (err error) {
+	switch {
+	case f.Type == tar.TypeDir:
+		return os.Mkdir(path, modeUnfinished)
+	case f.Type == tar.TypeSymlink:
+		err = os.Symlink(f.Link, path)
+	case f.Type == tar.TypeFifo:
+		err = os.NewSyscallError("mkfifo", unix.Mkfifo(path, 0o600))
+	case f.Size == 0:
+		return createFile(path, f.Entry, func(*os.File) error { return nil })
+	default:
+		return w.share(path, name, f)
+	}
+	if err != nil {
+		return err
+	}
+	return setAttributes(path, f.Entry)
+}
+
+// share links a file of a layer. It copies those of /etc and /var/spool, because cron and mail
+// servers refuse a file with several links.
+func (w *rootWriter) share(path, name string, f *image.File) error {
+	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
+	if !strings.HasPrefix(name, "etc/") && !strings.HasPrefix(name, "var/spool/") && os.Link(stored, path) == nil {
+		return nil
+	}
+	from, err := os.Open(stored) // also where the file has all the links that it can have
+	if errors.Is(err, fs.ErrNotExist) {
+		w.lost = f
+	}
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	w.bytes += f.Size
+	return createFile(path, f.Entry, func(to *os.File) error {
+		_, err := io.Copy(to, from)
+		return err
+	})
+}
+
+// syncAll flushes the file system that holds dir. That is quicker than to flush the thousands of
+// files of an image one by one.
+func syncAll(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return unix.Syncfs(int(f.Fd()))
+}

@@ -1,0 +1,237 @@
+package artifact
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// The trees that the packages of an image have, after the package's digest. No plain file can
+// have these names. Only root may enter them, because images hold setuid programs.
+const (
+	suffixList  = ".@list"  // fileListing alone
+	suffixLayer = ".@layer" // fileListing, and each file that is not empty under its position there
+	suffixImage = ".@image" // see image.Unpacked
+
+	fileListing = "listing"
+)
+
+// Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
+type Images struct {
+	store    *Store
+	building sync.Map // by the name of a tree, a channel that is closed when its builder ends
+}
+
+// Read reads the package of an image that is here.
+func (s *Images) Read(d Digest) (image.Image, error) {
+	f, err := s.store.Open(d)
+	if err != nil {
+		return image.Image{}, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, image.MaxEncoded+1))
+	if err != nil {
+		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), err)
+	}
+	if sum := sha256.Sum256(b); len(b) <= image.MaxEncoded && digestOf(sum[:]) != d {
+		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), errors.Join(ErrCorrupt, s.store.forget(d)))
+	}
+	im, err := image.Decode(b)
+	if err != nil {
+		return im, fmt.Errorf("read image %s: %w", d.Short(), refused("%v", err))
+	}
+	return im, nil
+}
+
+// ListedLayer reports whether a layer was listed or unpacked, so that List does not need its package.
+func (s *Images) ListedLayer(d Digest) bool {
+	_, unpacked := s.treeDir(d, suffixLayer)
+	_, listed := s.treeDir(d, suffixList)
+	return unpacked || listed
+}
+
+// List returns the tree of a platform whose layers are here. It unpacks nothing, and reads
+// each layer only the first time.
+func (s *Images) List(ctx context.Context, p image.Platform) (*image.Tree, error) {
+	t, _, err := s.applyLayers(p, func(d Digest) (string, error) {
+		if dir, ok := s.treeDir(d, suffixLayer); ok {
+			return dir, nil
+		}
+		return s.build(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, nil) })
+	})
+	return t, err
+}
+
+// applyLayers applies the listings in the directories that dirOf returns for the layers.
+func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error)) (t *image.Tree, dirs []string, err error) {
+	t = image.NewTree()
+	for i, l := range p.Layers {
+		d := Digest(l.Digest)
+		var entries []image.Entry
+		dir, err := dirOf(d)
+		if err == nil {
+			entries, err = s.readListing(d, dir)
+		}
+		if err == nil {
+			err = damagedLayer(t.Apply(entries))
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("layer %d of %d, %s: %w", i+1, len(p.Layers), d.Short(), err)
+		}
+		dirs = append(dirs, dir)
+	}
+	return t, dirs, nil
+}
+
+// readListing drops the tree of a listing that is damaged, so that the next try makes it again.
+func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err error) {
+	mode, err := cbor.DecOptions{MaxArrayElements: image.MaxFiles, UTF8: cbor.UTF8DecodeInvalid}.DecMode()
+	if err != nil {
+		return nil, err
+	}
+	b, err := os.ReadFile(filepath.Join(dir, fileListing))
+	if err == nil {
+		err = mode.Unmarshal(b, &entries)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), s.dropTree(d, dir))
+	}
+	return entries, nil
+}
+
+func (s *Images) dropTree(d Digest, dir string) error {
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	delete(s.store.entries.entry(d).trees, filepath.Base(dir))
+	return s.store.disk.dropTree(filepath.Base(dir))
+}
+
+// treeDir returns the directory of one of an image's trees, and whether it exists.
+func (s *Images) treeDir(d Digest, suffix string) (string, bool) {
+	return s.store.findTree(d, d.hex()+suffix)
+}
+
+// build returns one of an image's trees. If there is none, fill makes it and returns its size.
+// Images share layers, so only one caller fills a tree, and the others wait.
+func (s *Images) build(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
+	done, err := s.claim(ctx, d.hex()+suffix)
+	if err != nil {
+		return "", err
+	}
+	defer done()
+	dir, ok := s.treeDir(d, suffix)
+	if ok {
+		return dir, nil
+	}
+	temp, err := os.MkdirTemp(s.store.disk.path(dirTemp), "tree-")
+	if err != nil {
+		return "", err
+	}
+	defer removeTree(temp) //nolint:errcheck // the next start removes any rest
+	size, err := fill(temp)
+	if err != nil {
+		return "", err
+	}
+	return dir, s.store.placeTree(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
+}
+
+// claim waits until nobody else builds a tree.
+func (s *Images) claim(ctx context.Context, name string) (done func(), err error) {
+	for mine := make(chan struct{}); ; {
+		other, busy := s.building.LoadOrStore(name, mine)
+		if !busy {
+			return func() { s.building.Delete(name); close(mine) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// scanLayer writes the listing of a layer into dir, and hands its files to store. It returns
+// the size of the listing.
+func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func(int, image.Entry, io.Reader) error) (int64, error) {
+	f, err := s.store.Open(d)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	sum := sha256.New()
+	r := io.TeeReader(contextReader{ctx, f}, sum)
+	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, info.Size()*s.store.cfg.Limits.Ratio+ratioFree), store)
+	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !intact(f, d) {
+		return 0, errors.Join(ErrCorrupt, s.store.forget(d))
+	}
+	if err != nil {
+		return 0, err
+	}
+	b, err := cbor.Marshal(entries)
+	if err != nil {
+		return 0, err
+	}
+	return int64(len(b)), os.WriteFile(filepath.Join(dir, fileListing), b, 0o600)
+}
+
+// scanLayer lists a layer behind its compression. It reads to the end, where the checksums are.
+func scanLayer(r io.Reader, most int64, store func(int, image.Entry, io.Reader) error) ([]image.Entry, error) {
+	buf := bufio.NewReaderSize(r, 256<<10)
+	plain, closePlain, err := Decompress(buf)
+	if err != nil {
+		return nil, damagedLayer(err)
+	}
+	defer closePlain()
+	bounded := &capped{plain, most + image.MaxFiles*headerRoom}
+	entries, err := image.Scan(bounded, most, store)
+	for _, rest := range []io.Reader{bounded, buf} {
+		if err == nil {
+			_, err = io.Copy(io.Discard, rest)
+		}
+	}
+	return entries, damagedLayer(err)
+}
+
+// Decompress returns the content of a stream that is plain, or compressed with gzip or zstd.
+func Decompress(r *bufio.Reader) (plain io.Reader, done func(), err error) {
+	head, _ := r.Peek(4)
+	switch form, _ := formatOf(head); form {
+	case formatGzip:
+		z, err := gzip.NewReader(r)
+		return z, func() {}, err
+	case formatZstd:
+		z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderLowmem(true))
+		if err != nil {
+			return nil, nil, err
+		}
+		return z, z.Close, nil
+	default:
+		return r, func() {}, nil
+	}
+}
+
+func damagedLayer(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, image.ErrRefused):
+		return refused("%v", err)
+	}
+	return damaged(err)
+}

@@ -1,0 +1,146 @@
+package image
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Defaults returns an app with the fields that the leader must know taken from its image: user,
+// stop signal, ports, volumes and check. A job gets the first two only. Hosts read the rest from
+// the image themselves.
+//
+// The notes are for the user. The error begins with the path of a field.
+func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error) {
+	app.Run.User = cmp.Or(app.Run.User, strings.TrimSuffix(c.User, ":"))
+	if app.Stop.Signal == "" {
+		if app.Stop.Signal, err = stopSignal(c.StopSignal); err != nil {
+			return app, nil, err
+		}
+	}
+	if app.Once || app.Schedule != "" {
+		return app, nil, nil
+	}
+	if app.Run.NoExpose {
+		c.ExposedPorts = nil
+	}
+	if err := checkMoved(app, c); err != nil {
+		return app, nil, err
+	}
+	if len(app.Ports) == 0 {
+		app.Ports = exposed(c)
+	}
+	if len(app.Checks) == 0 {
+		app = withHealthcheck(app, c.Healthcheck)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(c.Volumes)) {
+		switch dir = path.Join("/", dir); {
+		case declared(app, dir):
+		case app.Update.Strategy == intent.StrategyBlueGreen:
+			notes = append(notes, fmt.Sprintf("the image's volume %.80q is not kept, because a blue-green app has no volumes", dir))
+		default:
+			app.Volumes = withVolume(app.Volumes, dir)
+		}
+	}
+	return app, notes, nil
+}
+
+// signalNames are those of Linux on amd64 and arm64, by number.
+var signalNames = map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "6": "ABRT", "9": "KILL", "10": "USR1", "12": "USR2", "15": "TERM", "18": "CONT", "28": "WINCH"}
+
+func stopSignal(s string) (string, error) {
+	name := "SIG" + strings.TrimPrefix(strings.ToUpper(cmp.Or(signalNames[s], s, "TERM")), "SIG")
+	if !slices.Contains(intent.Signals(), name) {
+		return "", fmt.Errorf("stop.signal: the image stops by %.40q, which ganglion does not send; set stop.signal to one of %s", s, strings.Join(intent.Signals(), ", "))
+	}
+	return name, nil
+}
+
+// exposed returns the image's ports. It skips an entry that is not NUMBER[/tcp|/udp].
+func exposed(c Config) map[string]intent.Port {
+	var ports map[string]intent.Port
+	for entry := range c.ExposedPorts {
+		text, protocol, _ := strings.Cut(strings.ToLower(entry), "/")
+		n, err := strconv.ParseUint(text, 10, 16)
+		if protocol = cmp.Or(protocol, intent.ProtocolTCP); err != nil || n == 0 || protocol != intent.ProtocolTCP && protocol != intent.ProtocolUDP {
+			continue
+		}
+		name := fmt.Sprintf("port-%d", n)
+		if before, ok := ports[name]; ok && before.Protocol != protocol {
+			protocol = intent.ProtocolBoth
+		}
+		if ports == nil {
+			ports = map[string]intent.Port{}
+		}
+		ports[name] = intent.Port{Static: int(n), Protocol: protocol}
+	}
+	return ports
+}
+
+// checkMoved refuses a free port that the program cannot know of: it would listen on the
+// image's port anyway, where no check and no service address looks for it.
+func checkMoved(app intent.App, c Config) error {
+	listens := slices.Sorted(maps.Keys(exposed(c)))
+	said := strings.Join(slices.Concat(app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)), c.Argv(app.Run.Command, app.Run.Args)), " ")
+	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
+		variable := "PORT_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(said, "${port."+name+"}") && !strings.Contains(said, variable) {
+			fixed := strings.TrimPrefix(listens[0], "port-")
+			return fmt.Errorf("ports.%s: the image listens on %s, and copies use the host's network; write static = %s, or pass ${port.%s} in run.args or run.env", name, fixed, fixed, name)
+		}
+	}
+	return nil
+}
+
+// withHealthcheck adds the image's check. As under Docker, it restarts nothing.
+func withHealthcheck(app intent.App, h *Healthcheck) intent.App {
+	if h == nil || len(h.Test) < 2 || h.Test[0] != "CMD" && h.Test[0] != "CMD-SHELL" {
+		return app
+	}
+	var command []string
+	if h.Test[0] == "CMD-SHELL" {
+		command = []string{"/bin/sh", "-c"}
+	}
+	for _, word := range h.Test[1:] {
+		command = append(command, intent.Literal(word))
+	}
+	const usual = 30 * time.Second // Docker's default of both
+	check := intent.Check{
+		Type: intent.CheckExec, Command: command, Live: new(false), Failures: h.Retries,
+		Every: intent.Duration(cmp.Or(h.Interval, usual)), Timeout: intent.Duration(cmp.Or(h.Timeout, usual)), Grace: intent.Duration(h.StartPeriod),
+	}
+	if plain := (intent.App{}).WithDefaults().Update.Deadline; app.Update.Deadline == 0 || app.Update.Deadline == plain {
+		app.Update.Deadline = max(plain, check.Grace+2*check.Every)
+	}
+	app.Checks = []intent.Check{check}
+	return app
+}
+
+// declared reports whether the app has a volume at dir or above it.
+func declared(app intent.App, dir string) bool { return inVolume(app, dir+"/") }
+
+var notInName = regexp.MustCompile(`[^a-z0-9]+`)
+
+// withVolume returns volumes with one at dir, named after that path.
+func withVolume(volumes map[string]intent.Volume, dir string) map[string]intent.Volume {
+	stem := notInName.ReplaceAllString(strings.ToLower(dir), "-")
+	stem = cmp.Or(strings.Trim(stem[max(0, len(stem)-intent.MaxName+3):], "-"), "data")
+	name := stem
+	for n := 2; ; n++ {
+		if _, taken := volumes[name]; !taken {
+			break
+		}
+		name = stem + "-" + strconv.Itoa(n)
+	}
+	out := map[string]intent.Volume{name: {Path: dir}}
+	maps.Copy(out, volumes)
+	return out
+}

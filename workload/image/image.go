@@ -1,0 +1,178 @@
+// Package image describes container images as the mesh stores them: one small package with
+// the settings of each platform, and one package for each layer. It lists layers, applies them
+// to a tree in memory, and decides whether an app can run from that tree. It touches no file.
+package image
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// format is the format of an encoded Image.
+const format = 1
+
+// MaxEncoded is the size limit of an encoded Image.
+const MaxEncoded = 1 << 20
+
+// Image is the content of an image's package. The digest of that package covers all layers.
+type Image struct {
+	Format    int        `json:"ganglion_image"`
+	Platforms []Platform `json:"platforms"` // by Arch
+}
+
+// Platform is an image for one architecture.
+type Platform struct {
+	Arch   string  `json:"arch"` // as GOARCH
+	ID     string  `json:"id"`   // digest of the original configuration, which engines show as the image's ID
+	Config Config  `json:"config"`
+	Layers []Layer `json:"layers"` // the lowest first
+}
+
+// Layer is a package with a tar, which may be compressed with gzip or zstd.
+type Layer struct {
+	Digest string `json:"digest"`
+	Size   int64  `json:"size"`
+}
+
+// Config has the settings of an image. Its JSON is that of Docker's and the OCI's configuration.
+type Config struct {
+	Entrypoint   []string            `json:",omitempty"`
+	Cmd          []string            `json:",omitempty"`
+	Env          []string            `json:",omitempty"`
+	User         string              `json:",omitempty"`
+	WorkingDir   string              `json:",omitempty"`
+	StopSignal   string              `json:",omitempty"`
+	ExposedPorts map[string]struct{} `json:",omitempty"`
+	Volumes      map[string]struct{} `json:",omitempty"`
+	Healthcheck  *Healthcheck        `json:",omitempty"`
+}
+
+// Healthcheck is the HEALTHCHECK of an image. Only Docker's format has one.
+type Healthcheck struct {
+	Test        []string      `json:",omitempty"` // NONE, CMD and a command, or CMD-SHELL and a script
+	Interval    time.Duration `json:",omitempty"`
+	Timeout     time.Duration `json:",omitempty"`
+	StartPeriod time.Duration `json:",omitempty"`
+	Retries     int           `json:",omitempty"`
+}
+
+// Encode returns the package of an image. Equal images give equal bytes in every release.
+func (im Image) Encode() ([]byte, error) {
+	im.Format = format
+	im.Platforms = slices.SortedFunc(slices.Values(im.Platforms), func(a, b Platform) int { return strings.Compare(a.Arch, b.Arch) })
+	b, err := json.Marshal(im)
+	if err != nil {
+		return nil, err
+	}
+	_, err = Decode(b)
+	return b, err
+}
+
+// Decode reads the package of an image.
+func Decode(b []byte) (im Image, err error) {
+	switch {
+	case len(b) > MaxEncoded:
+		return im, fmt.Errorf("the settings of an image have at most %d bytes", MaxEncoded)
+	case json.Unmarshal(b, &im) != nil || im.Format == 0:
+		return Image{}, errors.New("the package is not an image; ganglion image push prints the digest of one")
+	case im.Format > format:
+		return Image{}, fmt.Errorf("the image has format %d, and this release reads %d; upgrade ganglion", im.Format, format)
+	}
+	layers := im.Layers()
+	if len(layers) == 0 || len(layers) != len(im.Platforms) || !intent.ValidLayers(layers) {
+		return Image{}, fmt.Errorf("an image has 1 to %d architectures, each once and with at most %d layers, named by SHA-256", intent.MaxPlatforms, intent.MaxLayers)
+	}
+	return im, nil
+}
+
+// Layers returns the digests of the layers, as intent.Run has them.
+func (im Image) Layers() map[string][]string {
+	out := map[string][]string{}
+	for _, p := range im.Platforms {
+		out[p.Arch] = []string{}
+		for _, l := range p.Layers {
+			out[p.Arch] = append(out[p.Arch], l.Digest)
+		}
+	}
+	return out
+}
+
+// For returns the platform of an architecture.
+func (im Image) For(arch string) (Platform, bool) {
+	i := slices.IndexFunc(im.Platforms, func(p Platform) bool { return p.Arch == arch })
+	if i < 0 {
+		return Platform{}, false
+	}
+	return im.Platforms[i], true
+}
+
+// Argv returns the command line of a copy. command replaces ENTRYPOINT and CMD, args replaces CMD.
+func (c Config) Argv(command, args []string) []string {
+	switch {
+	case len(command) > 0:
+		return slices.Concat(command, args)
+	case len(args) > 0:
+		return slices.Concat(c.Entrypoint, args)
+	}
+	return slices.Concat(c.Entrypoint, c.Cmd)
+}
+
+// Environ returns the variables of the image.
+func (c Config) Environ() map[string]string {
+	env := map[string]string{}
+	for _, kv := range c.Env {
+		if name, value, ok := strings.Cut(kv, "="); ok && name != "" {
+			env[name] = value
+		}
+	}
+	return env
+}
+
+// Dir returns the working directory of a copy: dir, or else the image's.
+func (c Config) Dir(dir string) string {
+	if dir == "" {
+		dir = c.WorkingDir
+	}
+	return path.Join("/", dir)
+}
+
+// Candidates returns the paths at which a program is looked for, as execvp(3) does.
+func Candidates(program, searchPath, dir string) (paths []string) {
+	inDir := func(p string) string {
+		if path.IsAbs(p) {
+			return p
+		}
+		return path.Join(dir, p)
+	}
+	if strings.Contains(program, "/") {
+		return []string{inDir(program)}
+	}
+	for d := range strings.SplitSeq(searchPath, ":") {
+		paths = append(paths, inDir(path.Join(d, program)))
+	}
+	return paths
+}
+
+// IsInit reports whether a program is an init system, which runs only as process 1.
+func IsInit(program string) bool {
+	return slices.Contains([]string{"init", "systemd", "my_init"}, path.Base(program))
+}
+
+// The content of the directory of an unpacked image.
+const (
+	RootDir   = "root"       // its file system
+	AboutFile = "image.json" // an Unpacked
+)
+
+// Unpacked is what a host needs beside the files of an image.
+type Unpacked struct {
+	Config   Config   `json:"config"`
+	Accounts Accounts `json:"accounts"`
+}

@@ -1,0 +1,139 @@
+package image
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path"
+	"strings"
+)
+
+// Limits of a layer, and of the tree of all layers. They bound the memory of both to about 200 MB.
+const (
+	MaxFiles = 500_000
+
+	maxPath     = 2048     // bytes of a path
+	maxName     = 255      // bytes of one of its elements
+	maxLink     = 4095     // bytes of a link's target
+	maxMetadata = 64 << 20 // bytes of all names, targets and kept texts
+	maxText     = 1 << 20  // bytes of a file of users or groups
+)
+
+// Entry is a file of a layer. Layers list their entries in the order of the tar.
+type Entry struct {
+	_        struct{} `cbor:",toarray"`
+	Name     string   // clean and relative; "." is the root
+	Type     byte     // of package tar: a directory, file, symbolic link, hard link or pipe
+	Mode     uint32   // with the bits for setuid, setgid and sticky, as chmod(2) takes them
+	UID, GID uint32
+	Size     int64
+	Time     int64  // of the last change, in Unix seconds
+	Link     string // the target of either kind of link
+	Caps     string // the attribute security.capability
+	Text     string // the content of a file that may be /etc/passwd or /etc/group
+}
+
+// ErrRefused is returned for a layer that breaks a rule or a limit.
+var ErrRefused = errors.New("refused")
+
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func (refusal) Is(target error) bool { return target == ErrRefused }
+
+func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
+
+// Scan lists the entries of a layer's tar. It calls store, unless that is nil, with the position
+// and the content of each file that is not empty. All files together may have most bytes.
+// Device nodes are left out, because a copy gets its own /dev.
+func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader) error) ([]Entry, error) {
+	var entries []Entry
+	metadata, tr := 0, tar.NewReader(r)
+	for seen := 0; ; seen++ {
+		h, err := tr.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return entries, nil
+		case err != nil && !errors.Is(err, tar.ErrInsecurePath):
+			return nil, err
+		case seen == MaxFiles:
+			return nil, refuse("it has more than %d files", MaxFiles)
+		case h.Typeflag == tar.TypeChar, h.Typeflag == tar.TypeBlock, h.Typeflag == tar.TypeXGlobalHeader:
+			continue
+		}
+		e, err := entryOf(h)
+		if err != nil {
+			return nil, err
+		}
+		if most -= e.Size; most < 0 {
+			return nil, refuse("it unpacks to much more than its size, at %.80q", e.Name)
+		}
+		content, err := e.keepText(tr)
+		if err == nil && store != nil && e.Size > 0 {
+			err = store(len(entries), e, content)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if metadata += e.metadata(); metadata > maxMetadata {
+			return nil, refuse("the names of its files have more than %d MiB", maxMetadata>>20)
+		}
+		entries = append(entries, e)
+	}
+}
+
+func (e *Entry) metadata() int { return len(e.Name) + len(e.Link) + len(e.Caps) + len(e.Text) }
+
+func entryOf(h *tar.Header) (e Entry, err error) {
+	if h.Uid < 0 || h.Gid < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
+		return e, refuse("%.80q has the owner %d:%d, which Linux does not have", h.Name, h.Uid, h.Gid)
+	}
+	e = Entry{Type: h.Typeflag, Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid), Time: h.ModTime.Unix()}
+	if e.Name, err = cleanName(h.Name); err != nil {
+		return e, err
+	}
+	switch h.Typeflag {
+	case tar.TypeReg, tar.TypeGNUSparse:
+		e.Type, e.Size, e.Caps = tar.TypeReg, h.Size, strings.Clone(h.PAXRecords["SCHILY.xattr.security.capability"])
+	case tar.TypeLink:
+		e.Link, err = cleanName(h.Linkname)
+	case tar.TypeSymlink:
+		if e.Link = strings.Clone(h.Linkname); e.Link == "" || len(e.Link) > maxLink || strings.Contains(e.Link, "\x00") {
+			err = refuse("the link %.80q has no valid target", h.Name)
+		}
+	case tar.TypeDir, tar.TypeFifo:
+	default:
+		err = refuse("%.80q is of the unknown type %q", h.Name, h.Typeflag)
+	}
+	return e, err
+}
+
+// cleanName makes a name relative to the root. Builders do write absolute names. The result
+// shares no memory with the header, which may be large.
+func cleanName(name string) (string, error) {
+	clean := path.Clean(strings.TrimLeft(name, "/"))
+	switch {
+	case clean == ".." || strings.HasPrefix(clean, "../"):
+		return "", refuse("the name %.80q leads out of the image", name)
+	case len(clean) > maxPath || strings.Contains(clean, "\x00"):
+		return "", refuse("the name %.80q is longer than %d bytes, or has a zero byte", name, maxPath)
+	}
+	return strings.Clone(clean), nil
+}
+
+// keepText sets Text if the file may list users or groups, and returns a reader of all content.
+// Such a file can have another name, behind a link.
+func (e *Entry) keepText(content io.Reader) (io.Reader, error) {
+	if e.Size > maxText || !strings.HasSuffix(e.Name, "passwd") && !strings.HasSuffix(e.Name, "group") {
+		return content, nil
+	}
+	text, err := io.ReadAll(content)
+	if bytes.IndexByte(text, 0) < 0 {
+		e.Text = string(text)
+	}
+	return bytes.NewReader(text), err
+}

@@ -1,0 +1,209 @@
+package source
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// errNotSaved is returned for a platform that an archive names but does not hold.
+var errNotSaved = errors.New("the archive lacks it")
+
+// File reads an archive or the directory of an OCI layout. PATH:NAME picks one of several images.
+func File(ctx context.Context, file string, archs []string) (*Source, error) {
+	pick := ""
+	for i := len(file); i > 0; i = strings.LastIndexByte(file[:i], ':') {
+		if _, err := os.Stat(file[:i]); err == nil {
+			file, pick = file[:i], strings.TrimPrefix(file[i:], ":")
+			break
+		}
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	a := &archive{closers: []io.Closer{f}}
+	if info, statErr := f.Stat(); statErr == nil && info.IsDir() {
+		a.dir = file
+	} else {
+		err = a.index(ctx, f)
+	}
+	return a.read(ctx, err, pick, pick != "", archs)
+}
+
+// Stream reads an archive. If it holds several images, it picks the one with that name.
+func Stream(ctx context.Context, r io.Reader, name string, archs []string) (*Source, error) {
+	a := &archive{}
+	return a.read(ctx, a.index(ctx, r), name, false, archs)
+}
+
+// read returns the source of an archive, unless opening it has failed. With strict, the image must
+// have the name even if it is the only one.
+func (a *archive) read(ctx context.Context, err error, name string, strict bool, archs []string) (src *Source, _ error) {
+	c := newCollector(archs)
+	if err == nil {
+		err = a.collect(ctx, c, name, strict)
+	}
+	if err == nil {
+		src, err = c.finish()
+	}
+	if c.src.files = append(c.src.files, a); err != nil {
+		c.src.Close()
+		return nil, err
+	}
+	return src, nil
+}
+
+// saved is an image in the manifest.json of docker save.
+type saved struct {
+	Config   string
+	RepoTags []string
+	Layers   []string
+}
+
+// collect prefers Docker's manifest, whose configuration has the HEALTHCHECK.
+func (a *archive) collect(ctx context.Context, c *collector, name string, strict bool) error {
+	var list []saved
+	err := a.readJSON("manifest.json", &list)
+	if err == nil {
+		list, err = pick(list, name, strict, func(s saved) []string { return s.RepoTags })
+		for _, s := range list {
+			err = errors.Join(err, a.addSaved(c, s))
+		}
+	}
+	if !errors.Is(err, fs.ErrNotExist) || list != nil {
+		return err
+	}
+	var index manifest
+	if err := a.readJSON("index.json", &index); errors.Is(err, fs.ErrNotExist) {
+		return errors.New("it has neither manifest.json nor index.json; write it with docker save or podman save, not with export")
+	} else if err != nil {
+		return err
+	}
+	if index.Manifests, err = pick(index.Manifests, name, strict, namesOf); err != nil {
+		return err
+	}
+	b, err := json.Marshal(index)
+	if err != nil {
+		return err
+	}
+	return c.walk(ctx, a, b)
+}
+
+func namesOf(d descriptor) []string {
+	return slices.DeleteFunc([]string{d.Annotations["io.containerd.image.name"], d.Annotations["org.opencontainers.image.ref.name"]}, func(s string) bool { return s == "" })
+}
+
+// pick returns the entries of one image. Entries with equal names are its platforms.
+func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([]T, error) {
+	want, _ := Name(name)
+	var named []T
+	var offered []string
+	for _, entry := range all {
+		names := namesOf(entry)
+		if slices.ContainsFunc(names, func(n string) bool {
+			got, err := Name(strings.TrimPrefix(n, "localhost/")) // as podman names what it builds
+			return n == name || err == nil && got == want
+		}) {
+			named = append(named, entry)
+		}
+		if first := strings.Join(names[:min(1, len(names))], ""); !slices.Contains(offered, first) && len(offered) < 20 {
+			offered = append(offered, first)
+		}
+	}
+	switch {
+	case len(named) > 0:
+		return named, nil
+	case len(offered) <= 1 && !strict:
+		return all, nil
+	case name == "":
+		return nil, fmt.Errorf("it holds the images %.300q; name one as PATH:NAME", offered)
+	}
+	return nil, fmt.Errorf("it holds no image %.80q, but %.300q", name, offered)
+}
+
+func (a *archive) addSaved(c *collector, s saved) error {
+	b, err := readDocument(a.reader(s.Config))
+	if err != nil {
+		return err
+	}
+	config, err := readConfiguration(b, digestIn(s.Config))
+	if err != nil || !c.takes(config.platform()) {
+		return err
+	}
+	if len(s.Layers) != len(config.RootFS.DiffIDs) {
+		return fmt.Errorf("its manifest names %d layers and its configuration %d; save the image again", len(s.Layers), len(config.RootFS.DiffIDs))
+	}
+	var layers []image.Layer
+	for i, file := range s.Layers {
+		l, err := a.savedLayer(file, config.RootFS.DiffIDs[i])
+		if err != nil {
+			return err
+		}
+		layers = append(layers, l)
+		c.src.layers[l.Digest] = func(context.Context) (io.ReadCloser, error) { return a.reader(file) }
+	}
+	c.add(config, layers)
+	return nil
+}
+
+// savedLayer names a layer by the digest that its bytes must have. That of a plain tar is in the
+// configuration. A compressed one has it in its name, or else has only its own checksum.
+func (a *archive) savedLayer(file, plainDigest string) (image.Layer, error) {
+	r, err := a.open(file)
+	if err != nil {
+		return image.Layer{}, err
+	}
+	l := image.Layer{Digest: plainDigest, Size: r.Size()}
+	if !isCompressed(r) {
+		return l, nil
+	}
+	if l.Digest = digestIn(file); l.Digest == "" || l.Digest == plainDigest {
+		sum := sha256.New()
+		_, err = io.Copy(sum, r)
+		l.Digest = fmt.Sprintf("sha256:%x", sum.Sum(nil))
+	}
+	return l, err
+}
+
+// digestIn returns the digest that a file of an archive is named after, or "".
+func digestIn(file string) string {
+	hexed, _, _ := strings.Cut(strings.TrimPrefix(path.Base(file), "sha256:"), ".")
+	if len(hexed) != 2*sha256.Size || strings.Trim(hexed, "0123456789abcdef") != "" {
+		return ""
+	}
+	return "sha256:" + hexed
+}
+
+func (a *archive) manifest(ctx context.Context, digest string) ([]byte, error) {
+	b, err := readDocument(a.blob(ctx, digest))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errNotSaved
+	}
+	return b, err
+}
+
+func (a *archive) blob(_ context.Context, digest string) (io.ReadCloser, error) {
+	return a.reader("blobs/" + strings.Replace(digest, ":", "/", 1))
+}
+
+func (a *archive) readJSON(file string, v any) error {
+	b, err := readDocument(a.reader(file))
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return fmt.Errorf("read its %s: %w", file, err)
+	}
+	return nil
+}

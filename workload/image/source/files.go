@@ -1,0 +1,162 @@
+package source
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// Limits of an archive.
+const (
+	maxArchive = 64 << 30 // bytes, where it has to be copied to a temporary file
+	maxEntries = 20_000
+	maxName    = 512
+)
+
+// archive gives access to the files of a tar or of a directory.
+type archive struct {
+	dir     string // empty: it is a tar
+	tar     io.ReaderAt
+	entries map[string]entry
+	closers []io.Closer
+}
+
+// entry is where a file lies in the tar, or the name that it is a link to.
+type entry struct {
+	offset, size int64
+	link         string
+}
+
+// Close closes all that was opened.
+func (a *archive) Close() (err error) {
+	for _, c := range a.closers {
+		err = errors.Join(err, c.Close())
+	}
+	return err
+}
+
+// index notes where the files of a tar are. A tar that is compressed, or comes through a pipe, is
+// copied to a temporary file first.
+func (a *archive) index(ctx context.Context, r io.Reader) (err error) {
+	f, ok := r.(*os.File)
+	if info, err := f.Stat(); !ok || err != nil || !info.Mode().IsRegular() || isCompressed(f) {
+		if f, err = a.spool(ctx, r); err != nil {
+			return err
+		}
+	}
+	a.tar, a.entries = f, map[string]entry{}
+	for tr, seen := tar.NewReader(f), 0; ; seen++ {
+		h, err := tr.Next()
+		switch {
+		case errors.Is(err, io.EOF) && seen > 0:
+			return nil
+		case errors.Is(err, io.EOF):
+			return errors.New("it is empty; did docker save fail?")
+		case err != nil:
+			return fmt.Errorf("it is not a whole tar (%w); write it with docker save or podman save", err)
+		case seen == maxEntries || len(h.Name)+len(h.Linkname) > maxName:
+			return errors.New("it has too many files, or too long names; write it with docker save or podman save, not with export")
+		}
+		e := entry{size: h.Size}
+		if e.offset, err = f.Seek(0, io.SeekCurrent); err != nil {
+			return err
+		}
+		switch h.Typeflag {
+		case tar.TypeSymlink: // a layer that two images share
+			e.link = path.Join(path.Dir(h.Name), h.Linkname)
+		case tar.TypeLink:
+			e.link = path.Clean(h.Linkname)
+		}
+		a.entries[path.Clean(h.Name)] = e
+	}
+}
+
+func (a *archive) spool(ctx context.Context, r io.Reader) (*os.File, error) {
+	f, err := os.CreateTemp("", "ganglion-image-")
+	if err != nil {
+		return nil, err
+	}
+	a.closers = append(a.closers, f)
+	if os.Remove(f.Name()) != nil { // Windows removes no open file
+		a.closers = append(a.closers, remover(f.Name()))
+	}
+	defer context.AfterFunc(ctx, func() { f.Close() })()
+	plain, done, err := artifact.Decompress(bufio.NewReaderSize(r, 256<<10))
+	if err != nil {
+		return nil, fmt.Errorf("decompress it: %w", err)
+	}
+	defer done()
+	n, err := io.Copy(f, io.LimitReader(plain, maxArchive+1))
+	switch {
+	case errors.As(err, new(*fs.PathError)):
+		return nil, fmt.Errorf("copy it to a temporary file: %w; TMPDIR chooses the place", err)
+	case err != nil:
+		return nil, fmt.Errorf("read it: %w", err)
+	case n > maxArchive:
+		return nil, fmt.Errorf("it has more than %s", artifact.Bytes(maxArchive))
+	}
+	_, err = f.Seek(0, io.SeekStart)
+	return f, err
+}
+
+type remover string
+
+func (r remover) Close() error { return os.Remove(string(r)) }
+
+// isCompressed reports whether r begins as gzip or zstd does.
+func isCompressed(r io.ReaderAt) bool {
+	var head [4]byte
+	_, _ = r.ReadAt(head[:], 0) // a shorter file is not compressed
+	return bytes.HasPrefix(head[:], []byte("\x1f\x8b")) || string(head[:]) == "\x28\xb5\x2f\xfd"
+}
+
+func (a *archive) open(name string) (*io.SectionReader, error) {
+	if name = path.Clean(name); !fs.ValidPath(name) {
+		return nil, fmt.Errorf("it names the file %.80q, which is outside of it", name)
+	}
+	if a.dir != "" {
+		return a.openInDir(filepath.Join(a.dir, filepath.FromSlash(name)))
+	}
+	e, ok := a.entries[name]
+	if ok && e.link != "" {
+		e, ok = a.entries[e.link]
+	}
+	if !ok {
+		return nil, fmt.Errorf("read %.100q in it: %w", name, fs.ErrNotExist)
+	}
+	return io.NewSectionReader(a.tar, e.offset, e.size), nil
+}
+
+func (a *archive) openInDir(file string) (*io.SectionReader, error) {
+	info, err := os.Stat(file)
+	if err == nil && !info.Mode().IsRegular() { // opening a pipe would block
+		err = fmt.Errorf("%s is not a regular file", file)
+	}
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	a.closers = append(a.closers, f)
+	return io.NewSectionReader(f, 0, info.Size()), nil
+}
+
+func (a *archive) reader(name string) (io.ReadCloser, error) {
+	r, err := a.open(name)
+	if err != nil {
+		return nil, err
+	}
+	return io.NopCloser(r), nil
+}

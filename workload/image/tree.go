@@ -1,0 +1,214 @@
+package image
+
+import (
+	"archive/tar"
+	"iter"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+)
+
+// The names by which a layer removes files of lower layers.
+const (
+	whiteoutPrefix = ".wh."
+	opaqueName     = ".wh..wh..opq" // empties its directory
+)
+
+const (
+	maxHops  = 40         // links in one path, as in Linux
+	maxSteps = 50_000_000 // bounds the time for layers with long links, or with many whiteouts of large directories
+)
+
+// File is a file of a tree. Hard links share one.
+type File struct {
+	Entry
+	Layer, Index int // where Scan has listed it
+}
+
+type node struct {
+	file     *File
+	parent   *node
+	children map[string]*node
+	length   int // of its path
+	touched  int // the last layer that wrote it, or something in it
+}
+
+// Tree is the file system of an image, in memory. It resolves every link inside itself, so the
+// paths of All pass through no link and can be created anywhere.
+type Tree struct {
+	root                          *node
+	layer, nodes, metadata, steps int
+}
+
+// NewTree returns the tree of an image without layers.
+func NewTree() *Tree { return &Tree{root: &node{file: impliedDir()}, layer: -1} }
+
+func impliedDir() *File { return &File{Entry: Entry{Type: tar.TypeDir, Mode: 0o755}} }
+
+// Apply applies the next layer. After an error the tree is not usable.
+func (t *Tree) Apply(layer []Entry) error {
+	t.layer++
+	for i, e := range layer {
+		if t.metadata += e.metadata(); t.metadata > maxMetadata {
+			return refuse("the names of the image's files have more than %d MiB", maxMetadata>>20)
+		}
+		if err := t.apply(&File{e, t.layer, i}); err != nil {
+			return refuse("%.80q: %v", e.Name, err)
+		}
+	}
+	return nil
+}
+
+func (t *Tree) apply(f *File) error {
+	dirName, name := path.Split(f.Name)
+	if name == "." {
+		if f.Type != tar.TypeDir {
+			return refusal("the root is not a directory")
+		}
+		t.root.file = f
+		return nil
+	}
+	hidden, isWhiteout := strings.CutPrefix(name, whiteoutPrefix)
+	dir, err := t.resolve(dirName, !isWhiteout || name == opaqueName)
+	switch {
+	case err != nil:
+		return err
+	case dir == nil: // a whiteout of nothing
+	case name == opaqueName:
+		t.hideLower(dir)
+	case isWhiteout:
+		t.hide(dir, hidden)
+	case f.Type == tar.TypeLink:
+		return t.link(dir, name, f.Link)
+	default:
+		_, err = t.put(dir, name, f)
+	}
+	return err
+}
+
+// hide removes what lower layers have put at a name.
+func (t *Tree) hide(dir *node, name string) {
+	t.steps++
+	if n := dir.children[name]; n != nil && n.touched == t.layer {
+		t.hideLower(n)
+	} else {
+		delete(dir.children, name)
+	}
+}
+
+func (t *Tree) hideLower(dir *node) {
+	for name := range dir.children {
+		t.hide(dir, name)
+	}
+}
+
+func (t *Tree) link(dir *node, name, target string) error {
+	dirName, base := path.Split(target)
+	from, err := t.resolve(dirName, false)
+	if err != nil {
+		return err
+	}
+	if from == nil || from.children[base] == nil || from.children[base].file.Type == tar.TypeDir {
+		return refuse("it is a hard link to %.80q, which is not a file of the image", target)
+	}
+	_, err = t.put(dir, name, from.children[base].file)
+	return err
+}
+
+// put replaces the file at a name. A directory that replaces a directory keeps its content.
+func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
+	if n := dir.children[name]; n != nil && n.file.Type == tar.TypeDir && f.Type == tar.TypeDir {
+		n.file, n.touched = f, t.layer
+		return n, nil
+	}
+	n := &node{file: f, parent: dir, length: dir.length + 1 + len(name), touched: t.layer}
+	switch t.nodes++; {
+	case dir.file.Type != tar.TypeDir:
+		return nil, refusal("a part of its path is not a directory")
+	case t.nodes > MaxFiles:
+		return nil, refuse("the image has more than %d files", MaxFiles)
+	case len(name) > maxName || n.length > maxPath:
+		return nil, refusal("its name or its path is too long")
+	case dir.children == nil:
+		dir.children = map[string]*node{}
+	}
+	dir.children[name] = n
+	return n, nil
+}
+
+// resolve follows a path from the root, and every link in it. With write it makes the missing
+// directories; otherwise it returns nil if there is no such path.
+func (t *Tree) resolve(name string, write bool) (at *node, err error) {
+	at = t.root
+	for hops := 0; name != ""; {
+		var part string
+		part, name, _ = strings.Cut(name, "/")
+		if t.steps++; t.steps > maxSteps {
+			return nil, refusal("the links and whiteouts of the image take too long to follow")
+		}
+		next := at.children[part]
+		switch {
+		case part == "" || part == "." || part == ".." && at == t.root:
+			continue
+		case part == "..":
+			next = at.parent
+		case next == nil && !write:
+			return nil, nil
+		case next == nil:
+			if next, err = t.put(at, strings.Clone(part), impliedDir()); err != nil {
+				return nil, err
+			}
+		case next.file.Type == tar.TypeSymlink:
+			if hops++; hops > maxHops {
+				return nil, refusal("its path has a loop of links")
+			}
+			t.steps += (len(name) + len(next.file.Link)) / 64
+			if name = next.file.Link + "/" + name; path.IsAbs(name) {
+				at = t.root
+			}
+			continue
+		}
+		if at = next; write {
+			at.touched = t.layer
+		}
+	}
+	return at, nil
+}
+
+// Stat returns the file at a path, after all links. It returns nil if there is none.
+func (t *Tree) Stat(name string) *File {
+	if n, _ := t.resolve(name, false); n != nil {
+		return n.file
+	}
+	return nil
+}
+
+// All yields the relative path and the file of all that the tree holds, each directory before
+// its content. The first is ".".
+func (t *Tree) All() iter.Seq2[string, *File] {
+	return func(yield func(string, *File) bool) { t.root.walk(".", yield) }
+}
+
+func (n *node) walk(name string, yield func(string, *File) bool) bool {
+	if !yield(name, n.file) {
+		return false
+	}
+	for _, child := range slices.Sorted(maps.Keys(n.children)) {
+		if !n.children[child].walk(path.Join(name, child), yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// Accounts returns the users and groups of the image.
+func (t *Tree) Accounts() (a Accounts) {
+	if f := t.Stat("etc/passwd"); f != nil {
+		a.Passwd = f.Text
+	}
+	if f := t.Stat("etc/group"); f != nil {
+		a.Group = f.Text
+	}
+	return a
+}

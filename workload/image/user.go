@@ -1,0 +1,106 @@
+package image
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Accounts has the content of an image's /etc/passwd and /etc/group.
+type Accounts struct {
+	Passwd string `json:"passwd,omitempty"`
+	Group  string `json:"group,omitempty"`
+}
+
+// User is a user of an image.
+type User struct {
+	UID    uint32   `json:"uid"`
+	GID    uint32   `json:"gid"`
+	Groups []uint32 `json:"groups"`
+	Name   string   `json:"name,omitempty"` // empty if the image does not list the user
+	Home   string   `json:"home"`
+}
+
+// Lookup finds USER or USER:GROUP, by name or number, as Docker does. Empty is root. A number
+// need not be listed, and has the group 0 then. A user with a GROUP has no other groups.
+func (a Accounts) Lookup(spec string) (User, error) {
+	name, group, _ := strings.Cut(spec, ":")
+	if intent.IsRootUser(spec) {
+		name = "0"
+	}
+	uid, numeric := number(name)
+	u := User{UID: uid, Home: "/"}
+	if row := find(a.Passwd, name, 6); row != nil {
+		u.UID, _ = number(row[2])
+		u.GID, _ = number(row[3])
+		u.Name, u.Home = row[0], cmp.Or(row[5], "/")
+	} else if !numeric {
+		return u, fmt.Errorf("the image has no user %q in its /etc/passwd; set run.user to one of its users, or to a number", name)
+	}
+	if u.UID == 0 && name != "0" {
+		return u, fmt.Errorf("the user %q of the image has the number 0; write run.user = \"root\"", name)
+	}
+	if group == "" {
+		u.Groups = a.groupsOf(u)
+		return u, nil
+	}
+	if row := find(a.Group, group, 3); row != nil {
+		group = row[2]
+	}
+	if u.GID, numeric = number(group); !numeric && group != "root" {
+		return u, fmt.Errorf("the image has no group %q in its /etc/group; name one of its groups in run.user, or a number", group)
+	}
+	u.Groups = []uint32{u.GID}
+	return u, nil
+}
+
+// maxGroups bounds the groups of a user, well below the kernel's limit.
+const maxGroups = 1024
+
+func (a Accounts) groupsOf(u User) []uint32 {
+	groups := []uint32{u.GID}
+	for _, row := range rows(a.Group, 4) {
+		gid, _ := number(row[2])
+		if u.Name != "" && len(groups) < maxGroups && slices.Contains(strings.Split(row[3], ","), u.Name) && !slices.Contains(groups, gid) {
+			groups = append(groups, gid)
+		}
+	}
+	return groups
+}
+
+// find returns the first row whose name or number is key.
+func find(text, key string, fields int) []string {
+	want, numeric := number(key)
+	for _, row := range rows(text, fields) {
+		if id, _ := number(row[2]); numeric && id == want || !numeric && row[0] == key {
+			return row
+		}
+	}
+	return nil
+}
+
+// rows returns the lines that have so many fields, and a number in the third.
+func rows(text string, fields int) (out [][]string) {
+	for line := range strings.Lines(text) {
+		if row := strings.Split(strings.TrimSpace(line), ":"); len(row) >= fields {
+			if _, ok := number(row[2]); ok {
+				out = append(out, row)
+			}
+		}
+	}
+	return out
+}
+
+// number reads an id. The highest one means "no change" to the kernel, and is refused.
+func number(s string) (uint32, bool) {
+	n, err := strconv.ParseUint(s, 10, 32)
+	if err != nil || n == math.MaxUint32 {
+		return 0, false
+	}
+	return uint32(n), true
+}
