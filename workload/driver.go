@@ -53,6 +53,8 @@ type Spec struct {
 	CPU        float64           `json:"cpu,omitempty"`     // cores, enforced where cgroups allow
 	Memory     int64             `json:"memory,omitempty"`  // bytes, enforced where cgroups allow
 	Settings   Settings          `json:"settings,omitzero"`
+	// Container is set for a copy that runs an image.
+	Container *Container `json:"container,omitempty"`
 	// Volumes are directories that the copy alone sees at a path of its own.
 	Volumes  []Volume `json:"volumes,omitempty"`
 	SelfHeal bool     `json:"self_heal,omitzero"` // whether the driver's own manager (PID 1) may restart the copy

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -23,6 +24,7 @@ type child struct {
 	null    *os.File
 	cg      *program.Cgroup
 	forks   chan *fork
+	image   *container.Namespace // nil: the copy runs no image
 
 	pid       int // of the first process, until it is reaped; 0: none
 	startTime uint64
@@ -52,6 +54,11 @@ func (c *child) prepare(p Program) (err error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return err
 	}
+	if p.Image != nil {
+		if c.image, err = p.Image.Mount(); err != nil {
+			return err
+		}
+	}
 	c.forks = make(chan *fork)
 	ready := make(chan error)
 	go c.launch(ready)
@@ -71,10 +78,25 @@ func (c *child) launch(ready chan error) {
 		return
 	}
 	for f := range c.forks {
-		f.attr.Sys.AmbientCaps = confine.AmbientCaps()
-		f.pid, f.err = syscall.ForkExec(f.path, f.argv, f.attr)
+		if f.attr.Sys.AmbientCaps = confine.AmbientCaps(); c.image == nil {
+			f.pid, f.err = syscall.ForkExec(f.path, f.argv, f.attr)
+		} else {
+			f.pid, f.err = c.startImage(f)
+		}
 		close(f.done)
 	}
+}
+
+func (c *child) startImage(f *fork) (int, error) {
+	proc := container.Process{Argv: f.argv, Env: f.attr.Env, Files: [3]uintptr(f.attr.Files), Tied: true}
+	if c.cg != nil {
+		proc.Cgroup = c.cg.Dir
+	}
+	pid, pidfd, err := c.image.Start(proc)
+	if err == nil {
+		unix.Close(pidfd)
+	}
+	return pid, err
 }
 
 // start is the fork and exec of start number n.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
 // Command is the one argument by which a binary of the project is asked to be a
@@ -37,6 +38,9 @@ type Program struct {
 	// Settings gives the umask and LowPorts, for which the keeper must have CAP_NET_BIND_SERVICE.
 	// The driver provides the others.
 	Settings workload.Settings `json:"settings,omitzero"`
+	// Image is set for a copy of an image, which the keeper mounts. It then stands for Path, Dir,
+	// User and Settings.
+	Image *container.Plan `json:"image,omitempty"`
 }
 
 // Account is the user that a program runs as.

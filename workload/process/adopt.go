@@ -36,7 +36,7 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	if a.found, err = findMarked(d.tag + "-"); err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
 	}
-	a.found = slices.DeleteFunc(a.found, func(m marked) bool { return program.Twin(m.pid, d.cfg.Dir) })
+	a.found = slices.DeleteFunc(a.found, func(m marked) bool { return !m.inImage(d) && program.Twin(m.pid, d.cfg.Dir) })
 	entries, err := os.ReadDir(filepath.Join(d.cfg.Dir, privateDir, copiesDir))
 	if err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
@@ -51,7 +51,13 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	for _, group := range byMark(a.found) {
 		a.unrecorded(group)
 	}
-	return a.install()
+	handles, err := a.install()
+	if err == nil {
+		if err := d.dirs.scratch.RemoveAllBut(handles); err != nil {
+			d.log.Warn("clean up after copies of images", "error", err)
+		}
+	}
+	return handles, err
 }
 
 type adoption struct {
@@ -230,7 +236,7 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		}
 		s.mu.Lock()
 		s.live = h
-		s.starts.Store(int64(h.inst.Start))
+		s.first.Store(&h.inst)
 		if p, err := a.d.prepare(h.inst.Spec, a.d.out.Reopen); err == nil {
 			s.prep = p
 			if h.group.cg != nil && p.cg != nil && h.group.cg.Path == p.cg.Path {
@@ -252,9 +258,7 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		}
 		if kept {
 			delete(a.keepers, id) // the handle owns the watch now
-			st := watch.First()
-			s.starts.Store(int64(st.Start))
-			hs = append(hs, a.d.follow(s, h, watch, st))
+			hs = append(hs, a.d.follow(s, h, watch, watch.First()))
 			continue
 		}
 		hs = append(hs, h)

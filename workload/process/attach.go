@@ -31,6 +31,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if err != nil {
 		d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
 	}
+	p.terminal = c.Terminal
 	if uid := p.user.owner().UID; c.Terminal != "" && uid >= 0 {
 		if err := os.Chown(c.Terminal, uid, -1); err != nil { // so that the command can open the terminal by name
 			return workload.Exit{}, fmt.Errorf("run a command in %s: %w", spec.ID, err)

@@ -55,16 +55,19 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 }
 
 func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*prepared, error) {
-	p := &prepared{spec: spec, dir: program.WorkDir(spec, d.dirs.copyDir(spec.ID)), env: d.environ(spec)}
-	p.spec.Command = argv
 	if len(argv) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
+	p := &prepared{spec: spec}
 	var err error
-	if p.user, err = d.account(spec); err != nil {
-		return nil, err
+	if spec.Container != nil {
+		err = prepareImage(d, p)
+		p.argv = argv
+	} else if p.user, err = d.account(spec); err == nil {
+		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
+		err = p.resolve(d.dirs.copyDir(spec.ID))
 	}
-	if err = p.resolve(d.dirs.copyDir(spec.ID)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if d.cg.v2 == "" {
@@ -93,9 +96,12 @@ func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File
 	if err != nil {
 		return nil, err
 	}
-	n, r := int(s.starts.Load()), run{Nonce: d.newMark(markOfCheck)}
+	n, r := 0, run{Nonce: d.newMark(markOfCheck)}
+	if first := s.first.Load(); first != nil {
+		n = first.Start
+	}
 	l := p.launch(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
-	if err := d.fork(p.user.kind(), l); err != nil {
+	if err := p.forkBeside(d, s, l); err != nil {
 		return nil, p.explain(err)
 	}
 	h, err := d.newHandle(p.spec, n, l.pid, l.pidfd, r)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -27,6 +28,7 @@ const (
 type dirs struct {
 	data    string // data_dir
 	removed *removed.Store
+	scratch *container.Host
 }
 
 // makeDirs makes the directories that belong to the agent. Copies may pass
@@ -189,6 +191,9 @@ func (d *Driver) CopyDir(id workload.CopyID) string { return d.dirs.copyDir(id) 
 
 // FilesOwner implements workload.Dirs.
 func (d *Driver) FilesOwner(spec workload.Spec) (uid, gid int, err error) {
+	if spec.Container != nil { // see container.Host.Prepare
+		return 0, 0, nil
+	}
 	a, err := d.account(spec)
 	if err != nil || a == nil {
 		return os.Getuid(), os.Getgid(), err
@@ -213,7 +218,7 @@ func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 			_ = unix.Rmdir(filepath.Join(d.cg.v2, copyName(id)))
 		}
 		d.cg.removeV1(copyName(id))
-		return errors.Join(d.dirs.removeRuntimeDir(id, d.boot), d.dirs.removeCopyDir(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
+		return errors.Join(d.dirs.removeRuntimeDir(id, d.boot), d.dirs.removeCopyDir(id), d.dirs.scratch.Remove(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
 	})
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
@@ -105,8 +106,8 @@ type slot struct {
 	mu      sync.Mutex
 	prep    *prepared
 	live    *handle
-	orphans []string     // marks of earlier starts that may have left processes
-	starts  atomic.Int64 // number of the last start, for checks
+	orphans []string                          // marks of earlier starts that may have left processes
+	first   atomic.Pointer[workload.Instance] // the last start, for checks; nil: none
 }
 
 // New opens the driver. It starts nothing. As a side effect on the whole
@@ -126,7 +127,7 @@ func New(cfg Config) (*Driver, error) {
 		copies:    map[workload.CopyID]*slot{},
 		displaced: map[workload.CopyID]string{},
 		exits:     exitReader{info: true},
-		dirs:      dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir))},
+		dirs:      dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir)), scratch: container.NewHost(cfg.Dir)},
 		cg:        cgroups{log: cfg.Logger},
 	}
 	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d})
@@ -177,6 +178,11 @@ func (d *Driver) Output() *output.Store { return d.out }
 // Run bounds the output files until ctx ends and closes the driver then. Copies
 // go on running.
 func (d *Driver) Run(ctx context.Context) error {
+	var names sync.WaitGroup
+	defer names.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	names.Go(func() { d.dirs.scratch.FollowNames(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }

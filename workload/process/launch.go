@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"runtime"
 	"strconv"
 	"syscall"
 
@@ -74,7 +73,7 @@ func (d *Driver) fork(kind int, l *launch) error {
 // dispatch gives l to a thread that carries it out.
 func (d *Driver) dispatch(kind int, l *launch) error {
 	if len(l.volumes) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
-		if !d.spawn(func() { ownThread(func() { d.runAlone(kind, l) }) }) {
+		if !d.spawn(func() { program.OwnThread(func() { d.runAlone(kind, l) }) }) {
 			return ErrClosed
 		}
 		return nil
@@ -112,7 +111,7 @@ func (d *Driver) launcher(kind int) (chan *launch, error) {
 		return d.launchers[kind], nil
 	}
 	reqs, ready := make(chan *launch), make(chan error)
-	d.wg.Go(func() { ownThread(func() { d.launcherThread(kind, reqs, ready) }) })
+	d.wg.Go(func() { program.OwnThread(func() { d.launcherThread(kind, reqs, ready) }) })
 	if err := <-ready; err != nil {
 		return nil, fmt.Errorf("confine a thread for starting copies: %w", err)
 	}
@@ -120,7 +119,7 @@ func (d *Driver) launcher(kind int) (chan *launch, error) {
 	return reqs, nil
 }
 
-// launcherThread runs on an ownThread, so that no other goroutine ever runs with
+// launcherThread runs on a thread of its own, so that no other goroutine ever runs with
 // its confinement.
 func (d *Driver) launcherThread(kind int, reqs chan *launch, ready chan error) {
 	warn, err := program.ConfineThread(program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass})
@@ -145,25 +144,6 @@ func (d *Driver) launcherThread(kind int, reqs chan *launch, ready chan error) {
 			return
 		}
 	}
-}
-
-// ownThread runs f on a dedicated thread that ends with f. It is not the main
-// thread, which cannot end, and whose confinement and descriptors /proc/PID would
-// show as the agent's.
-func ownThread(f func()) {
-	runtime.LockOSThread()
-	if unix.Gettid() != unix.Getpid() {
-		f()
-		return
-	}
-	// While this goroutine holds the main thread, the next gets another.
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		ownThread(f)
-	}()
-	<-done
-	runtime.UnlockOSThread()
 }
 
 const oomScoreFile = "oom_score_adj"

@@ -79,6 +79,11 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 	if err := keeper.MayStart(*spec.Lease); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
+	if p.image != nil {
+		if err := p.image.prepareDirs(); err != nil {
+			return nil, p.explain(err)
+		}
+	}
 	h, err := d.startKeeper(p, n)
 	if errors.As(err, new(*workload.StartError)) {
 		return nil, err
@@ -91,7 +96,6 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 	defer cancel()
 	watch, st, err := d.keeperClient(spec.ID).Begin(ctx, d.program(p, spec, h.mark), spec.LeaseNow, n)
 	if err == nil {
-		s.starts.Store(int64(n))
 		return d.follow(s, h, watch, st), nil
 	}
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), keeperStart)
@@ -101,6 +105,9 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 	}
 	var exec *keeper.StartError
 	if errors.As(err, &exec) {
+		if p.image != nil {
+			return nil, p.explain(exec)
+		}
 		return nil, p.explain(exec.Errno)
 	}
 	return nil, fmt.Errorf("start %s: %w", spec.ID, err)
@@ -128,7 +135,10 @@ func (d *Driver) startKeeper(p *prepared, n int) (*handle, error) {
 		Dir: "/", Env: []string{NonceVar + "=" + r.Nonce},
 		Files: []uintptr{orders.Fd(), p.out[0].Fd(), p.out[1].Fd()},
 		Sys:   &syscall.SysProcAttr{Setsid: true},
-	}, volumes: p.spec.Volumes, own: d.dirs.copyDir(p.spec.ID)}
+	}}
+	if p.image == nil { // else the keeper mounts them
+		l.volumes, l.own = p.spec.Volumes, d.dirs.copyDir(p.spec.ID)
+	}
 	if err := d.fork(plain, l); err != nil {
 		if errors.As(err, new(*volumeError)) {
 			return nil, &workload.StartError{ID: p.spec.ID, Err: err}
@@ -174,7 +184,9 @@ func (d *Driver) program(p *prepared, spec workload.Spec, mark string) keeper.Pr
 		Path: p.path, Argv: p.argv, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
 		Plain: p.user.kind() == plain, Cgroup: p.groupPath(), Attach: p.attach,
 	}
-	if p.user != nil {
+	if p.image != nil {
+		order.Image, order.Plain = p.image.plan, true
+	} else if p.user != nil {
 		order.User = &keeper.Account{UID: p.user.uid, GID: p.user.gid, Groups: p.user.groups}
 	}
 	return order
@@ -185,8 +197,9 @@ func (d *Driver) follow(s *slot, h *handle, watch *keeper.Watch, st keeper.Statu
 	l := &leased{process: h}
 	l.Handle = keeper.NewHandle(keeper.HandleConfig{
 		Spec: h.inst.Spec, Client: d.keeperClient(h.inst.Spec.ID), Watch: watch, Process: keeperProcess{h},
-		Began: func(i workload.Instance) { s.starts.Store(int64(i.Start)) },
+		Began: func(i workload.Instance) { s.first.Store(&i) },
 	}, st)
+	s.first.Store(new(l.Instance()))
 	if !d.spawn(l.Run) {
 		l.Run() // returns at once: the closed driver has released the keeper
 	}

@@ -37,6 +37,9 @@ type prepared struct {
 	fresh  bool     // no start of this spec yet: older spec files are still kept
 	cg     *program.Cgroup
 	attach []string // v1 groups to put the copy into after its start
+
+	image    *imageCopy // nil: it runs no image
+	terminal string     // of a command beside an image
 }
 
 // close may be called on nil.
@@ -48,6 +51,9 @@ func (p *prepared) close() {
 		if f != nil {
 			f.Close()
 		}
+	}
+	if p.image != nil {
+		p.image.ns.Close()
 	}
 	p.cg.Remove() // not while a copy lives in it: the kernel refuses
 }
@@ -66,31 +72,41 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err 
 			p = nil
 		}
 	}()
-	if len(spec.Command) == 0 {
-		return p, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
+	if spec.Container != nil {
+		err = prepareImage(d, p)
+	} else {
+		err = prepareProgram(d, p)
 	}
-	if p.user, err = d.account(spec); err != nil {
+	if err != nil {
 		return p, err
 	}
-	if err = program.CheckVolumes(spec, d.cfg.Dir, d.root); err != nil {
-		return p, &workload.StartError{ID: spec.ID, Err: err}
-	}
-	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
-		return p, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
-	}
-	p.dir = program.WorkDir(spec, d.dirs.copyDir(spec.ID))
-	if err = program.StatDir(p.dir); err != nil {
-		return p, &workload.StartError{ID: spec.ID, Err: err}
-	}
-	if err = p.resolve(d.dirs.copyDir(spec.ID)); err != nil {
-		return p, err
-	}
-	p.env = d.environ(spec)
 	if p.out[0], p.out[1], err = open(spec.ID, p.user.owner()); err != nil {
 		return p, err
 	}
 	d.cg.prepareGroup(p)
 	return p, d.prepareRecord(p)
+}
+
+// prepareProgram is the part of prepare for a program of the host or of a package.
+func prepareProgram(d *Driver, p *prepared) (err error) {
+	spec := p.spec
+	if len(spec.Command) == 0 {
+		return &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
+	}
+	if p.user, err = d.account(spec); err != nil {
+		return err
+	}
+	if err = program.CheckVolumes(spec, d.cfg.Dir, d.root); err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
+	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
+		return fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
+	}
+	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
+	if err = program.StatDir(p.dir); err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
+	return p.resolve(d.dirs.copyDir(spec.ID))
 }
 
 // environ is Spec.Environ with the user's login and the secrets, and without the variables that differ from
@@ -100,7 +116,11 @@ func (d *Driver) environ(spec workload.Spec) []string {
 	if !d.root {
 		name = strconv.Itoa(os.Geteuid())
 	}
-	env := program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID))
+	return startless(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
+}
+
+// startless returns env with the secrets of spec, and without GANGLION_START.
+func startless(spec workload.Spec, env []string) []string {
 	return slices.DeleteFunc(spec.WithSecretEnviron(env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
@@ -140,7 +160,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := d.clearSlot(ctx, s); err != nil {
 		return nil, fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
-	if s.prep == nil || !equalSpecs(&s.prep.spec, &spec) {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) {
 		if err := d.reprepare(ctx, s, spec); err != nil {
 			return nil, err
 		}
@@ -162,7 +182,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, s.unprepare(err)
 	}
 	s.live = h
-	s.starts.Store(int64(n))
+	s.first.Store(&h.inst)
 	return h, nil
 }
 
@@ -234,7 +254,7 @@ func (d *Driver) start(p *prepared, n int) (*handle, error) {
 	}
 	r := run{Boot: d.boot, Spec: p.hash, Start: n, Nonce: p.next, Since: time.Now()}
 	l := p.launch(p.attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
-	if err := d.fork(p.user.kind(), l); err != nil {
+	if err := p.forkCopy(d, l); err != nil {
 		return nil, p.explain(err)
 	}
 	if d.afterFork != nil {
@@ -349,14 +369,6 @@ func probe(dir string) error {
 		return nil
 	}
 	return err
-}
-
-func equalSpecs(a, b *workload.Spec) bool {
-	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
-		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) && workload.EqualSecrets(a.Secrets, b.Secrets) &&
-		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
-		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
-		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
 }
 
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.

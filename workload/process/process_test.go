@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -163,7 +164,17 @@ func needRoot(t testing.TB) {
 	}
 }
 
-func TestConforms(t *testing.T) {
+func TestConforms(t *testing.T) { conform(t, "") }
+
+func TestImagesConform(t *testing.T) {
+	if err := container.Available(); err != nil || !mayMount() {
+		t.Skipf("needs root that may mount: %v", err)
+	}
+	conform(t, workloadtest.Image(t))
+}
+
+// conform runs the suite of all drivers, with copies of an image unless that is empty.
+func conform(t *testing.T, image string) {
 	volumes := volumePath
 	if os.Geteuid() != 0 || !mayMount() {
 		volumes = nil
@@ -172,7 +183,7 @@ func TestConforms(t *testing.T) {
 		n := 0
 		var mu sync.Mutex
 		workloadtest.Run(t, workloadtest.Harness{
-			Host: "h1",
+			Host: "h1", Image: image,
 			New: func(t *testing.T) workload.Driver {
 				mu.Lock()
 				defer mu.Unlock()
@@ -283,7 +294,7 @@ func printed(t testing.TB, d *Driver, id workload.CopyID) string {
 // mayMount reports whether this process may make mount namespaces.
 func mayMount() bool {
 	err := make(chan error)
-	go ownThread(func() { err <- unix.Unshare(unix.CLONE_NEWNS) })
+	go program.OwnThread(func() { err <- unix.Unshare(unix.CLONE_NEWNS) })
 	return <-err == nil
 }
 

@@ -4,13 +4,14 @@ package process
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Release implements workload.Releaser. It closes the files of the prepared start and of the output,
-// and removes the control group. The last handle stays, which spares the next start a search for processes.
+// and removes the control group and the scratch files. The last handle stays, which spares the next start a search for processes.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	s, err := d.slot(id)
 	if err != nil {
@@ -25,5 +26,5 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
 	d.out.Release(id)
-	return s.unprepare(nil)
+	return errors.Join(s.unprepare(nil), d.dirs.scratch.Remove(id))
 }

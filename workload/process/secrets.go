@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
 // SecretFiles implements workload.SecretsDriver.
@@ -16,6 +17,9 @@ func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 type secretOwners struct{ dirs workload.Dirs }
 
 func (o secretOwners) Reserve(_ context.Context, spec workload.Spec) (uid, gid int, err error) {
+	if spec.Container != nil {
+		return container.Owner(spec)
+	}
 	return o.dirs.FilesOwner(spec)
 }
 

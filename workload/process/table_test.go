@@ -21,6 +21,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/workload/program"
+
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -118,7 +120,7 @@ func TestCopiesInheritNothing(t *testing.T) {
 func onThread(t *testing.T, f func() error) {
 	t.Helper()
 	err := make(chan error)
-	go ownThread(func() { err <- f() })
+	go program.OwnThread(func() { err <- f() })
 	if err := <-err; err != nil {
 		t.Error(err)
 	}

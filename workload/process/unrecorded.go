@@ -92,7 +92,11 @@ func (a *adoption) adoptMarked(id workload.CopyID, first, named marked, start ui
 	case s.Spec.Lease == nil:
 		s.Spec.Lease = &workload.Lease{} // the keeper knows it
 	}
-	if !a.d.runsAs(&s.Spec, named.pid, rebuilt) {
+	if named.inImage(a.d) {
+		if s.Spec.Container == nil { // rebuilt; its next start brings the rest
+			s.Spec.Container = &workload.Container{}
+		}
+	} else if !a.d.runsAs(&s.Spec, named.pid, rebuilt) {
 		return false
 	}
 	r := run{Boot: a.d.boot, Nonce: first.nonce, Pid: first.pid, StartTime: start, Since: sinceOf(start)}

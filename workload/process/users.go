@@ -82,6 +82,9 @@ func lookup(name string) (*account, error) {
 
 // explain returns a clear error for a failed start.
 func (p *prepared) explain(err error) error {
+	if p.image != nil {
+		return explainImage(p.spec.ID, err)
+	}
 	if errors.As(err, new(*volumeError)) {
 		return &workload.StartError{ID: p.spec.ID, Err: err}
 	}

@@ -5,6 +5,7 @@ package program
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -106,4 +107,23 @@ func dropBoundingSet(keep []uintptr) error {
 		}
 	}
 	return nil
+}
+
+// OwnThread runs f on a dedicated thread that ends with f. It is not the main
+// thread, which cannot end, and whose confinement and descriptors /proc/PID would
+// show as the agent's.
+func OwnThread(f func()) {
+	runtime.LockOSThread()
+	if unix.Gettid() != unix.Getpid() {
+		f()
+		return
+	}
+	// While this goroutine holds the main thread, the next gets another.
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		OwnThread(f)
+	}()
+	<-done
+	runtime.UnlockOSThread()
 }

@@ -25,13 +25,13 @@ func (h Home) Displaced(pid int) string {
 	proc := "/proc/" + strconv.Itoa(pid)
 	env, _ := ReadEnviron(pid)
 	for kv := range bytes.SplitSeq(env, []byte{0}) {
-		if dir, ok := strings.CutPrefix(string(kv), "STATE_DIR="); ok && !same(dir, h.State) {
+		if dir, ok := strings.CutPrefix(string(kv), "STATE_DIR="); ok && !SameFile(dir, h.State) {
 			return fmt.Sprintf("its STATE_DIR is %s, and no longer %s", dir, h.State)
 		}
 	}
 	for _, open := range []string{proc + "/fd/1", proc + "/fd/2"} {
 		link := openedAs(open)
-		if path := filepath.Join(h.Output, filepath.Base(link)); h.dataDirOf(link) != "" && !same(open, path) {
+		if path := filepath.Join(h.Output, filepath.Base(link)); h.dataDirOf(link) != "" && !SameFile(open, path) {
 			return fmt.Sprintf("its output goes to %s, and no longer to %s", link, path)
 		}
 	}
@@ -60,7 +60,8 @@ func openedAs(fd string) string {
 	return strings.TrimSuffix(link, " (deleted)")
 }
 
-func same(a, b string) bool {
+// SameFile reports whether two paths name one file.
+func SameFile(a, b string) bool {
 	if filepath.Clean(a) == filepath.Clean(b) {
 		return true
 	}

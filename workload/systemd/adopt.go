@@ -64,6 +64,9 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 		return cmp.Or(cmp.Compare(x.Spec.ID.App, y.Spec.ID.App), x.Spec.ID.N-y.Spec.ID.N, x.Pid-y.Pid)
 	})
 	d.forgetDropIns(known)
+	if err := d.dirs.scratch.RemoveAllBut(handles); err != nil {
+		d.log.Warn("clean up after copies of images", "error", err)
+	}
 	return handles, d.dirs.forgetAllBut(known)
 }
 
@@ -212,6 +215,6 @@ func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 		if err := d.dirs.removeState(id); err != nil {
 			return err
 		}
-		return d.out.Purge(id)
+		return errors.Join(d.dirs.scratch.Remove(id), d.out.Purge(id))
 	})
 }

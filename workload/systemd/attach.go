@@ -35,6 +35,9 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if err != nil {
 		return workload.Exit{}, err
 	}
+	if p.image != nil {
+		p.image.terminal = c.Terminal
+	}
 	result, svc, err := d.runBeside(ctx, s, p, append(limits(spec), streams(c)...)...)
 	switch {
 	case err != nil:

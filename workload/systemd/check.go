@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
 const (
@@ -69,13 +71,16 @@ func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) er
 // runBeside runs a command beside a copy, in a unit of its own, until it ends or ctx does.
 func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...property) (result string, svc service, err error) {
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
-	n, props := d.checkProps(s, p)
+	first, props := d.checkProps(s, p)
+	if p.image != nil && first.Pid == 0 {
+		return "", svc, container.Explain(p.spec.ID, container.ErrNotRunning)
+	}
 	defer d.dirs.forget(unit)
-	env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
+	files, err := p.writeUnitFiles(d, unit, first.Start, first)
 	if err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
-	props = append(append(props, more...), env)
+	props = slices.Concat(props, more, files)
 	c := &checkWatch{started: make(chan string, 1), done: make(chan service, 1)}
 	d.bus.watch(unit, c)
 	defer d.bus.unwatch(unit)
@@ -84,7 +89,7 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 	}
 	select {
 	case svc = <-c.done:
-		return result, svc, nil
+		return result, svc, p.fault(unit)
 	case <-ctx.Done():
 		return "", svc, errors.Join(checkEnded(ctx, ctx.Err()), d.bus.undo(ctx, unit))
 	case <-d.bus.closed:
@@ -99,18 +104,18 @@ func checkEnded(ctx context.Context, err error) error {
 	return fmt.Errorf("the check was ended: %w", err)
 }
 
-// checkProps returns the start number for a check's environment, and the
-// properties of its unit other than files.
-func (d *Driver) checkProps(s *slot, p *prepared) (n int, props []property) {
-	n = 1
+// checkProps returns the instance that a check runs beside, and the properties of its
+// unit other than files.
+func (d *Driver) checkProps(s *slot, p *prepared) (first workload.Instance, props []property) {
+	first.Start = 1
 	props = append(append(p.props, retention(p.spec)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
 		prop("Restart", restartNo), prop("TimeoutStopUSec", usec(time.Second)))
 	if h := s.running(); h != nil {
-		n = h.Instance().Start
+		first = h.first()
 		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the same private /tmp
 		props = append(props, joinRuntimeDir(p.spec)...)
 	}
-	return n, props
+	return first, props
 }
 
 // running returns the slot's unit without waiting for a Start in progress.

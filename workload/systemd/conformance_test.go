@@ -3,8 +3,14 @@
 package systemd
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
@@ -15,12 +21,25 @@ import (
 // TestConformance runs the suite of all drivers.
 func TestConformance(t *testing.T) {
 	needSystemd(t)
+	conform(t, "")
+}
+
+// TestConformanceOfImages runs that suite with copies of an image.
+func TestConformanceOfImages(t *testing.T) {
+	needSystemd(t)
+	conform(t, workloadtest.Image(t))
+}
+
+func conform(t *testing.T, image string) {
 	var mu sync.Mutex
 	dirs := map[workload.Driver]string{}
 	workloadtest.Run(t, workloadtest.Harness{
-		Host: "h1",
+		Host: "h1", Image: image,
 		New: func(t *testing.T) workload.Driver {
 			dir := dataDir(t)
+			if strings.HasSuffix(t.Name(), "/Scratch") {
+				mountScratch(t, dir)
+			}
 			d := fresh(t, dir)
 			mu.Lock()
 			defer mu.Unlock()
@@ -47,4 +66,14 @@ func TestConformance(t *testing.T) {
 		},
 		VolumePath: volumePath,
 	})
+}
+
+// mountScratch gives the scratch files of images a file system that can be the upper layer of an
+// overlay. That of a test host is an overlay itself, and they would end with each process.
+func mountScratch(t *testing.T, dataDir string) {
+	dir := filepath.Join(dataDir, "scratch")
+	if err := errors.Join(os.Mkdir(dir, 0o700), unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=700")); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 }

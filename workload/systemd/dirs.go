@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
@@ -32,6 +33,7 @@ type dirs struct {
 	apps  string // of the copies' own directories, relative to /var/lib
 
 	removed *removed.Store
+	scratch *container.Host
 
 	// If data_dir was moved:
 	earlier []string // like apps
@@ -42,7 +44,7 @@ type dirs struct {
 // makeDirs makes the directories that belong to the agent. Copies may pass
 // through data_dir to their own directories and list nothing.
 func makeDirs(dir string) (dirs, error) {
-	d := dirs{units: filepath.Join(dir, "systemd", "units")}
+	d := dirs{units: filepath.Join(dir, "systemd", "units"), scratch: container.NewHost(dir)}
 	if err := os.MkdirAll(dir, 0o711); err != nil {
 		return d, err
 	}
@@ -271,7 +273,7 @@ func (d dirs) forget(unit string) {
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.Recycle(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.ordersFile(unit), secretEnvFile(unit)} {
+	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.ordersFile(unit), secretEnvFile(unit), launchFile(unit), launchFile(unit) + container.FaultSuffix} {
 		_ = os.Remove(path)
 	}
 	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // of a throttle

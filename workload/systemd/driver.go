@@ -22,10 +22,12 @@ import (
 
 // Config of the driver.
 type Config struct {
-	Dir    string        // the agent's data_dir
-	Host   string        // GANGLION_HOST
-	Keeper []string      // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
-	Output *output.Store // default: one of the driver's own, under Dir/output
+	Dir    string   // the agent's data_dir
+	Host   string   // GANGLION_HOST
+	Keeper []string // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
+	// Launcher is the command line of container.RunLauncher, without the file. Empty: no copy can run an image.
+	Launcher []string
+	Output   *output.Store // default: one of the driver's own, under Dir/output
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
@@ -152,6 +154,11 @@ func (d *Driver) StateDir(id workload.CopyID) string { return d.dirs.copyDir(id)
 // Run bounds the output files until ctx ends and closes the driver then. Copies
 // go on running.
 func (d *Driver) Run(ctx context.Context) error {
+	var names sync.WaitGroup
+	defer names.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	names.Go(func() { d.dirs.scratch.FollowNames(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }

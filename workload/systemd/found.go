@@ -28,6 +28,10 @@ func (d *Driver) specOf(ctx context.Context, u listed, id workload.CopyID) (work
 	if err != nil {
 		return spec, n
 	}
+	if text(props, "Type") == launcherType { // its launch file has the rest
+		spec.Container, spec.SelfHeal = &workload.Container{}, text(props, "Restart") == restartAlways
+		return spec, n
+	}
 	if text(props, "KillMode") == keeperKillMode {
 		spec.Lease = &workload.Lease{} // the keeper knows it
 		return spec, n

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -38,6 +39,8 @@ type handle struct {
 	exited  chan workload.Exit
 	ended   chan struct{} // closed when the unit is over, or by release
 	started chan string   // the result of the start job
+
+	keptCopy atomic.Pointer[workload.Instance] // the last start by the unit's keeper; nil: it has none
 
 	mu       sync.Mutex // guards the fields below
 	track    tracker

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -25,11 +26,15 @@ const (
 	keeperAnswer = 5 * time.Second
 )
 
+// keeperGrace is how long a copy gets when PID 1 stops its keeper.
+const keeperGrace = unitStopTime - 5*time.Second
+
 // keeperCaps let a keeper that PID 1 starts as the copy's user become root, and
 // start and kill the copy as the original user.
 const keeperCaps = 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_KILL | 1<<unix.CAP_SYS_NICE
 
-// keeperKillMode is KillMode= of units whose process is a keeper, and of no others.
+// keeperKillMode is KillMode= of units whose process is a keeper. Of the others, only those
+// of launcherType have it.
 const keeperKillMode = "mixed"
 
 // keeperProps returns the copy's properties with a keeper as the main process. PID 1
@@ -44,7 +49,9 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 		prop("Restart", restartNo),
 		prop("OOMPolicy", "continue"), // the keeper restarts the copy after an OOM kill
 	}
-	if spec.User != "root" && spec.User != "0" {
+	if spec.Container != nil {
+		changed = append(changed, prop("Type", "exec"))
+	} else if spec.User != "root" && spec.User != "0" {
 		caps := keeperCaps | capabilities(spec.Settings)
 		changed = append(changed, prop("AmbientCapabilities", caps), prop("CapabilityBoundingSet", caps))
 	}
@@ -91,7 +98,10 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 	}
 	d.abandon(ctx, s, h)
 	var exec *keeper.StartError
-	if errors.As(err, &exec) {
+	if errors.As(err, &exec) && p.image != nil {
+		return nil, container.Explain(spec.ID, exec)
+	}
+	if exec != nil {
 		return nil, program.Attempt{ID: spec.ID, Path: p.path, Dir: p.dir, Who: "the copy's user"}.Explain(exec.Errno)
 	}
 	return nil, fmt.Errorf("start %s: %w", spec.ID, err)
@@ -104,20 +114,23 @@ func (d *Driver) keeperClient(unit string) *keeper.Client {
 // program returns the program for a keeper to run. Its environment bypasses PID 1,
 // so it needs no file.
 func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
+	if c := p.image; c != nil {
+		return keeper.Program{Image: c.plan, Argv: c.argv, Env: c.environ(d, spec), Plain: true, Grace: keeperGrace}
+	}
 	env := slices.DeleteFunc(spec.WithSecretEnviron(d.environ(spec, p.login, 0)), func(kv string) bool { return kv == "GANGLION_START=0" })
 	return keeper.Program{
 		Path: p.path, Argv: spec.Command, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
-		Plain: spec.User == "root" || spec.User == "0", Grace: unitStopTime - 5*time.Second,
+		Plain: spec.User == "root" || spec.User == "0", Grace: keeperGrace,
 	}
 }
 
 // follow makes the handle of a copy whose keeper is the process of h's unit.
 func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st keeper.Status) workload.Handle {
-	h.renumber(st.Start)
 	k := keeper.NewHandle(keeper.HandleConfig{
 		Spec: spec, Client: d.keeperClient(h.unit), Watch: watch, Process: keeperUnit{h},
-		Began: func(i workload.Instance) { h.renumber(i.Start) },
+		Began: func(i workload.Instance) { h.keptCopy.Store(&i) },
 	}, st)
+	h.keptCopy.Store(new(k.Instance()))
 	d.mu.Lock()
 	closed := d.closed
 	if !closed {
@@ -131,11 +144,12 @@ func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st k
 	return k
 }
 
-// renumber sets the start number that the copy's checks see.
-func (h *handle) renumber(n int) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.inst.Start = n
+// first returns the first process of the copy, which is not the unit's if that is a keeper.
+func (h *handle) first() workload.Instance {
+	if i := h.keptCopy.Load(); i != nil {
+		return *i
+	}
+	return h.Instance()
 }
 
 // keeperUnit implements keeper.Process for the unit of a keeper.

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 )
@@ -30,6 +31,9 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 		os.Exit(0)
+	}
+	if len(os.Args) == 3 && os.Args[1] == container.Command {
+		os.Exit(container.RunLauncher(os.Args[2], os.Stderr))
 	}
 	if len(os.Args) == 2 && os.Args[1] == keeper.Command {
 		if err := keeper.Run(); err != nil {
@@ -79,7 +83,7 @@ func open(t testing.TB, dir string) *Driver {
 		t.Fatal(err)
 	}
 	d, err := New(Config{
-		Dir: dir, Host: "h1", Keeper: []string{exe, keeper.Command}, Collector: []string{exe, output.Command},
+		Dir: dir, Host: "h1", Keeper: []string{exe, keeper.Command}, Collector: []string{exe, output.Command}, Launcher: []string{exe, container.Command},
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	if err != nil {

@@ -67,6 +67,7 @@ func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
 	}
 	if h := s.current.Load(); h == nil || h.over() { // without the slot's lock, whose holder must collect the unit
 		d.out.Release(id)
+		return d.dirs.scratch.Remove(id)
 	}
 	return nil
 }

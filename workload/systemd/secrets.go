@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -32,6 +33,9 @@ func (o secretOwners) unit(id workload.CopyID) string {
 }
 
 func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error) {
+	if spec.Container != nil {
+		return container.Owner(spec)
+	}
 	if spec.User != "" {
 		return hostUser(spec)
 	}

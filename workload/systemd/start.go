@@ -29,7 +29,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := d.endStaleUnits(ctx, s, spec.ID); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	if s.prep == nil || !equalSpecs(&s.prep.spec, &spec) {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) {
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}
@@ -87,12 +87,12 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *slot, id workload.CopyID)
 func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
-	env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
+	files, err := p.writeUnitFiles(d, unit, n, workload.Instance{})
 	if err := errors.Join(err, d.dirs.writeRecord(unit, record{Spec: p.spec, Start: n})); err != nil {
 		d.dirs.forget(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
-	props := append(slices.Clone(p.props), prop("Description", describe(p.spec, n)), env)
+	props := append(slices.Concat(p.props, files), prop("Description", describe(p.spec, n)))
 	if p.spec.SelfHeal && d.freezer.isFrozen(p.spec.ID.App) {
 		props = append(props, prop("Restart", restartNo)) // the last value wins
 	}
@@ -111,7 +111,8 @@ func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workl
 	h := d.newHandle(unit, spec, n)
 	d.bus.watch(unit, h)
 	result, err := d.bus.launch(ctx, unit, append(props, streams...), h.started)
-	if err == nil && (result == "done" || h.service().ran()) {
+	fault := p.fault(unit)
+	if err == nil && fault == nil && (result == "done" || h.service().ran()) {
 		if err = h.begin(ctx); err == nil {
 			return h, nil
 		}
@@ -119,6 +120,8 @@ func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workl
 	svc := h.service()
 	d.abandon(ctx, s, h)
 	switch {
+	case fault != nil:
+		return nil, fault
 	case err != nil:
 		return nil, fmt.Errorf("start %s: %w", p.spec.ID, err)
 	case svc.setupFailed():

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -67,11 +68,13 @@ type prepared struct {
 	login program.Login
 	props []property
 	unset []string // variables that PID 1 would add
+
+	image *imageCommand // nil: it runs no image
 }
 
 // prepare makes everything a spec needs.
 func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, error) {
-	if len(spec.Command) == 0 {
+	if len(spec.Command) == 0 && spec.Container == nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
 	spec.Command, spec.Env, spec.Volumes = slices.Clone(spec.Command), maps.Clone(spec.Env), slices.Clone(spec.Volumes)
@@ -79,7 +82,12 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 	if err != nil {
 		return nil, err
 	}
-	if err := d.dirs.prepareState(spec); err != nil {
+	if p.image != nil {
+		p.image.argv = p.image.plan.Argv
+		if err := errors.Join(d.dirs.fetchState(spec.ID), d.dirs.scratch.Prepare(p.image.plan)); err != nil {
+			return nil, container.Explain(spec.ID, err)
+		}
+	} else if err := d.dirs.prepareState(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
@@ -92,6 +100,9 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 
 // prepareCommand prepares the parts that a copy and its checks have in common.
 func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []string) (*prepared, error) {
+	if spec.Container != nil {
+		return prepareImage(d, spec, argv)
+	}
 	own := d.dirs.copyDir(spec.ID)
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
@@ -216,13 +227,8 @@ func (d dirs) login(spec workload.Spec) program.Login {
 }
 
 func (d *Driver) environ(spec workload.Spec, login program.Login, n int) []string {
+	if spec.Container != nil {
+		return launcherEnviron(n)
+	}
 	return login.AddTo(spec).Environ(d.cfg.Host, n, d.StateDir(spec.ID))
-}
-
-func equalSpecs(a, b *workload.Spec) bool {
-	return a.ID == b.ID && a.Version == b.Version && a.Generation == b.Generation &&
-		slices.Equal(a.Command, b.Command) && maps.Equal(a.Env, b.Env) && workload.EqualSecrets(a.Secrets, b.Secrets) &&
-		a.User == b.User && a.Package == b.Package && a.Dir == b.Dir && slices.Equal(a.Volumes, b.Volumes) &&
-		a.CPU == b.CPU && a.Memory == b.Memory && a.Settings == b.Settings &&
-		a.SelfHeal == b.SelfHeal && a.Once == b.Once && (a.Lease == nil) == (b.Lease == nil)
 }

@@ -40,6 +40,9 @@ type Harness struct {
 	// DataDir returns the data directory of a driver whose copies have directories and output on
 	// disk: it is a workload.Dirs, and its output store runs with a collector. Nil: it has none.
 	DataDir func(workload.Driver) string
+	// Image is the directory of an unpacked image, from the function Image. If it is set, every
+	// copy runs that image.
+	Image string
 	// Extra reports whether the driver may add a variable to the environment.
 	Extra func(name string) bool
 }
@@ -78,6 +81,9 @@ func Run(t *testing.T, h Harness) {
 	if h.VolumePath != nil {
 		t.Run("Volumes", func(t *testing.T) { testVolumes(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 	}
+	if h.Image != "" {
+		t.Run("Image", func(t *testing.T) { runImage(t, h) })
+	}
 	if h.Now != nil {
 		t.Run("Lease", func(t *testing.T) { runLeases(t, h) })
 	}
@@ -91,7 +97,11 @@ type bench struct {
 }
 
 func (b *bench) spec(app string, n int, command []string) workload.Spec {
-	return workload.Spec{ID: workload.CopyID{App: app, N: n}, Version: "0123456789ab", Generation: 1, Command: command}
+	s := workload.Spec{ID: workload.CopyID{App: app, N: n}, Version: "0123456789ab", Generation: 1, Command: command}
+	if b.Image != "" {
+		s.Package, s.Container = b.Image, &workload.Container{}
+	}
+	return s
 }
 
 func (b *bench) ctx() context.Context {

@@ -73,7 +73,7 @@ func (b *bench) refusesOtherApp(file string) {
 	other := b.spec("other", 1, b.p.Sleep)
 	h := b.start(other, 1)
 	out, err := b.d.Exec(b.ctx(), other, []string{"/bin/sh", "-c", "LC_ALL=C cat " + file})
-	if err == nil || !bytes.Contains(out, []byte("Permission denied")) {
+	if err == nil || !bytes.Contains(out, []byte("Permission denied")) && (b.Image == "" || !bytes.Contains(out, []byte("No such file"))) {
 		b.t.Errorf("another app reads %s: %q, %v", file, out, err)
 	}
 	b.stop(h, 0)

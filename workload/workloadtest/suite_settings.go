@@ -17,16 +17,19 @@ import (
 
 // report is a script that prints the attributes of its process, one a line. It reads the
 // environment from /proc, because a shell drops names with dots.
-const report = `umask; echo "files $(ulimit -Sn) $(ulimit -Hn)"; grep ^Cap /proc/self/status; tr '\0' '\n' </proc/$$/environ; echo "uid $(id -u)"`
+const report = `umask; echo "files $(ulimit -Sn) $(ulimit -Hn)"; grep ^Cap /proc/self/status; tr '\0' '\n' </proc/$$/environ; echo "uid $(id -u)"; echo "groups $(id -G)"`
 
 // runSettings tests the attributes of real processes.
 func runSettings(t *testing.T, h Harness) {
 	run := func(name string, f func(*testing.T, *bench)) {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 	}
-	run("Login", testLogin)
 	run("Attributes", testAttributes)
 	run("Secrets", testSecrets)
+	if h.Image != "" { // runImage tests its users and rights, and it has no runtime directory
+		return
+	}
+	run("Login", testLogin)
 	if os.Geteuid() == 0 {
 		run("LowPorts", testLowPorts)
 		run("RuntimeDir", testRuntimeDir)
@@ -96,7 +99,11 @@ func testAttributes(_ *testing.T, b *bench) {
 		s.Settings = workload.Settings{Umask: "0027", OpenFiles: 777}
 		s.Env = map[string]string{"discovery.type": `a b=c '$HOME' "${X}" \n #`, "discovery_type": "other", "x.y": ""}
 	}, lines("0027", "files 777 777", `discovery.type=a b=c '$HOME' "${X}" \n #`, "discovery_type=other", "x.y=", "!GANGLION_ENV"))
-	b.sees(func(*workload.Spec) {}, lines("0077", "!files 777 ", "!discovery"))
+	umask := "0077"
+	if b.Image != "" {
+		umask = "0022"
+	}
+	b.sees(func(*workload.Spec) {}, lines(umask, "!files 777 ", "!discovery"))
 }
 
 // testLowPorts: a copy with a low port has CAP_NET_BIND_SERVICE and no other capability. A copy

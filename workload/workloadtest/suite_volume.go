@@ -32,8 +32,11 @@ func testVolumes(t *testing.T, b *bench) {
 		}
 		s := spec(`test -e ` + path + `/number && exit 1; echo ` + number + ` >` + path + `/number; exec sleep 1000`)
 		h := b.start(s, 1)
-		written := sh(`test "$(cat ` + path + `/number)" = ` + number + ` && test -e "$STATE_DIR/../volumes/data/number"`)
+		written := sh(`test "$(cat ` + path + `/number)" = ` + number)
 		b.eventually(s, written)
+		if _, err := os.Stat(filepath.Join(b.d.(workload.Dirs).CopyDir(s.ID), workload.VolumesDir, "data/number")); err != nil {
+			t.Errorf("copy %d: its volume is not in its directory: %v", n, err)
+		}
 		if _, err := os.Stat(filepath.Join(path, "number")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("copy %d: the host sees its volume: %v", n, err)
 		}
@@ -44,7 +47,11 @@ func testVolumes(t *testing.T, b *bench) {
 		b.eventually(s, sh(`test -e `+path+`/again`))
 		b.stop(h, 0)
 	}
-	for _, bad := range []string{"relative", "/", "/proc", "/etc", path + "/../x", "/with space"} {
+	bads := []string{"relative", "/", "/proc", path + "/../x"}
+	if b.Image == "" {
+		bads = append(bads, "/etc", "/with space")
+	}
+	for _, bad := range bads {
 		s := b.spec("db", 9, b.p.Sleep)
 		s.Volumes = []workload.Volume{{Name: "data", Path: bad}}
 		if _, err := b.d.Start(b.ctx(), s, 1); !errors.As(err, new(*workload.StartError)) {
@@ -63,6 +70,9 @@ func testReplaceDir(t *testing.T, b *bench) {
 	with := filepath.Join(filepath.Dir(filepath.Dir(dirs.CopyDir(s.ID))), ".new")
 	fill := func(text string) {
 		uid, gid, err := dirs.FilesOwner(s)
+		if b.Image != "" { // its ids are the same on every host
+			uid, gid = imageUID, imageUID
+		}
 		for _, name := range []string{"", "state"} {
 			err = errors.Join(err, os.Mkdir(filepath.Join(with, name), 0o700), os.Lchown(filepath.Join(with, name), uid, gid))
 		}

@@ -1,0 +1,10 @@
+//go:build linux && (amd64 || arm64)
+
+package spawn
+
+// Supported reports whether this architecture can start scripts.
+const Supported = true
+
+// clone calls clone3(2), and returns the child's pid or the negative errno. The child runs the
+// calls from first on. When one fails, the child notes that in f and goes on at onFailure.
+func clone(args *cloneArgs, size uintptr, first, onFailure *call, f *failure) int

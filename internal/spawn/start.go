@@ -1,0 +1,126 @@
+//go:build linux
+
+package spawn
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"syscall"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// FailedStatus is the exit status of a child whose script has failed. systemd gives the same to a
+// failed exec.
+const FailedStatus = 203
+
+// cloneArgs is struct clone_args of clone3(2).
+type cloneArgs struct {
+	flags, pidfd, childTID, parentTID, exitSignal, stack, stackSize, tls, setTID, setTIDSize, cgroup uint64
+}
+
+// Attr has the attributes of a child that no system call of its own can set.
+type Attr struct {
+	NewPID bool     // it is process 1 of a new PID namespace
+	Cgroup *os.File // the directory of the v2 group that it starts in; nil: the caller's
+}
+
+// child is the memory that the kernel and a child write to.
+type child struct {
+	script  Script
+	failure failure
+	pidfd   int32
+}
+
+// newChild returns the child that runs first, then s, and last if a call fails.
+func newChild(first, s, last *Script) (c *child, onFailure int) {
+	c = &child{pidfd: -1}
+	c.script.Append(first)
+	c.script.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, new(uint64), 0, 8)
+	c.script.Append(s)
+	c.script.Add("end without an exec", unix.SYS_CLOSE, -1) // fails, so that no script runs into its end
+	onFailure = len(c.script.calls)
+	c.script.Append(last)
+	c.script.Add("exit", unix.SYS_EXIT_GROUP, FailedStatus)
+	return c, onFailure
+}
+
+// clone starts the child. CLONE_CLEAR_SIGHAND removes Go's signal handlers, which would run on the
+// parent's stack.
+func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, error) {
+	if c.script.err != nil {
+		return 0, c.script.err
+	}
+	args := &cloneArgs{flags: flags | unix.CLONE_VM | unix.CLONE_CLEAR_SIGHAND, exitSignal: exitSignal}
+	args.pidfd = uint64(c.script.word("", &c.pidfd))
+	if attr.NewPID {
+		args.flags |= unix.CLONE_NEWPID
+	}
+	if attr.Cgroup != nil {
+		args.flags, args.cgroup = args.flags|unix.CLONE_INTO_CGROUP, uint64(attr.Cgroup.Fd())
+	}
+	result := clone(args, unsafe.Sizeof(*args), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
+	runtime.KeepAlive(attr.Cgroup)
+	if result < 0 {
+		return 0, &Error{"make a process", syscall.Errno(-result)}
+	}
+	return result, nil
+}
+
+// Start runs a script, which must end with an exec, in a child. It returns after that exec. The
+// caller reaps the child, unless there is an error.
+func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
+	c, onFailure := newChild(&Script{}, s, &Script{})
+	if pid, err = c.clone(onFailure, attr, unix.CLONE_VFORK|unix.CLONE_PIDFD, uint64(unix.SIGCHLD)); err != nil {
+		return 0, -1, err
+	}
+	if err := c.script.errorOf(&c.failure); err != nil {
+		for reaped := error(unix.EINTR); errors.Is(reaped, unix.EINTR); {
+			reaped = unix.Waitid(unix.P_PIDFD, int(c.pidfd), nil, unix.WEXITED, nil)
+		}
+		unix.Close(int(c.pidfd))
+		return 0, -1, err
+	}
+	return pid, int(c.pidfd), nil
+}
+
+// StartSibling is Start for a child of the caller's parent. The child waits until announce has
+// returned, so that its parent can learn of it before it ends. If the script fails, the child ends
+// only after the caller's process, which can thus leave the reason first.
+func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
+	var gate, done [2]int
+	if err := errors.Join(unix.Pipe2(gate[:], unix.O_CLOEXEC), unix.Pipe2(done[:], unix.O_CLOEXEC)); err != nil {
+		return fmt.Errorf("make a pipe: %w", err)
+	}
+	var first, last Script
+	first.Add("close the gate", unix.SYS_CLOSE, gate[1])
+	first.Add("wait for the parent", unix.SYS_READ, gate[0], new(byte), 1)
+	last.Add("report the failure", unix.SYS_CLOSE, done[1])
+	last.Add("wait for the caller's end", unix.SYS_READ, gate[0], new(byte), 1)
+	c, onFailure := newChild(&first, s, &last)
+	abandoned = append(abandoned, c)
+	pid, err := c.clone(onFailure, attr, unix.CLONE_PARENT, 0)
+	if err != nil {
+		return err
+	}
+	unix.Close(done[1])
+	if err := announce(pid); err != nil {
+		return errors.Join(err, unix.Kill(pid, unix.SIGKILL))
+	}
+	if _, err := unix.Write(gate[1], []byte{0}); err != nil {
+		return fmt.Errorf("let the process go on: %w", err)
+	}
+	ended := os.NewFile(uintptr(done[0]), "pipe") // the exec closes the other end
+	defer ended.Close()
+	if _, err := io.Copy(io.Discard, ended); err != nil {
+		return fmt.Errorf("wait for the exec: %w", err)
+	}
+	return c.script.errorOf(&c.failure)
+}
+
+// abandoned keeps the memory of siblings, which may read it until this process has ended.
+var abandoned []*child

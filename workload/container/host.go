@@ -1,0 +1,231 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// Dir is the directory in data_dir with the scratch directories of copies, as <app>.<n>/<key>.
+const Dir = "scratch"
+
+// Host keeps the scratch directories of a driver's copies. One holds what a copy writes outside of
+// its volumes. It lasts as long as the copy's generation, within one boot.
+type Host struct {
+	dir, boot string
+	etc       string        // the host's
+	used      chan struct{} // cap 1: there is a copy of an image
+	mu        sync.Mutex    // held while names are copied
+}
+
+// NewHost returns the Host of a data directory. It creates nothing.
+func NewHost(dataDir string) *Host {
+	boot, _ := bootclock.Read()
+	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", used: make(chan struct{}, 1)}
+}
+
+func (h *Host) dirOf(id workload.CopyID) string {
+	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
+}
+
+// Remove removes the scratch directory of a copy that does not run.
+func (h *Host) Remove(id workload.CopyID) error {
+	if err := os.RemoveAll(h.dirOf(id)); err != nil {
+		return fmt.Errorf("remove the scratch files: %w", err)
+	}
+	return nil
+}
+
+// RemoveAllBut removes the scratch directories of all copies but the running ones.
+func (h *Host) RemoveAllBut(running []workload.Handle) error {
+	keep := []string{filepath.Join(h.dir, namesDir)}
+	for _, r := range running {
+		if spec := r.Instance().Spec; spec.Container != nil {
+			keep = append(keep, h.dirOf(spec.ID))
+			notify.Send(h.used)
+		}
+	}
+	return removeOthers(h.dir, keep...)
+}
+
+func removeOthers(dir string, keep ...string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if path := filepath.Join(dir, e.Name()); !slices.Contains(keep, path) {
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+	}
+	return err
+}
+
+// Prepare makes the directories of a copy that does not run, and fills its empty volumes from the image.
+//
+// The copy's directory belongs to root, whoever the copy runs as. The ids of an image mean other
+// users on the host, and a copy can make setuid programs.
+func (h *Host) Prepare(p *Plan) error {
+	notify.Send(h.used)
+	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), removeOthers(filepath.Dir(p.Scratch), p.Scratch), h.copyNames())
+	if err != nil {
+		return fmt.Errorf("make the scratch directory: %w", err)
+	}
+	if err := errors.Join(os.MkdirAll(filepath.Dir(p.Own), 0o711), os.Chmod(filepath.Dir(p.Own), 0o711), os.MkdirAll(p.Own, 0o700)); err != nil {
+		return err
+	}
+	own, err := os.OpenRoot(p.Own)
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	if err := errors.Join(own.Chown(".", 0, 0), own.Chmod(".", 0o700)); err != nil {
+		return err
+	}
+	for _, b := range p.Binds {
+		switch b.Kind {
+		case bindState:
+			err = errors.Join(own.MkdirAll(b.Source, 0o700), own.Chown(b.Source, int(p.User.UID), int(p.User.GID)))
+		case bindVolume:
+			err = p.fillVolume(own, b)
+		}
+		if err != nil {
+			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
+		}
+	}
+	return nil
+}
+
+// fillVolume gives an empty volume the content, owner and mode of the image's directory, in one
+// step. If the image has none, the volume belongs to the copy's user.
+func (p *Plan) fillVolume(own *os.Root, b Bind) error {
+	if err := own.MkdirAll(b.Source, 0o700); err != nil {
+		return err
+	}
+	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // a copy without an image could have made a link
+		return errors.Join(err, fmt.Errorf("%s is not a directory; remove it", filepath.Join(p.Own, filepath.Dir(b.Source))))
+	}
+	dir, err := own.Open(b.Source)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	source, err := resolveIn(p.Tree, b.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(dir.Chown(int(p.User.UID), int(p.User.GID)), dir.Chmod(0o755))
+	}
+	if err != nil {
+		return err
+	}
+	volume := filepath.Join(p.Own, b.Source)
+	half := volume + ".half" // no volume has a dot in its name
+	if err := errors.Join(os.RemoveAll(half), copyTree(source, half, true)); err != nil {
+		return err
+	}
+	return errors.Join(unix.Rename(half, volume), program.MoveDir("", volume)) // os.Rename replaces no directory
+}
+
+// resolveIn returns the directory that path names if root is the root.
+func resolveIn(root, path string) (string, error) {
+	top, err := os.Open(root)
+	if err != nil {
+		return "", err
+	}
+	defer top.Close()
+	how := &unix.OpenHow{Flags: unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS}
+	fd, err := unix.Openat2(int(top.Fd()), path, how)
+	if err != nil {
+		return "", &fs.PathError{Op: "find in the image", Path: path, Err: err}
+	}
+	defer unix.Close(fd)
+	return os.Readlink("/proc/thread-self/fd/" + strconv.Itoa(fd))
+}
+
+// copyTree copies a tree of an unpacked image, with owners, modes, times and capabilities. With
+// flush, the copy is durable.
+func copyTree(from, to string, flush bool) error {
+	info, err := os.Lstat(from)
+	if err != nil {
+		return err
+	}
+	switch {
+	case info.IsDir():
+		err = copyDir(from, to, flush)
+	case info.Mode().IsRegular():
+		err = copyFile(from, to, flush)
+	case info.Mode().Type() == fs.ModeSymlink:
+		target, failed := os.Readlink(from)
+		err = errors.Join(failed, os.Symlink(target, to))
+	default:
+		err = os.NewSyscallError("mkfifo", unix.Mkfifo(to, 0o600))
+	}
+	if err != nil {
+		return err
+	}
+	return copyAttributes(from, to, info)
+}
+
+func copyDir(from, to string, flush bool) error {
+	entries, err := os.ReadDir(from)
+	if err := errors.Join(err, os.Mkdir(to, 0o700)); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if err := copyTree(filepath.Join(from, e.Name()), filepath.Join(to, e.Name()), flush); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyFile(from, to string, flush bool) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(out, in); err == nil && flush {
+		err = out.Sync()
+	}
+	return errors.Join(err, out.Close())
+}
+
+// copyAttributes sets the owner first, because that clears setuid bits and capabilities.
+func copyAttributes(from, to string, info fs.FileInfo) error {
+	st := info.Sys().(*syscall.Stat_t)
+	if err := os.Lchown(to, int(st.Uid), int(st.Gid)); err != nil || info.Mode().Type() == fs.ModeSymlink {
+		return err
+	}
+	if err := os.Chmod(to, info.Mode()); err != nil {
+		return err
+	}
+	const capabilities = "security.capability"
+	var caps [64]byte
+	if n, err := unix.Lgetxattr(from, capabilities, caps[:]); err == nil {
+		_ = unix.Lsetxattr(to, capabilities, caps[:n], 0) // not every file system keeps them
+	}
+	return os.Chtimes(to, info.ModTime(), info.ModTime())
+}

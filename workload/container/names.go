@@ -1,0 +1,123 @@
+//go:build linux
+
+package container
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/inotify"
+)
+
+// nameFiles are the files of the host's /etc by which a copy resolves names as its host does.
+// Programs replace them by a rename, which a bind of one file would miss. So copies see a
+// directory with duplicates, and have links to those.
+var nameFiles = []string{"hostname", "hosts", "resolv.conf"}
+
+const (
+	namesDir    = ".etc"           // the directory of the duplicates, beside the scratch directories
+	namesInside = "/etc/.ganglion" // where a copy sees it
+)
+
+// plainHosts stands in for a missing /etc/hosts.
+const plainHosts = "127.0.0.1 localhost\n::1 localhost\n"
+
+// copyNames brings the duplicates up to date.
+func (h *Host) copyNames() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	dir := filepath.Join(h.dir, namesDir)
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
+		return err
+	}
+	for _, name := range nameFiles {
+		text, err := os.ReadFile(filepath.Join(h.etc, name))
+		if err != nil && name == "hosts" {
+			text = []byte(plainHosts)
+		}
+		path := filepath.Join(dir, name)
+		if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, text) {
+			continue
+		}
+		err = errors.Join(os.WriteFile(path+".new", text, 0o600), os.Chmod(path+".new", 0o644))
+		if err == nil {
+			err = os.Rename(path+".new", path)
+		}
+		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") { // a full disk must not prevent a start
+			return fmt.Errorf("duplicate /etc/%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// FollowNames keeps the duplicates up to date until ctx ends. It watches nothing before the host
+// has a copy of an image.
+func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
+	select {
+	case <-h.used:
+	case <-ctx.Done():
+		return
+	}
+	if err := h.followNames(ctx); err != nil {
+		log.Warn("copies of images see a change of /etc/hosts only when one of them starts", "error", err)
+	}
+}
+
+func (h *Host) followNames(ctx context.Context) error {
+	w, err := inotify.New()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	defer context.AfterFunc(ctx, w.Close)()
+	for changed := true; ctx.Err() == nil; {
+		if changed {
+			h.watchNames(w)
+			_ = h.copyNames() // the next start reports it
+		}
+		events, err := w.Read()
+		if err != nil && ctx.Err() == nil {
+			return fmt.Errorf("watch %s: %w", h.etc, err)
+		}
+		changed = slices.ContainsFunc(events, func(e inotify.Event) bool {
+			return e.Lost() || filepath.Ext(e.Name) == ".conf" || slices.Contains(nameFiles, e.Name)
+		})
+	}
+	return nil
+}
+
+// watchNames watches /etc, and the directories that its links lead to.
+func (h *Host) watchNames(w *inotify.Watcher) {
+	for _, name := range nameFiles {
+		path := filepath.Join(h.etc, name)
+		target, _ := filepath.EvalSymlinks(path)
+		for _, file := range []string{path, target} {
+			if file != "" {
+				_, _ = w.Add(filepath.Dir(file), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without it, the next start copies the file
+			}
+		}
+	}
+}
+
+// linkNames makes the image's files links to the duplicates. It runs inside the copy's root.
+func linkNames() error {
+	for _, name := range nameFiles {
+		path, target := filepath.Join("/etc", name), filepath.Join(namesInside, name)
+		if now, _ := os.Readlink(path); now == target {
+			continue
+		}
+		if err := errors.Join(os.RemoveAll(path), os.Symlink(target, path)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+//go:build linux
+
+package container
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// Plan is a copy of an image with nothing left to look up. Keepers and launchers get it as JSON.
+type Plan struct {
+	Tree    string `json:"tree"`    // the image's file system
+	Scratch string `json:"scratch"` // holds what the copy writes outside of its volumes
+	Own     string `json:"own"`     // the copy's directory
+	Binds   []Bind `json:"binds"`   // in the order of mounting
+
+	Argv     []string          `json:"argv"`
+	Dir      string            `json:"dir"`
+	User     image.User        `json:"user"`
+	Rights   Rights            `json:"rights"`
+	OwnPID   bool              `json:"own_pid,omitempty"` // the copy is process 1 of a PID namespace
+	Settings workload.Settings `json:"settings,omitzero"`
+
+	env map[string]string // the image's, with the app's over them
+}
+
+// Bind is a file or directory of the host that a copy sees.
+type Bind struct {
+	Source string `json:"source"` // relative: in the copy's directory
+	Path   string `json:"path"`
+	Kind   string `json:"kind"`
+}
+
+// The kinds of a Bind.
+const (
+	bindState  = "state"
+	bindVolume = "volume"
+	bindHost   = "host"   // read-only
+	bindDevice = "device" // its owner and mode cannot be changed
+)
+
+// imageUmask is the umask that images expect.
+const imageUmask = "0022"
+
+// Places are the directories of a copy on its host.
+type Places struct {
+	Own     string // its own
+	State   string // STATE_DIR, in Own
+	Secrets string // empty: none
+}
+
+// NewPlan returns the plan of a spec with a Container. It changes nothing on the host.
+func (h *Host) NewPlan(spec workload.Spec, at Places) (*Plan, error) {
+	p, err := h.newPlan(spec, at)
+	if err != nil {
+		return nil, Explain(spec.ID, err)
+	}
+	return p, nil
+}
+
+func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
+	if err := Available(); err != nil {
+		return nil, err
+	}
+	about, user, err := readImage(spec)
+	if err != nil {
+		return nil, err
+	}
+	c := spec.Container
+	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", spec.Version, " ", spec.Generation))
+	p := &Plan{
+		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
+		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
+		env: map[string]string{"HOME": user.Home},
+	}
+	if len(p.Argv) == 0 {
+		return nil, image.ErrNoCommand
+	}
+	maps.Copy(p.env, about.Config.Environ())
+	maps.Copy(p.env, spec.Env)
+	p.Settings.Umask = cmp.Or(p.Settings.Umask, imageUmask)
+	p.OwnPID = c.PID == intent.PIDOwn || c.PID == "" && (user.UID == 0 || image.IsInit(p.Argv[0]))
+	if p.Rights, err = rightsOf(spec, user); err != nil {
+		return nil, err
+	}
+	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at))
+	p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
+	return p, err
+}
+
+func readImage(spec workload.Spec) (about image.Unpacked, user image.User, err error) {
+	b, err := os.ReadFile(filepath.Join(spec.Package, image.AboutFile))
+	if err == nil {
+		err = json.Unmarshal(b, &about)
+	}
+	if err != nil {
+		return about, user, fmt.Errorf("read the unpacked image: %w", err)
+	}
+	user, err = about.Accounts.Lookup(cmp.Or(spec.User, about.Config.User))
+	return about, user, err
+}
+
+// Owner returns the user of a spec with a Container, who is to own its secrets.
+func Owner(spec workload.Spec) (uid, gid int, err error) {
+	_, user, err := readImage(spec)
+	if err != nil {
+		return 0, 0, Explain(spec.ID, err)
+	}
+	return int(user.UID), int(user.GID), nil
+}
+
+// WithEnv returns spec with the variables of the image.
+func (p *Plan) WithEnv(spec workload.Spec) workload.Spec {
+	spec.Env = p.env
+	return spec
+}
+
+// addDirectories adds the volumes, outer ones first, and then STATE_DIR and the secrets, which keep
+// their paths.
+func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
+	for _, v := range slices.SortedFunc(slices.Values(spec.Volumes), func(a, b workload.Volume) int { return strings.Compare(a.Path, b.Path) }) {
+		top, _, _ := strings.Cut(strings.TrimPrefix(v.Path, "/"), "/")
+		if !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path || slices.Contains([]string{"", "dev", "proc", "sys"}, top) || intent.CheckName(v.Name) != nil {
+			return fmt.Errorf("volume %s at %s: the path must be absolute and clean, and outside of /dev, /proc and /sys", v.Name, v.Path)
+		}
+		p.Binds = append(p.Binds, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})
+	}
+	p.Binds = append(p.Binds, Bind{filepath.Base(at.State), at.State, bindState})
+	if at.Secrets != "" {
+		p.Binds = append(p.Binds, Bind{at.Secrets, at.Secrets, bindHost})
+	}
+	return nil
+}
+
+// addDevices adds the devices, and puts the user into the groups that own them on the host.
+func (p *Plan) addDevices(devices []string) error {
+	for _, device := range devices {
+		source, path := intent.SplitDevice(device)
+		groups, err := deviceGroups(source)
+		if errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("this host has no device %s; connect it or load its module, or use place.require to choose hosts that have it", source)
+		}
+		if err != nil {
+			return err
+		}
+		p.User.Groups = append(p.User.Groups, groups...)
+		if source != path || !p.Rights.Privileged {
+			p.Binds = append(p.Binds, Bind{source, path, bindDevice})
+		}
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// defaultCaps is Docker's default set.
+const defaultCaps = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_FOWNER | 1<<unix.CAP_FSETID | 1<<unix.CAP_KILL |
+	1<<unix.CAP_SETGID | 1<<unix.CAP_SETUID | 1<<unix.CAP_SETPCAP | 1<<unix.CAP_NET_BIND_SERVICE | 1<<unix.CAP_NET_RAW |
+	1<<unix.CAP_SYS_CHROOT | 1<<unix.CAP_MKNOD | 1<<unix.CAP_AUDIT_WRITE | 1<<unix.CAP_SETFCAP
+
+// Rights says what a copy may do beyond its user's rights.
+type Rights struct {
+	Declared   uint64 `json:"declared,omitempty"` // capabilities beyond the default; any user has them
+	Privileged bool   `json:"privileged,omitempty"`
+	NoNewPrivs bool   `json:"no_new_privs,omitempty"`
+}
+
+func rightsOf(spec workload.Spec, user image.User) (r Rights, err error) {
+	c := spec.Container
+	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0) {
+		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; set run.user, and remove privileged, capabilities and devices")
+	}
+	r = Rights{Privileged: c.Privileged, NoNewPrivs: c.NoRoot}
+	for _, name := range c.Capabilities {
+		n, ok := intent.CapabilityNumber(name)
+		if !ok {
+			return r, fmt.Errorf("%q is not a capability that this release knows; upgrade ganglion", name)
+		}
+		r.Declared |= 1 << n
+	}
+	return r, nil
+}
+
+// ownCaps returns the capabilities that this process has and can pass on.
+var ownCaps = sync.OnceValue(func() (caps uint64) {
+	var data [2]unix.CapUserData
+	if unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data[0]) != nil {
+		return 0
+	}
+	return uint64(data[0].Permitted) | uint64(data[1].Permitted)<<32
+})
+
+// Available returns why this process cannot run images, or nil if it can.
+func Available() error {
+	switch {
+	case !spawn.Supported:
+		return errors.New("images run only on amd64 and arm64")
+	case os.Geteuid() != 0 || ownCaps()&(1<<unix.CAP_SYS_ADMIN) == 0:
+		return errors.New("images need an agent that runs as root and may mount (CAP_SYS_ADMIN)")
+	}
+	return nil
+}
+
+// dropRights returns the calls that turn a child of this process into the copy's user.
+//
+// The child keeps its permitted capabilities until the exec, which computes them anew. Until then
+// it shares this process's memory, and they keep the copy's processes from reading that.
+func (p *Plan) dropRights() (*spawn.Script, error) {
+	own, bounding, ambient := ownCaps(), defaultCaps|p.Rights.Declared, p.Rights.Declared
+	if p.Rights.Privileged {
+		bounding = own
+	}
+	if p.Settings.LowPorts {
+		ambient |= 1 << unix.CAP_NET_BIND_SERVICE & own
+	}
+	effective := ambient
+	if p.User.UID == 0 {
+		effective, ambient = bounding&own, 0
+	}
+	s := &spawn.Script{}
+	for n := range unix.CAP_LAST_CAP + 8 { // later kernels may have more
+		if p.Rights.Declared&^own&(1<<n) != 0 {
+			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities", intent.CapabilityName(n))
+		}
+		if bounding&(1<<n) == 0 {
+			s.Add("drop a capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, n).Tolerate(unix.EINVAL)
+		}
+	}
+	s.Add("keep the capabilities", unix.SYS_PRCTL, unix.PR_SET_KEEPCAPS, 1)
+	s.Add("set the groups", unix.SYS_SETGROUPS, len(p.User.Groups), p.User.Groups)
+	s.Add(fmt.Sprintf("become group %d", p.User.GID), unix.SYS_SETGID, p.User.GID)
+	s.Add(fmt.Sprintf("become user %d", p.User.UID), unix.SYS_SETUID, p.User.UID)
+	var data [2]unix.CapUserData
+	for i := range data {
+		data[i] = unix.CapUserData{Effective: uint32(effective >> (32 * i)), Permitted: uint32(own >> (32 * i)), Inheritable: uint32(ambient >> (32 * i))}
+	}
+	s.Add("set the capabilities", unix.SYS_CAPSET, &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data)
+	for n := range 64 {
+		if ambient&(1<<n) != 0 {
+			s.Add("give the capability "+intent.CapabilityName(n), unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_RAISE, n)
+		}
+	}
+	if p.Rights.NoNewPrivs {
+		s.Add("forbid new privileges", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1)
+	}
+	return s, nil
+}
+
+// deviceGroups returns the groups, other than root's, that own a device or those in a directory.
+func deviceGroups(path string) (groups []uint32, err error) {
+	if path, err = filepath.EvalSymlinks(path); err != nil {
+		return nil, err
+	}
+	found := false
+	err = filepath.WalkDir(path, func(_ string, e fs.DirEntry, err error) error {
+		if err != nil || e.Type()&fs.ModeDevice == 0 {
+			return err
+		}
+		found = true
+		info, err := e.Info()
+		if err == nil && info.Sys().(*syscall.Stat_t).Gid != 0 {
+			groups = append(groups, info.Sys().(*syscall.Stat_t).Gid)
+		}
+		return err
+	})
+	if err == nil && !found {
+		err = fmt.Errorf("%s is not a device, nor a directory with devices; correct run.devices", path)
+	}
+	return groups, err
+}

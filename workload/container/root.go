@@ -1,0 +1,108 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// The directories in a scratch directory.
+const (
+	dirMerged = "root"   // the mount point of the copy's root
+	dirUpper  = "upper"  // of the overlay
+	dirWork   = "work"   // likewise
+	dirMemory = "memory" // the mount point of a tmpfs that holds those two instead
+	dirCopy   = "copy"   // the root where there is no overlay
+)
+
+// tunedOptions make an overlay cheap. volatile never flushes, which a scratch directory of one
+// boot does not need, and without which the end of a copy would flush the whole disk. With
+// metacopy a chown does not copy the content.
+const tunedOptions = ",index=off,volatile,metacopy=on"
+
+// enterRoot mounts the copy's root file system, and makes it the root of the calling thread.
+func (p *Plan) enterRoot() error {
+	root := filepath.Join(p.Scratch, dirMerged)
+	if err := os.MkdirAll(root, 0o700); err != nil {
+		return err
+	}
+	if err := p.mountRoot(root); err != nil {
+		return err
+	}
+	if err := unix.Chdir(root); err != nil {
+		return &fs.PathError{Op: "enter", Path: root, Err: err}
+	}
+	if err := unix.PivotRoot(".", "."); err != nil {
+		return os.NewSyscallError("pivot_root", err)
+	}
+	return errors.Join(os.NewSyscallError("unmount the host's root", unix.Unmount(".", unix.MNT_DETACH)), unix.Chdir("/"))
+}
+
+// mountRoot tries an overlay on the disk. If the disk's file system cannot hold its upper layer,
+// as another overlay cannot, that layer lies in memory. Without overlays the copy gets a copy of
+// the image.
+func (p *Plan) mountRoot(root string) error {
+	if _, err := os.Lstat(filepath.Join(p.Scratch, dirCopy)); err == nil {
+		return p.mountCopy(root)
+	}
+	if err := p.mountOverlay(p.Scratch, root); !overlayRefused(err) {
+		return err
+	}
+	memory := filepath.Join(p.Scratch, dirMemory)
+	if err := errors.Join(os.MkdirAll(memory, 0o700), mount("tmpfs", memory, "tmpfs", 0, "mode=700")); err != nil {
+		return err
+	}
+	if err := p.mountOverlay(memory, root); !overlayRefused(err) {
+		return err
+	}
+	return p.mountCopy(root)
+}
+
+func overlayRefused(err error) bool {
+	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENODEV) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES)
+}
+
+// mountOverlay mounts an overlay whose upper layer lies in dir.
+func (p *Plan) mountOverlay(dir, root string) error {
+	upper, work := filepath.Join(dir, dirUpper), filepath.Join(dir, dirWork)
+	info, err := os.Lstat(p.Tree)
+	if err != nil {
+		return err
+	}
+	if err = os.Mkdir(upper, 0o700); err == nil { // it gives the root its owner and mode
+		err = copyAttributes(p.Tree, upper, info)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	// A volatile overlay leaves a mark that refuses the next mount.
+	if err := errors.Join(os.RemoveAll(filepath.Join(work, "work")), os.MkdirAll(work, 0o700)); err != nil {
+		return err
+	}
+	escape := strings.NewReplacer(`\`, `\\`, ",", `\,`, ":", `\:`).Replace
+	options := "lowerdir=" + escape(p.Tree) + ",upperdir=" + escape(upper) + ",workdir=" + escape(work)
+	if err := mount("overlay", root, "overlay", p.nodev(), options+tunedOptions); !overlayRefused(err) {
+		return err
+	}
+	return mount("overlay", root, "overlay", p.nodev(), options)
+}
+
+func (p *Plan) mountCopy(root string) error {
+	whole := filepath.Join(p.Scratch, dirCopy)
+	if _, err := os.Lstat(whole); err != nil {
+		half := whole + ".half"
+		if err := errors.Join(os.RemoveAll(half), copyTree(p.Tree, half, false)); err != nil {
+			return err
+		}
+		if err := os.Rename(half, whole); err != nil {
+			return err
+		}
+	}
+	return errors.Join(mount(whole, root, "", unix.MS_BIND, ""), mount("", root, "", unix.MS_BIND|unix.MS_REMOUNT|p.nodev(), ""))
+}

@@ -1,0 +1,198 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// Process is one process of a copy, or a command beside it.
+type Process struct {
+	Argv   []string
+	Env    []string
+	Files  [3]uintptr // its standard streams; each is above 2, or in its place
+	Cgroup *os.File   // the directory of the v2 group that it starts in; nil: the caller's
+	// Terminal is the path of the terminal behind the streams, or empty.
+	Terminal string
+	// Tied kills the process when the calling thread ends.
+	Tied bool
+	// Sibling, if set, makes it a child of the caller's parent; see spawn.Script.StartSibling. No
+	// pid and no pidfd are returned then.
+	Sibling func(pid int) error
+}
+
+// Start starts the first process of a copy, and returns after its exec.
+func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
+	s := &spawn.Script{}
+	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
+	if n.plan.OwnPID { // this /proc must end with the PID namespace
+		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
+		s.Append(n.procs)
+	}
+	return n.plan.start(s, n.rest, proc, n.plan.OwnPID)
+}
+
+// ErrNotRunning is returned for a command beside a copy that does not run.
+var ErrNotRunning = fmt.Errorf("the copy does not run: %w", unix.ESRCH)
+
+// Enter starts a command in the namespaces of a copy's first process, and returns after its exec.
+func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err error) {
+	rest, err := p.attributes()
+	if err != nil {
+		return 0, -1, err
+	}
+	target, err := unix.PidfdOpen(first.Pid, 0)
+	if err != nil {
+		return 0, -1, ErrNotRunning
+	}
+	defer unix.Close(target)
+	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
+		return 0, -1, ErrNotRunning
+	}
+	s := &spawn.Script{}
+	s.Add("enter the copy", unix.SYS_SETNS, target, unix.CLONE_NEWNS)
+	if proc.Terminal != "" && !p.Rights.Privileged { // the copy has terminals of its own, and would find no name for this one
+		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+		if err != nil {
+			return 0, -1, fmt.Errorf("bind the terminal %s: %w", proc.Terminal, err)
+		}
+		defer unix.Close(terminal)
+		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
+		s.Add("mount the terminal", unix.SYS_MOVE_MOUNT, terminal, "", unix.AT_FDCWD, console, unix.MOVE_MOUNT_F_EMPTY_PATH)
+	}
+	done := make(chan error)
+	go program.OwnThread(func() { // a PID namespace is chosen by the parent's thread
+		err := os.NewSyscallError("enter the copy's PID namespace", unix.Setns(target, unix.CLONE_NEWPID))
+		if err == nil {
+			pid, pidfd, err = p.start(s, rest, proc, false)
+		}
+		done <- err
+	})
+	err = <-done
+	return pid, pidfd, err
+}
+
+// start completes the script s, which enters the copy's file system, and starts it.
+func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
+	s.Add("start a session", unix.SYS_SETSID)
+	for to, from := range proc.Files {
+		if from == uintptr(to) {
+			s.Add("keep a standard stream", unix.SYS_FCNTL, from, unix.F_SETFD, 0)
+		} else {
+			s.Add("connect a standard stream", unix.SYS_DUP3, from, to, 0)
+		}
+	}
+	if proc.Sibling == nil { // an image could name a directory of the agent as /proc/self/fd/N; a launcher holds none
+		s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
+	}
+	if proc.Terminal != "" {
+		s.Add("take the terminal", unix.SYS_IOCTL, 0, unix.TIOCSCTTY, 1)
+		s.Add("give the terminal to the user", unix.SYS_FCHOWN, 0, p.User.UID, -1)
+	}
+	s.Append(rest)
+	if proc.Tied { // a change of user clears it
+		s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL)
+	}
+	p.addExec(s, proc)
+	attr := spawn.Attr{NewPID: newPID, Cgroup: proc.Cgroup}
+	if proc.Sibling != nil {
+		err = s.StartSibling(attr, proc.Sibling)
+	} else {
+		pid, pidfd, err = s.Start(attr)
+	}
+	return pid, pidfd, explainExec(err, proc)
+}
+
+// defaultTimerSlack is the kernel's default, in nanoseconds. The agent has another.
+const defaultTimerSlack = 50_000
+
+// attributes returns the calls that are the same for all processes of a copy.
+func (p *Plan) attributes() (*spawn.Script, error) {
+	s := &spawn.Script{}
+	s.Add("set the umask", unix.SYS_UMASK, p.Settings.Mask())
+	s.Add("leave the agent's keyring", unix.SYS_KEYCTL, unix.KEYCTL_JOIN_SESSION_KEYRING, 0).Tolerate(unix.ENOSYS, unix.EPERM)
+	s.Add("reset the timer slack", unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, defaultTimerSlack)
+	if own, err := unix.SchedGetAttr(os.Getpid(), 0); err == nil && (own.Priority > 0 || own.Nice < 0) {
+		s.Add("reset the priority", unix.SYS_SCHED_SETATTR, 0, &unix.SchedAttr{Size: unix.SizeofSchedAttr}, 0)
+	}
+	if n := uint64(p.Settings.OpenFiles); n > 0 {
+		s.Add(fmt.Sprintf("allow %d open files (run.open_files)", n), unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, 0)
+	}
+	if p.Settings.NoCore { // refused only if the limit is lower already
+		limit := &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}
+		s.Add("forbid core dumps", unix.SYS_PRLIMIT64, 0, unix.RLIMIT_CORE, limit, 0).Tolerate(unix.EPERM)
+	}
+	drop, err := p.dropRights()
+	if err != nil {
+		return nil, err
+	}
+	s.Append(drop)
+	s.Add("enter the working directory "+p.Dir, unix.SYS_CHDIR, p.Dir) // without the rights to follow /proc/1/root
+	return s, nil
+}
+
+const stepExec = "execute"
+
+// addExec adds an exec of each path at which the program may be. The first that succeeds ends the script.
+func (p *Plan) addExec(s *spawn.Script, proc Process) {
+	argv, env := s.Strings(stepExec, proc.Argv), s.Strings(stepExec, proc.Env)
+	for i, path := range image.Candidates(proc.Argv[0], searchPath(proc.Env), p.Dir) {
+		if i > 0 {
+			s.Tolerate(unix.ENOENT, unix.ENOTDIR, unix.EACCES)
+		}
+		s.Add(stepExec, unix.SYS_EXECVE, path, argv, env)
+	}
+}
+
+func searchPath(env []string) string {
+	for _, kv := range env {
+		if value, ok := strings.CutPrefix(kv, "PATH="); ok {
+			return value
+		}
+	}
+	return workload.PlainPath
+}
+
+// explainExec adds the likely cause to the errno of a failed exec.
+func explainExec(err error, proc Process) error {
+	failed, ok := errors.AsType[*spawn.Error](err)
+	if !ok || failed.Step != stepExec {
+		return err
+	}
+	name, hint := proc.Argv[0], ""
+	switch {
+	case failed.Errno == unix.ENOEXEC:
+		hint = "; it is no program for this machine, nor a script with #!"
+	case failed.Errno == unix.ENOENT && !strings.Contains(name, "/"):
+		hint = "; the image has no such program that the user may execute in " + searchPath(proc.Env) + ", or lacks its interpreter"
+	case failed.Errno == unix.ENOENT:
+		hint = "; the image lacks the program or its interpreter, or it is a script with Windows line ends"
+	}
+	return fmt.Errorf("execute %q in the image: %w%s", name, failed.Errno, hint)
+}
+
+// passing are the errors of a start that a later one need not have.
+var passing = []syscall.Errno{
+	unix.EAGAIN, unix.EBUSY, unix.EDQUOT, unix.EINTR, unix.EIO, unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EROFS, unix.ESRCH, unix.ETXTBSY,
+}
+
+// Explain returns an error of this package as a driver does. A permanent one becomes a StartError.
+func Explain(id workload.CopyID, err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(passing, errno) {
+		return fmt.Errorf("start %s: %w", id, err)
+	}
+	return &workload.StartError{ID: id, Err: err}
+}

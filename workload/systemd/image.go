@@ -1,0 +1,100 @@
+//go:build linux
+
+package systemd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// launcherType is Type= of units whose first process is a launcher, and of no others.
+const launcherType = "notify"
+
+// launchFile is the task of a unit's launcher. It has the environment, secrets included.
+func launchFile(unit string) string { return filepath.Join(secretEnvDir, unit+".launch") }
+
+// prepareImage is prepareCommand for a spec with an image. The unit runs as root and has no sandbox,
+// because the launcher or the keeper mounts the image and drops the rights.
+func prepareImage(d *Driver, spec workload.Spec, argv []string) (*prepared, error) {
+	if len(d.cfg.Launcher) == 0 {
+		return nil, fmt.Errorf("start %s: the copy runs an image, and this driver has no launcher command", spec.ID)
+	}
+	at := container.Places{Own: d.dirs.copyDir(spec.ID), State: d.StateDir(spec.ID)}
+	if dir, err := d.secrets.Dir(spec.ID); err == nil && len(spec.Secrets) > 0 {
+		at.Secrets = dir
+	}
+	plan, err := d.dirs.scratch.NewPlan(spec, at)
+	if err != nil {
+		return nil, err
+	}
+	killMode := "control-group"
+	if plan.OwnPID { // process 1 stops the others in its own order
+		killMode = "mixed"
+	}
+	return &prepared{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{
+		prop("Slice", copySlice), prop("Type", launcherType), prop("NotifyAccess", "all"), prop("KillMode", killMode),
+		prop("ReadOnlyPaths", d.cfg.Launcher[:1]), // an image can name /proc/self/exe as its interpreter
+		prop("LimitNOFILESoft", uint64(imageOpenFiles)), prop("LimitNOFILE", uint64(imageOpenFiles)),
+	}}, nil
+}
+
+// imageOpenFiles is the default limit of open files, as in the agent's unit. Images expect more
+// than systemd's soft limit of 1024.
+const imageOpenFiles = 65536
+
+// imageCommand is the part of a prepared start that only a copy of an image, or a command beside it, has.
+type imageCommand struct {
+	plan     *container.Plan
+	argv     []string
+	launcher []string
+	terminal string
+}
+
+// environ returns the environment of the command, without GANGLION_START.
+func (c *imageCommand) environ(d *Driver, spec workload.Spec) []string {
+	env := spec.WithSecretEnviron(c.plan.WithEnv(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
+	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
+}
+
+// launcherEnviron is the environment of a launcher. It has nothing of the image, because it is root.
+func launcherEnviron(n int) []string { return []string{"GANGLION_START=" + strconv.Itoa(n)} }
+
+// writeUnitFiles writes the files that a new unit reads, and returns the properties that name them.
+// beside is the copy that the unit's command enters; the zero value for the copy's own unit.
+func (p *prepared) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
+	c := p.image
+	if c == nil {
+		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
+		return []property{env}, err
+	}
+	env, err := d.dirs.writeEnvFiles(unit, launcherEnviron(n), nil)
+	if err == nil {
+		err = errors.Join(program.MountPoint(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
+	}
+	if err == nil {
+		l := container.Launch{Plan: c.plan, Argv: c.argv, Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: beside.Pid, StartTime: beside.StartTime}
+		err = l.Write(launchFile(unit))
+	}
+	argv := append(slices.Clone(c.launcher), launchFile(unit))
+	return []property{env, prop("ExecStart", []execStart{command(argv[0], argv, workload.Spec{})})}, err
+}
+
+// fault returns why the launcher of a unit has failed, or nil.
+func (p *prepared) fault(unit string) error {
+	if p.image == nil {
+		return nil
+	}
+	if err := container.Fault(launchFile(unit)); err != nil {
+		return container.Explain(p.spec.ID, err)
+	}
+	return nil
+}
