@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/process"
@@ -19,15 +21,16 @@ import (
 
 // hostDriver is the driver of this host with its stores and capabilities.
 type hostDriver struct {
-	name    string
-	driver  workload.Driver
-	outputs *output.Store // nil: the driver keeps no output files
-	canUser bool          // whether copies can run as other users
-	apps    string        // holds the directories of copies, as <app>/<n>; empty: data_dir/apps
-	removed *removed.Store
-	dirs    workload.Dirs
-	run     func(ctx context.Context) error
-	close   func() error
+	name      string
+	driver    workload.Driver
+	outputs   *output.Store // nil: the driver keeps no output files
+	canUser   bool          // whether copies can run as other users
+	imageArch string        // of the images that it can run; empty: none
+	apps      string        // holds the directories of copies, as <app>/<n>; empty: data_dir/apps
+	removed   *removed.Store
+	dirs      workload.Dirs
+	run       func(ctx context.Context) error
+	close     func() error
 }
 
 // realDriver is the common interface of the process and systemd drivers.
@@ -72,9 +75,13 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	if err != nil {
 		return hostDriver{}, fmt.Errorf("open %s driver: %w", name, err)
 	}
-	return hostDriver{
+	h := hostDriver{
 		name: name, driver: d, outputs: d.Output(), canUser: root, apps: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
-	}, nil
+	}
+	if container.Available() == nil {
+		h.imageArch = runtime.GOARCH
+	}
+	return h, nil
 }
 
 // keeperCommand returns the command that runs this binary as the keeper of a singleton. After
@@ -91,7 +98,10 @@ func openSystemd(cfg *Config, keep []string) (realDriver, error) {
 	if !isPID1Systemd() {
 		return nil, errors.New("PID 1 of this host is not systemd; set driver to process")
 	}
-	return systemd.New(systemd.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger})
+	return systemd.New(systemd.Config{
+		Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Launcher: []string{keep[0], container.Command}, Collector: cfg.Collector,
+		InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
+	})
 }
 
 func waitDone(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -89,7 +90,7 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 	}
 }
 
-// wantShare adds a voter's share of all packages that apps name, and pins the rest.
+// wantShare adds a voter's share of all packages of apps and of named images, and pins the rest.
 func (k *packageCache) wantShare(w *packages.Wanted) {
 	node := k.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
@@ -101,19 +102,22 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 			voters = append(voters, p.ID)
 		}
 	}
-	for _, app := range node.State().Apps() {
-		for _, p := range app.Packages() {
-			ref, ok, err := packages.RefOf(p.Run())
-			if !ok || err != nil {
-				continue
-			}
-			w.Pinned[ref.Digest] = true
-			share := packages.Share(ref.Digest, voters)
-			for _, id := range share[:min(packages.Holders, len(share))] {
-				if id == node.ServerID() {
-					w.Stored = append(w.Stored, ref)
-				}
-			}
+	var all []topology.Package
+	state := node.State()
+	for _, app := range state.Apps() {
+		all = append(all, app.Packages()...)
+	}
+	for _, image := range topology.ImagesOf(state).Named {
+		all = append(all, image.Packages()...)
+	}
+	for _, p := range all {
+		ref, ok, err := packages.RefOf(p.Run())
+		if !ok || err != nil {
+			continue
+		}
+		w.Pinned[ref.Digest] = true
+		if share := packages.Share(ref.Digest, voters); slices.Contains(share[:min(packages.Holders, len(share))], node.ServerID()) {
+			w.Stored = append(w.Stored, ref)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
 // store holds the agent's own files in the data directory. Each file is written whole to a
@@ -130,7 +131,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, filePeers, fileFreeze, dirEvents, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

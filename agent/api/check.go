@@ -10,12 +10,23 @@ import (
 
 // CheckIntents validates intents and returns them with all defaults filled in.
 func CheckIntents(in intent.Intents) (intent.Intents, error) {
+	if err := CheckDeclared(in); err != nil {
+		return in, err
+	}
+	if p := in.LocalArtifacts(); len(p) > 0 {
+		return in, Errorf(CodeInvalid, "%s", p[0].String())
+	}
+	return in.Normalize(), nil
+}
+
+// CheckDeclared is CheckIntents for intents whose packages and images need not be pushed yet.
+func CheckDeclared(in intent.Intents) error {
 	if err := in.Validate(); err != nil {
-		return in, Errorf(CodeInvalid, "%v", err)
+		return Errorf(CodeInvalid, "%v", err)
 	}
 	for _, e := range in.Expressions() {
 		if err := expr.Check(e.Source, e.Placement); err != nil {
-			return in, Errorf(CodeInvalid, "%s: %v", e.Path, err)
+			return Errorf(CodeInvalid, "%s: %v", e.Path, err)
 		}
 	}
 	for _, a := range in.Apps {
@@ -23,23 +34,20 @@ func CheckIntents(in intent.Intents) (intent.Intents, error) {
 			continue
 		}
 		if _, err := cron.Parse(a.Schedule); err != nil {
-			return in, Errorf(CodeInvalid, "app.%s.schedule: %v", a.Name, err)
+			return Errorf(CodeInvalid, "app.%s.schedule: %v", a.Name, err)
 		}
 	}
-	if p := in.LocalArtifacts(); len(p) > 0 {
-		return in, Errorf(CodeInvalid, "%s", p[0].String())
-	}
 	if err := checkReflexes(in); err != nil {
-		return in, err
+		return err
 	}
 	for _, s := range in.Senses {
 		for i, p := range s.Events {
 			if _, err := events.CompileFilter(p); err != nil {
-				return in, Errorf(CodeInvalid, "sense.%s.events[%d]: %v", s.Name, i, err)
+				return Errorf(CodeInvalid, "sense.%s.events[%d]: %v", s.Name, i, err)
 			}
 		}
 	}
-	return in.Normalize(), nil
+	return nil
 }
 
 // WhatIf returns the scenario of a plan request. in must come from CheckIntents.

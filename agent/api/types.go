@@ -50,8 +50,9 @@ type Mesh struct {
 	Rebalance string       `json:"rebalance"`         // the setting: "off", or "10/10m"
 	Balance   string       `json:"balance,omitempty"` // the current activity of rebalancing, or why it waits
 
-	ReflexStage  string `json:"reflex_stage"`  // the setting: "off", or "2m"
-	ServiceRange string `json:"service_range"` // the setting: "198.19.0.0/17"
+	ReflexStage  string `json:"reflex_stage"`         // the setting: "off", or "2m"
+	ServiceRange string `json:"service_range"`        // the setting: "198.19.0.0/17"
+	ImageRoot    string `json:"image_root,omitempty"` // the setting: "on" or "off"
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
@@ -60,6 +61,7 @@ type MeshSettings struct {
 
 	ReflexStage  string `json:"reflex_stage,omitempty"`  // "off", "on", or how long each stage has to be calm: "2m"
 	ServiceRange string `json:"service_range,omitempty"` // an IPv4 network: "198.19.0.0/17"
+	ImageRoot    string `json:"image_root,omitempty"`    // "on" or "off"
 }
 
 // MeshSet is the answer of POST /v1/mesh.
@@ -328,14 +330,15 @@ type Report struct {
 	Ended      []topology.LeaseRef `json:"ended,omitempty"`   // leases of the host under which nothing runs nor ever will
 	Wants      []string            `json:"wants,omitempty"`   // addresses that the host would take over, or has
 	Copies     []CopyReport        `json:"copies,omitempty"`
-	Freeze     string              `json:"freeze,omitempty"`    // digest of the host's freeze records
-	Freezes    [][]byte            `json:"freezes,omitempty"`   // the records, if the leader's digest differs
-	Stages     []topology.StageObs `json:"stages,omitempty"`    // of staged reflexes that the host has
-	Disk       string              `json:"disk,omitempty"`      // why the disk of the host takes no writes
-	Notes      []string            `json:"notes,omitempty"`     // why the host cannot work as it should
-	Stored     []Stored            `json:"stored,omitempty"`    // by apps that have files here
-	Volumes    bool                `json:"volumes,omitempty"`   // the agent knows volumes: those of the first release do not
-	Transfers  []TransferReport    `json:"transfers,omitempty"` // of data that is on its way to this host
+	Freeze     string              `json:"freeze,omitempty"`     // digest of the host's freeze records
+	Freezes    [][]byte            `json:"freezes,omitempty"`    // the records, if the leader's digest differs
+	Stages     []topology.StageObs `json:"stages,omitempty"`     // of staged reflexes that the host has
+	Disk       string              `json:"disk,omitempty"`       // why the disk of the host takes no writes
+	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
+	Stored     []Stored            `json:"stored,omitempty"`     // by apps that have files here
+	Volumes    bool                `json:"volumes,omitempty"`    // the agent knows volumes: those of the first release do not
+	ImageArch  string              `json:"image_arch,omitempty"` // of the images that the host can run; empty: none
+	Transfers  []TransferReport    `json:"transfers,omitempty"`  // of data that is on its way to this host
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
 

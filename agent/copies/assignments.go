@@ -35,6 +35,9 @@ func (m *Manager) set(s topology.HostAssignments, waiting bool) {
 	orders := make(map[workload.CopyID]order, len(s.Assignments))
 	for _, a := range s.Assignments {
 		o := newOrder(&m.cfg, a)
+		if o.spec.Container != nil {
+			o.spec.Container.NoRoot = s.ImageRootOff
+		}
 		orders[o.id] = o
 	}
 	m.mu.Lock()

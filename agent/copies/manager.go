@@ -128,10 +128,10 @@ type Packages interface {
 type noPackages struct{}
 
 func (noPackages) Get(run intent.Run) packages.State {
-	if run.Artifact == "" {
+	if run.Artifact == "" && run.Image == "" {
 		return packages.State{Ready: true}
 	}
-	return packages.State{Failed: true, Why: "use artifact " + run.Artifact + ": this host has no packages"}
+	return packages.State{Failed: true, Why: "use artifact " + run.Artifact + run.Image + ": this host has no packages"}
 }
 
 func (noPackages) Changed() <-chan struct{} { return nil }

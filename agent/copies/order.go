@@ -64,6 +64,9 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
 		Once:     app.Once || app.Schedule != "",
 	}
+	if run := app.Run; run.Image != "" {
+		o.spec.Container = &workload.Container{Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID}
+	}
 	return o.filled(cfg)
 }
 
@@ -74,6 +77,10 @@ func (o order) filled(cfg *Config) order {
 	f := filler{cfg: cfg, o: &o}
 	o.spec.Command, o.spec.Env = f.all(o.app.Run.Command), f.env(o.app.Run.Env)
 	o.spec.Settings.RuntimeDir = f.one(o.app.Run.RuntimeDir)
+	if o.spec.Container != nil {
+		o.spec.Container = new(*o.spec.Container) // the earlier order shares it
+		o.spec.Container.Args = f.all(o.app.Run.Args)
+	}
 	f.secrets()
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)

@@ -245,7 +245,11 @@ func (p *pull) pass(ctx context.Context, o topology.TransferOrder, news <-chan s
 	if err != nil {
 		return transfer.Result{}, err
 	}
-	uid, gid, err := p.k.cfg.Dirs.FilesOwner(workload.Spec{ID: p.id, User: o.Spec.Run.User})
+	spec := workload.Spec{ID: p.id, User: o.Spec.Run.User}
+	if o.Spec.Run.Image != "" {
+		spec.Container = &workload.Container{}
+	}
+	uid, gid, err := p.k.cfg.Dirs.FilesOwner(spec)
 	if err != nil {
 		return transfer.Result{}, err
 	}

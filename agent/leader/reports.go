@@ -355,6 +355,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
+	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
 	ho.NoVolumes, ho.Checkpoints = !r.Volumes, r.Data
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]

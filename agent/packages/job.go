@@ -71,28 +71,33 @@ func (j *job) try(ctx context.Context) error {
 	if j.k.have(j.ref) {
 		return nil
 	}
-	s := j.k.cfg.Store
-	if !s.Has(j.ref.Digest) {
-		err := j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{
-			Digest: j.ref.Digest, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL, Progress: j.progress,
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if j.ref.Plain == onlyStored {
-		return nil
+	if err := j.fetch(ctx, j.ref.Digest); err != nil || j.ref.Plain == onlyStored {
+		return err
 	}
 	j.say("unpacking package " + j.ref.Digest.Short())
 	if err := j.k.cfg.Admit(ctx, j.ref.Digest); err != nil {
 		return err
 	}
-	_, err := s.Unpack(ctx, j.ref.Digest, j.ref.Plain)
+	if j.ref.Image {
+		return j.unpackImage(ctx)
+	}
+	_, err := j.k.cfg.Store.Unpack(ctx, j.ref.Digest, j.ref.Plain)
 	return err
 }
 
+// fetch gets the job's package, or a layer of it, unless it is here.
+func (j *job) fetch(ctx context.Context, d artifact.Digest) error {
+	if j.k.cfg.Store.Has(d) {
+		return nil
+	}
+	return j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{
+		Digest: d, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL,
+		Progress: func(done, size int64, from string) { j.progress(d, done, size, from) },
+	})
+}
+
 // progress updates the state, at most every progressEvery.
-func (j *job) progress(done, size int64, from string) {
+func (j *job) progress(d artifact.Digest, done, size int64, from string) {
 	if from != "" {
 		from = " from " + from
 	}
@@ -102,7 +107,7 @@ func (j *job) progress(done, size int64, from string) {
 		return
 	}
 	j.updated = time.Now()
-	j.set(State{Failed: j.state.Failed, Why: fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), from)})
+	j.set(State{Failed: j.state.Failed, Why: fmt.Sprintf("fetching package %s: %s of %s%s", d.Short(), artifact.Bytes(done), artifact.Bytes(size), from)})
 }
 
 func (j *job) say(why string) {

@@ -22,6 +22,7 @@ type Ref struct {
 	Digest artifact.Digest
 	URL    string // the source if no host has the package; may be empty
 	Plain  string // the file name of a package that is not an archive
+	Image  bool   // it is the package of an image
 }
 
 // RefOf returns the package that run names; ok is false if it names none. A path is an error,
@@ -29,6 +30,9 @@ type Ref struct {
 func RefOf(run intent.Run) (_ Ref, ok bool, err error) {
 	r := Ref{}
 	switch {
+	case run.Image != "":
+		r.Image = true
+		r.Digest, err = artifact.ParseDigest(run.Digest)
 	case run.Artifact == "":
 		return r, false, nil
 	case strings.HasPrefix(run.Artifact, "https://"):
@@ -183,8 +187,7 @@ func (k *Keeper) Get(run intent.Run) State {
 	case !ok:
 		return State{Ready: true}
 	}
-	dir, ready := k.cfg.Store.Tree(ref.Digest, ref.Plain)
-	if ready {
+	if dir, ready := k.unpacked(ref); ready {
 		return State{Dir: dir, Ready: true}
 	}
 	return k.ask(ref, "")
@@ -298,8 +301,16 @@ func (k *Keeper) have(ref Ref) bool {
 	if ref.Plain == onlyStored {
 		return k.cfg.Store.Has(ref.Digest)
 	}
-	_, ok := k.cfg.Store.Tree(ref.Digest, ref.Plain)
+	_, ok := k.unpacked(ref)
 	return ok
+}
+
+// unpacked returns the directory that a package is unpacked to, and whether it is.
+func (k *Keeper) unpacked(ref Ref) (dir string, ok bool) {
+	if ref.Image {
+		return k.cfg.Store.Images.Dir(ref.Digest)
+	}
+	return k.cfg.Store.Tree(ref.Digest, ref.Plain)
 }
 
 // Pinned reports whether a package must not be removed here.

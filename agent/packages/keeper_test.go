@@ -24,9 +24,9 @@ func TestRefOf(t *testing.T) {
 		bad bool
 	}{
 		{run: intent.Run{Command: []string{"/bin/true"}}},
-		{run: intent.Run{Artifact: digest, Command: []string{"bin/web", "x"}}, ref: Ref{artifact.Digest(digest), "", "web"}, ok: true},
-		{run: intent.Run{Artifact: digest, Command: []string{"/bin/sh"}}, ref: Ref{artifact.Digest(digest), "", ""}, ok: true},
-		{run: intent.Run{Artifact: "https://x/y/z.bin?q=1", Digest: digest}, ref: Ref{artifact.Digest(digest), "https://x/y/z.bin?q=1", "z.bin"}, ok: true},
+		{run: intent.Run{Artifact: digest, Command: []string{"bin/web", "x"}}, ref: Ref{Digest: artifact.Digest(digest), Plain: "web"}, ok: true},
+		{run: intent.Run{Artifact: digest, Command: []string{"/bin/sh"}}, ref: Ref{Digest: artifact.Digest(digest)}, ok: true},
+		{run: intent.Run{Artifact: "https://x/y/z.bin?q=1", Digest: digest}, ref: Ref{Digest: artifact.Digest(digest), URL: "https://x/y/z.bin?q=1", Plain: "z.bin"}, ok: true},
 		{run: intent.Run{Artifact: "/srv/web"}, bad: true},
 		{run: intent.Run{Artifact: "https://x/y"}, bad: true},
 	} {

@@ -36,6 +36,7 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	m := api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
 		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
+		ImageRoot: topology.ImagesOf(state).Root(),
 	}
 	for _, p := range s.view.quorum() {
 		if p.Leader {
@@ -125,8 +126,15 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		}
 		cmds, set.ServiceRange = append(cmds, topology.Command{ServiceRange: &topology.SetServiceRange{Range: v.String()}}), v.String()
 	}
+	if req.ImageRoot != "" {
+		v, err := topology.ParseImageRoot(req.ImageRoot)
+		if err != nil {
+			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
+		}
+		cmds, set.ImageRoot = append(cmds, topology.Command{ImageRoot: &v}), req.ImageRoot
+	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage and service_range")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range and image_root")
 	}
 	return cmds, set, nil
 }

@@ -165,11 +165,17 @@ func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
+	st := awaitPackage(ctx, s.packages, d, r.URL.Query().Get("from"), false)
+	return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
+}
+
+// awaitPackage fetches a package, and waits until it is here, has failed or ctx ends. With once, a
+// single failed try ends the wait.
+func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, from string, once bool) packages.State {
 	for {
-		changed := s.packages.Changed()
-		st := s.packages.Fetch(d, r.URL.Query().Get("from"))
-		if st.Ready || st.Failed || ctx.Err() != nil {
-			return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
+		changed := k.Changed()
+		if st := k.Fetch(d, from); st.Ready || st.Failed || once && st.Stuck || ctx.Err() != nil {
+			return st
 		}
 		select {
 		case <-changed:

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
@@ -260,6 +261,11 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok && ref.Digest == d {
 				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; delete the app first", d.Short(), app.Spec.Name)
 			}
+		}
+	}
+	for _, n := range topology.ImagesOf(state).Named {
+		if slices.ContainsFunc(n.Packages(), func(p topology.Package) bool { return p.Artifact == string(d) }) {
+			return nil, api.Errorf(api.CodeRejected, "remove package %s: it belongs to the image %s; run ganglion image remove %[2]s first", d.Short(), n.Name)
 		}
 	}
 	return s.removeEverywhere(r.Context(), d)

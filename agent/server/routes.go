@@ -155,6 +155,13 @@ func (s *Server) routePackages(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("DELETE /v1/local/artifacts/{digest}", asHost, to.here(pkgs.deleteLocalArtifact))
 	s.mux.HandleFunc("POST /v1/local/artifacts/{digest}/fetch", asAgent, to.here(pkgs.postFetch))
 
+	images := &imagesAPI{raft: cfg.Mesh.Raft, leader: cfg.Leader, store: cfg.Artifacts.Images, packages: cfg.Packages, checks: make(chan struct{}, 1)}
+	s.mux.HandleFunc("GET /v1/images", readAny, to.atLeader(images.getImages))
+	s.mux.HandleFunc("POST /v1/images", writeMesh, to.atLeader(images.postImage))
+	s.mux.HandleFunc("DELETE /v1/images/{name}", writeMesh, to.atLeader(images.deleteImage))
+	s.mux.HandleFunc("GET /v1/images/{digest}", readAny, to.here(images.getImage))
+	s.mux.HandleFunc("POST /v1/images/{digest}/check", writeAny, to.here(images.postCheck))
+
 	signing := &signingAPI{
 		self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, artifacts: cfg.Artifacts, packages: cfg.Packages, uploads: uploads,
 		log: cfg.Logger,

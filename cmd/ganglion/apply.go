@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -31,7 +32,8 @@ func applyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "apply PATH", Short: "Declare intents and wait until they run",
 		Long: `Declares the intents in PATH: an HCL file, a directory of *.hcl, a directory with a
-Go program that calls intent.Main, or - for HCL, or the JSON that such a program prints.
+Go program that calls intent.Main, a Compose file, or - for HCL, Compose, or the JSON
+that such a program prints.
 
 Apply is additive: it changes only the intents in PATH. With --prune --set NAME it
 also removes the intents of that set that PATH no longer has. It exits with 0 only
@@ -40,7 +42,10 @@ that is off or drained do not count.
 
 A run.artifact that is a local file or directory, relative to PATH, is packed and
 pushed first. The committed app names it by the digest of its content. Signatures
-beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.`,
+beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
+
+A run.image is resolved here, with the logins of docker, and its layers are pushed
+like packages. Hosts never ask a registry.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().StringVar(&a.set, "set", "", "name of the set that this apply belongs to")
@@ -72,14 +77,36 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err := packages.keepLegacy(ctx, &in); err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
+	images, err := resolveImages(ctx, a.cli, &in, path)
+	if err != nil {
+		return err
+	}
+	defer images.close()
 	client, err := a.cli.dial()
 	if err != nil {
 		return err
 	}
 	defer client.CloseIdle()
-	if err := packages.push(ctx, client, !a.format.json()); err != nil {
+	if err := a.push(ctx, client, packages, images); err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}
+	return a.declare(ctx, client, in)
+}
+
+func (a *applyCmd) push(ctx context.Context, client *api.Client, packages *packageSet, images *imageSet) error {
+	w := a.cli.out
+	if a.format.json() {
+		w = io.Discard
+	}
+	if err := packages.push(ctx, client, !a.format.json()); err != nil {
+		return err
+	}
+	images.printMoved(w)
+	return images.push(ctx, client, w)
+}
+
+// declare commits intents whose packages the mesh has, and waits until they run.
+func (a *applyCmd) declare(ctx context.Context, client *api.Client, in intent.Intents) (err error) {
 	var resp api.ApplyResponse
 	req := api.ApplyRequest{Intents: in, Set: a.set, Prune: a.prune}
 	if err := a.confirmData(ctx, client, req); err != nil {

@@ -72,9 +72,9 @@ type manifest struct {
 }
 
 type podSpec struct {
-	Replicas   int         `yaml:"replicas"`
-	Schedule   string      `yaml:"schedule"`
-	Containers []container `yaml:"containers"`
+	Replicas   int            `yaml:"replicas"`
+	Schedule   string         `yaml:"schedule"`
+	Containers []podContainer `yaml:"containers"`
 	Template   *struct {
 		Spec podSpec `yaml:"spec"`
 	} `yaml:"template"`
@@ -83,7 +83,7 @@ type podSpec struct {
 	} `yaml:"jobTemplate"`
 }
 
-type container struct {
+type podContainer struct {
 	Image   string          `yaml:"image"`
 	Command []string        `yaml:"command"`
 	Args    []string        `yaml:"args"`
@@ -91,7 +91,7 @@ type container struct {
 	Ports   []containerPort `yaml:"ports"`
 }
 
-func (s podSpec) containers() []container {
+func (s podSpec) containers() []podContainer {
 	switch {
 	case s.Template != nil:
 		return s.Template.Spec.containers()
@@ -101,7 +101,7 @@ func (s podSpec) containers() []container {
 	return s.Containers
 }
 
-func (m manifest) app(c container) intent.App {
+func (m manifest) app(c podContainer) intent.App {
 	a := sketch(m.Metadata.Name, c)
 	switch {
 	case m.Kind == "CronJob":
@@ -124,7 +124,7 @@ func nameOf(s string) string {
 }
 
 // sketch builds an app from a container. No port is translated, so the app has the container's ports.
-func sketch(name string, c container) intent.App {
+func sketch(name string, c podContainer) intent.App {
 	a := intent.App{Name: nameOf(name), Run: intent.Run{Image: c.Image, Command: c.Command, Args: c.Args, Env: map[string]string{}}}
 	for _, v := range c.Env {
 		a.Run.Env[v.Name] = v.Value

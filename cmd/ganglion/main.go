@@ -16,9 +16,12 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
 		os.Exit(runWorkload(os.Stderr))
 	}
-	// The same holds for the keeper of a singleton, the forwarder and the collector, which must stay small.
+	// The same holds for the keeper of a singleton, the launcher of an image, the forwarder and the collector, which must stay small.
 	if len(os.Args) == 2 && os.Args[1] == keeperCommand {
 		os.Exit(runKeeper(os.Stderr))
+	}
+	if len(os.Args) == 3 && os.Args[1] == launcherCommand {
+		os.Exit(runLauncher(os.Args[2], os.Stderr))
 	}
 	if len(os.Args) == 3 && os.Args[1] == forwarderCommand {
 		os.Exit(runForwarder(os.Args[2]))

@@ -198,6 +198,9 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.ServiceRange != "" && m.ServiceRange != topology.DefaultServiceRange {
 			fmt.Fprintln(c.out, "Service addresses are in "+m.ServiceRange+" (service_range).")
 		}
+		if m.ImageRoot == "off" {
+			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")
+		}
 		if m.ReflexStage == "off" {
 			fmt.Fprintln(c.out, "Reflexes are in force on all hosts as soon as they are declared (reflex_stage=off).")
 		}

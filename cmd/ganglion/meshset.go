@@ -12,7 +12,7 @@ import (
 
 func meshSetCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range", Args: args(cobra.ExactArgs(1)),
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range, image_root", Args: args(cobra.ExactArgs(1)),
 		Long: `Change a setting of the mesh.
 
 rebalance=10/10m   after a host has joined or come back, move healthy copies
@@ -28,7 +28,10 @@ reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its
 
 service_range=NET  the IPv4 network of the apps' service addresses, from /16 to /24.
                    No host may use it otherwise. Stop the apps that refer to
-                   others before you change it. The default is ` + topology.DefaultServiceRange + `.`,
+                   others before you change it. The default is ` + topology.DefaultServiceRange + `.
+
+image_root=off     no copy of an image runs as root, gains privileges by a setuid
+                   program, or gets capabilities or devices. on is the default.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -52,6 +55,9 @@ service_range=NET  the IPv4 network of the apps' service addresses, from /16 to 
 		if set.ServiceRange != "" {
 			fmt.Fprintln(c.out, "service_range="+set.ServiceRange)
 		}
+		if set.ImageRoot != "" {
+			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
+		}
 		return nil
 	}
 	return cmd
@@ -74,8 +80,11 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "service_range":
 		_, err = topology.ParseServiceRange(value)
 		req.ServiceRange = value
+	case "image_root":
+		_, err = topology.ParseImageRoot(value)
+		req.ImageRoot = value
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage and service_range", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range and image_root", arg, key)
 	}
 	if err != nil {
 		return req, usagef("mesh %w", err)

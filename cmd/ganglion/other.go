@@ -19,6 +19,11 @@ const keeperCommand = "keeper"
 
 func runKeeper(io.Writer) int { return exitUsage }
 
+// launcherCommand does not exist here either.
+const launcherCommand = "enter"
+
+func runLauncher(string, io.Writer) int { return exitUsage }
+
 // forwarderCommand does not exist here either.
 const forwarderCommand = "forwarder"
 

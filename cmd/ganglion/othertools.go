@@ -44,8 +44,8 @@ var otherWords = map[string]func(words []string) string{
 
 	"swarm":  always("ganglion init on the first host, and the ganglion join that it prints on the others"),
 	"info":   always("ganglion mesh or ganglion hosts"),
-	"images": always("ganglion artifact list for packages, or ganglion show APP for the image of an app"),
-	"build":  always("docker build and run.image, or ship a program without an image by run.artifact"),
+	"images": always("ganglion image list"),
+	"build":  always("docker build, and then docker save NAME | ganglion image push NAME"),
 	"pull":   always("ganglion apply PATH, which fetches the image that run.image names"),
 	"update": always("ganglion apply PATH with the changed file"),
 	"backup": always("ganglion snapshot save FILE, which holds the declarations but no data of apps"),

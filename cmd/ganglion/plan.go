@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
@@ -48,7 +49,7 @@ refused.`,
 
 // showPlan prints a preview, and ends with an exitError if something would change.
 func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) error {
-	preview, err := makePlan(ctx, c, req, args, from)
+	preview, err := makePlan(ctx, c, req, args, from, f)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func changes(p topology.Preview, req api.ApplyRequest) bool {
 }
 
 // makePlan asks the leader for a preview, or finds it itself in a snapshot.
-func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string) (topology.Preview, error) {
+func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
 		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")
@@ -110,6 +111,9 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 				return preview, fmt.Errorf("plan: %w", err)
 			}
 		}
+		if err := planImages(ctx, c, &req.Intents, args[0], from, f); err != nil {
+			return preview, err
+		}
 	}
 	var err error
 	var keys []signature.Key
@@ -130,6 +134,27 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 	emptyIfNil(&preview.Down)
 	emptyIfNil(&preview.Capacity)
 	return preview, err
+}
+
+// planImages resolves the images of in as apply would, and prints those that have changed.
+func planImages(ctx context.Context, c *cli, in *intent.Intents, path, from string, f *format) (err error) {
+	images := &imageSet{cli: c, path: path}
+	if from == "" {
+		images, err = resolveImages(ctx, c, in, path)
+	} else if hasImages(*in) {
+		var b topology.Backup
+		if b, err = readBackup(c, from); err == nil {
+			images.mesh = api.ImagesOf(b.State, b.Seen)
+			err = images.resolve(ctx, in, func(intent.Run) bool { return true })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if images.close(); !f.json() {
+		images.printMoved(c.out)
+	}
+	return nil
 }
 
 // planFrom computes the leader's preview for the mesh in a snapshot file. It also returns

@@ -16,8 +16,8 @@ func validateCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
 		Use: "validate PATH", Short: "Check the intents in PATH, without a mesh",
 		Long: `Checks the intents in PATH as apply does before it asks the mesh: syntax, names,
-values, conditions, schedules, and whether local packages are there. No agent is
-needed. Use ganglion plan to check whether hosts have room.`,
+values, conditions, schedules, and whether local packages and images are there. No
+agent and no registry is asked. Use ganglion plan to check whether hosts have room.`,
 		Args: args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error { return validate(cmd.Context(), c, args[0]) },
 	}
@@ -33,7 +33,12 @@ func validate(ctx context.Context, c *cli, path string) error {
 		return err
 	}
 	defer packages.close()
-	if _, err := api.CheckIntents(in); err != nil {
+	images := &imageSet{cli: c, path: path}
+	if err := images.resolve(ctx, &in, func(r intent.Run) bool { return intent.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
+		return err
+	}
+	images.close()
+	if err := api.CheckDeclared(in); err != nil {
 		return err
 	}
 	found, err := api.Warnings(in, intent.Intents{})

@@ -1,0 +1,67 @@
+package api
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Images is the answer of GET /v1/images: what a client needs to resolve an image.
+type Images struct {
+	Architectures []string `json:"architectures"` // of the hosts that can run images
+	Hosts         int      `json:"hosts"`         // all of the mesh
+	Images        []Image  `json:"images"`        // the pushed ones by name, then those of apps by app
+}
+
+// Image is an image that was pushed under a name, or the image of an app.
+type Image struct {
+	Name          string   `json:"name"`
+	Digest        string   `json:"digest"`
+	Architectures []string `json:"architectures"`
+	App           string   `json:"app,omitempty"` // empty: it was pushed
+}
+
+// ImagesOf lists the images of a mesh.
+func ImagesOf(state *topology.State, obs topology.Observations) Images {
+	out := Images{Architectures: []string{}, Images: []Image{}, Hosts: len(state.Hosts())}
+	for _, h := range obs.Hosts {
+		if h.ImageArch != "" && !slices.Contains(out.Architectures, h.ImageArch) {
+			out.Architectures = append(out.Architectures, h.ImageArch)
+		}
+	}
+	slices.Sort(out.Architectures)
+	for _, n := range topology.ImagesOf(state).Named {
+		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
+	}
+	for _, a := range state.Apps() {
+		if run := a.Spec.Run; run.Image != "" {
+			out.Images = append(out.Images, Image{Name: run.Image, Digest: run.Digest, Architectures: slices.Sorted(maps.Keys(run.Layers)), App: a.Spec.Name})
+		}
+	}
+	return out
+}
+
+// ImageName is the body of POST /v1/images. The mesh must have the image.
+type ImageName struct {
+	Name   string `json:"name"`
+	Digest string `json:"digest"`
+}
+
+// ImageContent is the answer of GET /v1/images/{digest}.
+type ImageContent struct {
+	Image json.RawMessage `json:"image"` // the content of the image's package
+}
+
+// ImageCheck is the body of POST /v1/images/{digest}/check.
+type ImageCheck struct {
+	Apps []intent.App `json:"apps,omitempty"` // that are to run the image; without any, only its layers are checked
+}
+
+// ImageChecked is its answer, unless the check has failed.
+type ImageChecked struct {
+	Waiting string `json:"waiting,omitempty"` // the host is still fetching layers; ask again
+	Stuck   bool   `json:"stuck,omitempty"`   // the last try to fetch one has failed
+}

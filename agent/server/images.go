@@ -1,0 +1,161 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// imagesAPI names, describes and checks container images. Their packages travel by packagesAPI.
+type imagesAPI struct {
+	raft     *mesh.RaftSlot
+	leader   Leader
+	store    *artifact.Images
+	packages *packages.Keeper
+	checks   chan struct{} // cap 1: the tree of an image can take much memory
+}
+
+func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := s.reported(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	out := api.ImagesOf(state, obs)
+	shown := []api.Image{}
+	for _, im := range out.Images {
+		if im.App == "" || len(visible(r, []api.Image{im}, func(im api.Image) string { return im.App })) > 0 {
+			shown = append(shown, im)
+		}
+	}
+	out.Images = shown
+	return out, nil
+}
+
+// reportWait is how long a new leader waits for the reports that name the architectures of its hosts.
+const reportWait = 2500 * time.Millisecond
+
+// reported returns the state and the observations, once all live hosts have reported or reportWait is over.
+func (s *imagesAPI) reported(ctx context.Context) (*topology.State, topology.Observations, error) {
+	for begun := time.Now(); ; pause.For(ctx, 100*time.Millisecond) {
+		state, err := s.raft.Settled(ctx)
+		if err != nil {
+			return nil, topology.Observations{}, err
+		}
+		obs := s.leader.Observations(state)
+		silent := slices.ContainsFunc(slices.Collect(maps.Values(obs.Hosts)), func(h topology.HostObs) bool { return h.Alive && !h.Reported })
+		if !silent && len(obs.Hosts) > 0 || time.Since(begun) >= reportWait || ctx.Err() != nil {
+			return state, obs, nil
+		}
+	}
+}
+
+// postImage gives a name to an image that the mesh has.
+func (s *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
+	var req api.ImageName
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	d, err := artifact.ParseDigest(req.Digest)
+	if err != nil || !intent.IsImageName(req.Name) {
+		return nil, api.Errorf(api.CodeInvalid, "name image: want a name such as shop:1.2, and sha256: with 64 hex digits")
+	}
+	im, err := s.image(r.Context(), d)
+	if err == nil {
+		_, err = commit(r, s.raft, topology.Command{NameImage: &topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()}})
+	}
+	return req, err
+}
+
+func (s *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
+	req := api.ImageName{Name: r.PathValue("name")}
+	_, err := commit(r, s.raft, topology.Command{NameImage: &topology.NamedImage{Name: req.Name}})
+	return req, err
+}
+
+// getImage returns the package of an image, from whichever host has it.
+func (s *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
+	d, err := digestIn(r)
+	if err != nil {
+		return nil, err
+	}
+	im, err := s.image(r.Context(), d)
+	if err != nil {
+		return nil, err
+	}
+	b, err := im.Encode()
+	return api.ImageContent{Image: b}, err
+}
+
+func (s *imagesAPI) image(ctx context.Context, d artifact.Digest) (image.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, deafFor)
+	defer cancel()
+	if st := awaitPackage(ctx, s.packages, d, "", true); !st.Ready {
+		return image.Image{}, api.Errorf(api.CodeNotFound, "get image %s: %s; push it again", d.Short(), st.Why)
+	}
+	im, err := s.store.Read(d)
+	return im, artifactError(err)
+}
+
+// postCheck refuses an image that no host could unpack, and apps that could not start from it.
+func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
+	var req api.ImageCheck
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	d, err := digestIn(r)
+	if err != nil {
+		return nil, err
+	}
+	im, err := s.image(r.Context(), d)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
+	defer cancel()
+	for _, layer := range intent.ImageLayers(im.Layers()) {
+		if s.store.ListedLayer(artifact.Digest(layer)) {
+			continue
+		}
+		if st := awaitPackage(ctx, s.packages, artifact.Digest(layer), "", false); !st.Ready {
+			return api.ImageChecked{Waiting: st.Why, Stuck: st.Stuck}, nil
+		}
+	}
+	return api.ImageChecked{}, s.check(r.Context(), im, req.Apps)
+}
+
+func (s *imagesAPI) check(ctx context.Context, im image.Image, apps []intent.App) error {
+	select {
+	case s.checks <- struct{}{}:
+		defer func() { <-s.checks }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for _, p := range im.Platforms {
+		on := ""
+		if len(im.Platforms) > 1 {
+			on = " (on " + p.Arch + ")"
+		}
+		tree, err := s.store.List(ctx, p)
+		if err != nil {
+			return artifactError(fmt.Errorf("%w%s", err, on))
+		}
+		for _, app := range apps {
+			if err := image.Check(app, p.Config, tree); err != nil {
+				return api.Errorf(api.CodeInvalid, "app.%s.%v%s", app.Name, err, on)
+			}
+		}
+	}
+	return nil
+}

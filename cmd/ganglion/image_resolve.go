@@ -1,0 +1,256 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/workload/image/source"
+)
+
+// imageArchs are the architectures on which agents run images.
+var imageArchs = []string{"amd64", "arm64"}
+
+// resolvedImage is an image with its digest in the mesh.
+type resolvedImage struct {
+	name    string // as written
+	pinned  string // run.digest, as written
+	digest  string
+	image   image.Image
+	content []byte
+	source  *source.Source // nil: the mesh has all of it
+	was     string         // the digest that an app had for the name, if that is another
+	apps    []intent.App
+}
+
+func newResolvedImage(name string, im image.Image, src *source.Source) (*resolvedImage, error) {
+	content, err := im.Encode()
+	return &resolvedImage{name: name, digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), image: im, content: content, source: src}, err
+}
+
+// imageSet resolves the images that intents name.
+type imageSet struct {
+	cli    *cli
+	path   string // of the intents
+	mesh   api.Images
+	online bool // an agent can be asked for the images that the mesh has
+	images []*resolvedImage
+}
+
+// hasImages reports whether any app runs an image.
+func hasImages(in intent.Intents) bool {
+	return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.Image != "" })
+}
+
+// resolveImages resolves the images of in for the agent's mesh. It sends nothing.
+func resolveImages(ctx context.Context, c *cli, in *intent.Intents, path string) (*imageSet, error) {
+	s := &imageSet{cli: c, path: path, online: true}
+	if !hasImages(*in) {
+		return s, nil
+	}
+	var err error
+	if s.mesh, err = meshImages(ctx, c); err != nil {
+		return nil, err
+	}
+	if len(s.mesh.Architectures) == 0 {
+		return nil, errNoImageHosts
+	}
+	return s, s.resolve(ctx, in, func(intent.Run) bool { return true })
+}
+
+var errNoImageHosts = errors.New("no host of the mesh can run images: that needs an agent of this release that runs as root, on amd64 or arm64")
+
+func meshImages(ctx context.Context, c *cli) (out api.Images, err error) {
+	if err = c.get(ctx, "/v1/images", &out); err != nil && api.CodeOf(err) == api.CodeNotFound {
+		err = errors.New("images need a later release than this agent or the leader runs; upgrade the agents of all voters first")
+	}
+	return out, err
+}
+
+// resolve sets the digest, the layers and the defaults of each app whose image is chosen by which.
+func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(intent.Run) bool) (err error) {
+	defer func() {
+		if err != nil {
+			s.close()
+		}
+	}()
+	for i, app := range in.Apps {
+		if app.Run.Image == "" || !which(app.Run) {
+			continue
+		}
+		im, err := s.find(ctx, app)
+		if err != nil {
+			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, asTyped(app.Run.Image), err)
+		}
+		if in.Apps[i], err = s.complete(app, im); err != nil {
+			return usagef("app.%s.%w", app.Name, err)
+		}
+		im.apps = append(im.apps, in.Apps[i])
+	}
+	if err := in.Validate(); err != nil {
+		return usagef("with the settings of the image: %w", err)
+	}
+	return nil
+}
+
+// complete fills an app from its image.
+func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, error) {
+	ownPorts := len(app.Ports) > 0
+	app, notes, err := image.Defaults(app, im.image.Platforms[0].Config)
+	if err != nil {
+		return app, err
+	}
+	for _, note := range notes {
+		printWarnings(s.cli, "app."+app.Name+": "+note)
+	}
+	app.Run.Digest, app.Run.Layers = im.digest, im.image.Layers()
+	for _, name := range sortedKeys(app.Ports) {
+		if port := app.Ports[name].Static; !ownPorts && s.mesh.Hosts > 0 && app.Copies() > s.mesh.Hosts {
+			return app, fmt.Errorf("count: the image listens on the fixed port %d, so a host runs one copy, and the mesh has %d; lower count, or declare a port and pass ${port.NAME} to the program", port, s.mesh.Hosts)
+		}
+	}
+	return app, nil
+}
+
+// find returns the image of an app. Apps with one name get one image, even if its tag moves meanwhile.
+func (s *imageSet) find(ctx context.Context, app intent.App) (*resolvedImage, error) {
+	run := app.Run
+	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
+		return im.name == run.Image && im.pinned == run.Digest
+	})
+	if i >= 0 {
+		return s.images[i], nil
+	}
+	im, err := s.load(ctx, run)
+	if err != nil {
+		return nil, err
+	}
+	if before := s.used(run.Image); before.Digest != im.digest {
+		im.was = before.Digest
+	}
+	im.pinned, s.images = run.Digest, append(s.images, im)
+	return im, nil
+}
+
+// used returns the image that an app of the mesh has for a name; the zero value if there is none.
+func (s *imageSet) used(name string) api.Image {
+	for _, im := range s.mesh.Images {
+		if im.App != "" && im.Name == name {
+			return im
+		}
+	}
+	return api.Image{}
+}
+
+// load takes an image from the mesh if it is named by digest or was pushed under its name, and
+// else from its file or registry.
+func (s *imageSet) load(ctx context.Context, run intent.Run) (*resolvedImage, error) {
+	if strings.HasPrefix(run.Image, "sha256:") {
+		return s.fromMesh(ctx, run.Image, run.Image)
+	}
+	if run.Digest != "" && s.online {
+		if im, err := s.fromMesh(ctx, run.Image, run.Digest); api.CodeOf(err) != api.CodeNotFound || err == nil {
+			return im, err
+		}
+	}
+	im, err := s.fromSource(ctx, run.Image)
+	if err == nil && run.Digest != "" && run.Digest != im.digest {
+		im.close()
+		return nil, usagef("it is %s now, and the mesh does not have %s; remove run.digest to take it", im.digest, run.Digest)
+	}
+	return im, err
+}
+
+func (s *imageSet) fromSource(ctx context.Context, name string) (*resolvedImage, error) {
+	p := &progress{c: s.cli}
+	defer p.end()
+	p.show("reading " + asTyped(name))
+	before := s.used(name) // its architectures stay, because their hosts may just be off
+	archs := slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.mesh.Architectures, before.Architectures))))
+	if len(archs) == 0 {
+		archs = imageArchs
+	}
+	var src *source.Source
+	var err error
+	if intent.IsImagePath(name) {
+		src, err = source.File(ctx, resolveFrom(s.path, name), archs)
+		err = usage(err)
+	} else if digest := s.pushed(name); digest != "" {
+		return s.fromMesh(ctx, name, digest)
+	} else {
+		src, err = source.Registry(ctx, name, archs)
+	}
+	p.end()
+	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online {
+		printWarnings(s.cli, fmt.Sprintf("%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), source.ErrUnreachable))
+		return s.fromMesh(ctx, name, before.Digest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if s.online {
+		warnOfArchs(s.cli, name, src)
+	}
+	return newResolvedImage(name, src.Image, src)
+}
+
+func warnOfArchs(c *cli, name string, src *source.Source) {
+	if len(src.Lacks) > 0 {
+		printWarnings(c, fmt.Sprintf("%s is not for %s, so the hosts of that architecture get no copies", asTyped(name), strings.Join(src.Lacks, " or ")))
+	}
+}
+
+// pushed returns the digest that was pushed under a name, or "".
+func (s *imageSet) pushed(name string) string {
+	name, _ = source.Name(name)
+	for _, im := range s.mesh.Images {
+		if im.App == "" && im.Name == name {
+			return im.Digest
+		}
+	}
+	return ""
+}
+
+func (s *imageSet) fromMesh(ctx context.Context, name, digest string) (*resolvedImage, error) {
+	if !s.online {
+		return nil, errors.New("only the mesh has it, and a snapshot holds no images; plan without --from")
+	}
+	var out api.ImageContent
+	if err := s.cli.get(ctx, "/v1/images/"+digest, &out); err != nil {
+		return nil, err
+	}
+	im, err := image.Decode(out.Image)
+	if err != nil {
+		return nil, err
+	}
+	return &resolvedImage{name: name, digest: digest, image: im}, nil
+}
+
+// printMoved prints the names that stand for another image than before.
+func (s *imageSet) printMoved(w io.Writer) {
+	for _, im := range s.images {
+		if im.was != "" {
+			fmt.Fprintf(w, "%s is now %s, was %s\n", asTyped(im.name), im.digest, im.was)
+		}
+	}
+}
+
+func (im *resolvedImage) close() {
+	if im.source != nil {
+		im.source.Close()
+	}
+}
+
+func (s *imageSet) close() {
+	for _, im := range s.images {
+		im.close()
+	}
+}
