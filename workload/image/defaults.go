@@ -46,6 +46,8 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 		case declared(app, dir):
 		case app.Update.Strategy == intent.StrategyBlueGreen:
 			notes = append(notes, fmt.Sprintf("the image's volume %.80q is not kept, because a blue-green app has no volumes", dir))
+		case len(app.Volumes) >= intent.MaxVolumes:
+			return app, nil, fmt.Errorf("volumes: with those of the image, the app has more than %d; declare one at a directory above several of them", intent.MaxVolumes)
 		default:
 			app.Volumes = withVolume(app.Volumes, dir)
 		}

@@ -77,13 +77,14 @@ func (im Image) Encode() ([]byte, error) {
 
 // Decode reads the package of an image.
 func Decode(b []byte) (im Image, err error) {
-	switch {
-	case len(b) > MaxEncoded:
+	if len(b) > MaxEncoded {
 		return im, fmt.Errorf("the settings of an image have at most %d bytes", MaxEncoded)
-	case json.Unmarshal(b, &im) != nil || im.Format == 0:
-		return Image{}, errors.New("the package is not an image; ganglion image push prints the digest of one")
-	case im.Format > format:
+	}
+	switch err := json.Unmarshal(b, &im); {
+	case im.Format > format: // its other fields may have other types
 		return Image{}, fmt.Errorf("the image has format %d, and this release reads %d; upgrade ganglion", im.Format, format)
+	case err != nil || im.Format < 1:
+		return Image{}, errors.New("the package is not an image; ganglion image push prints the digest of one")
 	}
 	layers := im.Layers()
 	if len(layers) == 0 || len(layers) != len(im.Platforms) || !intent.ValidLayers(layers) {
@@ -115,6 +116,9 @@ func (im Image) For(arch string) (Platform, bool) {
 
 // Argv returns the command line of a copy. command replaces ENTRYPOINT and CMD, args replaces CMD.
 func (c Config) Argv(command, args []string) []string {
+	if slices.Equal(c.Entrypoint, []string{""}) { // how a Dockerfile removes the ENTRYPOINT of its base
+		c.Entrypoint = nil
+	}
 	switch {
 	case len(command) > 0:
 		return slices.Concat(command, args)

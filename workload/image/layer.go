@@ -19,6 +19,7 @@ const (
 	maxName     = 255      // bytes of one of its elements
 	maxLink     = 4095     // bytes of a link's target
 	maxMetadata = 64 << 20 // bytes of all names, targets and kept texts
+	maxCaps     = 24       // bytes of the attribute security.capability
 	maxText     = 1 << 20  // bytes of a file of users or groups
 )
 
@@ -49,10 +50,10 @@ func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(forma
 
 // Scan lists the entries of a layer's tar. It calls store, unless that is nil, with the position
 // and the content of each file that is not empty. All files together may have most bytes.
-// Device nodes are left out, because a copy gets its own /dev.
+// Device nodes and hard links to them are left out, because a copy gets its own /dev.
 func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader) error) ([]Entry, error) {
 	var entries []Entry
-	metadata, tr := 0, tar.NewReader(r)
+	metadata, tr, devices := 0, tar.NewReader(r), map[string]bool{}
 	for seen := 0; ; seen++ {
 		h, err := tr.Next()
 		switch {
@@ -62,7 +63,7 @@ func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader)
 			return nil, err
 		case seen == MaxFiles:
 			return nil, refuse("it has more than %d files", MaxFiles)
-		case h.Typeflag == tar.TypeChar, h.Typeflag == tar.TypeBlock, h.Typeflag == tar.TypeXGlobalHeader:
+		case h.Typeflag == tar.TypeXGlobalHeader:
 			continue
 		}
 		e, err := entryOf(h)
@@ -82,6 +83,11 @@ func Scan(r io.Reader, most int64, store func(i int, e Entry, content io.Reader)
 		if metadata += e.metadata(); metadata > maxMetadata {
 			return nil, refuse("the names of its files have more than %d MiB", maxMetadata>>20)
 		}
+		if e.Type == tar.TypeChar || e.Type == tar.TypeBlock || e.Type == tar.TypeLink && devices[e.Link] {
+			devices[e.Name] = true
+			continue
+		}
+		delete(devices, e.Name)
 		entries = append(entries, e)
 	}
 }
@@ -99,13 +105,16 @@ func entryOf(h *tar.Header) (e Entry, err error) {
 	switch h.Typeflag {
 	case tar.TypeReg, tar.TypeGNUSparse:
 		e.Type, e.Size, e.Caps = tar.TypeReg, h.Size, strings.Clone(h.PAXRecords["SCHILY.xattr.security.capability"])
+		if len(e.Caps) > maxCaps {
+			err = refuse("%.80q has capabilities that the kernel cannot read", h.Name)
+		}
 	case tar.TypeLink:
 		e.Link, err = cleanName(h.Linkname)
 	case tar.TypeSymlink:
 		if e.Link = strings.Clone(h.Linkname); e.Link == "" || len(e.Link) > maxLink || strings.Contains(e.Link, "\x00") {
 			err = refuse("the link %.80q has no valid target", h.Name)
 		}
-	case tar.TypeDir, tar.TypeFifo:
+	case tar.TypeDir, tar.TypeFifo, tar.TypeChar, tar.TypeBlock:
 	default:
 		err = refuse("%.80q is of the unknown type %q", h.Name, h.Typeflag)
 	}

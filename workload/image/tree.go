@@ -17,7 +17,7 @@ const (
 
 const (
 	maxHops  = 40         // links in one path, as in Linux
-	maxSteps = 50_000_000 // bounds the time for layers with long links, or with many whiteouts of large directories
+	maxSteps = 50_000_000 // bounds the time for layers with long links
 )
 
 // File is a file of a tree. Hard links share one.
@@ -32,6 +32,7 @@ type node struct {
 	children map[string]*node
 	length   int // of its path
 	touched  int // the last layer that wrote it, or something in it
+	hidden   int // the last layer that removed the files of lower layers from it
 }
 
 // Tree is the file system of an image, in memory. It resolves every link inside itself, so the
@@ -39,6 +40,7 @@ type node struct {
 type Tree struct {
 	root                          *node
 	layer, nodes, metadata, steps int
+	paths                         int // bytes of all paths, which links make longer than their names
 }
 
 // NewTree returns the tree of an image without layers.
@@ -97,7 +99,13 @@ func (t *Tree) hide(dir *node, name string) {
 	}
 }
 
+// hideLower visits a directory once in a layer, however many whiteouts name it. The lowest layer
+// has nothing to hide.
 func (t *Tree) hideLower(dir *node) {
+	if dir.hidden == t.layer {
+		return
+	}
+	dir.hidden = t.layer
 	for name := range dir.children {
 		t.hide(dir, name)
 	}
@@ -123,11 +131,14 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 		return n, nil
 	}
 	n := &node{file: f, parent: dir, length: dir.length + 1 + len(name), touched: t.layer}
+	t.paths += n.length
 	switch t.nodes++; {
 	case dir.file.Type != tar.TypeDir:
 		return nil, refusal("a part of its path is not a directory")
 	case t.nodes > MaxFiles:
 		return nil, refuse("the image has more than %d files", MaxFiles)
+	case t.paths > maxMetadata:
+		return nil, refuse("the paths of the image's files have more than %d MiB", maxMetadata>>20)
 	case len(name) > maxName || n.length > maxPath:
 		return nil, refusal("its name or its path is too long")
 	case dir.children == nil:
