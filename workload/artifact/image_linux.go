@@ -47,9 +47,9 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 		if err != nil {
 			return 0, err
 		}
-		w := rootWriter{root: filepath.Join(temp, image.RootDir), layers: layers}
+		w := rootWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: s.store.disk, made: map[*image.File]string{}}
 		err = w.write(ctx, t)
-		if w.lost != nil { // removed from outside
+		if w.lost != nil { // damaged from outside
 			err = errors.Join(err, s.dropTree(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
 		}
 		return w.bytes, err
@@ -119,7 +119,11 @@ type rootWriter struct {
 	root   string
 	layers []string    // their directories
 	bytes  int64       // that it does not share with them
-	lost   *image.File // a file that its layer's directory lacks
+	lost   *image.File // a file that its layer's directory lacks, or has with another size
+
+	disk    *disk
+	checked int64                  // the value of bytes up to which the free space is checked
+	made    map[*image.File]string // the paths of the files that are not shared, for their hard links
 }
 
 // dirBytes is what a directory is counted as.
@@ -134,7 +138,7 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 	for name, f := range t.All() {
 		path := filepath.Join(w.root, name)
 		if f.Type == tar.TypeDir {
-			dirs, w.bytes = append(dirs, dir{path, f}), w.bytes+dirBytes
+			dirs = append(dirs, dir{path, f})
 		}
 		if err := errors.Join(ctx.Err(), w.create(path, name, f)); err != nil {
 			return err
@@ -151,12 +155,18 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 func (w *rootWriter) create(path, name string, f *image.File) (err error) {
 	switch {
 	case f.Type == tar.TypeDir:
+		if err := w.grow(dirBytes); err != nil {
+			return err
+		}
 		return os.Mkdir(path, modeUnfinished)
+	case w.made[f] != "" && os.Link(w.made[f], path) == nil:
+		return nil
 	case f.Type == tar.TypeSymlink:
 		err = os.Symlink(f.Link, path)
 	case f.Type == tar.TypeFifo:
 		err = os.NewSyscallError("mkfifo", unix.Mkfifo(path, 0o600))
 	case f.Size == 0:
+		w.made[f] = path
 		return createFile(path, f.Entry, func(*os.File) error { return nil })
 	default:
 		return w.share(path, name, f)
@@ -167,22 +177,35 @@ func (w *rootWriter) create(path, name string, f *image.File) (err error) {
 	return setAttributes(path, f.Entry)
 }
 
+// grow counts n more bytes. It returns a *SpaceError if they do not fit.
+func (w *rootWriter) grow(n int64) error {
+	if w.bytes += n; w.bytes <= w.checked {
+		return nil
+	}
+	w.checked = w.bytes + checkEvery
+	return w.disk.checkSpace(n)
+}
+
 // share links a file of a layer. It copies those of /etc and /var/spool, because cron and mail
 // servers refuse a file with several links.
 func (w *rootWriter) share(path, name string, f *image.File) error {
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
+	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
+		w.lost = f
+		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip(name))
+	}
 	if !strings.HasPrefix(name, "etc/") && !strings.HasPrefix(name, "var/spool/") && os.Link(stored, path) == nil {
 		return nil
 	}
-	from, err := os.Open(stored) // also where the file has all the links that it can have
-	if errors.Is(err, fs.ErrNotExist) {
-		w.lost = f
+	if err := w.grow(f.Size); err != nil {
+		return err
 	}
+	from, err := os.Open(stored) // also where the file has all the links that it can have
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	w.bytes += f.Size
+	w.made[f] = path
 	return createFile(path, f.Entry, func(to *os.File) error {
 		_, err := io.Copy(to, from)
 		return err

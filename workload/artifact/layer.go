@@ -2,6 +2,7 @@ package artifact
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -25,7 +26,7 @@ const (
 	suffixLayer = ".@layer" // fileListing, and each file that is not empty under its position there
 	suffixImage = ".@image" // see image.Unpacked
 
-	fileListing = "listing"
+	fileListing = "listing" // the entries of a layer in CBOR, then the SHA-256 of those bytes
 )
 
 // Images lists and unpacks the container images of a store. Its methods may be called from any goroutine.
@@ -103,7 +104,12 @@ func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err e
 	}
 	b, err := os.ReadFile(filepath.Join(dir, fileListing))
 	if err == nil {
-		err = mode.Unmarshal(b, &entries)
+		n := max(0, len(b)-sha256.Size)
+		if sum := sha256.Sum256(b[:n]); bytes.Equal(sum[:], b[n:]) {
+			err = mode.Unmarshal(b[:n], &entries)
+		} else {
+			err = errors.New("it has changed on disk")
+		}
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), s.dropTree(d, dir))
@@ -187,6 +193,8 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func
 	if err != nil {
 		return 0, err
 	}
+	check := sha256.Sum256(b)
+	b = append(b, check[:]...)
 	return int64(len(b)), os.WriteFile(filepath.Join(dir, fileListing), b, 0o600)
 }
 
