@@ -34,7 +34,9 @@ func File(ctx context.Context, file string, archs []string) (*Source, error) {
 	}
 	a := &archive{closers: []io.Closer{f}}
 	if info, statErr := f.Stat(); statErr == nil && info.IsDir() {
-		a.dir = file
+		if a.dir, err = os.OpenRoot(file); err == nil {
+			a.closers = append(a.closers, a.dir)
+		}
 	} else {
 		err = a.index(ctx, f)
 	}
@@ -71,26 +73,30 @@ type saved struct {
 	Layers   []string
 }
 
-// collect prefers Docker's manifest, whose configuration has the HEALTHCHECK.
+// collect prefers Docker's manifest, whose configuration has the HEALTHCHECK. Docker lists only one
+// platform of an image there, and the others in index.json.
 func (a *archive) collect(ctx context.Context, c *collector, name string, strict bool) error {
 	var list []saved
-	err := a.readJSON("manifest.json", &list)
-	if err == nil {
-		list, err = pick(list, name, strict, func(s saved) []string { return s.RepoTags })
-		for _, s := range list {
-			err = errors.Join(err, a.addSaved(c, s))
+	if err := a.readJSON("manifest.json", &list); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	docker := len(list) > 0
+	if docker {
+		if err := a.addList(c, list, name, strict); err != nil || len(c.src.Image.Platforms) == len(c.wanted) {
+			return err
 		}
 	}
-	if !errors.Is(err, fs.ErrNotExist) || list != nil {
-		return err
-	}
 	var index manifest
-	if err := a.readJSON("index.json", &index); errors.Is(err, fs.ErrNotExist) {
-		return errors.New("it has neither manifest.json nor index.json; write it with docker save or podman save, not with export")
-	} else if err != nil {
-		return err
+	err := a.readJSON("index.json", &index)
+	if err == nil {
+		index.Manifests, err = pick(index.Manifests, name, strict || len(list) > 1, namesOf)
 	}
-	if index.Manifests, err = pick(index.Manifests, name, strict, namesOf); err != nil {
+	switch {
+	case err != nil && docker:
+		return nil //nolint:nilerr // the image has no other platforms
+	case errors.Is(err, fs.ErrNotExist):
+		return errors.New("it has neither manifest.json nor index.json; write it with docker save or podman save, not with export")
+	case err != nil:
 		return err
 	}
 	b, err := json.Marshal(index)
@@ -112,8 +118,9 @@ func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([
 	for _, entry := range all {
 		names := namesOf(entry)
 		if slices.ContainsFunc(names, func(n string) bool {
-			got, err := Name(strings.TrimPrefix(n, "localhost/")) // as podman names what it builds
-			return n == name || err == nil && got == want
+			full, _ := Name(n)
+			short, _ := Name(strings.TrimPrefix(n, "localhost/")) // as podman names what it builds
+			return n == name || want != "" && (full == want || short == want)
 		}) {
 			named = append(named, entry)
 		}
@@ -132,14 +139,30 @@ func pick[T any](all []T, name string, strict bool, namesOf func(T) []string) ([
 	return nil, fmt.Errorf("it holds no image %.80q, but %.300q", name, offered)
 }
 
+func (a *archive) addList(c *collector, list []saved, name string, strict bool) error {
+	list, err := pick(list, name, strict, func(s saved) []string { return s.RepoTags })
+	for _, s := range list {
+		if err := a.addSaved(c, s); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 func (a *archive) addSaved(c *collector, s saved) error {
 	b, err := readDocument(a.reader(s.Config))
 	if err != nil {
 		return err
 	}
 	config, err := readConfiguration(b, digestIn(s.Config))
-	if err != nil || !c.takes(config.platform()) {
+	if err != nil {
 		return err
+	}
+	if p, found := c.src.Image.For(config.Architecture); found && len(s.RepoTags) == 0 && config.OS == "linux" && p.ID != config.id {
+		return fmt.Errorf("it holds several images for linux/%s without names; save one, or save them by name", p.Arch)
+	}
+	if !c.takes(config.platform()) {
+		return nil
 	}
 	if len(s.Layers) != len(config.RootFS.DiffIDs) {
 		return fmt.Errorf("its manifest names %d layers and its configuration %d; save the image again", len(s.Layers), len(config.RootFS.DiffIDs))

@@ -21,11 +21,12 @@ const (
 	maxArchive = 64 << 30 // bytes, where it has to be copied to a temporary file
 	maxEntries = 20_000
 	maxName    = 512
+	maxLinks   = 8 // in a row
 )
 
 // archive gives access to the files of a tar or of a directory.
 type archive struct {
-	dir     string // empty: it is a tar
+	dir     *os.Root // nil: it is a tar
 	tar     io.ReaderAt
 	entries map[string]entry
 	closers []io.Closer
@@ -98,6 +99,8 @@ func (a *archive) spool(ctx context.Context, r io.Reader) (*os.File, error) {
 	defer done()
 	n, err := io.Copy(f, io.LimitReader(plain, maxArchive+1))
 	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
 	case errors.As(err, new(*fs.PathError)):
 		return nil, fmt.Errorf("copy it to a temporary file: %w; TMPDIR chooses the place", err)
 	case err != nil:
@@ -124,28 +127,32 @@ func (a *archive) open(name string) (*io.SectionReader, error) {
 	if name = path.Clean(name); !fs.ValidPath(name) {
 		return nil, fmt.Errorf("it names the file %.80q, which is outside of it", name)
 	}
-	if a.dir != "" {
-		return a.openInDir(filepath.Join(a.dir, filepath.FromSlash(name)))
+	if a.dir != nil {
+		return a.openInDir(filepath.FromSlash(name))
 	}
 	e, ok := a.entries[name]
-	if ok && e.link != "" {
+	for n := 0; e.link != "" && n < maxLinks; n++ {
 		e, ok = a.entries[e.link]
 	}
-	if !ok {
+	if !ok || e.link != "" {
 		return nil, fmt.Errorf("read %.100q in it: %w", name, fs.ErrNotExist)
 	}
 	return io.NewSectionReader(a.tar, e.offset, e.size), nil
 }
 
+// openInDir follows no link out of the directory: apply would send that file to the mesh.
 func (a *archive) openInDir(file string) (*io.SectionReader, error) {
-	info, err := os.Stat(file)
+	info, err := a.dir.Stat(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) {
+		err = fmt.Errorf("%w; links must be relative and stay in the directory, and cp -rL replaces them by files", err)
+	}
 	if err == nil && !info.Mode().IsRegular() { // opening a pipe would block
 		err = fmt.Errorf("%s is not a regular file", file)
 	}
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(file)
+	f, err := a.dir.Open(file)
 	if err != nil {
 		return nil, err
 	}

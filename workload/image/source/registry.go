@@ -27,11 +27,13 @@ func Name(s string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%.80q is not the name of an image, such as postgres:17", s)
 	}
-	rest, isDefault := strings.CutPrefix(ref.Name(), name.DefaultRegistry+"/")
-	if isDefault {
-		rest = strings.TrimPrefix(rest, "library/")
+	for _, prefix := range []string{"/library/", "/"} {
+		short := strings.TrimPrefix(ref.Name(), name.DefaultRegistry+prefix)
+		if same, err := name.ParseReference(short); err == nil && short != ref.Name() && same.Name() == ref.Name() {
+			return short, nil
+		}
 	}
-	return rest, nil
+	return ref.Name(), nil
 }
 
 // registry is a repository of a registry.
@@ -47,7 +49,11 @@ func Registry(ctx context.Context, image string, archs []string) (*Source, error
 	if err != nil {
 		return nil, fmt.Errorf("%.80q is not the name of an image, such as postgres:17", image)
 	}
-	puller, err := remote.NewPuller(remote.WithAuthFromKeychain(authn.DefaultKeychain), remote.WithUserAgent("ganglion"))
+	login, err := authn.Resolve(ctx, authn.DefaultKeychain, ref.Context())
+	if err != nil {
+		return nil, fmt.Errorf("read the login for %s: %w; repair the file or its credential helper, or set DOCKER_CONFIG to another directory", ref.Context().RegistryStr(), err)
+	}
+	puller, err := remote.NewPuller(remote.WithAuth(login), remote.WithUserAgent("ganglion"))
 	if err != nil {
 		return nil, err
 	}

@@ -100,6 +100,7 @@ type collector struct {
 	src     *Source
 	wanted  []string // architectures
 	offered []string // all platforms that were seen, for errors
+	unsaved string   // a wanted platform that an archive names but does not hold
 	reads   int
 }
 
@@ -109,7 +110,7 @@ func newCollector(archs []string) *collector {
 
 // takes reports whether a platform is wanted and was not found yet.
 func (c *collector) takes(platform string) bool {
-	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" { // that is an attestation
+	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" { // an attestation, or another kind of artifact
 		c.offered = append(c.offered, platform)
 	}
 	arch, linux := strings.CutPrefix(platform, "linux/")
@@ -144,6 +145,9 @@ func (c *collector) walk(ctx context.Context, from store, document []byte) error
 		}
 		b, err := from.manifest(ctx, d.Digest)
 		if errors.Is(err, errNotSaved) {
+			if d.Platform != nil {
+				c.unsaved = d.Platform.OS + "/" + d.Platform.Architecture
+			}
 			continue
 		}
 		if err == nil && digestOf(b) != d.Digest {
@@ -188,6 +192,9 @@ func (c *collector) addManifest(ctx context.Context, from store, m manifest) err
 func (c *collector) finish() (*Source, error) {
 	if len(c.offered) == 0 {
 		return nil, errors.New("it holds no container image")
+	}
+	if len(c.src.Image.Platforms) == 0 && c.unsaved != "" {
+		return nil, fmt.Errorf("it lacks the files for %s; pull the image with --platform %[1]s, and save it again", c.unsaved)
 	}
 	if len(c.src.Image.Platforms) == 0 {
 		return nil, fmt.Errorf("it is for %.200q, and the hosts need linux/%s; build or pull it for that platform", strings.Join(c.offered, ", "), strings.Join(c.wanted, " or linux/"))
