@@ -75,14 +75,17 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	return nil
 }
 
-// forgetSignature drops the oldest signature of a package that no kept version of
-// an app names.
+// forgetSignature drops the oldest signature of a package that is neither a named image nor in a
+// kept version of an app.
 func (ed *signingEditor) forgetSignature() bool {
 	named := map[string]bool{}
 	for e := range values(ed.state.apps) {
 		for _, spec := range e.Versions { // order does not matter
 			named[packageOf(spec.Run)] = true
 		}
+	}
+	for _, image := range ed.state.images.Named {
+		named[image.Digest] = true
 	}
 	var oldest *Signature
 	for s := range values(ed.state.keyring.signatures) {

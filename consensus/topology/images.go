@@ -58,6 +58,21 @@ func (n NamedImage) Packages() []Package {
 	return append([]Package{{Artifact: n.Digest, Kind: PackageImage}}, layerPackages(n.Layers)...)
 }
 
+func (n NamedImage) valid() bool {
+	hexed, ok := strings.CutPrefix(n.Digest, "sha256:")
+	return intent.IsImageName(n.Name) && ok && len(hexed) == 64 && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
+}
+
+// check verifies the named images of a snapshot.
+func (im Images) check() error {
+	for i, n := range im.Named {
+		if !n.valid() || i > 0 && n.Name <= im.Named[i-1].Name {
+			return fmt.Errorf("image %.80q is invalid or out of order", n.Name)
+		}
+	}
+	return nil
+}
+
 func layerPackages(layers map[string][]string) (list []Package) {
 	for _, digest := range intent.ImageLayers(layers) {
 		list = append(list, Package{Artifact: digest, Kind: PackageLayer})
@@ -86,8 +101,16 @@ func mayRun(s *State, what string, run intent.Run) *Rejected {
 	return nil
 }
 
-// setImageRoot refuses to forbid root while an app needs it, because hosts would refuse that
-// app's next start.
+// mayRestore rejects the restore of an app with a version that the policy does not admit.
+func (im Images) mayRestore(app string, run intent.Run) *Rejected {
+	if why := im.forbidden(run); why != "" {
+		return reject(RejectConflict, "restore app %s: %s; or run ganglion mesh set image_root=on; nothing was changed", app, why)
+	}
+	return nil
+}
+
+// setImageRoot refuses to forbid root while the declared version of an app, its stable version or
+// that of a copy needs it, because hosts would refuse the next start.
 func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 	before, next := ed.state.images, Images{RootOff: c.Off, Named: ed.state.images.Named}
 	if before.RootOff == c.Off {
@@ -95,7 +118,11 @@ func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 	}
 	var apps []string
 	for _, a := range ed.state.Apps() {
-		if next.forbidden(a.Spec.Run) != "" || next.forbidden(a.Versions[a.Stable].Run) != "" {
+		versions := []string{a.Version, a.Stable}
+		for p := range prefixed(ed.state.copies, a.Spec.Name) {
+			versions = append(versions, p.Version)
+		}
+		if slices.ContainsFunc(versions, func(v string) bool { return next.forbidden(a.Versions[v].Run) != "" }) {
 			apps = append(apps, a.Spec.Name)
 		}
 	}
@@ -118,6 +145,8 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	switch {
 	case c.Digest == "" && !found:
 		return reject(RejectUnknown, "remove image %q: no image was pushed under that name (ganglion image list)", c.Name)
+	case c.Digest != "" && !c.valid():
+		return reject(RejectInvalid, "push image %.80q: its name, its digest or its list of layers is not valid", c.Name)
 	case c.Digest == was:
 		return nil
 	case c.Digest == "":

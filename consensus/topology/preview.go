@@ -22,9 +22,8 @@ type WhatIf struct {
 // Preview is the simulated result of a WhatIf.
 type Preview struct {
 	Changes []intent.Change `json:"changes"`
-	// Refused lists the apps in Put whose packages the signing policy does not admit. One such
-	// app makes the whole apply fail. The rest of the preview assumes that all packages are
-	// signed.
+	// Refused lists the apps in Put that the signing policy or image_root does not admit. One such
+	// app makes the whole apply fail. The rest of the preview assumes that all are admitted.
 	Refused []Refusal `json:"refused,omitempty"`
 	// Staged are the reflexes, by RuleKey, that would be in force on one host first.
 	Staged []string `json:"staged,omitempty"`
@@ -82,7 +81,7 @@ type Rest struct {
 // Refusal is an app whose package is not admitted.
 type Refusal struct {
 	App     string `json:"app"`
-	Package string `json:"package"` // its digest
+	Package string `json:"package"` // its digest; empty if the reason is image_root
 	Reason  string `json:"reason"`
 }
 

@@ -243,11 +243,11 @@ func idealReport(p *Placement, before CopyObs) CopyObs {
 	return CopyObs{Version: p.Version, Generation: p.Generation, State: CopyRunning, Ready: true, ReadyFor: intent.MaxSpan.Std()}
 }
 
-// withoutPolicies returns the state with required signatures and reflex stages turned off.
-// Neither moves a copy.
+// withoutPolicies returns the state without required signatures, image_root=off and reflex stages.
+// None of them moves a copy.
 func withoutPolicies(s *State) *State {
 	open := *s
-	open.keyring.policy.Required = false
+	open.keyring.policy.Required, open.images.RootOff = false, false
 	open.stages, open.reflexStage = New().stages, ReflexStage{Off: true}
 	return &open
 }

@@ -34,6 +34,9 @@ func drawApp(t *rapid.T) intent.App {
 	a.Run.Artifact = packageNames.Draw(t, "artifact")
 	a.Run.Command = rapid.SliceOfN(texts, 0, 2).Draw(t, "command")
 	a.Run.User = rapid.SampledFrom([]string{"", "", "root"}).Draw(t, "user")
+	if rapid.IntRange(0, 3).Draw(t, "image") == 0 {
+		imaged(rapid.SampledFrom([]string{"1", "2"}).Draw(t, "id"), rapid.SampledFrom([]string{"", "app"}).Draw(t, "as"))(&a)
+	}
 	a.Ports = rapid.MapOfN(rapid.SampledFrom([]string{"p", "q"}), rapid.Custom(func(t *rapid.T) intent.Port {
 		return intent.Port{Static: rapid.SampledFrom([]int{-5, 0, 0, 80, 70000}).Draw(t, "static")}
 	}), 0, 2).Draw(t, "ports")
@@ -56,7 +59,7 @@ func drawPlacement(t *rapid.T) Placement {
 
 func drawCommand(t *rapid.T) Command {
 	c := Command{RequestID: rapid.SampledFrom([]string{"", "", "r1", "r2"}).Draw(t, "request")}
-	switch rapid.IntRange(0, 26).Draw(t, "kind") {
+	switch rapid.IntRange(0, 29).Draw(t, "kind") {
 	case 0:
 		c.Found = &Found{MeshID: texts.Draw(t, "id"), Name: names.Draw(t, "name")}
 	case 1, 2, 3:
@@ -127,6 +130,12 @@ func drawCommand(t *rapid.T) Command {
 		}
 	case 26:
 		c.NoteAct = &NoteAct{Host: names.Draw(t, "host"), Loan: loans.Draw(t, "loan"), For: RuleRef{names.Draw(t, "rule"), rapid.Uint64Range(0, 30).Draw(t, "begun")}}
+	case 27:
+		c.NameImage = &NamedImage{Name: names.Draw(t, "name"), Digest: packageNames.Draw(t, "digest"), Layers: layersOf("1")}
+	case 28:
+		c.ImageRoot = &SetImageRoot{Off: rapid.Bool().Draw(t, "off")}
+	case 29:
+		c.Rollback = &Rollback{App: names.Draw(t, "app")}
 	case 13:
 		c.SetRollout = &SetRollout{App: names.Draw(t, "app"), Rollout: Rollout{Version: texts.Draw(t, "version"), Outcome: rapid.SampledFrom([]Outcome{"", OutcomeDone, OutcomeHeld}).Draw(t, "outcome")}}
 	}
@@ -147,6 +156,8 @@ func drawObservations(t *rapid.T) Observations {
 			Ports:  rapid.SliceOfN(rapid.IntRange(0, 4), 0, 2).Draw(t, "taken"), CanUser: rapid.Bool().Draw(t, "can_user"),
 			Copies: map[CopyKey]CopyObs{},
 		}
+		o.ImageArch = rapid.SampledFrom([]string{"amd64", "amd64", "arm64", ""}).Draw(t, "arch")
+		o.NoImages = o.ImageArch == ""
 		for _, app := range []string{"a", "b"} {
 			o.Copies[CopyKey{app, rapid.IntRange(0, 2).Draw(t, "n")}] = CopyObs{
 				Generation: rapid.Uint64Range(0, 30).Draw(t, "generation"), Ready: rapid.Bool().Draw(t, "ready"),
@@ -293,6 +304,9 @@ func checkInvariants(t *rapid.T, s *State) {
 		}
 		for _, p := range s.PlacementsOf(a.Spec.Name) {
 			used[p.Version] = true
+			if why := s.images.forbidden(a.Versions[p.Version].Run); why != "" {
+				t.Fatalf("%+v: %s", p, why)
+			}
 			if p.Stopped != a.stops(p) {
 				t.Fatalf("%+v of %+v: stopped", p, a)
 			}

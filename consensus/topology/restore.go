@@ -128,6 +128,9 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		if r := ed.state.secrets.checkBound(a.Spec); r != nil {
 			return r
 		}
+		if r := ed.state.images.mayRestore(a.Spec.Name, a.Spec.Run); r != nil {
+			return r
+		}
 		if named[a.Spec.Name] {
 			return reject(RejectInvalid, "restore app %s: the snapshot lists the app twice", a.Spec.Name)
 		}
@@ -208,6 +211,9 @@ func (ed *restorer) restoreExisting(e *appEntry, saved App) *Rejected {
 
 // restoreDeleted restores a deleted app with its versions.
 func (ed *restorer) restoreDeleted(saved App) *Rejected {
+	if r := ed.state.images.mayRestore(saved.Spec.Name, saved.Versions[saved.Stable].Run); r != nil {
+		return r // a failed trial would return to that version
+	}
 	if r := ed.declare(saved); r != nil {
 		return r
 	}
@@ -256,6 +262,9 @@ func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
 		kind := app.Spec.Kind()
 		if host.Drain != DrainNone || kind != intent.KindReplicated && kind != intent.KindPerHost {
 			continue // a restore also begins no lease and no run
+		}
+		if ed.state.images.forbidden(app.Versions[p.Version].Run) != "" {
+			continue
 		}
 		was := *ed.state
 		before := ed.state.copies

@@ -216,13 +216,15 @@ func TestSignaturesAreBounded(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("0"), "key r")
 	w.put(app("web", 1, packaged(digestOf("0"))))
+	w.sign(digestOf("f"), "key r")
+	w.must(naming("shop:1", "f"))
 	for i := range MaxSignatures {
 		w.sign(digestOf(fmt.Sprint(i+1)), "key r")
 	}
 	if n := w.state.keyring.signatures.Len(); n != MaxSignatures {
 		t.Errorf("%d signatures", n)
 	}
-	for digest, want := range map[string]int{digestOf("0"): 1, digestOf("1"): 0, digestOf("2"): 1, digestOf(fmt.Sprint(MaxSignatures)): 1} {
+	for digest, want := range map[string]int{digestOf("0"): 1, digestOf("f"): 1, digestOf("2"): 0, digestOf("3"): 1, digestOf(fmt.Sprint(MaxSignatures)): 1} {
 		if got := w.state.SignedBy(digest); len(got) != want {
 			t.Errorf("%s is signed by %v", digest, got)
 		}

@@ -1,0 +1,284 @@
+package topology
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// layersOf returns the layers of the image id: one that all images share, and one of its own.
+func layersOf(id string) map[string][]string {
+	return map[string][]string{"amd64": {digestOf("ba5e"), digestOf("a" + id)}}
+}
+
+// imaged makes an app run the image id as a user.
+func imaged(id, user string) func(*intent.App) {
+	return func(a *intent.App) {
+		a.Run = intent.Run{Image: "shop:1", Digest: digestOf(id), Layers: layersOf(id), User: user}
+	}
+}
+
+func naming(name, id string) Command {
+	return Command{NameImage: &NamedImage{Name: name, Digest: digestOf(id), Layers: layersOf(id)}}
+}
+
+func imageRoot(on bool) Command { return Command{ImageRoot: &SetImageRoot{Off: !on}} }
+
+// placeOn places copy 0 of an app's declared version.
+func (w *world) placeOn(name, host string) {
+	w.t.Helper()
+	w.must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.app(name).Version}}}})
+}
+
+func mustSay(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q lacks %q", text, part)
+		}
+	}
+}
+
+func TestNamedImages(t *testing.T) {
+	w := newWorld(t)
+	for _, c := range []Command{naming("shop:1", "1"), naming("db:1", "2"), naming("web:1", "3")} {
+		w.must(c)
+	}
+	before := w.state
+	if r := w.apply(naming("shop:1", "1")); r.Err != nil || r.Changed {
+		t.Errorf("the same image again: %+v", r)
+	}
+	w.put(app("shop", 1, imaged("1", "app")))
+	w.must(naming("shop:1", "4"))
+	if want := []NamedImage{*naming("db:1", "2").NameImage, *naming("shop:1", "4").NameImage, *naming("web:1", "3").NameImage}; !reflect.DeepEqual(ImagesOf(w.state).Named, want) {
+		t.Errorf("%+v", ImagesOf(w.state))
+	}
+	remove := Command{NameImage: &NamedImage{Name: "shop:1"}}
+	w.must(remove)
+	mustSay(t, w.refuse(RejectUnknown, remove), "shop:1", "ganglion image list")
+	if p := w.app("shop").Packages(); len(p) != 3 || p[0].Artifact != digestOf("1") {
+		t.Errorf("the app keeps %+v", p)
+	}
+	if n := ImagesOf(before).Named; len(n) != 3 || n[1].Digest != digestOf("1") {
+		t.Errorf("an earlier state has changed: %+v", n)
+	}
+	for i := len(ImagesOf(w.state).Named); i < MaxNamedImages; i++ {
+		w.must(naming(fmt.Sprint("more:", i), "1"))
+	}
+	mustSay(t, w.refuse(RejectLimit, naming("last:1", "1")), "256", "ganglion image remove")
+	w.must(naming("db:1", "5")) // a replacement needs no room
+}
+
+func TestInvalidNamedImages(t *testing.T) {
+	w, good := newWorld(t), *naming("shop:1", "1").NameImage
+	for _, bad := range [][]NamedImage{
+		{{Name: "", Digest: good.Digest, Layers: good.Layers}},
+		{{Name: "shop\x1b[2J", Digest: good.Digest, Layers: good.Layers}},
+		{{Name: good.Name, Digest: "sha256:1", Layers: good.Layers}},
+		{{Name: good.Name, Digest: good.Digest}},
+		{{Name: good.Name, Digest: good.Digest, Layers: map[string][]string{"amd64": {"../x"}}}},
+		{good, good},
+		{good, *naming("db:1", "1").NameImage},
+	} {
+		if len(bad) == 1 {
+			w.refuse(RejectInvalid, Command{NameImage: &bad[0]})
+		}
+		s := *w.state
+		s.images.Named = bad
+		if _, err := Read(bytes.NewReader(snapshot(t, &s))); err == nil {
+			t.Errorf("read a snapshot with %+v", bad)
+		}
+	}
+}
+
+// A voter's snapshot holds the names and the policy. A restore leaves both as they are.
+func TestImagesOutliveSnapshots(t *testing.T) {
+	w := newWorld(t)
+	if bytes.Contains(snapshot(t, w.state), []byte("images")) {
+		t.Error("an earlier release cannot read the snapshot of a mesh without images")
+	}
+	w.must(naming("old:1", "1"))
+	w.put(app("shop", 1, imaged("1", "app")))
+	saved, packages := w.state.Restoration(), w.app("shop").Packages()
+	for _, c := range []Command{{DeleteApp: &DeleteApp{Name: "shop"}}, {NameImage: &NamedImage{Name: "old:1"}}, naming("new:1", "2"), imageRoot(false)} {
+		w.must(c)
+	}
+	want := ImagesOf(w.state)
+	var err error
+	if w.state, err = Read(bytes.NewReader(snapshot(t, w.state))); err != nil {
+		t.Fatal(err)
+	}
+	w.must(Command{Restore: &saved})
+	if got := ImagesOf(w.state); !reflect.DeepEqual(got, want) || !slices.Equal(w.app("shop").Packages(), packages) {
+		t.Errorf("%+v, %+v", got, w.app("shop").Packages())
+	}
+}
+
+func TestImagesNeedTheirLevel(t *testing.T) {
+	w, shop := newWorld(t), app("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
+	w.put(shop)
+	w.put(app("shop", 1)) // only its history has the image
+	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.state.Restoration())}} {
+		if err := ThisRelease().Fits(c, ImageLevel); err != nil {
+			t.Error(err)
+		}
+		mustSay(t, fmt.Sprint(ThisRelease().Fits(c, ImageLevel-1)), "image", "needs a later release", "upgrade the agents of all voters")
+	}
+}
+
+func TestImageRootOff(t *testing.T) {
+	w := newWorld(t)
+	w.enrol("h1")
+	before := w.state.AssignmentsOf("h1")
+	w.must(imageRoot(false))
+	if now := w.state.AssignmentsOf("h1"); before.ImageRootOff || !now.ImageRootOff || now.Index == before.Index {
+		t.Errorf("the host is not told: %+v", now)
+	}
+	for field, changes := range map[string][]func(*intent.App){
+		"run.user":         {imaged("1", ""), imaged("1", "root"), imaged("1", "0"), imaged("1", "00"), imaged("1", "0:0"), imaged("1", "root:app")},
+		"run.privileged":   {func(a *intent.App) { a.Run.Privileged = true }},
+		"run.capabilities": {func(a *intent.App) { a.Run.Capabilities = []string{"NET_ADMIN"} }},
+		"run.devices":      {func(a *intent.App) { a.Run.Devices = []string{"/dev/net/tun"} }},
+	} {
+		for _, change := range changes {
+			put := putting(app("shop", 1, imaged("1", "app"), change))
+			mustSay(t, w.refuse(RejectConflict, put), "apply app shop", field, "image_root=off")
+			if p := Plan(w.state, Observations{}, WhatIf{Put: put.PutIntents}); p.Err != nil || len(p.Changes) != 1 || !strings.Contains(fmt.Sprint(p.Refused), field) {
+				t.Errorf("plan: %+v", p)
+			}
+		}
+	}
+	w.put(app("a", 1, imaged("1", "app")), app("b", 1, imaged("1", "1000:0")), app("plain", 1, func(a *intent.App) { a.Run.User = "root" }))
+	w.must(imageRoot(true))
+	w.put(app("shop", 1, imaged("1", "")))
+}
+
+// image_root=off waits until no version with root runs or can return by itself, and then no user
+// can bring one back.
+func TestImageRootOffAndEarlierVersions(t *testing.T) {
+	w := newWorld(t)
+	w.enrol("h1")
+	w.put(app("shop", 1, imaged("1", "root")))
+	root := w.app("shop").Version
+	mustSay(t, w.refuse(RejectConflict, imageRoot(false)), "shop")
+	w.placeOn("shop", "h1")
+	w.must(w.ends("shop", OutcomeDone))
+	declared := w.state.Restoration()
+	w.put(app("shop", 1, imaged("1", "app")))
+	stable := w.state.Restoration()
+	w.placeOn("shop", "h1")
+	w.refuse(RejectConflict, imageRoot(false)) // a failed trial would return to root
+	w.must(w.ends("shop", OutcomeDone))
+	w.must(imageRoot(false))
+
+	mustSay(t, w.refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "roll back app shop to version "+root, "image_root=off")
+	mustSay(t, w.refuse(RejectConflict, Command{Restore: &declared}), "restore app shop", "image_root=off")
+	w.must(Command{Restore: &stable}) // the app keeps its present stable version
+	w.must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
+	w.refuse(RejectConflict, Command{Restore: &declared})
+	w.refuse(RejectConflict, Command{Restore: &stable})
+}
+
+func TestImageRootOffAndCopiesOfAnAbandonedVersion(t *testing.T) {
+	w := newWorld(t)
+	w.enrol("h1")
+	w.put(app("shop", 1, imaged("1", "root")))
+	w.placeOn("shop", "h1")
+	w.put(app("shop", 1, imaged("1", "app")))
+	saved := w.state.Restoration()
+	mustSay(t, w.refuse(RejectConflict, imageRoot(false)), "shop")
+	w.must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
+	w.must(imageRoot(false))
+	w.must(Command{Restore: &saved})
+	if p := w.state.PlacementsOf("shop"); len(p) != 0 {
+		t.Errorf("a copy with root is back: %+v", p)
+	}
+}
+
+func imageHosts() Observations {
+	host := func(arch string) HostObs {
+		return HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, CanUser: true, ImageArch: arch, NoImages: arch == ""}
+	}
+	return Observations{Settled: true, Now: noon, Hosts: map[string]HostObs{"arm": host("arm64"), "old": host(""), "x86": host("amd64")}}
+}
+
+func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
+	for kind, change := range map[string]func(*intent.App){
+		"replicated": func(*intent.App) {},
+		"per host":   func(a *intent.App) { a.Count, a.PerHost = nil, true },
+		"job":        func(a *intent.App) { a.Count, a.Once = nil, true },
+	} {
+		w, obs := newWorld(t), imageHosts()
+		w.enrol("arm", "old", "x86")
+		w.put(app("shop", 3, imaged("1", ""), change))
+		for range 3 {
+			for _, c := range Decide(w.state, obs).Commands {
+				w.must(c)
+			}
+		}
+		if p := w.state.PlacementsOf("shop"); len(p) == 0 || len(w.state.PlacementsOn("x86")) != len(p) {
+			t.Errorf("%s: %+v", kind, p)
+		}
+	}
+	w, obs := newWorld(t), imageHosts()
+	w.enrol("arm", "old")
+	w.put(app("shop", 1, imaged("1", "")))
+	for _, why := range []any{Explain(w.state, obs, CopyKey{"shop", 0}), Decide(w.state, obs).Unplaced} {
+		mustSay(t, fmt.Sprint(why), "of the architecture arm64", "earlier release")
+	}
+}
+
+// An agent of an earlier release would ignore the image, and run the command on its host.
+func TestUpdateToAnImageLeavesOtherHosts(t *testing.T) {
+	for _, host := range []string{"arm", "old"} {
+		w, obs := newWorld(t), imageHosts()
+		w.enrol("arm", "old", "x86")
+		w.put(app("shop", 1))
+		w.placeOn("shop", host)
+		w.put(app("shop", 1, imaged("1", "")))
+		for range 3 {
+			for _, c := range Decide(w.state, obs).Commands {
+				w.must(c)
+			}
+			for _, a := range w.state.AssignmentsOf(host).Assignments {
+				if a.Spec.Run.Image != "" {
+					t.Fatalf("%s is given %+v", host, a)
+				}
+			}
+		}
+		if len(w.state.PlacementsOn("x86")) != 1 {
+			t.Errorf("from %s: %+v", host, w.state.Placements())
+		}
+	}
+}
+
+// A host keeps the layers of all kept versions, and prefetches only the declared image. The
+// signature of an image admits it without signatures of its layers.
+func TestPackagesOfImages(t *testing.T) {
+	w := signingWorld(t)
+	for _, id := range []string{"1", "2"} {
+		mustSay(t, w.refuse(RejectConflict, putting(app("shop", 1, imaged(id, "")))), "artifact sign "+digestOf(id))
+		w.sign(digestOf(id), "key r")
+		w.put(app("shop", 1, imaged(id, "")))
+		w.placeOn("shop", "h1")
+		w.must(w.ends("shop", OutcomeDone))
+	}
+	got, want := w.state.AssignmentsOf("h1"), []Package{
+		{Artifact: digestOf("1"), Kind: PackageImage, Key: "key r"}, {Artifact: digestOf("2"), Kind: PackageImage, Key: "key r", Next: true},
+		{Artifact: digestOf("a1"), Kind: PackageLayer}, {Artifact: digestOf("a2"), Kind: PackageLayer}, {Artifact: digestOf("ba5e"), Kind: PackageLayer},
+	}
+	if list := slices.SortedFunc(slices.Values(got.Packages), func(a, b Package) int { return strings.Compare(a.Artifact, b.Artifact) }); !slices.Equal(list, want) {
+		t.Errorf("%+v", list)
+	}
+	if sig, err := got.Admission(digestOf("2")); err != nil || sig == nil || sig.Digest != digestOf("2") {
+		t.Errorf("%+v, %v", sig, err)
+	}
+	w.trust("second", "key s")
+	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	mustSay(t, w.refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "not signed")
+}
