@@ -51,7 +51,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		apps := filepath.Join(cfg.DataDir, dirApps)
 		kept := removed.Open(apps)
 		return hostDriver{
-			name: "test", driver: d, canUser: true, run: waitDone, close: func() error { return nil },
+			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitDone, close: func() error { return nil },
 			removed: kept, dirs: data.Plain{Apps: apps, Removed: kept},
 		}, nil
 	}

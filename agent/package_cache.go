@@ -32,6 +32,7 @@ type packageCache struct {
 	store       *store
 	assignments *assignmentStore
 	log         *slog.Logger
+	runsImages  bool
 
 	artifacts *artifact.Store
 	packages  *packages.Keeper
@@ -86,7 +87,7 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 		add(a.Spec.Run, true)
 	}
 	for _, p := range sl.Packages {
-		add(p.Run(), p.Next)
+		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || k.runsImages))
 	}
 }
 
