@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // applyCmd is one apply command.
@@ -415,5 +416,5 @@ func valueText(v any) string {
 	if err := enc.Encode(v); err != nil {
 		return fmt.Sprint(v)
 	}
-	return strings.TrimSuffix(out.String(), "\n")
+	return textfile.Escaped(strings.TrimSuffix(out.String(), "\n")) // JSON escapes only the controls of ASCII
 }

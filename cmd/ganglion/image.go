@@ -80,7 +80,7 @@ func pushImage(ctx context.Context, c *cli, typed string) (pushed api.ImageName,
 	}
 	src, err := source.Stream(ctx, c.in, typed, mesh.Architectures)
 	if err != nil {
-		return pushed, usagef("read standard input: %w", err)
+		return pushed, usagef("read standard input: %w", escapedError{err})
 	}
 	defer src.Close()
 	warnOfArchs(c, typed, src)

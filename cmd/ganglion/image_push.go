@@ -100,7 +100,7 @@ func (p *imagePush) listPackages(ctx context.Context) error {
 func (p *imagePush) put(ctx context.Context, im *resolvedImage, l image.Layer, what string, open func() (io.ReadCloser, error)) error {
 	r, err := open()
 	if err != nil {
-		return fmt.Errorf("read %s: %w", what, err)
+		return fmt.Errorf("read %s: %w", what, escapedError{err})
 	}
 	defer r.Close()
 	show := &progress{c: p.cli}

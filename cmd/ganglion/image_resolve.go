@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 	"github.com/ganglion-mesh/ganglion/workload/image/source"
@@ -27,14 +28,24 @@ type resolvedImage struct {
 	image   image.Image
 	content []byte
 	source  *source.Source // nil: the mesh has all of it
-	was     string         // the digest that an app had for the name, if that is another
+	kept    bool           // its registry cannot be reached, so it is the image that an app has
+	was     []string       // the other digests that its apps had for the name
 	apps    []intent.App
 }
 
 func newResolvedImage(name string, im image.Image, src *source.Source) (*resolvedImage, error) {
 	content, err := im.Encode()
+	if err == nil {
+		im, err = image.Decode(content) // as the mesh will return it, with its order of platforms
+	}
 	return &resolvedImage{name: name, digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), image: im, content: content, source: src}, err
 }
+
+// escapedError is an error that may quote an image. Its text has no control characters.
+type escapedError struct{ error }
+
+func (e escapedError) Error() string { return textfile.Escaped(e.error.Error()) }
+func (e escapedError) Unwrap() error { return e.error }
 
 // imageSet resolves the images that intents name.
 type imageSet struct {
@@ -88,7 +99,7 @@ func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(i
 		}
 		im, err := s.find(ctx, app)
 		if err != nil {
-			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, asTyped(app.Run.Image), err)
+			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, asTyped(app.Run.Image), escapedError{err})
 		}
 		if in.Apps[i], err = s.complete(app, im); err != nil {
 			return usagef("app.%s.%w", app.Name, err)
@@ -120,39 +131,57 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 	return app, nil
 }
 
-// find returns the image of an app. Apps with one name get one image, even if its tag moves meanwhile.
-func (s *imageSet) find(ctx context.Context, app intent.App) (*resolvedImage, error) {
-	run := app.Run
+// find returns the image of an app. Apps with one name get one image, even if its tag moves
+// meanwhile. Without the registry, each keeps its own.
+func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
+	run, before := app.Run, s.used(app)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
-		return im.name == run.Image && im.pinned == run.Digest
+		return im.name == run.Image && im.pinned == run.Digest && (!im.kept || im.digest == before.Digest)
 	})
 	if i >= 0 {
-		return s.images[i], nil
-	}
-	im, err := s.load(ctx, run)
-	if err != nil {
+		im = s.images[i]
+	} else if im, err = s.load(ctx, app); err != nil {
 		return nil, err
+	} else {
+		im.pinned, s.images = run.Digest, append(s.images, im)
 	}
-	if before := s.used(run.Image); before.Digest != im.digest {
-		im.was = before.Digest
+	if before.App == app.Name && before.Digest != im.digest && !slices.Contains(im.was, before.Digest) {
+		im.was = append(im.was, before.Digest)
 	}
-	im.pinned, s.images = run.Digest, append(s.images, im)
 	return im, nil
 }
 
-// used returns the image that an app of the mesh has for a name; the zero value if there is none.
-func (s *imageSet) used(name string) api.Image {
+// used returns the image that the mesh has for an app's run.image: that of the app itself, or else
+// that of another app. It returns the zero value if there is none.
+func (s *imageSet) used(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
-		if im.App != "" && im.Name == name {
-			return im
+		if im.App != "" && im.Name == app.Run.Image && (found.App == "" || im.App == app.Name) {
+			found = im
 		}
 	}
-	return api.Image{}
+	return found
+}
+
+// archsFor returns the architectures to resolve a name for. Those that apps have stay, because
+// their hosts may just be off.
+func (s *imageSet) archsFor(name string) []string {
+	archs := slices.Clone(s.mesh.Architectures)
+	for _, im := range s.mesh.Images {
+		if im.App != "" && im.Name == name {
+			archs = append(archs, im.Architectures...)
+		}
+	}
+	if len(archs) == 0 {
+		return imageArchs
+	}
+	slices.Sort(archs)
+	return slices.Compact(archs)
 }
 
 // load takes an image from the mesh if it is named by digest or was pushed under its name, and
 // else from its file or registry.
-func (s *imageSet) load(ctx context.Context, run intent.Run) (*resolvedImage, error) {
+func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, error) {
+	run := app.Run
 	if strings.HasPrefix(run.Image, "sha256:") {
 		return s.fromMesh(ctx, run.Image, run.Image)
 	}
@@ -161,7 +190,7 @@ func (s *imageSet) load(ctx context.Context, run intent.Run) (*resolvedImage, er
 			return im, err
 		}
 	}
-	im, err := s.fromSource(ctx, run.Image)
+	im, err := s.fromSource(ctx, run.Image, s.used(app))
 	if err == nil && run.Digest != "" && run.Digest != im.digest {
 		im.close()
 		return nil, usagef("it is %s now, and the mesh does not have %s; remove run.digest to take it", im.digest, run.Digest)
@@ -169,15 +198,11 @@ func (s *imageSet) load(ctx context.Context, run intent.Run) (*resolvedImage, er
 	return im, err
 }
 
-func (s *imageSet) fromSource(ctx context.Context, name string) (*resolvedImage, error) {
+func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image) (*resolvedImage, error) {
 	p := &progress{c: s.cli}
 	defer p.end()
 	p.show("reading " + asTyped(name))
-	before := s.used(name) // its architectures stay, because their hosts may just be off
-	archs := slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.mesh.Architectures, before.Architectures))))
-	if len(archs) == 0 {
-		archs = imageArchs
-	}
+	archs := s.archsFor(name)
 	var src *source.Source
 	var err error
 	if intent.IsImagePath(name) {
@@ -191,7 +216,11 @@ func (s *imageSet) fromSource(ctx context.Context, name string) (*resolvedImage,
 	p.end()
 	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online {
 		printWarnings(s.cli, fmt.Sprintf("%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), source.ErrUnreachable))
-		return s.fromMesh(ctx, name, before.Digest)
+		im, err := s.fromMesh(ctx, name, before.Digest)
+		if err == nil {
+			im.kept = true
+		}
+		return im, err
 	}
 	if err != nil {
 		return nil, err
@@ -237,8 +266,8 @@ func (s *imageSet) fromMesh(ctx context.Context, name, digest string) (*resolved
 // printMoved prints the names that stand for another image than before.
 func (s *imageSet) printMoved(w io.Writer) {
 	for _, im := range s.images {
-		if im.was != "" {
-			fmt.Fprintf(w, "%s is now %s, was %s\n", asTyped(im.name), im.digest, im.was)
+		for _, was := range im.was {
+			fmt.Fprintf(w, "%s is now %s, was %s\n", asTyped(im.name), im.digest, was)
 		}
 	}
 }
