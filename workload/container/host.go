@@ -77,13 +77,19 @@ func removeOthers(dir string, keep ...string) error {
 	return err
 }
 
+// RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take
+// seconds, so drivers call it after the first start, also if that has failed.
+func (p *Plan) RemoveEarlier() {
+	_ = removeOthers(filepath.Dir(p.Scratch), p.Scratch) // Remove reports what is left
+}
+
 // Prepare makes the directories of a copy that does not run, and fills its empty volumes from the image.
 //
 // The copy's directory belongs to root, whoever the copy runs as. The ids of an image mean other
 // users on the host, and a copy can make setuid programs.
 func (h *Host) Prepare(p *Plan) error {
 	notify.Send(h.used)
-	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), removeOthers(filepath.Dir(p.Scratch), p.Scratch), h.copyNames())
+	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.copyNames())
 	if err != nil {
 		return fmt.Errorf("make the scratch directory: %w", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -76,7 +75,7 @@ func (n *Namespace) build() (err error) {
 	if err := taken.attach(); err != nil {
 		return err
 	}
-	if err := errors.Join(linkNames(), os.MkdirAll(p.Dir, 0o755)); err != nil || p.OwnPID {
+	if err := errors.Join(p.hideSys(), linkNames(), os.MkdirAll(p.Dir, 0o755)); err != nil || p.OwnPID {
 		return err
 	}
 	return n.procs.Run()
@@ -127,6 +126,20 @@ func (p *Plan) makeSystem() error {
 	)
 }
 
+// hideSys covers the parts of /sys that hold secrets of the firmware, or measure the power that
+// other programs use.
+func (p *Plan) hideSys() error {
+	for _, dir := range []string{"/sys/firmware", "/sys/devices/virtual/powercap"} {
+		if _, err := os.Lstat(dir); err != nil || p.Rights.Privileged {
+			continue
+		}
+		if err := mount("tmpfs", dir, "tmpfs", unix.MS_RDONLY|inert, "mode=555"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // The parts of /proc that a copy cannot change, and those that it cannot read.
 var (
 	procReadOnly = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", "/proc/acpi", "/proc/asound", "/proc/scsi"}
@@ -151,119 +164,4 @@ func (p *Plan) mountProc() *spawn.Script {
 		}
 	}
 	return s
-}
-
-// detached is a mount that was taken from the host and is not attached yet.
-type detached struct {
-	fd    int
-	path  string
-	flags uintptr // to set when it is attached; 0: none
-}
-
-type mounts []detached
-
-func (m *mounts) close() {
-	for _, d := range *m {
-		unix.Close(d.fd)
-	}
-}
-
-// take clones the mount of a file of the host.
-func (m *mounts) take(dir int, source string, how uint, d detached) (err error) {
-	if d.fd, err = unix.OpenTree(dir, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|how); err != nil {
-		return &fs.PathError{Op: "bind", Path: d.path, Err: err}
-	}
-	*m = append(*m, d)
-	return nil
-}
-
-const deviceFlags = unix.MS_RDONLY | unix.MS_NOSUID | unix.MS_NOEXEC
-
-// console is where a command of a user sees its terminal. Other processes see /dev/null there.
-const console = "/dev/console"
-
-// takeSystem takes /sys and the devices that every copy has. /sys comes with the control groups,
-// where runtimes read their limits.
-func (m *mounts) takeSystem(p *Plan) error {
-	if err := m.take(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detached{path: "/sys"}); err != nil {
-		return err
-	}
-	if p.Rights.Privileged {
-		return m.take(unix.AT_FDCWD, "/dev", unix.AT_RECURSIVE, detached{path: "/dev"})
-	}
-	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE}
-	var errs []error
-	if unix.MountSetattr((*m)[0].fd, "", unix.AT_EMPTY_PATH|unix.AT_RECURSIVE, attr) != nil { // before Linux 5.12: without the control groups
-		m.close()
-		*m = nil
-		errs = append(errs, m.take(unix.AT_FDCWD, "/sys", 0, detached{path: "/sys", flags: unix.MS_RDONLY | inert}))
-	}
-	for _, path := range []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"} {
-		errs = append(errs, m.take(unix.AT_FDCWD, path, 0, detached{path: path, flags: deviceFlags}))
-	}
-	return errors.Join(append(errs, m.take(unix.AT_FDCWD, "/dev/null", 0, detached{path: console, flags: deviceFlags}))...)
-}
-
-func (m *mounts) takeBinds(p *Plan) error {
-	own, err := os.OpenRoot(p.Own)
-	if err != nil {
-		return err
-	}
-	defer own.Close()
-	for _, b := range p.Binds {
-		switch b.Kind {
-		case bindDevice:
-			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: deviceFlags})
-		case bindHost:
-			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: unix.MS_RDONLY | inert})
-		default:
-			err = m.takeOwn(own, b, p.nodev())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// takeOwn takes a directory by descriptor, because an earlier version may have put a link in its place.
-func (m *mounts) takeOwn(own *os.Root, b Bind, flags uintptr) error {
-	dir, err := own.OpenFile(b.Source, os.O_RDONLY|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return m.take(int(dir.Fd()), "", unix.AT_EMPTY_PATH, detached{path: b.Path, flags: flags})
-}
-
-// attach mounts all that was taken, inside the new root.
-func (m *mounts) attach() error {
-	for _, d := range *m {
-		var st unix.Stat_t
-		err := unix.Fstat(d.fd, &st)
-		if err == nil {
-			err = mountPoint(d.path, st.Mode&unix.S_IFMT == unix.S_IFDIR)
-		}
-		if err == nil {
-			err = unix.MoveMount(d.fd, "", unix.AT_FDCWD, d.path, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
-		}
-		if err == nil && d.flags != 0 {
-			err = unix.Mount("", d.path, "", unix.MS_BIND|unix.MS_REMOUNT|d.flags, "")
-		}
-		if err != nil {
-			return fmt.Errorf("mount %s: %w", d.path, err)
-		}
-	}
-	return nil
-}
-
-// mountPoint makes a directory or a file to mount on, unless there is one.
-func mountPoint(path string, dir bool) error {
-	if dir {
-		return os.MkdirAll(path, 0o755)
-	}
-	if _, err := os.Stat(path); err == nil {
-		return nil
-	}
-	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), unix.Mknod(path, unix.S_IFREG|0o644, 0))
 }

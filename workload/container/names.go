@@ -79,33 +79,43 @@ func (h *Host) followNames(ctx context.Context) error {
 	}
 	defer w.Close()
 	defer context.AfterFunc(ctx, w.Close)()
+	var watched []string
 	for changed := true; ctx.Err() == nil; {
 		if changed {
-			h.watchNames(w)
+			watched = h.watchNames(w)
 			_ = h.copyNames() // the next start reports it
 		}
 		events, err := w.Read()
 		if err != nil && ctx.Err() == nil {
 			return fmt.Errorf("watch %s: %w", h.etc, err)
 		}
-		changed = slices.ContainsFunc(events, func(e inotify.Event) bool {
-			return e.Lost() || filepath.Ext(e.Name) == ".conf" || slices.Contains(nameFiles, e.Name)
-		})
+		changed = slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) })
 	}
 	return nil
 }
 
-// watchNames watches /etc, and the directories that its links lead to.
-func (h *Host) watchNames(w *inotify.Watcher) {
+// maxLinks bounds the chain of links that is followed.
+const maxLinks = 8
+
+// watchNames watches /etc, and the directories that its links lead to. It returns the names
+// of the files there.
+func (h *Host) watchNames(w *inotify.Watcher) (names []string) {
 	for _, name := range nameFiles {
 		path := filepath.Join(h.etc, name)
-		target, _ := filepath.EvalSymlinks(path)
-		for _, file := range []string{path, target} {
-			if file != "" {
-				_, _ = w.Add(filepath.Dir(file), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without it, the next start copies the file
+		for range maxLinks {
+			names = append(names, filepath.Base(path))
+			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // without it, the next start copies the file
+			target, err := os.Readlink(path)
+			if err != nil {
+				break
 			}
+			if !filepath.IsAbs(target) {
+				target = filepath.Join(filepath.Dir(path), target)
+			}
+			path = target
 		}
 	}
+	return names
 }
 
 // linkNames makes the image's files links to the duplicates. It runs inside the copy's root.

@@ -52,6 +52,9 @@ func (c *imageCopy) prepareDirs() (err error) {
 
 // start starts the copy. Only the first start mounts.
 func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
+	if !c.ready {
+		defer c.plan.RemoveEarlier()
+	}
 	if err := c.prepareDirs(); err != nil {
 		return err
 	}

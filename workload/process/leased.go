@@ -80,6 +80,7 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
 	if p.image != nil {
+		defer p.image.plan.RemoveEarlier()
 		if err := p.image.prepareDirs(); err != nil {
 			return nil, p.explain(err)
 		}

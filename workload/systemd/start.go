@@ -33,6 +33,9 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}
+		if s.prep.image != nil {
+			defer s.prep.image.plan.RemoveEarlier()
+		}
 	}
 	if err := program.CheckRuntimeDir(spec); err != nil {
 		return nil, err

@@ -57,6 +57,7 @@ func testImageRights(_ *testing.T, b *bench) {
 		{"", workload.Container{}, "grep CapEff /proc/self/status; setuid-id -u", "CapEff:" + none + "\n0"},
 		{"", workload.Container{NoRoot: true}, "setuid-id -u", "4242"},
 		{"root", workload.Container{}, "for f in /proc/sys/kernel/domainname /sys/kernel/mm /etc/resolv.conf; do test -w $f && echo $f; done; cat /proc/keys", ""},
+		{"root", workload.Container{}, "ls /sys/firmware /sys/kernel/tracing /sys/kernel/debug 2>/dev/null | grep -v -e : -e '^$'; ls -d /sys/devices/system/cpu", "/sys/devices/system/cpu"},
 		{"root", workload.Container{}, `for d in "" /dev /dev/shm "$STATE_DIR"; do mknod $d/node c 1 5 && head -c1 $d/node 2>/dev/null; done; chmod 666 /dev/null 2>/dev/null || echo kept`, "kept"},
 		{"root", workload.Container{Privileged: true}, "mknod /node c 1 5 && head -c3 /node | tr '\\0' x; set -- $(grep CapEff /proc/self/status); test $((0x$2 >> 21 & 1)) = 1 && echo admin", "xxxadmin"},
 	} {

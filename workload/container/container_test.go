@@ -1,0 +1,142 @@
+//go:build linux
+
+package container
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
+)
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// mounted returns a directory with a file system that lasts for the test.
+func mounted(t *testing.T, kind, options string) string {
+	dir := t.TempDir()
+	must(t, mount(kind, dir, kind, 0, options))
+	t.Cleanup(func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	return dir
+}
+
+func overlayOn(t *testing.T, lower string) string {
+	dir := mounted(t, "tmpfs", "")
+	must(t, os.Mkdir(dir+"/upper", 0o755), os.Mkdir(dir+"/work", 0o755))
+	return mounted(t, "overlay", "lowerdir="+lower+",upperdir="+dir+"/upper,workdir="+dir+"/work")
+}
+
+// testImage returns an unpacked image on a file system that is no overlay.
+func testImage(t *testing.T) string {
+	if err := Available(); err != nil {
+		t.Skip(err)
+	}
+	dir := filepath.Join(mounted(t, "tmpfs", ""), `odd,name:\`)
+	must(t, copyTree(workloadtest.Image(t), dir, false))
+	return dir
+}
+
+// prepared returns the plan of a copy that runs as root.
+func prepared(t *testing.T, h *Host, image string) *Plan {
+	own := filepath.Join(t.TempDir(), "web.1")
+	spec := workload.Spec{ID: workload.CopyID{App: "web", N: 1}, Package: image, Command: []string{"sh"}, User: "root", Container: &workload.Container{}}
+	p, err := h.NewPlan(spec, Places{Own: own, State: own + "/state"})
+	must(t, err)
+	must(t, h.Prepare(p))
+	return p
+}
+
+func namespace(t *testing.T, p *Plan) *Namespace {
+	n, err := p.Mount()
+	must(t, err)
+	t.Cleanup(n.Close)
+	return n
+}
+
+// says runs a script as the copy's first process.
+func says(t *testing.T, n *Namespace, script, want string) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	must(t, err)
+	defer r.Close()
+	_, pidfd, err := n.Start(Process{Argv: []string{"sh", "-c", script}, Env: []string{"PATH=/bin"}, Files: [3]uintptr{w.Fd(), w.Fd(), w.Fd()}})
+	must(t, err, w.Close())
+	out, err := io.ReadAll(r)
+	must(t, err, unix.Waitid(unix.P_PIDFD, pidfd, nil, unix.WEXITED, nil), unix.Close(pidfd))
+	if got := strings.TrimSpace(string(out)); got != want {
+		t.Errorf("%s: got %q, want %q", script, got, want)
+	}
+}
+
+// TestRootWhereOverlaysAreRefused has the kernel refuse: an overlay cannot hold the upper layer of
+// another, and only two can be stacked.
+func TestRootWhereOverlaysAreRefused(t *testing.T) {
+	image := testImage(t)
+	stacked := filepath.Join(overlayOn(t, overlayOn(t, filepath.Dir(image))), filepath.Base(image))
+	for _, c := range []struct {
+		name, dataDir, image, kind, afterMount string
+	}{
+		{"disk", mounted(t, "tmpfs", ""), image, "overlayfs", "changed"},
+		{"memory", overlayOn(t, mounted(t, "tmpfs", "")), image, "overlayfs", "from the image"},
+		{"copy", mounted(t, "tmpfs", ""), stacked, "tmpfs", "changed"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := prepared(t, NewHost(c.dataDir), c.image)
+			n := namespace(t, p)
+			says(t, n, "stat -f -c %T /; stat -c '%a %u %g' /srv/seed /bin/setuid-id; echo changed >/seed/first", c.kind+"\n750 4242 50\n4755 0 0")
+			says(t, n, "cat /seed/first; mknod /zero c 1 5; head -c1 /zero 2>/dev/null", "changed")
+			n.Close()
+			says(t, namespace(t, p), "cat /seed/first", c.afterMount)
+			if text, err := os.ReadFile(filepath.Join(p.Tree, "srv/seed/first")); string(text) != "from the image" {
+				t.Errorf("the image has %q now, %v", text, err)
+			}
+		})
+	}
+}
+
+// TestCopiesFollowTheHostsNames replaces files as resolvers do: by a rename, and behind a link.
+func TestCopiesFollowTheHostsNames(t *testing.T) {
+	image, h, run := testImage(t), NewHost(t.TempDir()), t.TempDir()
+	h.etc = t.TempDir()
+	replace := func(path, text string) {
+		must(t, os.WriteFile(path+".tmp", []byte(text), 0o600), os.Rename(path+".tmp", path))
+	}
+	replace(run+"/stub", "nameserver 192.0.2.1")
+	must(t, os.Symlink(run+"/stub", h.etc+"/resolv.conf"))
+	n := namespace(t, prepared(t, h, image))
+	says(t, n, "cat /etc/hosts /etc/resolv.conf", plainHosts+"nameserver 192.0.2.1")
+
+	duplicates, err := inotify.New()
+	must(t, err)
+	defer duplicates.Close()
+	defer time.AfterFunc(time.Minute, duplicates.Close).Stop()
+	_, err = duplicates.Add(filepath.Join(h.dir, namesDir), unix.IN_MOVED_TO)
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var following sync.WaitGroup
+	following.Go(func() { h.FollowNames(ctx, slog.New(slog.DiscardHandler)) })
+	defer following.Wait()
+	defer stop()
+	for _, c := range [][3]string{{h.etc + "/hosts", "hosts", "192.0.2.7 db"}, {run + "/stub", "resolv.conf", "nameserver 192.0.2.2"}, {h.etc + "/hosts", "hosts", "192.0.2.8 db"}} {
+		replace(c[0], c[2])
+		_, err := duplicates.Read()
+		must(t, err)
+		says(t, n, "cat /etc/"+c[1], c[2])
+	}
+}
