@@ -14,6 +14,9 @@ type Container struct {
 	Privileged   bool     `json:"privileged,omitempty"`
 	PID          string   `json:"pid,omitempty"`     // as intent.Run
 	NoRoot       bool     `json:"no_root,omitempty"` // the mesh has image_root=off
+	// Since is the generation whose scratch files the copy keeps, because only reloads have
+	// followed it. 0: the copy's own generation.
+	Since uint64 `json:"since,omitempty"`
 }
 
 func (c *Container) equal(o *Container) bool {
@@ -21,7 +24,7 @@ func (c *Container) equal(o *Container) bool {
 		return c == o
 	}
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
-		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot
+		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since
 }
 
 // Equal reports whether two specs prepare the same start. The terms of a lease do not count.

@@ -65,7 +65,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		Once:     app.Once || app.Schedule != "",
 	}
 	if run := app.Run; run.Image != "" {
-		o.spec.Container = &workload.Container{Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID}
+		o.spec.Container = &workload.Container{Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since}
 	}
 	return o.filled(cfg)
 }

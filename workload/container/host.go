@@ -26,7 +26,7 @@ import (
 const Dir = "scratch"
 
 // Host keeps the scratch directories of a driver's copies. One holds what a copy writes outside of
-// its volumes. It lasts as long as the copy's generation, within one boot.
+// its volumes. It lasts as long as the copy's generation and its reloads, within one boot.
 type Host struct {
 	dir, boot string
 	etc       string        // the host's

@@ -80,7 +80,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 		return nil, err
 	}
 	c := spec.Container
-	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", spec.Version, " ", spec.Generation))
+	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", cmp.Or(c.Since, spec.Generation)))
 	p := &Plan{
 		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
 		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
