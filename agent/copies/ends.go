@@ -75,20 +75,32 @@ func (r *runner) releaseEnd() {
 	}
 }
 
-// releaser lets the driver free the resources of a job that is done, has failed or is stopped.
-// It belongs to the runner's goroutine.
+// releaser lets the driver free the resources of a job that is done, has failed or is stopped,
+// and of a copy of an image that leaves the host. It belongs to the runner's goroutine.
 type releaser struct {
 	cfg      *Config
 	released bool // since the last run
+	image    bool // the copy has run an image
 }
 
 // update releases a job once each time that it comes to rest.
 func (r *releaser) update(ctx context.Context, spec *workload.Spec, state workload.State) {
 	was := r.released
+	r.image = r.image || spec.Container != nil
 	r.released = spec.Once && (state == workload.StateStopped || state == workload.StateFailed)
 	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.released && !was {
 		if err := d.Release(ctx, spec.ID); err != nil {
 			r.cfg.Logger.Warn("release a finished job", "copy", spec.ID.String(), "error", err)
+		}
+	}
+}
+
+// leave releases the mounts and the scratch files of an image, whose copy is no longer wanted
+// here. It must precede the runner's retirement, after which another runner may start the copy.
+func (r *releaser) leave(ctx context.Context, id workload.CopyID) {
+	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.image {
+		if err := d.Release(ctx, id); err != nil {
+			r.cfg.Logger.Warn("release the image of a copy", "copy", id.String(), "error", err)
 		}
 	}
 }

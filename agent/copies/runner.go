@@ -72,6 +72,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	if main != nil {
 		inst := main.Instance()
+		r.release.image = inst.Spec.Container != nil
 		r.view = view{version: inst.Spec.Version, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
@@ -132,7 +133,10 @@ func (r *runner) run(ctx context.Context) {
 			wake = r.step(ctx, workload.Tick{})
 		case <-ctx.Done():
 		}
-		if r.sup.Done() && r.m.retire(r) {
+		if !r.sup.Done() {
+			continue
+		}
+		if r.release.leave(ctx, r.id); r.m.retire(r) {
 			r.releaseEnd()
 			return
 		}
