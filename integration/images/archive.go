@@ -53,8 +53,15 @@ func Archive(t testing.TB, name string) string {
 // root. Ask reports the content of /version.
 func Variant(t testing.TB, name string, files map[string][]byte) string {
 	t.Helper()
-	img, err := load(Archive(t, name))
-	check(t, "read image "+name, err)
+	return Extend(t, Archive(t, name), files)
+}
+
+// Extend is Variant for an archive, which may be a variant itself.
+func Extend(t testing.TB, base string, files map[string][]byte) string {
+	t.Helper()
+	img, err := load(base)
+	check(t, "read "+base, err)
+	name, _, _ := strings.Cut(strings.TrimSuffix(filepath.Base(base), ".tar"), "-")
 	var entries []entry
 	for _, p := range slices.Sorted(maps.Keys(files)) {
 		entries = append(entries, file(path.Clean("/" + p)[1:], 0o755, string(files[p])))

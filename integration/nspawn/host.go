@@ -35,6 +35,9 @@ type Options struct {
 	// Packages of Debian that the host has beyond the image, with their services disabled. The
 	// first boot with a list installs them, into a cached copy of the image.
 	Packages []string
+	// Disk is a directory of the host that lies on this machine's file system, outside the
+	// overlay of the root. It can hold the upper layer of another overlay.
+	Disk string
 }
 
 // Host is a booted host. Its methods may be called from any goroutine.
@@ -44,6 +47,7 @@ type Host struct {
 
 	dir      string   // holds the overlay
 	root     string   // its root directory, as mounted here
+	disk     string   // Options.Disk
 	group    string   // its control group
 	v1       []string // the version 1 hierarchies in which it also has a group
 	ownNetns bool
@@ -84,7 +88,7 @@ func Boot(t testing.TB, opt Options) *Host {
 		t.Fatal(err)
 	}
 	sweep(t)
-	h := &Host{Name: opt.Name, Netns: opt.Netns}
+	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk}
 	if opt.Quotas {
 		h.v1 = v1Groups()
 	}
@@ -111,6 +115,25 @@ func (h *Host) boot(image string) error {
 			}
 		}
 	}
+	return h.powerOn()
+}
+
+// PowerOn boots the host again after Crash or PowerOff. No other method may run meanwhile.
+func (h *Host) PowerOn(t testing.TB) {
+	t.Helper()
+	h.console.Close()
+	h.leader = 0
+	err := removeGroups(append(h.groupsV1(), h.group))
+	if err == nil {
+		err = h.powerOn()
+	}
+	if err != nil {
+		t.Fatalf("boot %s again: %v\n%s", h.Name, err, h.Console())
+	}
+}
+
+// powerOn returns when the host's systemd has started everything.
+func (h *Host) powerOn() error {
 	if err := h.start(); err != nil {
 		return err
 	}
@@ -136,7 +159,7 @@ func (h *Host) boot(image string) error {
 func (h *Host) mount(image string) error {
 	h.dir = filepath.Join(runDir(), fmt.Sprintf("%d-%s", os.Getpid(), h.Name))
 	h.root = filepath.Join(h.dir, "root")
-	for _, sub := range []string{"upper", "work", "root"} {
+	for _, sub := range []string{"upper", "work", "root", "disk"} {
 		if err := os.MkdirAll(filepath.Join(h.dir, sub), 0o755); err != nil {
 			return err
 		}
@@ -157,6 +180,9 @@ func (h *Host) start() (err error) {
 	argv := append(h.enterV1(), "systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--kill-signal=SIGRTMIN+3",
 		"--machine="+h.Name, "--hostname="+h.Name, "--uuid="+machineID(), "-D", h.root,
 		"--network-namespace-path=/run/netns/"+h.Netns, "--capability=CAP_NET_ADMIN", "--resolv-conf=off", "--console=pipe", "-b")
+	if h.disk != "" {
+		argv = append(argv, "--bind="+filepath.Join(h.dir, "disk")+":"+h.disk)
+	}
 	h.nspawn = exec.Command(argv[0], argv[1:]...)
 	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
 	h.nspawn.Stdout, h.nspawn.Stderr = h.console, h.console

@@ -10,8 +10,13 @@ import (
 )
 
 // Dial connects to an IP address and port as a program of the host would.
-func (h *Host) Dial(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	ns, err := netns.GetFromPath(h.Netns())
+func (h *Host) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	return DialIn(ctx, h.Netns(), network, addr)
+}
+
+// DialIn connects to an IP address and port from the network namespace at a path.
+func DialIn(ctx context.Context, path, network, addr string) (conn net.Conn, err error) {
+	ns, err := netns.GetFromPath(path)
 	if err != nil {
 		return nil, err
 	}
