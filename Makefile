@@ -14,7 +14,7 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build check test race lint fuzz bench demo screenshots soak scale mutants daemons package packages deps clean
+.PHONY: build check test race lint fuzz bench demo screenshots soak scale mutants daemons images package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 check test lint package packages: export CGO_ENABLED := 0
@@ -86,6 +86,10 @@ scale: deps
 # All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
 daemons: deps
 	$(GO) test -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
+
+# All nine container images, with both drivers; make test runs five of them.
+images: deps
+	$(GO) test -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.
