@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -112,8 +113,7 @@ func ownPath(procCgroup []byte, controllers map[string]bool) string {
 	return "/"
 }
 
-// tryV2 makes the base and starts a nonexistent program in it. If the start fails
-// with ENOENT, groups work.
+// tryV2 makes the base and returns it, if processes can be started in groups below it.
 func tryV2(dir string, log *slog.Logger) string {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		log.Debug("no cgroups", "error", err)
@@ -126,6 +126,30 @@ func tryV2(dir string, log *slog.Logger) string {
 	log.Debug("no cgroups", "dir", dir, "error", err)
 	_ = os.Remove(dir)
 	return ""
+}
+
+// probe starts a nonexistent program in a group of the base. If that fails with ENOENT, groups work.
+// The base itself takes no process once an earlier agent has enabled a controller in it.
+func probe(base string) error {
+	dir := filepath.Join(base, "probe") // the groups of copies have a dot in their names
+	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	defer os.Remove(dir)
+	f, err := openDir(nil, dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := os.Stat(filepath.Join(dir, "cgroup.kill")); err != nil {
+		return err
+	}
+	sys := &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(f.Fd())}
+	_, err = syscall.ForkExec(filepath.Join(dir, "no-such-program"), []string{"probe"}, &syscall.ProcAttr{Sys: sys})
+	if errors.Is(err, syscall.ENOENT) {
+		return nil
+	}
+	return err
 }
 
 // enableV2 hands the controllers down to the groups. In the usual cgroup of a

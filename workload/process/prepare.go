@@ -352,24 +352,6 @@ func (p *prepared) attr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 	}
 }
 
-// probe reports whether a process can be started in a cgroup, by starting a
-// nonexistent program.
-func probe(dir string) error {
-	f, err := openDir(nil, dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if _, err := os.Stat(filepath.Join(dir, "cgroup.kill")); err != nil {
-		return err
-	}
-	sys := &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(f.Fd())}
-	_, err = syscall.ForkExec(filepath.Join(dir, "no-such-program"), []string{"probe"}, &syscall.ProcAttr{Sys: sys})
-	if errors.Is(err, syscall.ENOENT) {
-		return nil
-	}
-	return err
-}
 
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.
 func cloneSpec(s workload.Spec) workload.Spec {
