@@ -58,6 +58,9 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleOperator {
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s or %s", clip.Text(req.Role), trust.RoleAgent, trust.RoleOperator)
 	}
+	if len(state.Trust().CACert) == 0 { // the first leader has not committed it yet
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
+	}
 	t, err := trust.NewToken(state.Trust().CACert, req.Role)
 	if err != nil {
 		return api.Token{}, topology.PutToken{}, err

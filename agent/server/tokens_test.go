@@ -15,6 +15,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
+func TestNewTokenBeforeTheFounding(t *testing.T) {
+	if _, _, err := NewToken(topology.New(), api.TokenRequest{}, time.Now()); api.CodeOf(err) != api.CodeNoLeader {
+		t.Errorf("got %v, want an error that asks to try again", err)
+	}
+}
+
 func TestNewTokenBelowAccessLevel(t *testing.T) {
 	authority, err := trust.NewAuthority("id", "test")
 	if err != nil {
