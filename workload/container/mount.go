@@ -18,10 +18,11 @@ import (
 // Namespace is the mount namespace of a copy. It lasts until it is closed and its last process has
 // ended. Nothing of it shows in the host's table of mounts.
 type Namespace struct {
-	plan  *Plan
-	file  *os.File
-	rest  *spawn.Script // see Plan.attributes
-	procs *spawn.Script // see Plan.mountProc
+	plan   *Plan
+	file   *os.File
+	latest *os.File      // see holdLatest
+	rest   *spawn.Script // see Plan.attributes
+	procs  *spawn.Script // see Plan.mountProc
 }
 
 // Mount makes the namespace of a prepared copy that does not run.
@@ -41,7 +42,8 @@ func (p *Plan) Mount() (n *Namespace, err error) {
 
 // Close releases the namespace. It may be called on nil.
 func (n *Namespace) Close() {
-	if n != nil && n.file != nil {
+	if n != nil { // a nil file is refused
+		n.latest.Close()
 		n.file.Close()
 	}
 }

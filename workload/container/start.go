@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -38,11 +39,23 @@ type Process struct {
 func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
 	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
-	if n.plan.OwnPID { // this /proc must end with the PID namespace
-		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
-		s.Append(n.procs)
+	if !n.plan.OwnPID {
+		return n.plan.start(s, n.rest, proc, false)
 	}
-	return n.plan.start(s, n.rest, proc, n.plan.OwnPID)
+	s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS) // this /proc is that of one PID namespace
+	s.Append(n.procs)
+	if pid, pidfd, err = n.plan.start(s, n.rest, proc, true); pid != 0 {
+		n.holdLatest(pid)
+	}
+	return pid, pidfd, err
+}
+
+// holdLatest keeps the mount namespace of a first process until the next one has started. The
+// kernel would otherwise unmount it before it reports the exit, which delays a restart by a quarter.
+func (n *Namespace) holdLatest(pid int) {
+	earlier := n.latest
+	n.latest, _ = os.Open("/proc/" + strconv.Itoa(pid) + "/ns/mnt") // fails if it has ended
+	earlier.Close()
 }
 
 // ErrNotRunning is returned for a command beside a copy that does not run.
