@@ -21,6 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/process"
+	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
 const (
@@ -41,9 +42,9 @@ type target struct {
 // floor; a copy of the process driver at this process's ordinary priority, which is lower
 // than an agent's; an optimal hand-written unit; the same with this driver's isolation; a
 // copy of this driver; a copy with a host user (run.user), which needs no mount namespace;
-// and a singleton, which its keeper restarts inside the namespace. The cost of a namespace
-// rises with the host's mounts, so their number is reported. "saturated" adds two busy
-// loops per core.
+// a copy of an image; and a singleton, which its keeper restarts inside the namespace. The
+// cost of a namespace rises with the host's mounts, so their number is reported.
+// "saturated" adds two busy loops per core.
 func BenchmarkRestart(b *testing.B) {
 	needSystemd(b)
 	b.Run("idle", func(b *testing.B) { benchRestart(b, 0) })
@@ -78,6 +79,7 @@ func benchRestart(b *testing.B, hogs int) {
 	}
 	b.ReportMetric(ms("driver", 50)/ms("plain-private", 50), "driver/plain-private")
 	b.ReportMetric(ms("driver-named", 50)/ms("plain", 50), "driver-named/plain")
+	b.ReportMetric(ms("driver-image", 50)/ms("driver", 50), "driver-image/driver")
 	mounts, err := os.ReadFile("/proc/1/mountinfo")
 	if err != nil {
 		b.Fatal(err)
@@ -88,7 +90,7 @@ func benchRestart(b *testing.B, hogs int) {
 
 func benchTargets(b *testing.B) []target {
 	stamp := beside(b, "stamp")
-	d := fresh(b, dataDir(b))
+	image, d := workloadtest.Image(b, stamp), fresh(b, dataDir(b))
 	private := []string{"-p", "DynamicUser=yes", "-p", "StateDirectory=gt-bench"}
 	copyOf := func(app string, i int, change func(*workload.Spec)) (output string) {
 		s := specOf(app, i, []string{stamp})
@@ -101,7 +103,7 @@ func benchTargets(b *testing.B) []target {
 		{"floor", benchRounds, []string{startFloor(b, beside(b, "floor"), stamp)}},
 		{"process", benchRounds, []string{startProcess(b, stamp)}},
 		{name: "plain", rounds: benchRounds}, {name: "plain-private", rounds: benchRounds},
-		{name: "driver", rounds: benchRounds}, {name: "driver-named", rounds: benchRounds},
+		{name: "driver", rounds: benchRounds}, {name: "driver-named", rounds: benchRounds}, {name: "driver-image", rounds: benchRounds},
 		{name: "driver-keeper", rounds: 1}, // the keeper delays a second restart within its lease
 	}
 	begin := map[string]func(i int) (output string){
@@ -110,6 +112,11 @@ func benchTargets(b *testing.B) []target {
 		"driver":        func(i int) string { return copyOf("bench", i, func(s *workload.Spec) { s.SelfHeal = true }) },
 		"driver-named": func(i int) string {
 			return copyOf("named", i, func(s *workload.Spec) { s.SelfHeal, s.User = true, "nobody" })
+		},
+		"driver-image": func(i int) string {
+			return copyOf("image", i, func(s *workload.Spec) {
+				s.SelfHeal, s.Package, s.Container, s.Command = true, image, &workload.Container{}, []string{"/usr/bin/stamp"}
+			})
 		},
 		"driver-keeper": func(i int) string {
 			return copyOf("kept", i, func(s *workload.Spec) { s.Lease = leasedSpec(nil, time.Hour).Lease })
