@@ -352,7 +352,6 @@ func (p *prepared) attr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 	}
 }
 
-
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.
 func cloneSpec(s workload.Spec) workload.Spec {
 	s.Command, s.Env, s.Volumes = slices.Clone(s.Command), maps.Clone(s.Env), slices.Clone(s.Volumes)
