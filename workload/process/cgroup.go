@@ -135,7 +135,7 @@ func probe(base string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	defer os.Remove(dir)
+	defer os.Remove(dir) //nolint:errcheck // the next probe uses it
 	f, err := openDir(nil, dir)
 	if err != nil {
 		return err
