@@ -128,7 +128,8 @@ func TestLayerOfEndlessFiles(t *testing.T) {
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "more than 500000 files") {
 		t.Error(err)
 	}
-	if files, allocated := r.read/512, after.TotalAlloc-before.TotalAlloc; files > image.MaxFiles+1 || allocated > image.MaxFiles*1500 {
+	// A file allocates under 1.5 kB, and twice that with the race detector.
+	if files, allocated := r.read/512, after.TotalAlloc-before.TotalAlloc; files > image.MaxFiles+1 || allocated > image.MaxFiles*4096 {
 		t.Errorf("read %d files, allocated %s in all", files, Bytes(allocated))
 	}
 }
