@@ -25,7 +25,8 @@ func TestDamagedFilesOfRealCopies(t *testing.T) {
 	web, task := copyOf("web", 0), copyOf("task", 0)
 	var slice topology.HostAssignments
 	var pid int
-	done := func(rep CopyReport) bool { return rep.Done == slice.Index }
+	// An agent repairs a file when it takes the order. It reports Done before that.
+	done := func(rep CopyReport) bool { return rep.Done == slice.Index && rep.Generation == slice.Index }
 	deploy := func(generation uint64) {
 		slice = topology.HostAssignments{Index: generation, Assignments: []topology.Assignment{
 			assign("web", 0, generation, command("/bin/sh", "-c", "echo up; exec sleep 1000")),
