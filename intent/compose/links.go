@@ -151,21 +151,21 @@ var (
 func meshName(s *service) string { return s.app.Name + ".main.internal" }
 
 // linkText replaces the addresses of other services in a text by references. It reports the
-// names that it cannot replace with certainty. what is the key or the name of a variable, and
-// before is the previous word of a command.
-func linkText(s *service, line int, what, before, text string) string {
+// names that it cannot replace with certainty. The argument field names the key or the variable that
+// holds the text. In a command, before is the word that precedes the text.
+func linkText(s *service, line int, field, before, text string) string {
 	var out strings.Builder
 	done := 0
 	for _, a := range addresses(s.project, before, text) {
 		other := s.project.hosts[a.host][0]
-		switch link := linkAddress(s, line, what, a); {
+		switch link := linkAddress(s, line, field, a); {
 		case link != "":
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
-		case other == s && (a.url || a.option || a.port > 0 || hostVariable().MatchString(what)):
-			s.note(line, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(what), quote(a.host), meshName(s))
-		case other != s && (a.url || a.port > 0 || !otherVariable().MatchString(what) && !secretName().MatchString(what)):
-			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(what), quote(a.host), meshName(other))
+		case other == s && (a.url || a.option || a.port > 0 || hostVariable().MatchString(field)):
+			s.note(line, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(field), quote(a.host), meshName(s))
+		case other != s && (a.url || a.port > 0 || !otherVariable().MatchString(field) && !secretName().MatchString(field)):
+			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(field), quote(a.host), meshName(other))
 		}
 	}
 	return out.String() + text[done:]

@@ -116,11 +116,12 @@ func (d *Driver) environ(spec workload.Spec) []string {
 	if !d.root {
 		name = strconv.Itoa(os.Geteuid())
 	}
-	return startless(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
+	return fixedEnviron(spec, program.LoginOf(name, spec.ID, d.dirs.copyDir(spec.ID)).AddTo(spec).Environ(d.cfg.Host, 0, d.StateDir(spec.ID)))
 }
 
-// startless returns env with the secrets of spec, and without GANGLION_START.
-func startless(spec workload.Spec, env []string) []string {
+// fixedEnviron returns the variables that all starts share: env with the secrets of spec, and
+// without GANGLION_START.
+func fixedEnviron(spec workload.Spec, env []string) []string {
 	return slices.DeleteFunc(spec.WithSecretEnviron(env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_START=") })
 }
 
