@@ -50,6 +50,7 @@ var house = map[string]room{
 	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
 	"internal/overload":            {may: []string{"internal/pause"}, why: "measures how late timers fire; knows nobody"},
+	"internal/idle":                {may: []string{"internal/pause"}, why: "tunes the runtime of an idle process; knows nobody"},
 	"internal/resident":            {why: "unmaps the executable; knows nobody"},
 	"internal/spawn":               {why: "starts a process by a list of system calls; knows nobody"},
 	"internal/pause":               {why: "waits; knows nobody"},
@@ -109,7 +110,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/pause", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/idle", "internal/pause", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

@@ -65,7 +65,7 @@ func (r *reporter) run(ctx context.Context) error {
 		if ok {
 			failures, every = 0, asked
 			r.mesh.Router.Contact.Reported(every)
-			r.await(ctx, every, changed)
+			r.await(ctx, untilHeartbeat(every), changed)
 			continue
 		}
 		failures++
@@ -73,6 +73,15 @@ func (r *reporter) run(ctx context.Context) error {
 		r.await(ctx, pause.Jitter(pace.Retry(failures)), nil)
 	}
 	return nil
+}
+
+// untilHeartbeat returns the longest wait for the next report. In a small mesh the heartbeat shares
+// its wake-up with other periodic work. In a large one too many hosts could have the same phase.
+func untilHeartbeat(every time.Duration) time.Duration {
+	if every > mesh.ReportEvery {
+		return every
+	}
+	return pause.Tick(every)
 }
 
 // await waits until the next report is due. Without changed, the last report has failed, and

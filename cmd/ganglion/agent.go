@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/idle"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/internal/resident"
 )
@@ -231,14 +232,20 @@ func parseNATS(v value) ([]string, error) {
 func runAgent(ctx context.Context, cfg agent.Config) error {
 	raisePriority(cfg.Logger)
 	relaxTimers(cfg.Logger)
+	idle.StopNATSSampling()
 	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
-	var notifying sync.WaitGroup
-	defer notifying.Wait() // or the process could exit before systemd is notified
+	var beside sync.WaitGroup
+	defer beside.Wait() // or the process could exit before systemd is notified
 	ending, stop := context.WithCancel(ctx)
 	defer stop()
-	notifying.Go(func() {
+	beside.Go(func() {
 		<-ending.Done()
 		notify(cfg.Logger, daemon.SdNotifyStopping)
+	})
+	beside.Go(func() {
+		if err := idle.LimitProcessors(ending); err != nil {
+			cfg.Logger.Debug("an idle agent keeps all processors", "error", err)
+		}
 	})
 	for {
 		err := runOnce(ctx, cfg)
