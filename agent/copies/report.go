@@ -64,7 +64,10 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make([]CopyReport, 0, len(m.runners))
-	for id, r := range m.runners {
+	for _, id := range slices.SortedFunc(maps.Keys(m.runners), func(a, b workload.CopyID) int {
+		return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N))
+	}) {
+		r := m.runners[id]
 		rep := r.view.report(id, now)
 		rep.Token = r.lease.token
 		if s := m.displaced[id]; s.why != "" && s.pid == rep.Pid && rep.Why == "" {
@@ -72,9 +75,6 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 		}
 		out = append(out, rep)
 	}
-	slices.SortFunc(out, func(a, b CopyReport) int {
-		return cmp.Or(cmp.Compare(a.ID.App, b.ID.App), cmp.Compare(a.ID.N, b.ID.N))
-	})
 	if m.held.adopted {
 		index = m.index
 	}

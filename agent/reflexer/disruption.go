@@ -188,6 +188,8 @@ func (t *disruptionBudget) run(ctx context.Context) {
 			wait = budgetRepeat
 			if t.rules.mayTake() {
 				t.pool.AnnouncePending(names)
+			} else {
+				changed = nil // nothing to announce, however many copies start meanwhile
 			}
 		}
 		timer := time.NewTimer(wait)
