@@ -174,7 +174,8 @@ func resident(b testing.TB, pid int, field string) float64 {
 // BenchmarkRestartByAgent measures the restart as a user sees it: from the SIGKILL of a copy
 // to the new process executing, through a whole agent with its supervision, events and checks,
 // beside the C floor and an earlier agent in the same run. That is the first release, or the binary
-// that GANGLION_TEST_BEFORE names. "saturated" adds two busy loops per core.
+// that GANGLION_TEST_BEFORE names. "saturated" adds two busy loops per core. A second floor gives
+// its children sessions, as an agent must: with autogroup scheduling that costs them their core.
 func BenchmarkRestartByAgent(b *testing.B) {
 	b.Run("idle", func(b *testing.B) { restartByAgent(b, 0) })
 	b.Run("saturated", func(b *testing.B) { restartByAgent(b, 2*runtime.NumCPU()) })
@@ -193,25 +194,26 @@ func restartByAgent(b *testing.B, hogs int) {
 		h.Must("init", "--name", "bench")
 		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
 	}
-	base := startFloor(b, floor, stamp)
+	floors := [2]string{startFloor(b, floor, stamp), startFloor(b, compileC(b, "floor", "-DSESSION"), stamp)}
 	for range hogs {
 		spawn(b, exec.Command("sh", "-c", "while :; do :; done"))
 	}
-	var agents [2][]time.Duration
-	var bare []time.Duration
+	var agents, bares [2][]time.Duration
 	for b.Loop() {
 		for range rounds {
 			time.Sleep(12 * time.Second) // after this uptime a copy counts as stable again
 			for n := range copies {
 				for i, h := range r.Hosts {
 					agents[i] = append(agents[i], killAndTime(b, filepath.Join(h.DataDir(), "output", "bench", strconv.Itoa(n), "stdout.log")))
-					bare = append(bare, killAndTime(b, base))
+					for j, floor := range floors {
+						bares[j] = append(bares[j], killAndTime(b, floor))
+					}
 				}
 			}
 		}
 	}
 	agent, before := slices.Sorted(slices.Values(agents[0])), slices.Sorted(slices.Values(agents[1]))
-	slices.Sort(bare)
+	bare, session := slices.Sorted(slices.Values(bares[0])), slices.Sorted(slices.Values(bares[1]))
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(len(agent)), "kills")
 	b.ReportMetric(micros(agent, .5), "p50-µs")
@@ -219,6 +221,8 @@ func restartByAgent(b *testing.B, hogs int) {
 	b.ReportMetric(micros(bare, .5), "floor-p50-µs")
 	b.ReportMetric(micros(bare, .99), "floor-p99-µs")
 	b.ReportMetric(micros(agent, .5)/micros(bare, .5), "p50/floor")
+	b.ReportMetric(micros(agent, .5)/micros(session, .5), "p50/session-floor")
+	b.ReportMetric(micros(before, .99), "before-p99-µs")
 	b.ReportMetric(micros(before, .5)/micros(bare, .5), "before-p50/floor")
 }
 

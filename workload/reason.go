@@ -37,7 +37,7 @@ func describe(e Exit) string {
 	if e.Ran > 10*time.Second {
 		ran = e.Ran.Round(time.Second)
 	}
-	return fmt.Sprintf("%s after %s", brief(e), ran)
+	return brief(e) + " after " + ran.String()
 }
 
 func brief(e Exit) string {

@@ -210,6 +210,9 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	note := Note{Kind: NoteStarted, Instance: inst}
 	if s.restart != "" {
 		note = Note{Kind: NoteRestarted, Cause: s.restart, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
+		if ran := inst.Since.Sub(s.exitAt); ran > 0 { // a driver returns some time after the exec
+			note.After = min(note.After, ran)
+		}
 	}
 	s.restart = note.Kind
 	out.emit(note)

@@ -36,6 +36,22 @@ func TestFirstRestartIsAtOnceAndFast(t *testing.T) {
 	}
 }
 
+func TestRestartIsTimedToItsExec(t *testing.T) {
+	const exec, returned = 300 * time.Microsecond, time.Millisecond
+	for since, want := range map[time.Duration]time.Duration{exec: exec, -time.Hour: returned, time.Hour: returned} {
+		w := newWorld(t, half)
+		w.want("v1", 1)
+		w.run(time.Minute)
+		inst, exit := *w.s.Status().Instance, epoch.Add(time.Hour)
+		w.s.Step(exit, Exited{Exit: Exit{Known: true, Code: 1}})
+		inst.Start, inst.Since = 2, exit.Add(since)
+		note := w.s.Step(exit.Add(returned), Started{Instance: inst}).Actions[0].(Emit).Note
+		if note.Kind != NoteRestarted || note.After != want {
+			t.Errorf("executed %s after the exit: %s after %s, want %s", since, note.Kind, note.After, want)
+		}
+	}
+}
+
 func TestBackoffGrowsThenStaysAtTheMaximum(t *testing.T) {
 	w := newWorld(t, func() float64 { return 0 })
 	w.program = exitsAfter(0, 1)

@@ -31,6 +31,8 @@ import (
 // writing by the store's own rotation.
 type stream struct {
 	files
+	dirPath, livePath string // absolute; joined once, because they are measured before each restart
+
 	mu     sync.RWMutex
 	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
 	listed atomic.Pointer[listing]
@@ -50,7 +52,8 @@ type files struct {
 func (f files) path(file string) string { return filepath.Join(f.root.Name(), f.dir, file) }
 
 func (s *Store) newStream(id workload.CopyID, name string) *stream {
-	return &stream{files: files{s.root, dirOf(id), name}}
+	f := files{s.root, dirOf(id), name}
+	return &stream{files: f, dirPath: f.path(""), livePath: f.path(live(name))}
 }
 
 // listing is the position of the live file's first byte. It holds until the directory changes.
@@ -168,18 +171,18 @@ func (s *stream) source() string {
 	if s.pipe.Load() != nil {
 		return s.path(pipeName(s.name))
 	}
-	return s.path(live(s.name))
+	return s.livePath
 }
 
 // measureFile returns the extent without the pipe.
 func (s *stream) measureFile() (extent, error) {
 	if l := s.listed.Load(); l != nil {
-		info, err := os.Lstat(s.path(live(s.name)))
-		if dir, dirErr := os.Lstat(s.path("")); err == nil && dirErr == nil && dir.ModTime().Equal(l.changed) {
-			return extent{base: l.base, size: info.Size(), wrote: info.ModTime()}, nil
+		var file, dir unix.Stat_t
+		if unix.Lstat(s.livePath, &file) == nil && unix.Lstat(s.dirPath, &dir) == nil && time.Unix(dir.Mtim.Unix()).Equal(l.changed) {
+			return extent{base: l.base, size: file.Size, wrote: time.Unix(file.Mtim.Unix())}, nil
 		}
 	}
-	dir, err := os.Lstat(s.path(""))
+	dir, err := os.Lstat(s.dirPath)
 	if err != nil {
 		return extent{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
@@ -69,8 +70,10 @@ func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
 			return err
 		}
 	}
-	l.pid, l.pidfd, err = c.ns.Start(proc)
-	return err
+	l.pid, l.pidfd, l.err = c.ns.Start(proc)
+	l.executed = time.Now()
+	l.giveWay()
+	return l.err
 }
 
 // process converts the attributes of a start.

@@ -9,6 +9,8 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -27,10 +29,27 @@ type launch struct {
 
 	settings workload.Settings // its umask and LowPorts count here
 
-	pid   int
-	pidfd int // of pid
-	err   error
-	done  chan struct{}
+	restart bool // see giveWay
+
+	pid      int
+	pidfd    int // of pid
+	executed time.Time
+	err      error
+	done     chan struct{}
+}
+
+// headStart is about the time from a small program's exec to its first instruction.
+const headStart = 500 * time.Microsecond
+
+// giveWay keeps the agent still after the exec of a restart. The agent's threads have a higher
+// priority than the copy, and their work after a start would take its core. On a busy host the copy
+// would then wait for the time slice of another process. The call is raw so that the runtime keeps
+// the processor and wakes no other thread.
+func (l *launch) giveWay() {
+	if l.restart && l.err == nil {
+		wait := unix.NsecToTimespec(headStart.Nanoseconds())
+		_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&wait)), 0, 0) // a signal may end it early
+	}
 }
 
 // launch returns the launch of a copy with the directory own, or of a command beside it.
@@ -95,10 +114,11 @@ func (d *Driver) dispatch(kind int, l *launch) error {
 func (l *launch) run(own *table) {
 	if own != nil {
 		l.pid, l.err = own.forkExec(l.path, l.argv, l.attr)
-		return
+	} else {
+		l.attr.Sys.PidFD = &l.pidfd
+		l.pid, l.err = syscall.ForkExec(l.path, l.argv, l.attr)
 	}
-	l.attr.Sys.PidFD = &l.pidfd
-	l.pid, l.err = syscall.ForkExec(l.path, l.argv, l.attr)
+	l.executed = time.Now()
 }
 
 func (d *Driver) launcher(kind int) (chan *launch, error) {
@@ -138,11 +158,26 @@ func (d *Driver) launcherThread(kind int, reqs chan *launch, ready chan error) {
 	for err == nil {
 		select {
 		case l := <-reqs:
-			l.run(own)
-			close(l.done)
+			runAll(l, reqs, own)
 		case <-d.closing:
 			return
 		}
+	}
+}
+
+// runAll runs l and the launches that wait behind it. Only the last one gives way, because the
+// others would delay a start.
+func runAll(l *launch, waiting <-chan *launch, own *table) {
+	for l != nil {
+		l.run(own)
+		var next *launch
+		select {
+		case next = <-waiting:
+		default:
+			l.giveWay()
+		}
+		close(l.done)
+		l = next
 	}
 }
 

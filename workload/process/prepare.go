@@ -253,11 +253,13 @@ func (d *Driver) start(p *prepared, n int) (*handle, error) {
 			return nil, fmt.Errorf("start %s: %w", p.spec.ID, err)
 		}
 	}
-	r := run{Boot: d.boot, Spec: p.hash, Start: n, Nonce: p.next, Since: time.Now()}
-	l := p.launch(p.attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
+	begun := time.Now()
+	l := p.launch(p.attr(d.null, n, p.next), d.dirs.copyDir(p.spec.ID))
+	l.restart = !p.fresh
 	if err := p.forkCopy(d, l); err != nil {
 		return nil, p.explain(err)
 	}
+	r := run{Boot: d.boot, Spec: p.hash, Start: n, Nonce: p.next, Since: l.executed}
 	if d.afterFork != nil {
 		d.afterFork()
 	}
@@ -266,7 +268,7 @@ func (d *Driver) start(p *prepared, n int) (*handle, error) {
 		abandon(l.pid)
 		return nil, fmt.Errorf("watch %s: %w", p.spec.ID, err)
 	}
-	h.begun, h.group.cg = r.Since, p.cg
+	h.begun, h.group.cg = begun, p.cg
 	p.next = ""
 	r.Pid, r.StartTime = l.pid, h.inst.StartTime
 	if err := d.arm(p, r); err != nil {

@@ -34,6 +34,7 @@ func (d *Driver) runAlone(kind int, l *launch) {
 	}
 	if l.err == nil {
 		l.run(nil)
+		l.giveWay()
 	}
 }
 

@@ -3,7 +3,6 @@
 package program
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -107,9 +106,10 @@ func (g *Cgroup) Remove() {
 
 // Populated reports whether any process lives in the group. It is one read.
 func (g *Cgroup) Populated() bool {
-	var buf [128]byte
+	const first = "populated 1" // the file's first line; a full buffer saves a second read
+	var buf [len(first)]byte
 	n, _ := g.events.ReadAt(buf[:], 0)
-	return bytes.Contains(buf[:n], []byte("populated 1"))
+	return string(buf[:n]) == first
 }
 
 // KillAll ends every process of the group, also those that are being forked.
