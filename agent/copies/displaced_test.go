@@ -41,6 +41,31 @@ func (f finder) Exec(_ context.Context, spec workload.Spec, _ []string) ([]byte,
 	return nil, errors.New("it is not ready")
 }
 
+// A report without the process would hide a displaced copy, and tell the leader that it has ended.
+func TestAdoptedCopyIsReportedWithItsProcessAtEachStep(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		web := copyOf("web", 0)
+		r.set(assign("web", 0, 1))
+		pass(time.Minute)
+		pid, steps := r.report(web).Pid, 0
+		r.kill()
+		r.cfg.Frozen = func(string) workload.Freeze { // called before each step
+			for _, rep := range r.m.Reports() {
+				if steps++; rep.Pid != pid {
+					t.Errorf("before step %d the copy is reported as %+v, want pid %d", steps, rep, pid)
+				}
+			}
+			return workload.Freeze{}
+		}
+		r.boot()
+		r.set(assign("web", 0, 1))
+		pass(time.Minute)
+		if steps < 2 {
+			t.Errorf("%d steps were seen", steps)
+		}
+	})
+}
+
 // Displaced copies are restarted once the assignments are confirmed, each when the previous one
 // is ready. Until then their reports give the reason. A job is not run again.
 func TestStraysAreRestartedInTurn(t *testing.T) {

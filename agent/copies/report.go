@@ -190,7 +190,6 @@ func (r *runner) publish() {
 		v.older = st.Instance != nil || r.order.target.Stopped == ""
 	}
 	was := r.view.st // no lock: only this goroutine writes it
-	// Until the first order, r.handle is the adopted instance but the supervisor may not know it.
 	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.best, v.last = r.checks.smoke, r.history.bestReady(was, st), r.history.lastOutput(st)
 	r.m.mu.Lock()

@@ -188,7 +188,7 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 	}
 	r.remember()
 	state := r.sup.Status().State
-	if r.handle == nil { // the supervisor learns of an adopted copy only in its second step
+	if r.handle == nil {
 		r.secrets.update(ctx, state)
 	}
 	r.publish()
@@ -203,6 +203,10 @@ func (r *runner) recall(ctx context.Context) {
 		r.m.log.Warn("load supervision state: the back-off may be reset", "copy", r.id.String(), "error", err)
 	}
 	r.memory.last = mem
+	if r.handle != nil { // step would report the adopted copy without its process
+		r.sup.Step(time.Now(), workload.Recalled{Memory: mem})
+		return
+	}
 	r.step(ctx, workload.Recalled{Memory: mem})
 }
 
