@@ -1,7 +1,6 @@
 package copies
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -54,9 +53,7 @@ func (m *Manager) tidy(ctx context.Context) {
 		m.log.Warn("end orphans of copies that this host no longer has", "error", err)
 	}
 	m.mu.Lock()
-	ids := slices.SortedFunc(maps.Keys(m.displaced), func(a, b workload.CopyID) int {
-		return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N))
-	})
+	ids := slices.SortedFunc(maps.Keys(m.displaced), compareIDs)
 	m.mu.Unlock()
 	var apps sync.WaitGroup
 	for len(ids) > 0 {
