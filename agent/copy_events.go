@@ -60,16 +60,19 @@ func (c *copyEvents) markOutput(e copies.Event) {
 	}
 }
 
-// emitCopy records an event of a copy, and notifies the reflexes before the publishers.
-func (c *copyEvents) emitCopy(e copies.Event) (id string) {
+// emitCopy records an event of a copy with one plain write. spread notifies the publishers and
+// the reflexes.
+func (c *copyEvents) emitCopy(e copies.Event) (id string, spread func()) {
+	c.markOutput(e)
 	d := events.New(events.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
 	chain, act := c.reflexes.Cause(e.Copy)
 	d = d.With(cmp.Or(e.Cause, act, c.placementCause(e)), c.assignments.Current().Index).Along(chain)
 	recorded, err := c.events.recorder.AppendQuietly(d)
 	c.events.unrecorded(d, err)
-	c.reflexes.CopyEvent(e, recorded.ID)
-	c.events.recorder.Announce()
-	return recorded.ID
+	return recorded.ID, func() {
+		c.reflexes.CopyEvent(e, recorded.ID)
+		c.events.recorder.Announce()
+	}
 }
 
 // placementCause returns the id of the leader's event that led to the start, reload or stop of a copy,
@@ -77,7 +80,7 @@ func (c *copyEvents) emitCopy(e copies.Event) (id string) {
 func (c *copyEvents) placementCause(e copies.Event) string {
 	stopped := e.Type == string(workload.NoteStopped)
 	if !stopped && e.Type != string(workload.NoteStarted) && e.Type != string(workload.NoteReloaded) {
-		return ""
+		return "" // no lookup between an exit and its restart
 	}
 	sl := c.assignments.Current()
 	i := slices.IndexFunc(sl.Assignments, func(a topology.Assignment) bool { return a.Placement.Key() == topology.CopyKey(e.Copy) })

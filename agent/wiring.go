@@ -168,7 +168,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	d := m.driver.driver
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock,
-		Mark: recorded.markOutput, Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
+		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Clear: func(ctx context.Context, id workload.CopyID, created uint64) error {
 			return m.assignments.clear(ctx, d, id, created)
 		},

@@ -47,26 +47,26 @@ func TestNoWriteStandsBeforeAWish(t *testing.T) {
 	})
 }
 
-// A copy's exit is marked before its restart, but nothing is recorded or reported until then.
-// That work would wait for the disk, and compete with the copy for the processor.
+// A copy's exit is recorded before its restart (recorded actions, S15), but nothing is published or reported until then.
+// That work would compete with the copy for the processor.
 func TestNobodyIsWokenBeforeARestart(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1, func(a *topology.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))
 		var told []string
-		var marked int64
+		var spread int64
 		var reported CopyReport
 		r.host.Watch(func(_ workload.Instance, exit *workload.Exit) {
 			if exit == nil {
-				told, marked, reported = r.told(web), r.marked.Load(), r.report(web)
+				told, spread, reported = r.told(web), r.spread.Load(), r.report(web)
 			}
 		})
 		r.host.Kill(web, syscall.SIGKILL)
 		pass(0)
-		wantStrings(t, "recorded when the copy runs again", told, "started")
+		wantStrings(t, "recorded when the copy runs again", told, "started", "exited")
 		wantStrings(t, "recorded in the end", r.told(web), "started", "exited", "restarted")
-		if in, end := marked, r.marked.Load(); in != 2 || end != 3 {
-			t.Errorf("%d events were marked before the restart, and %d in the end", in, end)
+		if in, end := spread, r.spread.Load(); in != 1 || end != 3 {
+			t.Errorf("%d events were spread before the restart, and %d in the end", in, end)
 		}
 
 		before := r.report(web)

@@ -68,7 +68,7 @@ func (w *startOrder) waits(o order, first bool, others Services, out *outbox) st
 		return "waits for " + strings.Join(missing, " and ") + " to be ready, for at most " + limit.String()
 	}
 	if len(missing) > 0 {
-		out.add(workload.Note{Kind: workload.NoteAfterTimeout}, events.AppAfterTimeout{Apps: missing, WaitedMS: waited.Milliseconds()})
+		out.record(workload.Note{Kind: workload.NoteAfterTimeout}, events.AppAfterTimeout{Apps: missing, WaitedMS: waited.Milliseconds()})
 	}
 	return ""
 }

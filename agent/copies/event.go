@@ -73,39 +73,36 @@ func exited(pid int, e workload.Exit) events.AppExited {
 	return d
 }
 
-// emit queues the event of a supervisor's note.
+// emit records the event of a supervisor's note.
 func (r *runner) emit(n workload.Note) {
 	if n.Kind == workload.NoteNeedsHuman { // no start follows at once, so there is time to read output
 		n.Why = workload.Reason(r.history.lastOutput(r.sup.Status()), n.Why)
 	}
-	r.outbox.add(n, eventFields(n, r.held, r.took))
+	r.outbox.record(n, eventFields(n, r.held, r.took))
 }
 
-// outbox holds the events of one copy until the end of a step, or until a step has to wait.
+// outbox records the events of one copy at once, and announces them later.
 type outbox struct {
 	id      workload.CopyID
-	cfg     *Config
+	emit    func(Event) (id string, announce func())
 	last    map[workload.NoteKind]string // id of the last event of each kind
-	pending []pendingEvent
+	pending []func()                     // announcements since the last flush
 }
 
-type pendingEvent struct {
-	Event
-	cause workload.NoteKind
+func (o *outbox) record(n workload.Note, payload events.Payload) {
+	id, announce := o.emit(Event{
+		Type: string(n.Kind), Copy: o.id, Cause: o.last[n.Cause], Data: payload,
+		Generation: n.Instance.Spec.Generation, Version: n.Instance.Spec.Version,
+	})
+	o.last[n.Kind] = id
+	o.pending = append(o.pending, announce)
 }
 
-func (o *outbox) add(n workload.Note, payload events.Payload) {
-	e := Event{Type: string(n.Kind), Copy: o.id, Data: payload, Generation: n.Instance.Spec.Generation, Version: n.Instance.Spec.Version}
-	o.cfg.Mark(e)
-	o.pending = append(o.pending, pendingEvent{e, n.Cause})
-}
-
-// flush records the events. It comes after a fast restart, which a busy disk would otherwise
-// delay, and the followers of events too.
+// flush wakes the followers of the recorded events. It comes after a fast restart,
+// because they would compete with the starting copy for the processor.
 func (o *outbox) flush() {
-	for _, e := range o.pending {
-		e.Cause = o.last[e.cause]
-		o.last[workload.NoteKind(e.Type)] = o.cfg.Emit(e.Event)
+	for _, announce := range o.pending {
+		announce()
 	}
-	o.pending = nil
+	o.pending = o.pending[:0]
 }

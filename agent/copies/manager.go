@@ -42,12 +42,11 @@ type Config struct {
 	// Data makes the copy's directory hold the wanted data. It is called when Clear is, and
 	// before the first start on different data. Optional.
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
-	// Mark gets each event as it happens, also between an exit and the restart. So it must not
-	// write, wait or wake other goroutines. Optional.
-	Mark func(Event)
-	// Emit records an event and returns its id, or "" on failure. It gets an exit after the
-	// immediate restart, if there is one. Both are called from many goroutines.
-	Emit func(Event) (id string)
+	// Emit records an event and returns its id, or "" on failure. It is called from many
+	// goroutines, also between an exit and the restart. So it may do one plain write, and
+	// must not wait or wake other goroutines. announce wakes them; it is called after the
+	// restart.
+	Emit func(Event) (id string, announce func())
 	// Starved reports whether this host is so short of CPU, memory or I/O that a check's
 	// timeout should not count against the copy. Nil: never.
 	Starved func() bool
@@ -79,9 +78,6 @@ func (c *Config) validate() error {
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("configure copies: %w", err)
-	}
-	if c.Mark == nil {
-		c.Mark = func(Event) {}
 	}
 	if c.Starved == nil {
 		c.Starved = func() bool { return false }

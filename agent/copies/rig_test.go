@@ -34,7 +34,7 @@ type rig struct {
 
 	mu     sync.Mutex
 	events []Event
-	marked atomic.Int64 // number of events that Mark has got
+	spread atomic.Int64 // number of published events
 
 	bootID string
 	begun  time.Time
@@ -62,7 +62,7 @@ func newRig(t *testing.T) *rig {
 	r.cfg = Config{
 		Packages: r.packageCache,
 		Driver:   workloadtest.NewMemory(r.host), Host: "h1", HostAddr: func() string { return "127.0.0.1" }, Dir: t.TempDir(),
-		Mark: func(Event) { r.marked.Add(1) }, Emit: r.emit, Jitter: func() float64 { return 0.5 },
+		Emit: r.emit, Jitter: func() float64 { return 0.5 },
 		BootClock: func() (string, time.Duration) { return r.bootID, time.Since(r.begun) + time.Hour },
 	}
 	return r
@@ -90,11 +90,11 @@ func (r *rig) boot() {
 	}
 }
 
-func (r *rig) emit(e Event) string {
+func (r *rig) emit(e Event) (string, func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.events = append(r.events, e)
-	return id(len(r.events))
+	return id(len(r.events)), func() { r.spread.Add(1) }
 }
 
 func id(n int) string { return "event-" + string(rune('a'+n)) }

@@ -60,7 +60,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		inbox:   mailbox{mu: &m.mu, bell: make(chan struct{}, 1)},
 		lease:   copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.held, leased: leased},
 		checks:  checker{cfg: &m.cfg, results: make(chan probed), smoked: make(chan smoke)},
-		outbox:  outbox{id: id, cfg: &m.cfg, last: map[workload.NoteKind]string{}},
+		outbox:  outbox{id: id, emit: m.cfg.Emit, last: map[workload.NoteKind]string{}},
 		history: history{id: id, read: m.cfg.LastOutput},
 		memory:  newMemory(&m.cfg, id),
 		taken:   takenPorts{},

@@ -21,7 +21,6 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		}
 	}
 	if !a.Fast || r.settled != r.order.data.ID {
-		r.outbox.flush()
 		if err := r.m.cfg.Data(ctx, r.id, r.order.data); err != nil {
 			return startFailed(err)
 		}
