@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -128,8 +130,11 @@ func TestLayerOfEndlessFiles(t *testing.T) {
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "more than 500000 files") {
 		t.Error(err)
 	}
-	// A file allocates under 1.5 kB, and twice that with the race detector.
-	if files, allocated := r.read/512, after.TotalAlloc-before.TotalAlloc; files > image.MaxFiles+1 || allocated > image.MaxFiles*4096 {
+	perFile := uint64(1500)
+	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		perFile = 4096 // the race detector doubles the allocations
+	}
+	if files, allocated := r.read/512, after.TotalAlloc-before.TotalAlloc; files > image.MaxFiles+1 || allocated > image.MaxFiles*perFile {
 		t.Errorf("read %d files, allocated %s in all", files, Bytes(allocated))
 	}
 }
