@@ -4,6 +4,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -19,6 +20,11 @@ type CopyID struct {
 }
 
 func (id CopyID) String() string { return id.App + "/" + strconv.Itoa(id.N) }
+
+// Compare orders copies by app and number.
+func (id CopyID) Compare(other CopyID) int {
+	return cmp.Or(cmp.Compare(id.App, other.App), cmp.Compare(id.N, other.N))
+}
 
 // ParseCopyID reads what String prints.
 func ParseCopyID(s string) (CopyID, error) {

@@ -62,7 +62,7 @@ func Plan(desired []Desired, observed []Observed) []Op {
 		}
 	}
 	slices.SortStableFunc(ops, func(a, b Op) int {
-		return cmp.Or(cmp.Compare(a.ID.App, b.ID.App), cmp.Compare(a.ID.N, b.ID.N), rank(a)-rank(b), a.Pid-b.Pid)
+		return cmp.Or(a.ID.Compare(b.ID), rank(a)-rank(b), a.Pid-b.Pid)
 	})
 	return ops
 }

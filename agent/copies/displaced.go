@@ -53,7 +53,7 @@ func (m *Manager) tidy(ctx context.Context) {
 		m.log.Warn("end orphans of copies that this host no longer has", "error", err)
 	}
 	m.mu.Lock()
-	ids := slices.SortedFunc(maps.Keys(m.displaced), compareIDs)
+	ids := slices.SortedFunc(maps.Keys(m.displaced), workload.CopyID.Compare)
 	m.mu.Unlock()
 	var apps sync.WaitGroup
 	for len(ids) > 0 {

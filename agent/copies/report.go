@@ -64,7 +64,7 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make([]CopyReport, 0, len(m.runners))
-	for _, id := range slices.SortedFunc(maps.Keys(m.runners), compareIDs) {
+	for _, id := range slices.SortedFunc(maps.Keys(m.runners), workload.CopyID.Compare) {
 		r := m.runners[id]
 		rep := r.view.report(id, now)
 		rep.Token = r.lease.token
@@ -77,11 +77,6 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 		index = m.index
 	}
 	return out, index
-}
-
-// compareIDs orders copies by app and number.
-func compareIDs(a, b workload.CopyID) int {
-	return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N))
 }
 
 // Of returns the copies of an app on this host, by number.

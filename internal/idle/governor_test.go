@@ -14,7 +14,7 @@ func TestGovernor(t *testing.T) {
 	const ms = time.Millisecond
 	calm := step{took: sampleEvery, used: 9 * ms, one: true}
 	for name, steps := range map[string][]step{
-		"the start is no burst's end":   {{took: 20 * ms}, calm},
+		"a short sample proves nothing": {{took: 20 * ms}, calm},
 		"an idle leader stays on one":   {calm, {took: 2 * time.Second, used: burst, one: true}, {took: ms, used: ms, one: true}},
 		"a burst after a calm time":     {calm, {took: 4 * time.Second, used: burst, one: true}, {took: 12 * ms, used: burst}, {took: 50 * ms}, calm},
 		"moderate work changes nothing": {{took: sampleEvery, used: 250 * ms}, calm, {took: 200 * ms, used: burst, one: true}},

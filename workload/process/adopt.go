@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -228,7 +227,7 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		s.mu.Unlock()
 	}
 	var hs []workload.Handle
-	for _, id := range slices.SortedFunc(maps.Keys(a.byID), compareIDs) {
+	for _, id := range slices.SortedFunc(maps.Keys(a.byID), workload.CopyID.Compare) {
 		h := a.byID[id]
 		s, err := a.d.slot(id)
 		if err != nil {
@@ -264,13 +263,6 @@ func (a *adoption) install() ([]workload.Handle, error) {
 		hs = append(hs, h)
 	}
 	return hs, nil
-}
-
-func compareIDs(a, b workload.CopyID) int {
-	if a.App != b.App {
-		return strings.Compare(a.App, b.App)
-	}
-	return a.N - b.N
 }
 
 // refuseUnadopted keeps Start from duplicating a copy that an earlier agent
