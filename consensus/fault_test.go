@@ -14,32 +14,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The disk hangs at each moment between two proofs. The worst is right after one.
 func TestLeaderWithHungDiskGivesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		leader := r.mesh(3)
-		hung := time.Now()
-		resume := leader.store.Hang()
-		defer resume()
-		err := <-leader.done
-		leader.done <- nil
-		if !errors.Is(err, ErrStuckDisk) || !errors.Is(err, ErrFatal) {
-			t.Fatalf("run said %v", err)
-		}
-		if took := time.Since(hung); took > 13*time.Second {
-			t.Errorf("it took %v to notice", took)
-		}
-		old := leader.node
-		leader.node = nil
-		next := r.leader()
-		mustPut(t, next.node, "k", "v")
-		if took := time.Since(hung); took > 15*time.Second {
-			t.Errorf("changes went on only after %v", took)
-		}
-		if err := within(t, time.Second, old.Barrier); !errors.Is(err, ErrStopped) {
-			t.Errorf("a read on the one that gave up: %v", err)
-		}
-	})
+	for offset := time.Duration(0); offset < defaultHeartbeat; offset += defaultHeartbeat / 20 {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			leader := r.mesh(3)
+			time.Sleep(offset)
+			hung := time.Now()
+			resume := leader.store.Hang()
+			defer resume()
+			err := <-leader.done
+			leader.done <- nil
+			if !errors.Is(err, ErrStuckDisk) || !errors.Is(err, ErrFatal) {
+				t.Fatalf("run said %v", err)
+			}
+			old, noticed := leader.node, time.Since(hung)
+			leader.node = nil
+			mustPut(t, r.leader().node, "k", "v")
+			if took := time.Since(hung); took > 15*time.Second || took > noticed+beatEvery {
+				t.Errorf("the leader gave up after %v, and changes went on only after %v", noticed, took)
+			}
+			if err := within(t, time.Second, old.Barrier); !errors.Is(err, ErrStopped) {
+				t.Errorf("a read on the one that gave up: %v", err)
+			}
+		})
+	}
 }
 
 func TestHeartbeatsKeepAHealthyLeader(t *testing.T) {

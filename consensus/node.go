@@ -219,6 +219,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.calls.wait(drainTimeout)
 	case <-n.fatal.done:
 		n.calls.close()
+		n.resign(r, l)
 	}
 	stop()
 	return n.teardown(r, l, &wg)

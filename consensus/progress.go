@@ -20,6 +20,7 @@ type follower struct {
 	match  uint64    // last entry known to be in its log
 	last   time.Time // when it last answered
 	steady time.Time // since when it has answered without a gap
+	term   uint64    // its own, as of its last answer to an append or a heartbeat
 }
 
 func newProgress() *progress {
@@ -60,6 +61,7 @@ func (p *progress) heard(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 	defer p.mu.Unlock()
 	f := p.follower(id, req.Term)
 	f.touch()
+	f.term = resp.Term
 	if !resp.Success {
 		return
 	}
@@ -115,6 +117,27 @@ func (p *progress) silence(id raft.ServerID) time.Duration {
 		return time.Since(f.last)
 	}
 	return time.Since(p.began)
+}
+
+// furthest returns the voter with the longest log among those that follow this server in term.
+// It returns false if there is none, or if any server has moved on to a later term.
+func (p *progress) furthest(servers []raft.Server, term uint64) (best raft.Server, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, s := range servers {
+		f := p.peers[s.ID]
+		if f == nil {
+			continue
+		}
+		if f.term > term {
+			return raft.Server{}, false
+		}
+		follows := s.Suffrage == raft.Voter && f.term == term && time.Since(f.last) <= freshContact
+		if follows && (!ok || f.match > p.peers[best.ID].match) {
+			best, ok = s, true
+		}
+	}
+	return best, ok
 }
 
 // keep forgets the servers that are not in the configuration any more.

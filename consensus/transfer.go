@@ -83,3 +83,19 @@ func (n *Node) handOver() {
 		n.log.Warn("consensus: leadership was not handed over; the others will elect", "error", err)
 	}
 }
+
+// resign makes a follower campaign at once when this server leads and cannot go on. It bypasses
+// raft, whose loop may hang in a write. An election is always safe: votes go only to a complete log.
+func (n *Node) resign(r *raft.Raft, l *link) {
+	l.closed.Store(true) // without heartbeats, the others elect even if the call fails
+	successor, ok := n.progress.furthest(r.GetConfiguration().Configuration().Servers, r.CurrentTerm())
+	if !ok {
+		return
+	}
+	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: l.EncodePeer(l.id, l.LocalAddr()),
+	}}
+	if err := l.TimeoutNow(successor.ID, successor.Address, req, &raft.TimeoutNowResponse{}); err != nil {
+		n.log.Warn("consensus: leadership was not handed over; the others will elect", "error", err)
+	}
+}
