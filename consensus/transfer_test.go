@@ -101,7 +101,6 @@ func TestVigil(t *testing.T) {
 		"a large entry is under way": {slow: func(tick int) bool { return tick < 60 }, over: 69},
 	} {
 		v, over := commitWatchdog{every: 2, limit: 10}, 0
-		v.tick(7, false)
 		for tick := 1; tick <= 100 && over == 0; tick++ {
 			if _, gone := v.tick(7, c.slow != nil && c.slow(tick)); gone {
 				over = tick

@@ -31,7 +31,6 @@ type commitWatchdog struct {
 func (v *commitWatchdog) tick(term uint64, slow bool) (prove, over bool) {
 	if term != v.term {
 		*v = commitWatchdog{every: v.every, limit: v.limit, term: term}
-		return false, false
 	}
 	if !slow || v.silent < v.every {
 		v.silent++
