@@ -83,6 +83,24 @@ func BenchmarkDecidePlaceMany(b *testing.B) {
 	}
 }
 
+// BenchmarkDeploy places two copies a host, maxOps in each decision.
+func BenchmarkDeploy(b *testing.B) {
+	for _, hosts := range []int{500, 5000} {
+		b.Run(fmt.Sprint(hosts), func(b *testing.B) {
+			s, obs := bigMesh(b, hosts, 0, 0)
+			s, _ = s.Apply(s.Revision()+1, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{
+				app("web", 2*hosts, func(a *intent.App) { a.Place.Spread = "zone" }),
+			}}}})
+			for b.Loop() {
+				for s := s; len(s.Placements()) < 2*hosts; {
+					s, _ = s.Apply(s.Revision()+1, Decide(s, obs).Commands[0])
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*2*hosts), "µs/copy")
+		})
+	}
+}
+
 func BenchmarkStatus(b *testing.B) {
 	s, obs := bigMesh(b, 1000, 100, 50)
 	for b.Loop() {

@@ -24,6 +24,7 @@ type need struct {
 	busy    bool           // set by choose if it skipped such a host
 	home    *Home          // the host that has its data; nil: it may have any
 	goal    string         // the host to which a user moves it; empty: any
+	ranks   *ranking       // spares choose its pass over all hosts; may be nil
 	level4  *string        // see level4Field; nil: not computed yet
 }
 

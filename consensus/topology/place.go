@@ -121,6 +121,7 @@ func (p *placementPlanner) fill(a *appPlan) {
 		p.fillPerHost(a)
 		return
 	}
+	var ranks *ranking
 	for n, missing := 0, a.want-len(a.copies); missing > 0 && n < intent.MaxCopies; n++ {
 		if a.has(n) {
 			continue
@@ -130,7 +131,14 @@ func (p *placementPlanner) fill(a *appPlan) {
 		}
 		missing--
 		version := a.fillVersion()
+		if ranks != nil && ranks.version != version {
+			ranks = nil
+		}
+		if ranks == nil && missing >= rankFrom {
+			ranks = newRanking(p.view, a, version)
+		}
 		need := a.need(CopyKey{a.Spec.Name, n}, version, nil)
+		need.ranks = ranks
 		target, why := p.target(need)
 		if target == nil && p.surge.promote(a) {
 			continue
@@ -151,7 +159,9 @@ func (p *placementPlanner) fill(a *appPlan) {
 			}
 			continue
 		}
-		p.draft.add(a, need.placeOn(target, version))
+		if p.draft.add(a, need.placeOn(target, version)); ranks != nil {
+			ranks.placed(target)
+		}
 	}
 }
 

@@ -32,6 +32,9 @@ type scheduler struct {
 
 // choose returns the best host for a copy, or nil.
 func (sc *scheduler) choose(n *need) *hostPlan {
+	if n.ranks.covers(sc.view, n) {
+		return sc.view.byName[n.ranks.best()]
+	}
 	var best *hostPlan
 	var least score
 	for _, h := range sc.view.hosts {
@@ -50,12 +53,16 @@ func (sc *scheduler) choose(n *need) *hostPlan {
 }
 
 func (a *appPlan) score(n *need, h *hostPlan) score {
+	s := a.ownScore(n, h)
+	s.spread = a.spreadAt(h)
+	return s
+}
+
+// ownScore is the part of a host's score that other hosts do not affect.
+func (a *appPlan) ownScore(n *need, h *hostPlan) score {
 	s := score{
 		here: float64(h.perApp[a.Spec.Name]) - a.fit(h).prefer,
 		load: h.load(), name: h.Name, newHere: 1,
-	}
-	if a.Spec.Place.Spread != "" {
-		s.spread = a.spread()[h.obs.Labels[a.Spec.Place.Spread]]
 	}
 	if a.lease.lapsed && a.lease.Host == h.Name {
 		s.lapsed = 1
@@ -64,6 +71,14 @@ func (a *appPlan) score(n *need, h *hostPlan) score {
 		s.newHere = 0
 	}
 	return s
+}
+
+// spreadAt counts the app's copies under a host's value of the spread label; 0 without one.
+func (a *appPlan) spreadAt(h *hostPlan) int {
+	if a.Spec.Place.Spread == "" {
+		return 0
+	}
+	return a.spread()[h.obs.Labels[a.Spec.Place.Spread]]
 }
 
 // spread counts the copies under each value of the spread label. draft.put and draft.drop

@@ -2,10 +2,9 @@ package topology
 
 import (
 	"cmp"
+	"encoding/binary"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -100,15 +99,20 @@ func (a *appPlan) fit(h *hostPlan) *fit {
 // numberLabels gives equal sets of labels equal numbers.
 func (v *meshView) numberLabels() {
 	numbers := map[string]int{}
+	var names []string
+	var key []byte
 	for _, h := range v.hosts {
-		var b strings.Builder
-		for _, name := range sortedKeys(h.obs.Labels) {
-			b.WriteString(strconv.Quote(name) + strconv.Quote(h.obs.Labels[name]))
+		names, key = slices.AppendSeq(names[:0], maps.Keys(h.obs.Labels)), key[:0]
+		slices.Sort(names)
+		for _, name := range names {
+			for _, text := range [...]string{name, h.obs.Labels[name]} {
+				key = append(binary.AppendUvarint(key, uint64(len(text))), text...)
+			}
 		}
-		n, ok := numbers[b.String()]
+		n, ok := numbers[string(key)]
 		if !ok {
 			n = len(numbers)
-			numbers[b.String()] = n
+			numbers[string(key)] = n
 		}
 		h.labels = n
 	}
