@@ -64,7 +64,7 @@ func measureCrowd(b *testing.B, size int) {
 	rig.Await(b, time.Minute, func() error { return hasVoters(r.Hosts[0], 5) })
 	fmt.Fprintf(s.table, "%d hosts\ttook\tleader\t\tvoter\t\tagent\t\n", size)
 
-	s.phase("join storm", func() {
+	s.phase("join storm", 0, func() {
 		args := []string{"-n", "-20", must(os.Executable()), other.Addr, strconv.Itoa(s.light), r.Token()}
 		for _, h := range r.Hosts[:realAgents] {
 			args = append(args, h.Addr)
@@ -73,19 +73,21 @@ func measureCrowd(b *testing.B, size int) {
 		s.await(func() error { return s.allReport(size) })
 	})
 	joined := time.Now()
-	s.phase("two copies a host start", func() { s.deploy("1") })
-	s.phase("rolling update, a tenth at a time", func() { s.deploy("2") })
+	s.phase("two copies a host start", 0, func() { s.deploy("1") })
+	s.phase("rolling update, a tenth at a time", 0, func() { s.deploy("2") })
 	if size <= 1000 { // memberlist gossips the joins for 0.4 s a host: too long to wait for in a larger mesh
 		pause(time.Until(joined.Add(time.Duration(size) * 400 * time.Millisecond)))
 	}
-	s.phase("a minute without a change", func() { pause(time.Minute) })
+	s.phase("a minute without a change", 0, func() { pause(time.Minute) })
 	r.Leader().Kill()
-	s.phase("loss of the leader", func() { s.await(func() error { return s.allReport(size - 1) }) })
+	s.phase("loss of the leader", 1, func() { s.await(func() error { return s.allReport(size - 1) }) })
 }
 
-// phase prints the cost of step to the leader, to the dearest other voter and to an agent.
-func (s *crowdRun) phase(name string, step func()) {
+// phase prints the cost of step to the leader, to the dearest other voter and to an agent. The
+// load must cause no election beyond those expected.
+func (s *crowdRun) phase(name string, elections int, step func()) {
 	hosts := slices.DeleteFunc(slices.Clone(s.rig.Hosts[:mayVote+1]), func(h *rig.Host) bool { return !h.Running() })
+	terms := s.terms()
 	before, begun := map[*rig.Host]time.Duration{}, time.Now()
 	for _, h := range hosts {
 		before[h] = rig.CPUTime(s.b, h.Pid())
@@ -94,6 +96,9 @@ func (s *crowdRun) phase(name string, step func()) {
 	took := time.Since(begun)
 	var cpu, rss [3]float64
 	leader := s.rig.Leader()
+	if terms = s.terms() - terms; terms > elections {
+		s.b.Errorf("%s: %d elections, want %d", name, terms, elections)
+	}
 	for _, h := range hosts {
 		role := 1
 		if h == leader {
@@ -109,6 +114,13 @@ func (s *crowdRun) phase(name string, step func()) {
 		fmt.Fprintf(s.table, "\t%.2f %%\t%.0f MB", cpu[role], rss[role])
 	}
 	fmt.Fprintln(s.table)
+}
+
+func (s *crowdRun) terms() (n int) {
+	for _, h := range s.rig.Hosts[:mayVote] {
+		n += strings.Count(h.Log(), "msg=leading")
+	}
+	return n
 }
 
 // await polls seldom, because an answer about the whole mesh adds to the cost of the leader.

@@ -9,17 +9,25 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // maxHops bounds how often a request is forwarded: from an agent to a voter, from there to
 // the leader, and once more if leadership moved meanwhile.
 const maxHops = 3
+
+// The pause between two attempts to reach the leader: at least, and for each request that waits.
+const (
+	leaderRetry           = 100 * time.Millisecond
+	leaderRetryPerRequest = 2 * time.Millisecond
+)
 
 // dispatcher runs a handler on this host, or forwards its request to the leader.
 type dispatcher struct {
@@ -28,6 +36,8 @@ type dispatcher struct {
 	router *mesh.Router
 	host   Host
 	log    *slog.Logger
+
+	waiting atomic.Int64 // requests in awaitLeader
 }
 
 // here serves a request that any agent answers by itself.
@@ -62,14 +72,19 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 			if hops > 0 { // the forwarder retries, and may know a better host
 				cancel()
 			}
-			select {
-			case <-ctx.Done():
+			if !s.awaitLeader(ctx) {
 				api.WriteError(w, endedBy(r, s.host.NoLeader()))
 				return
-			case <-time.After(100 * time.Millisecond):
 			}
 		}
 	}
+}
+
+// awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. A
+// deposed leader holds a read of every host, so the pause grows with the requests that wait.
+func (s *dispatcher) awaitLeader(ctx context.Context) bool {
+	defer s.waiting.Add(-1)
+	return pause.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
 }
 
 // tryLeader answers r if a leader can be reached now.

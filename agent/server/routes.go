@@ -1,5 +1,7 @@
 package server
 
+import "github.com/ganglion-mesh/ganglion/internal/overload"
+
 func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
@@ -107,13 +109,13 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/permit", asAgent, to.atLeader(agents.postPermit))
 	s.mux.HandleFunc("POST /v1/loan", asAgent, to.atLeader(agents.postLoan))
 	s.mux.HandleFunc("POST /v1/act", asAgent, to.atLeader(agents.postAct))
-	s.mux.HandleFunc("GET /v1/slice", asAgent, to.here(agents.getAssignments))
+	s.mux.HandleFunc("GET /v1/slice", asAgent, to.here(paced(agents.getAssignments, overload.Backlog)))
 	s.mux.HandleFunc("POST /v1/voter", asAgent, to.here(agents.postVoter))
 }
 
 func (s *Server) routeServices(cfg *Config, to *dispatcher) {
 	services := &servicesAPI{pool: cfg.Mesh.Pool, dialer: cfg.Dialer, names: cfg.Names, services: cfg.Services}
-	s.mux.HandleFunc("GET /v1/names", readMesh, to.atLeader(services.getNames))
+	s.mux.HandleFunc("GET /v1/names", readMesh, to.atLeader(paced(services.getNames, overload.Backlog)))
 	s.mux.HandleFunc("GET /v1/local/services", readMesh, to.here(services.getLocalServices))
 	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", readApp, to.here(services.getLocalEndpoints))
 	s.mux.HandleFunc("POST /v1/try", asAgent, to.here(services.postTry))

@@ -1,0 +1,36 @@
+package server
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestAnswersWaitForABusyAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var backlog, answered atomic.Int64
+		read := paced(func(*http.Request, []byte) (any, error) { return "table", nil }, func() int { return int(backlog.Load()) })
+		backlog.Store(1000)
+		for range 5000 {
+			go func() {
+				if v, err := read(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), nil); v == "table" && err == nil {
+					answered.Add(1)
+				}
+			}()
+		}
+		expect := func(when string, after time.Duration, want int64) {
+			t.Helper()
+			time.Sleep(after)
+			if synctest.Wait(); answered.Load() != want {
+				t.Errorf("%s: %d answers, want %d", when, answered.Load(), want)
+			}
+		}
+		expect("at once", 0, unpaced)
+		expect("after a busy second", time.Second, unpaced+100)
+		backlog.Store(0)
+		expect("without a backlog", lookEvery, 5000)
+	})
+}
