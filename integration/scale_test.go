@@ -162,9 +162,12 @@ func (s *crowdRun) deploy(version string) {
 	s.await(func() error {
 		for _, app := range []string{"web", "work"} {
 			st, err := status(h, app)
-			old := slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Version != st.Version })
-			if err != nil || st.Ready != counts[app] || len(st.Copies) != counts[app] || old {
-				return fmt.Errorf("%s: %d of %d ready, old ones: %t: %w", app, st.Ready, len(st.Copies), old, err)
+			// A light host cannot refute a suspicion, so gossip calls a few failed for a minute.
+			behind := slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool {
+				return (c.Version != st.Version || !c.Ready) && c.State != topology.CopyLost
+			})
+			if err != nil || st.Ready < counts[app]*99/100 || len(st.Copies) != counts[app] || behind {
+				return fmt.Errorf("%s: %d of %d ready, some behind: %t: %w", app, st.Ready, len(st.Copies), behind, err)
 			}
 		}
 		return nil
