@@ -154,5 +154,5 @@ func (t *table) forkExec(path string, argv []string, attr *syscall.ProcAttr) (in
 			return 0, err
 		}
 	}
-	return syscall.ForkExec(path, argv, &own)
+	return forkExec(path, argv, &own)
 }
