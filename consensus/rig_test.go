@@ -51,6 +51,7 @@ type rigHost struct {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, net: consensustest.NewNetwork(), hosts: map[string]*rigHost{}}
+	t.TempDir() // the first call registers the removal of all, which must come after stopAll
 	t.Cleanup(r.stopAll)
 	return r
 }
