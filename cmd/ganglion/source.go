@@ -91,7 +91,7 @@ func kindOf(path string) (string, error) {
 		if _, other := os.Stat(path + ".hcl"); other == nil {
 			return "", fmt.Errorf("read intents: %w; did you mean %s?", err, asTyped(path+".hcl"))
 		}
-		return "", fmt.Errorf("read intents: %w", err)
+		return "", fmt.Errorf("read intents: %w; name an HCL or Compose file, or a directory that has one", err)
 	}
 	if !info.IsDir() {
 		switch filepath.Ext(path) {
