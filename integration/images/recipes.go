@@ -174,7 +174,7 @@ func python() recipe {
 	setuid.copyOf = "usr/bin/id"
 	capable.copyOf, capable.capability = "usr/bin/grep", bindCapability
 	// The command after gunicorn keeps the shell between tini and the server.
-	const command = "gunicorn -w 2 -b :${PORT:-8000} --worker-tmp-dir /dev/shm --access-logfile /dev/stdout app:serve; exit"
+	const command = "gunicorn -w 2 --graceful-timeout 5 -b :${PORT:-8000} --worker-tmp-dir /dev/shm --access-logfile /dev/stdout app:serve; exit"
 	return recipe{
 		packages: []string{"gunicorn", "tini"},
 		entries: append(account("app", serviceUID, "/app"), setuid, capable,
