@@ -159,7 +159,8 @@ func (p *placementPlanner) fill(a *appPlan) {
 			}
 			continue
 		}
-		if p.draft.add(a, need.placeOn(target, version)); ranks != nil {
+		p.draft.add(a, need.placeOn(target, version))
+		if ranks != nil {
 			ranks.placed(target)
 		}
 	}

@@ -10,8 +10,8 @@ const rankFrom = 3
 // scheduler.choose would. It stays valid only if each change of the view is passed to placed.
 type ranking struct {
 	version  string
-	typical  *need                 // of a copy without a past
-	reported map[CopyKey]bool      // copies that some host still reports, and would be preferred for
+	typical  *need                 // of a copy that has no data and has run nowhere
+	reported map[CopyKey]bool      // copies that a host still reports; the scheduler prefers that host
 	groups   map[string]*rankGroup // by the value of the spread label; only "" without one
 }
 

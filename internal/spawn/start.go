@@ -33,7 +33,7 @@ type Attr struct {
 	Cgroup *os.File // the directory of the v2 group that it starts in; nil: the caller's
 }
 
-// args returns the arguments of clone3(2) for a child with the attributes. The caller keeps a alive.
+// args returns the arguments of clone3(2) for a child with the attributes. The caller keeps Cgroup open.
 func (a Attr) args(flags uint64) *cloneArgs {
 	args := &cloneArgs{flags: flags}
 	if a.NewPID {
@@ -127,7 +127,8 @@ func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 	c, onFailure := newChild(&first, s, &last)
 	abandoned = append(abandoned, c)
 	pid, err := c.clone(onFailure, attr.args(unix.CLONE_PARENT))
-	if runtime.KeepAlive(attr.Cgroup); err != nil {
+	runtime.KeepAlive(attr.Cgroup)
+	if err != nil {
 		return err
 	}
 	unix.Close(done[1])
