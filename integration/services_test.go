@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -85,9 +87,14 @@ func (s *traffic) moveAndDrain() {
 
 // kill kills a copy, and excuses the requests that it had accepted.
 func (s *traffic) kill(c topology.CopyStatus) func(failure) bool {
+	pidfd, err := unix.PidfdOpen(c.Pid, 0)
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer unix.Close(pidfd)
 	syscall.Kill(c.Pid, syscall.SIGKILL)
-	rig.Await(s, 10*time.Second, func() error {
-		if fds, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.Pid)); len(fds) > 0 {
+	rig.Await(s, 10*time.Second, func() error { // /proc shows no descriptors before the last thread has closed them
+		if ended, _ := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 1000); ended < 1 {
 			return errors.New("the copy has its sockets")
 		}
 		return nil
