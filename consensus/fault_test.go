@@ -30,6 +30,9 @@ func TestLeaderWithHungDiskGivesUp(t *testing.T) {
 				t.Fatalf("run said %v", err)
 			}
 			old, noticed := leader.node, time.Since(hung)
+			if noticed > 13*time.Second {
+				t.Errorf("it took %v to notice", noticed)
+			}
 			leader.node = nil
 			mustPut(t, r.leader().node, "k", "v")
 			if took := time.Since(hung); took > 15*time.Second || took > noticed+beatEvery {
