@@ -2,9 +2,10 @@ package topology
 
 import (
 	"cmp"
-	"encoding/binary"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -99,20 +100,15 @@ func (a *appPlan) fit(h *hostPlan) *fit {
 // numberLabels gives equal sets of labels equal numbers.
 func (v *meshView) numberLabels() {
 	numbers := map[string]int{}
-	var names []string
-	var key []byte
 	for _, h := range v.hosts {
-		names, key = slices.AppendSeq(names[:0], maps.Keys(h.obs.Labels)), key[:0]
-		slices.Sort(names)
-		for _, name := range names {
-			for _, text := range [...]string{name, h.obs.Labels[name]} {
-				key = append(binary.AppendUvarint(key, uint64(len(text))), text...)
-			}
+		var b strings.Builder
+		for _, name := range sortedKeys(h.obs.Labels) {
+			b.WriteString(strconv.Quote(name) + strconv.Quote(h.obs.Labels[name]))
 		}
-		n, ok := numbers[string(key)]
+		n, ok := numbers[b.String()]
 		if !ok {
 			n = len(numbers)
-			numbers[string(key)] = n
+			numbers[b.String()] = n
 		}
 		h.labels = n
 	}
