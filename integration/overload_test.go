@@ -48,12 +48,11 @@ func TestOverload(t *testing.T) {
 		}
 		return nil
 	})
-	slowed, terms := 0, 0
+	slowed, terms := 0, electionsWon(r.Hosts)
 	for _, h := range r.Hosts {
 		if strings.Contains(h.Log(), "lacks CPU time") {
 			slowed++
 		}
-		terms += strings.Count(h.Log(), "msg=leading")
 	}
 	limit.Set(0)
 

@@ -87,7 +87,7 @@ func measureCrowd(b *testing.B, size int) {
 // load must cause no election beyond those expected.
 func (s *crowdRun) phase(name string, elections int, step func()) {
 	hosts := slices.DeleteFunc(slices.Clone(s.rig.Hosts[:mayVote+1]), func(h *rig.Host) bool { return !h.Running() })
-	terms := s.terms()
+	earlier := electionsWon(s.rig.Hosts[:mayVote])
 	before, begun := map[*rig.Host]time.Duration{}, time.Now()
 	for _, h := range hosts {
 		before[h] = rig.CPUTime(s.b, h.Pid())
@@ -96,8 +96,8 @@ func (s *crowdRun) phase(name string, elections int, step func()) {
 	took := time.Since(begun)
 	var cpu, rss [3]float64
 	leader := s.rig.Leader()
-	if terms = s.terms() - terms; terms > elections {
-		s.b.Errorf("%s: %d elections, want %d", name, terms, elections)
+	if won := electionsWon(s.rig.Hosts[:mayVote]) - earlier; won > elections {
+		s.b.Errorf("%s: %d elections, want %d", name, won, elections)
 	}
 	for _, h := range hosts {
 		role := 1
@@ -116,8 +116,9 @@ func (s *crowdRun) phase(name string, elections int, step func()) {
 	fmt.Fprintln(s.table)
 }
 
-func (s *crowdRun) terms() (n int) {
-	for _, h := range s.rig.Hosts[:mayVote] {
+// electionsWon counts the elections that the hosts have logged as won.
+func electionsWon(hosts []*rig.Host) (n int) {
+	for _, h := range hosts {
 		n += strings.Count(h.Log(), "msg=leading")
 	}
 	return n

@@ -17,14 +17,14 @@ func forkExec(path string, argv []string, attr *syscall.ProcAttr) (int, error) {
 	if !scriptable(attr) {
 		return syscall.ForkExec(path, argv, attr)
 	}
-	pid, err := script(path, argv, attr).StartIn(attr.Sys.CgroupFD)
+	pid, err := copyScript(path, argv, attr).StartIn(attr.Sys.CgroupFD)
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return 0, errno // as ForkExec reports it
 	}
 	return pid, err
 }
 
-// scriptable reports whether script does all that syscall.ForkExec would. A cgroup proves that
+// scriptable reports whether copyScript does all that syscall.ForkExec would. A cgroup proves that
 // clone3 works. If Go has raised the limit of open files, it has left it one below the hard limit,
 // and only ForkExec knows the value to restore.
 func scriptable(attr *syscall.ProcAttr) bool {
@@ -34,8 +34,9 @@ func scriptable(attr *syscall.ProcAttr) bool {
 		unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Cur != files.Max-1
 }
 
-// script lists the calls of a child. The files of attr must be above the standard descriptors.
-func script(path string, argv []string, attr *syscall.ProcAttr) *spawn.Script {
+// copyScript lists the system calls of a copy's child. The files of attr must be above the
+// standard descriptors.
+func copyScript(path string, argv []string, attr *syscall.ProcAttr) *spawn.Script {
 	s := new(spawn.Script).Add("make a session", unix.SYS_SETSID)
 	if user := attr.Sys.Credential; user != nil {
 		if !user.NoSetGroups {
