@@ -9,21 +9,24 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
+// maxArgBytes is the kernel's limit for one argument, with its final zero.
+const maxArgBytes = 128 << 10
+
 // command returns the ExecStart value that runs argv.
 //
 // PID 1 expands $NAME in arguments; a doubled $ is one. But PID 1 also writes
 // the command to the unit's file, in a form that it (systemd 252) reads back
 // wrongly where it has a $ or a semicolon: \$ and \; stay as they are. (The
 // newer ExecStartEx, which can turn expansion off, is written in a form that is
-// not read back at all.) So a copy that PID 1 may start again after it has read
-// its configuration anew must have neither character in its command: such a
-// command, which is almost always a shell's anyway, is unwrapped by a shell.
+// not read back at all.) A reload may come before any start, also before a unit's
+// first. So a shell unwraps such a command, which is almost always a shell's anyway.
+// Only a command that is too long for that, and starts once, goes unwrapped.
 func command(path string, argv []string, spec workload.Spec) execStart {
-	switch {
-	case !strings.ContainsAny(strings.Join(argv, ""), "$;"):
+	if !strings.ContainsAny(strings.Join(argv, ""), "$;") {
 		return execStart{Path: path, Argv: argv}
-	case spec.SelfHeal:
-		return execStart{Path: "/bin/sh", Argv: wrap(path, argv, spec)}
+	}
+	if script := wrap(path, argv, spec); spec.SelfHeal || len(script) < maxArgBytes {
+		return execStart{Path: "/bin/sh", Argv: []string{"/bin/sh", "-c", script}}
 	}
 	out := make([]string, len(argv))
 	for i, arg := range argv {
@@ -32,12 +35,12 @@ func command(path string, argv []string, spec workload.Spec) execStart {
 	return execStart{Path: path, Argv: out}
 }
 
-// wrap encodes a command for a shell, using only harmless characters:
+// wrap encodes a command as a shell script, using only harmless characters:
 //
-//	/bin/sh -c 'eval "`printf %b "exec\0040..."`"'
+//	eval "`printf %b 'exec \0047/bin/x\0047 ...'`"
 //
 // The shell becomes the program; the process stays the same.
-func wrap(path string, argv []string, spec workload.Spec) []string {
+func wrap(path string, argv []string, spec workload.Spec) string {
 	var script strings.Builder
 	for _, name := range []string{"PWD", "OLDPWD", "SHLVL"} { // added by shells
 		if _, ok := spec.Env[name]; !ok {
@@ -51,14 +54,14 @@ func wrap(path string, argv []string, spec workload.Spec) []string {
 	var b strings.Builder
 	b.WriteString("eval \"`printf %b '")
 	for _, c := range []byte(script.String()) {
-		if (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') {
+		if (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || strings.IndexByte("0123456789 /.,:=_-", c) >= 0 {
 			b.WriteByte(c)
 		} else {
 			fmt.Fprintf(&b, "\\0%03o", c)
 		}
 	}
 	b.WriteString("'`\"")
-	return []string{"/bin/sh", "-c", b.String()}
+	return b.String()
 }
 
 // quote writes an argument for a shell.

@@ -270,7 +270,7 @@ func TestTrackerWaitsForTheRuntimeDirectory(t *testing.T) {
 
 // TestWrappedCommands runs wrapped commands by this machine's shell.
 func TestWrappedCommands(t *testing.T) {
-	args := []string{"$HOME", "a;b", `it's "q" \ back\n`, "two\nlines\n", "", "%s", "ä\x01", "`id`", "-n", "end\n"}
+	args := []string{"$HOME", "a;b", `it's "q" \ back\n`, "two\nlines\n", "", "%s", "ä\x01", "`id`", "-n", "end\n", "$1 ;07"}
 	s := specOf("web", 1, nil)
 	s.SelfHeal = true
 	got := command("/usr/bin/printf", append([]string{"printf", `[%s]\n`}, args...), s)
@@ -292,8 +292,12 @@ func TestWrappedCommands(t *testing.T) {
 		t.Errorf("a harmless command was changed: %+v", plain)
 	}
 	s.SelfHeal = false
-	if once := command("/bin/x", []string{"x", "$A;"}, s); once.Path != "/bin/x" || once.Argv[1] != "$$A;" {
+	if once := command("/bin/x", []string{"x", "$A;"}, s); strings.ContainsAny(strings.Join(once.Argv, ""), "$;") {
 		t.Errorf("a command that runs once: %+v", once)
+	}
+	long := strings.Repeat("$A;", 20_000)
+	if once := command("/bin/x", []string{"x", long}, s); once.Path != "/bin/x" || once.Argv[1] != strings.Repeat("$$A;", 20_000) {
+		t.Errorf("a command that is too long to wrap runs as %s with %d bytes", once.Path, len(once.Argv[1]))
 	}
 }
 
