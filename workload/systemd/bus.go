@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"syscall"
@@ -229,15 +231,17 @@ func (b *bus) unwatch(unit string) {
 }
 
 // send calls a method of an object of PID 1 and stores its answer in out. While PID 1 executes
-// itself anew, send waits for it and repeats a call that could not be written.
+// itself anew, send waits for it and repeats a call that could not be written. It also
+// repeats a call whose answer was lost, unless that could start a unit or send a signal twice.
 func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
 	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
 	defer cancel()
+	repeatable := method != pid1.OfManager+"StartTransientUnit" && method != pid1.OfManager+"KillUnit"
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		conn, err := b.get()
 		if err == nil {
 			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
-			if !errors.Is(err, syscall.EPIPE) {
+			if again := errors.Is(err, syscall.EPIPE) || repeatable && isLost(err); !again {
 				return err
 			}
 		} else if errors.Is(err, ErrClosed) || !b.wasConnected() {
@@ -262,7 +266,7 @@ func (b *bus) call(ctx context.Context, method string, args []any, out ...any) e
 	return b.send(ctx, pid1.Manager, pid1.OfManager+method, args, out...)
 }
 
-// getAll reads all properties of a unit, of one interface.
+// getAll reads the properties of a unit: those of one interface, or all if iface is empty.
 func (b *bus) getAll(ctx context.Context, unit, iface string) (props map[string]dbus.Variant, err error) {
 	// The bus answers for any name: a unit that is not there is inactive.
 	err = b.send(ctx, dbus.ObjectPath(objectPath(unit)), pid1.Properties+"GetAll", []any{iface}, &props)
@@ -281,9 +285,17 @@ func (b *bus) environment(ctx context.Context) (env []string, err error) {
 }
 
 // isNoUnit reports whether err means that the unit does not exist.
-func isNoUnit(err error) bool {
+func isNoUnit(err error) bool { return isBusError(err, "NoSuchUnit") || isBusError(err, "LoadFailed") }
+
+func isBusError(err error, name string) bool {
 	busErr, ok := errors.AsType[dbus.Error](err)
-	return ok && (busErr.Name == "org.freedesktop.systemd1.NoSuchUnit" || busErr.Name == "org.freedesktop.systemd1.LoadFailed")
+	return ok && busErr.Name == pid1.Name+"."+name
+}
+
+// isLost reports whether the connection ended before a call had its answer.
+func isLost(err error) bool {
+	return errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, net.ErrClosed) || errors.Is(err, dbus.ErrClosed)
 }
 
 func number[T int32 | uint32 | uint64](props map[string]dbus.Variant, name string) T {

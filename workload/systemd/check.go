@@ -14,7 +14,6 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
@@ -81,20 +80,13 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	props = slices.Concat(props, more, files)
-	c := &checkWatch{started: make(chan string, 1), done: make(chan service, 1)}
-	d.bus.watch(unit, c)
-	defer d.bus.unwatch(unit)
-	if result, err = d.bus.launch(ctx, unit, props, c.started); err != nil {
+	if result, svc, err = d.bus.runKept(ctx, unit, props); err != nil {
 		return "", svc, errors.Join(checkEnded(ctx, err), d.bus.undo(ctx, unit))
 	}
-	select {
-	case svc = <-c.done:
-		return result, svc, p.fault(unit)
-	case <-ctx.Done():
-		return "", svc, errors.Join(checkEnded(ctx, ctx.Err()), d.bus.undo(ctx, unit))
-	case <-d.bus.closed:
-		return "", svc, ErrClosed
+	if err := d.bus.undo(ctx, unit); err != nil {
+		d.log.Warn("the unit of an ended command stays loaded", "unit", unit, "error", err)
 	}
+	return result, svc, p.fault(unit)
 }
 
 func checkEnded(ctx context.Context, err error) error {
@@ -108,7 +100,7 @@ func checkEnded(ctx context.Context, err error) error {
 // unit other than files.
 func (d *Driver) checkProps(s *slot, p *prepared) (first workload.Instance, props []property) {
 	first.Start = 1
-	props = append(append(p.props, retention(p.spec)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
+	props = append(append(p.props, retention(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
 		prop("Restart", restartNo), prop("TimeoutStopUSec", usec(time.Second)))
 	if h := s.running(); h != nil {
 		first = h.first()
@@ -135,43 +127,6 @@ func checkOutcome(p *prepared, result string, svc service) error {
 	return fmt.Errorf("the check was ended by %s", syscall.Signal(svc.status))
 }
 
-// checkWatch waits for the start and the end of a check's unit.
-type checkWatch struct {
-	started chan string
-	done    chan service
-	svc     service // used by the reader of the bus alone
-	began   bool
-	over    bool
-}
-
-func (c *checkWatch) properties(iface string, props map[string]dbus.Variant) {
-	switch iface {
-	case pid1.Service:
-		c.svc = serviceOf(props)
-		c.began = c.began || c.svc.lastPID != 0
-	case pid1.Unit:
-		if c.began && unitStateOf(props).over() {
-			c.removed()
-		}
-	}
-}
-
-func (c *checkWatch) jobDone(result string) {
-	select {
-	case c.started <- result:
-	default:
-	}
-}
-
-func (c *checkWatch) removed() {
-	if c.over {
-		return
-	}
-	c.over = true
-	c.jobDone("removed")
-	c.done <- c.svc
-}
-
 // readCapped reads to the end and keeps the first bytes, so that a command that
 // prints much is cut and not blocked.
 func readCapped(r io.Reader) []byte {
@@ -180,11 +135,13 @@ func readCapped(r io.Reader) []byte {
 	return b
 }
 
-// endChecks ends the checks that an earlier agent process left running.
+// endChecks ends and unloads the checks that an earlier agent process left.
 func (d *Driver) endChecks(ctx context.Context) {
 	units, err := d.bus.list(ctx, checkPrefix+d.tag+"*"+unitSuffix)
 	for _, u := range units {
-		err = errors.Join(err, d.bus.stopUnit(ctx, u.Name), d.bus.kill(ctx, u.Name, "all", sigkill))
+		ctx, cancel := context.WithTimeout(ctx, time.Second) // a process that hangs in the kernel must not hold up the agent
+		err = errors.Join(err, d.bus.endUnit(ctx, u.Name))
+		cancel()
 	}
 	if err != nil {
 		d.log.Debug("end checks of an earlier agent process", "error", err)

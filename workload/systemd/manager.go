@@ -24,15 +24,19 @@ func (b *bus) list(ctx context.Context, pattern string) (units []listed, err err
 	return slices.DeleteFunc(units, func(u listed) bool { return !strings.HasSuffix(u.Name, unitSuffix) }), nil
 }
 
-// launch asks PID 1 for a transient unit and waits for the result of its start job
-// on done.
-func (b *bus) launch(ctx context.Context, unit string, props []property, done <-chan string) (string, error) {
+// submit asks PID 1 for a transient unit.
+func (b *bus) submit(ctx context.Context, unit string, props []property) error {
 	var job dbus.ObjectPath
 	type aux struct {
 		Name  string
 		Props []property
 	}
-	if err := b.call(ctx, "StartTransientUnit", []any{unit, "fail", props, []aux{}}, &job); err != nil {
+	return b.call(ctx, "StartTransientUnit", []any{unit, "fail", props, []aux{}}, &job)
+}
+
+// launch submits a unit and waits for the result of its start job on done.
+func (b *bus) launch(ctx context.Context, unit string, props []property, done <-chan string) (string, error) {
+	if err := b.submit(ctx, unit, props); err != nil {
 		return "", err
 	}
 	select {

@@ -69,15 +69,12 @@ func (o secretOwners) hold(ctx context.Context, spec workload.Spec, user string)
 	if err != nil {
 		return err
 	}
-	w := &checkWatch{started: make(chan string, 1), done: make(chan service, 1)}
-	o.bus.watch(unit, w)
-	defer o.bus.unwatch(unit)
-	result, err := o.bus.launch(ctx, unit, []property{
+	result, svc, err := o.bus.runKept(ctx, unit, []property{
 		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
 		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
 		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),
-	}, w.started)
-	if err == nil && result != "done" {
+	})
+	if err == nil && (svc.code != cldExited || svc.status != 0) {
 		err = fmt.Errorf("systemd says %q of %s", result, unit)
 	}
 	return err

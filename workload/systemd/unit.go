@@ -94,7 +94,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 	p.props = append(p.props, limits(spec)...)
 	p.props = append(p.props, runtimeDir(spec.Settings)...)
 	p.props = append(p.props, restart(spec)...)
-	p.props = append(p.props, retention(spec)...)
+	p.props = append(p.props, retention(spec.Once)...)
 	return p, nil
 }
 
@@ -210,10 +210,10 @@ func restart(spec workload.Spec) []property {
 }
 
 // retention returns the properties that decide how long an ended unit stays loaded.
-// Normally PID 1 unloads it at once. The unit of a run-once copy stays until
-// collect, to keep its exit.
-func retention(spec workload.Spec) []property {
-	if spec.Once {
+// Normally PID 1 unloads it at once. The unit of a run-once copy or a check stays
+// until the agent has read its exit.
+func retention(keep bool) []property {
+	if keep {
 		return []property{prop("CollectMode", "inactive"), prop("RemainAfterExit", true)}
 	}
 	return []property{prop("CollectMode", "inactive-or-failed")}
