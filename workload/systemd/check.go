@@ -80,7 +80,7 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	props = slices.Concat(props, more, files)
-	if result, svc, err = d.bus.runKept(ctx, unit, props); err != nil {
+	if result, svc, err = newKeptUnit(d.bus, unit).run(ctx, props); err != nil {
 		return "", svc, errors.Join(checkEnded(ctx, err), d.bus.undo(ctx, unit))
 	}
 	if err := d.bus.undo(ctx, unit); err != nil {

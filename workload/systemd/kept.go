@@ -10,34 +10,45 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 )
 
-// runKept runs a unit that PID 1 keeps after its end. It returns the result of the start job
-// and the exit. The exit is read from the unit, because a reload of PID 1 can swallow signals.
-func (b *bus) runKept(ctx context.Context, unit string, props []property) (result string, svc service, err error) {
-	w := &keptWatch{results: make(chan string, 1), ended: make(chan struct{}, 1)}
-	b.watch(unit, w)
-	defer b.unwatch(unit)
+// keptUnit is a unit that runs once, and that PID 1 keeps after its end. It is its own watcher.
+type keptUnit struct {
+	bus     *bus
+	name    string
+	results chan string   // of the start job
+	ended   chan struct{} // the unit may have ended
+}
+
+func newKeptUnit(b *bus, name string) *keptUnit {
+	return &keptUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1)}
+}
+
+// run returns the result of the start job and the exit. It reads the exit from the unit, because
+// a reload of PID 1 can swallow signals.
+func (k *keptUnit) run(ctx context.Context, props []property) (result string, svc service, err error) {
+	k.bus.watch(k.name, k)
+	defer k.bus.unwatch(k.name)
 	// A kept unit cannot run twice, so a request whose answer was lost is repeated.
-	for err = b.submit(ctx, unit, props); isLost(err) && ctx.Err() == nil; {
-		err = b.submit(ctx, unit, props)
+	for err = k.bus.submit(ctx, k.name, props); isLost(err) && ctx.Err() == nil; {
+		err = k.bus.submit(ctx, k.name, props)
 	}
 	if err != nil && !isBusError(err, "UnitExists") {
 		return "", svc, err
 	}
 	for {
 		select {
-		case <-w.ended:
+		case <-k.ended:
 		case <-ctx.Done():
 			return "", svc, ctx.Err()
-		case <-b.closed:
+		case <-k.bus.closed:
 			return "", svc, ErrClosed
 		}
-		all, err := b.getAll(ctx, unit, "")
+		all, err := k.bus.getAll(ctx, k.name, "")
 		if err != nil {
 			return "", svc, err
 		}
 		if u := unitStateOf(all); u.missing || u.ended() {
 			select {
-			case result = <-w.results:
+			case result = <-k.results:
 			default:
 				result = "failed"
 			}
@@ -46,28 +57,22 @@ func (b *bus) runKept(ctx context.Context, unit string, props []property) (resul
 	}
 }
 
-// keptWatch passes on the result of a unit's start job, and each sign of the unit's end.
-type keptWatch struct {
-	results chan string
-	ended   chan struct{}
-}
-
-func (w *keptWatch) properties(iface string, props map[string]dbus.Variant) {
+func (k *keptUnit) properties(iface string, props map[string]dbus.Variant) {
 	if iface == pid1.Unit && unitStateOf(props).ended() {
-		w.removed()
+		k.removed()
 	}
 }
 
-func (w *keptWatch) jobDone(result string) {
+func (k *keptUnit) jobDone(result string) {
 	select {
-	case w.results <- result:
+	case k.results <- result:
 	default:
 	}
 }
 
-func (w *keptWatch) removed() {
+func (k *keptUnit) removed() {
 	select {
-	case w.ended <- struct{}{}:
+	case k.ended <- struct{}{}:
 	default:
 	}
 }

@@ -69,7 +69,7 @@ func (o secretOwners) hold(ctx context.Context, spec workload.Spec, user string)
 	if err != nil {
 		return err
 	}
-	result, svc, err := o.bus.runKept(ctx, unit, []property{
+	result, svc, err := newKeptUnit(o.bus, unit).run(ctx, []property{
 		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
 		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
 		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),
