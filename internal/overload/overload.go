@@ -23,6 +23,9 @@ const (
 	window = 5
 	// recoverAfter is how long the timers must have been more punctual before the slowdown halves.
 	recoverAfter = 5 * time.Second
+	// punctual is the lateness below which a whole window shows that no backlog is left. The
+	// slowdown then halves with every sample.
+	punctual = lateFrom / 5
 
 	sampleCalm = 2 * time.Second
 	sampleLate = 500 * time.Millisecond
@@ -75,7 +78,7 @@ func (g *governor) step(late time.Duration, now time.Time) time.Duration {
 	switch {
 	case want >= g.slowdown:
 		g.slowdown, g.needed = want, now
-	case now.Sub(g.needed) >= recoverAfter:
+	case now.Sub(g.needed) >= recoverAfter, slices.Max(g.samples[:]) < punctual:
 		g.slowdown, g.needed = g.slowdown/2, now
 	}
 	if late >= lateFrom && g.slowdown < MaxSlowdown {

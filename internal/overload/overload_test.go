@@ -35,15 +35,17 @@ func TestSlowdownFollowsTheMedian(t *testing.T) {
 	}
 }
 
-func TestSlowdownEndsInStepsWithinHalfAMinute(t *testing.T) {
-	g, now := &governor{slowdown: 1}, time.Now()
-	history(g, &now, slices.Repeat([]time.Duration{time.Second}, 20)...)
-	freed, steps := now, []int{g.slowdown}
-	for g.slowdown > 1 && now.Sub(freed) < time.Minute {
-		steps = append(steps, history(g, &now, 0)...)
-	}
-	if steps = slices.Compact(steps); !slices.Equal(steps, []int{16, 8, 4, 2, 1}) || now.Sub(freed) > 30*time.Second {
-		t.Errorf("slowdowns %v within %s", steps, now.Sub(freed))
+func TestSlowdownEndsInSteps(t *testing.T) {
+	for late, want := range map[time.Duration]time.Duration{time.Millisecond: 16 * time.Second, 30 * time.Millisecond: 28 * time.Second} {
+		g, now := &governor{slowdown: 1}, time.Now()
+		history(g, &now, slices.Repeat([]time.Duration{time.Second}, 20)...)
+		freed, steps := now, []int{g.slowdown}
+		for g.slowdown > 1 && now.Sub(freed) < time.Minute {
+			steps = append(steps, history(g, &now, late)...)
+		}
+		if steps = slices.Compact(steps); !slices.Equal(steps, []int{16, 8, 4, 2, 1}) || now.Sub(freed).Truncate(time.Second) != want {
+			t.Errorf("with timers %s late: slowdowns %v within %s, want %s", late, steps, now.Sub(freed), want)
+		}
 	}
 }
 
