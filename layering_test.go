@@ -51,6 +51,7 @@ var house = map[string]room{
 	"internal/notify":              {why: "signals a channel; imports nothing"},
 	"internal/overload":            {may: []string{"internal/pause"}, why: "measures how late timers fire; knows nobody"},
 	"internal/idle":                {may: []string{"internal/pause"}, why: "tunes the runtime of an idle process; knows nobody"},
+	"internal/priority":            {why: "sets how the kernel schedules this process; knows nobody"},
 	"internal/resident":            {why: "unmaps the executable; knows nobody"},
 	"internal/spawn":               {why: "starts a process by a list of system calls; knows nobody"},
 	"internal/pause":               {why: "waits; knows nobody"},
@@ -69,7 +70,7 @@ var house = map[string]room{
 	"workload/bootclock":      {why: "one clock, for drivers, keepers, packages and the agent"},
 	"workload/program":        {may: []string{"workload", "internal/durable", "internal/textfile"}, why: "what drivers share about a copy's program; knows no driver"},
 	"workload/hook":           {may: []string{"workload/program"}, why: "runs one command of a user's, bounded: knows no copy and no reflex"},
-	"workload/keeper":         {may: []string{"internal/resident", "workload", "workload/bootclock", "workload/container", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
+	"workload/keeper":         {may: []string{"internal/priority", "internal/resident", "workload", "workload/bootclock", "workload/container", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
 	"workload/process":        {may: []string{"internal/durable", "internal/spawn", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
 	"workload/container":      {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/image", "workload/program"}, why: "mounts and starts a copy of an image; knows no driver"},
@@ -110,7 +111,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/idle", "internal/pause", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
+	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/idle", "internal/pause", "internal/priority", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
 	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }

@@ -174,29 +174,39 @@ func resident(b testing.TB, pid int, field string) float64 {
 // BenchmarkRestartByAgent measures the restart as a user sees it: from the SIGKILL of a copy
 // to the new process executing, through a whole agent with its supervision, events and checks,
 // beside the C floor and an earlier agent in the same run. That is the first release, or the binary
-// that GANGLION_TEST_BEFORE names. "saturated" adds two busy loops per core. A second floor gives
-// its children sessions, as an agent must: with autogroup scheduling that costs them their core.
+// that GANGLION_TEST_BEFORE names. The saturated cases add two busy loops per core. As "services",
+// each agent, floor and loop has a CPU control group, as under systemd. As "sessions", autogroup
+// scheduling applies, and a child that makes a session loses its core; so does that of a second floor.
 func BenchmarkRestartByAgent(b *testing.B) {
-	b.Run("idle", func(b *testing.B) { restartByAgent(b, 0) })
-	b.Run("saturated", func(b *testing.B) { restartByAgent(b, 2*runtime.NumCPU()) })
+	b.Run("idle", func(b *testing.B) { restartByAgent(b, 0, false) })
+	b.Run("saturated-services", func(b *testing.B) { restartByAgent(b, 2*runtime.NumCPU(), true) })
+	b.Run("saturated-sessions", func(b *testing.B) { restartByAgent(b, 2*runtime.NumCPU(), false) })
 }
 
-func restartByAgent(b *testing.B, hogs int) {
+func restartByAgent(b *testing.B, hogs int, services bool) {
 	const copies, rounds = 110, 2
 	stamp, floor := compileC(b, "stamp"), compileC(b, "floor")
 	r := rig.New(b, 2)
 	if r.Hosts[1].Binary = os.Getenv("GANGLION_TEST_BEFORE"); r.Hosts[1].Binary == "" {
 		r.Hosts[1].Binary = rig.Released(b)
 	}
+	group := func(pid int) {
+		if services {
+			r.GroupCPU(pid)
+		}
+	}
 	for _, h := range r.Hosts { // a mesh each
 		h.Session = true
 		h.StartAgent()
+		group(h.Pid())
 		h.Must("init", "--name", "bench")
 		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
 	}
-	floors := [2]string{startFloor(b, floor, stamp), startFloor(b, compileC(b, "floor", "-DSESSION"), stamp)}
+	floors := [2]string{startFloor(b, floor, stamp, group), startFloor(b, compileC(b, "floor", "-DSESSION"), stamp, group)}
 	for range hogs {
-		spawn(b, exec.Command("sh", "-c", "while :; do :; done"))
+		hog := exec.Command("sh", "-c", "while :; do :; done")
+		spawn(b, hog)
+		group(hog.Process.Pid)
 	}
 	var agents, bares [2][]time.Duration
 	for b.Loop() {
@@ -249,7 +259,7 @@ func compileC(b *testing.B, name string, flags ...string) string {
 }
 
 // startFloor runs the C floor and returns where its copies stamp.
-func startFloor(b *testing.B, floor, stamp string) string {
+func startFloor(b *testing.B, floor, stamp string, started func(pid int)) string {
 	path := filepath.Join(b.TempDir(), "stamps")
 	out, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -265,6 +275,7 @@ func startFloor(b *testing.B, floor, stamp string) string {
 		cmd.Process.Kill()
 		cmd.Wait()
 	})
+	started(cmd.Process.Pid)
 	return path
 }
 

@@ -57,7 +57,7 @@ func benchPeers(b *testing.B, hogs int) {
 		b.Fatal(err)
 	}
 	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
-	peers := []peer{{name: "floor", stamps: []string{startFloor(b, compileC(b, "floor"), stamp)}}, startAgentPeer(b, stamp)}
+	peers := []peer{{name: "floor", stamps: []string{startFloor(b, compileC(b, "floor"), stamp, func(int) {})}}, startAgentPeer(b, stamp)}
 	for _, start := range []func(*testing.B, string) (peer, error){startRunit, startS6, startS6Ready, startSupervisord, startMonit} {
 		p, err := start(b, stamp)
 		if err != nil {

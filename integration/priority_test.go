@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// A privileged agent takes the highest priority and does not pass it on: copies and commands
+// A privileged agent takes the highest priority and a long time slice, and passes neither on: copies and commands
 // of users run at the default priority.
 func TestPriorities(t *testing.T) {
 	t.Parallel()
@@ -46,6 +48,11 @@ reflex "ordinary" {
 				t.Errorf("%s has the nice value %s, want %s", path, nice, want)
 			}
 		}
+	}
+	slice := func(pid int) time.Duration { return time.Duration(must(unix.SchedGetAttr(pid, 0)).Runtime) }
+	agent, web, usual := slice(h.Pid()), slice(pids(st, h.Name)["web/0"]), slice(0)
+	if web != usual || usual != 0 && agent != 3*time.Millisecond { // kernels before 6.12 report no slice
+		t.Errorf("the agent has a time slice of %s and its copy of %s, want 3ms and %s", agent, web, usual)
 	}
 	rig.Await(t, 20*time.Second, func() error {
 		if out := h.Must("events", "--since", "10m", "reflex.>"); !strings.Contains(out, "reflex.ordinary.h1.fired") {

@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/idle"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/priority"
 	"github.com/ganglion-mesh/ganglion/internal/resident"
 )
 
@@ -230,8 +231,9 @@ func parseNATS(v value) ([]string, error) {
 // that left its mesh waits for another one: this process does not create or join a mesh by
 // itself again.
 func runAgent(ctx context.Context, cfg agent.Config) error {
-	raisePriority(cfg.Logger)
-	relaxTimers(cfg.Logger)
+	if err := errors.Join(priority.Raise(), priority.RelaxTimers()); err != nil {
+		cfg.Logger.Debug("the agent runs at ordinary priority", "error", err)
+	}
 	idle.StopNATSSampling()
 	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
 	var beside sync.WaitGroup

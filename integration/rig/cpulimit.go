@@ -24,10 +24,21 @@ type CPULimit struct {
 // machine has no CPU controller to use.
 func (r *Rig) LimitCPU() *CPULimit {
 	r.t.Helper()
+	var pids []int
+	for _, h := range r.Hosts {
+		pids = append(pids, h.Pid())
+	}
+	return r.GroupCPU(pids...)
+}
+
+// GroupCPU is LimitCPU for any processes, at least one. The scheduler then treats them as one service.
+func (r *Rig) GroupCPU(pids ...int) *CPULimit {
+	r.t.Helper()
 	const root = "/sys/fs/cgroup"
-	l := &CPULimit{rig: r, dir: filepath.Join(root, r.sw)}
+	name := r.sw + "-" + strconv.Itoa(pids[0])
+	l := &CPULimit{rig: r, dir: filepath.Join(root, name)}
 	if _, err := os.Stat(root + "/cpu/cpu.cfs_quota_us"); err == nil {
-		l.dir, l.v1 = filepath.Join(root, "cpu", r.sw), true
+		l.dir, l.v1 = filepath.Join(root, "cpu", name), true
 	}
 	if err := os.Mkdir(l.dir, 0o755); err != nil {
 		r.t.Skipf("needs a control group with the CPU controller: %v", err)
@@ -36,8 +47,8 @@ func (r *Rig) LimitCPU() *CPULimit {
 	if err := l.write(0); err != nil {
 		r.t.Skipf("needs a control group with the CPU controller: %v", err)
 	}
-	for _, h := range r.Hosts {
-		if err := os.WriteFile(l.dir+"/cgroup.procs", []byte(strconv.Itoa(h.Pid())), 0); err != nil {
+	for _, pid := range pids {
+		if err := os.WriteFile(l.dir+"/cgroup.procs", []byte(strconv.Itoa(pid)), 0); err != nil {
 			r.t.Fatal(err)
 		}
 	}

@@ -1,12 +1,9 @@
-//go:build linux
-
-package main
+package priority
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"strconv"
 	"time"
@@ -14,59 +11,68 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// agentNice is the nice value of an agent that is allowed to set it. The agent must get
-// CPU time to repair a host whose cores are all busy. Copies start at ordinary priority.
-const agentNice = -20
+const (
+	// nice is the highest ordinary priority.
+	nice = -20
 
-// agentSlack is the timer slack of the agent's threads. An idle agent mainly costs
-// wake-ups, most of them 20 µs sleeps in which the Go runtime waits for its own threads.
-// With the kernel's default of 50 µs, an idle agent had 1.5 times as many context
-// switches, which more often got in the way of handling an exit. The agent needs no timer
-// finer than milliseconds.
-const agentSlack = time.Millisecond
+	// slice is the time slice of each thread, on Linux 6.12 and later. A restart passes through
+	// several threads. With the default slice, a busy host often takes the core away in between.
+	slice = 3 * time.Millisecond
 
-// eachThread calls f with every thread of this process, and returns the first error.
+	// slack is the timer slack of each thread. An idle agent mainly costs
+	// wake-ups, most of them 20 µs sleeps in which the Go runtime waits for its own threads.
+	// With the kernel's default of 50 µs, an idle agent had 1.5 times as many context
+	// switches, which more often got in the way of handling an exit. The agent needs no timer
+	// finer than milliseconds.
+	slack = time.Millisecond
+)
+
+// Raise gives every thread of this process the highest ordinary priority and a long time slice.
+// Later threads inherit both, and copies do not (see program.ConfineThread). It needs CAP_SYS_NICE.
+func Raise() error {
+	if err := eachThread(raiseThread); err != nil {
+		return err
+	}
+	// With autogroup scheduling, the nice value of the session counts against other sessions.
+	// Change it only if this process leads its session.
+	if sid, _ := unix.Getsid(0); sid != os.Getpid() {
+		return nil
+	}
+	if err := os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(nice)), 0); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func raiseThread(tid int) error {
+	if err := unix.Setpriority(unix.PRIO_PROCESS, tid, nice); err != nil {
+		return err
+	}
+	if attr, err := unix.SchedGetAttr(tid, 0); err == nil && attr.Policy == unix.SCHED_NORMAL {
+		attr.Runtime = uint64(slice)
+		_ = unix.SchedSetAttr(tid, attr, 0) // a container's filter may refuse it
+	}
+	return nil
+}
+
+// RelaxTimers lets the timers of every thread of this process be late by a millisecond. Later
+// threads inherit that, and copies do not. It needs CAP_SYS_NICE.
+func RelaxTimers() error {
+	value := []byte(strconv.FormatInt(slack.Nanoseconds(), 10))
+	return eachThread(func(tid int) error {
+		return os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), value, 0)
+	})
+}
+
+// eachThread calls f with every thread of this process. It returns the first error about a thread
+// that still exists.
 func eachThread(f func(tid int) error) error {
 	tasks, err := os.ReadDir("/proc/self/task")
 	for _, t := range tasks {
 		tid, _ := strconv.Atoi(t.Name())
-		if e := f(tid); e != nil && err == nil {
+		if e := f(tid); err == nil && !errors.Is(e, fs.ErrNotExist) && !errors.Is(e, unix.ESRCH) {
 			err = e
 		}
 	}
 	return err
-}
-
-// relaxTimers gives every thread of this process agentSlack; later ones inherit
-// it, copies never do (see program.ConfineThread). An agent without the right to it
-// (CAP_SYS_NICE) runs as it is.
-func relaxTimers(log *slog.Logger) {
-	slack := []byte(strconv.FormatInt(agentSlack.Nanoseconds(), 10))
-	err := eachThread(func(tid int) error {
-		err := os.WriteFile(fmt.Sprintf("/proc/%d/timerslack_ns", tid), slack, 0)
-		if errors.Is(err, fs.ErrNotExist) { // it has ended
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		log.Debug("set the agent's timer slack", "error", err)
-	}
-}
-
-// raisePriority gives every thread of this process agentNice; later ones inherit
-// it. An agent without the right to it runs as it is.
-func raisePriority(log *slog.Logger) {
-	err := eachThread(func(tid int) error { return unix.Setpriority(unix.PRIO_PROCESS, tid, agentNice) })
-	// With autogroup scheduling, the nice value of the session counts against other sessions.
-	// Change it only if the agent leads its session.
-	if sid, e := unix.Getsid(0); e == nil && sid == os.Getpid() && err == nil {
-		err = os.WriteFile("/proc/self/autogroup", []byte(strconv.Itoa(agentNice)), 0)
-		if errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
-	}
-	if err != nil {
-		log.Debug("raise the agent's priority", "error", err)
-	}
 }

@@ -1,11 +1,8 @@
-//go:build linux
-
-package main
+package priority
 
 import (
 	"errors"
 	"io/fs"
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -28,7 +25,9 @@ func TestTimersAreRelaxed(t *testing.T) {
 			defer os.WriteFile(path, b, 0)
 		}
 	}
-	relaxTimers(slog.New(slog.DiscardHandler))
+	if err := RelaxTimers(); err != nil {
+		t.Fatal(err)
+	}
 	for path := range before {
 		if b, err := os.ReadFile(path); err == nil && strings.TrimSpace(string(b)) != "1000000" {
 			t.Errorf("%s is %s", path, b)
