@@ -58,7 +58,7 @@ var house = map[string]room{
 	"internal/durable":             {why: "files that outlive a crash, for whoever keeps some; knows nobody"},
 	"internal/durable/durabletest": {may: []string{"internal/durable"}, why: "damages files, for tests"},
 
-	"consensus":               {may: []string{"consensus/topology", "internal/durable", "internal/pause"}, why: "raft; siblings are wired by agent"},
+	"consensus":               {may: []string{"consensus/topology", "internal/durable", "internal/notify", "internal/pause"}, why: "raft; siblings are wired by agent"},
 	"consensus/consensustest": {may: []string{"consensus", "consensus/topology"}, why: "test network of consensus"},
 	"gossip":                  {may: []string{"internal/durable", "internal/pause"}, why: "serf; knows nothing of what the mesh decides"},
 	"gossip/gossiptest":       {may: []string{"gossip"}, why: "test network of gossip"},

@@ -20,7 +20,7 @@ const (
 	maxTiming         = 10
 	snapshotsRetained = 2
 	trailingLogs      = 10240
-	commitTimeout     = 500 * time.Millisecond
+	commitTimeout     = 2500 * time.Millisecond
 	beatEvery         = 500 * time.Millisecond
 	logCacheEntries   = 16 // serves retries to followers; small, because an entry may be large
 	ioTimeout         = 10 * time.Second
@@ -147,9 +147,9 @@ func (c *Config) raftConfig(id string) *raft.Config {
 	rc.LocalID = raft.ServerID(id)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // of beats that are paced; see link.pace
-	// CommitTimeout is how soon followers learn of a commit that no other entry follows. The
-	// default of 50 ms costs an idle leader more than all its other work. Readers that cannot
-	// wait ask the leader.
+	// Raft repeats its last append after CommitTimeout, needed or not. The default of 50 ms costs an
+	// idle leader more than all its other work. Here the next proof of the log comes first, and
+	// watchLog brings it forward for a follower that is behind.
 	rc.CommitTimeout = commitTimeout
 	rc.TrailingLogs = trailingLogs
 	rc.ShutdownOnRemove = false

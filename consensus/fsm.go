@@ -42,6 +42,10 @@ func (p *published) put(s *topology.State, index uint64) {
 	}
 }
 
+// lastChange returns the index of the last entry that changed the revision or the servers. The
+// first entry always does.
+func (p *published) lastChange() uint64 { return max(1, p.state.Load().Revision(), p.conf.Load()) }
+
 // changed returns a channel that is closed once the revision is, or may be,
 // above rev.
 func (p *published) changed(rev uint64) <-chan struct{} {

@@ -18,6 +18,7 @@ type progress struct {
 
 type follower struct {
 	match  uint64    // last entry known to be in its log
+	commit uint64    // last entry that it is known to count as committed
 	last   time.Time // when it last answered
 	steady time.Time // since when it has answered without a gap
 	term   uint64    // its own, as of its last answer to an append or a heartbeat
@@ -69,7 +70,25 @@ func (p *progress) heard(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 	if n := len(req.Entries); n > 0 {
 		match = req.Entries[n-1].Index
 	}
-	f.match = max(f.match, match)
+	f.match, f.commit = max(f.match, match), max(f.commit, min(req.LeaderCommitIndex, match))
+}
+
+// unanswered notes a call that failed. The follower is then behind: it has missed entries, or has
+// restarted and knows no commit.
+func (p *progress) unanswered(id raft.ServerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.peers[id]; f != nil {
+		f.commit = 0
+	}
+}
+
+// behind reports whether a follower has yet to learn that the entry at index is committed.
+func (p *progress) behind(id raft.ServerID, index uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f := p.peers[id]
+	return f != nil && f.commit < index
 }
 
 // matched notes that a snapshot up to index arrived.

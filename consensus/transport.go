@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
 // link is the transport that raft uses. It wraps the real one, supplies the server's own
@@ -29,6 +31,8 @@ type link struct {
 	route    func(raft.ServerID, raft.ServerAddress) raft.ServerAddress
 	progress *progress
 	beat     time.Duration // a follower hears from its leader at least so often
+	applied  *published
+	lagging  chan struct{} // cap 1: a follower is behind, though it has had no append for a beat
 	sends    sends
 	closed   atomic.Bool
 }
@@ -44,7 +48,10 @@ type identified interface{ Identify(raft.ServerID) }
 
 // newLink builds the transport. A network transport starts to accept at once.
 func (n *Node) newLink() (*link, error) {
-	l := &link{id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, beat: n.cfg.beat()}
+	l := &link{
+		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, beat: n.cfg.beat(),
+		applied: n.machine.published, lagging: make(chan struct{}, 1),
+	}
 	if n.cfg.Transport != nil {
 		l.Transport = n.cfg.Transport
 		if t, ok := n.cfg.Transport.(identified); ok {
@@ -123,10 +130,15 @@ func (l *link) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 	}
 	defer l.sends.begin(int64(size))()
 	err := l.Transport.AppendEntries(id, l.route(id, to), req, resp)
-	if err == nil {
-		l.progress.heard(id, req, resp)
+	if err != nil {
+		l.progress.unanswered(id)
+		return err
 	}
-	return err
+	l.progress.heard(id, req, resp)
+	if heartbeat(req) && resp.Success && l.progress.behind(id, l.applied.lastChange()) {
+		notify.Send(l.lagging)
+	}
+	return nil
 }
 
 // heartbeat reports whether req is a heartbeat rather than replication.

@@ -54,7 +54,8 @@ func (v *commitWatchdog) answered(err error) {
 }
 
 // watchLog proves, while this server leads, that its log commits. A leader
-// whose disk hangs still heartbeats, and nobody would ever replace it.
+// whose disk hangs still heartbeats, and nobody would ever replace it. It also proves
+// when a follower lags, because only a new entry makes raft send the missing ones and the commit index at once.
 func (n *Node) watchLog(ctx context.Context, l *link) {
 	v := commitWatchdog{every: ticks(n.cfg.HeartbeatEvery), limit: ticks(n.cfg.StuckAfter)}
 	var proof chan error // of the attempt in progress; nil if none
@@ -71,6 +72,10 @@ func (n *Node) watchLog(ctx context.Context, l *link) {
 		case err := <-proof:
 			proof = nil
 			v.answered(err)
+		case <-l.lagging:
+			if !v.proving {
+				v.proving, proof = true, n.prove(ctx)
+			}
 		case <-tick:
 			st := n.Status()
 			if !st.Leader {

@@ -1,0 +1,56 @@
+package consensus
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// atEachPhase runs f on a mesh of three, at each moment between two proofs of the log.
+func atEachPhase(t *testing.T, f func(t *testing.T, r *rig, leader, follower *rigHost)) {
+	for offset := time.Duration(0); offset < defaultHeartbeat; offset += defaultHeartbeat / 10 {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			leader := r.mesh(3)
+			follower := r.hosts["h2"]
+			if follower == leader {
+				follower = r.hosts["h3"]
+			}
+			time.Sleep(5*time.Second + offset)
+			f(t, r, leader, follower)
+		})
+	}
+}
+
+func TestFollowerAppliesAWriteAfterOneBeat(t *testing.T) {
+	atEachPhase(t, func(t *testing.T, _ *rig, leader, follower *rigHost) {
+		mustPut(t, leader.node, "k", "v")
+		eventually(t, beatEvery+100*time.Millisecond, "applied by the follower", func() bool { return get(follower.node, "k") == "v" })
+	})
+}
+
+func TestMissedEntryIsSentAgainWithinASecond(t *testing.T) {
+	atEachPhase(t, func(t *testing.T, r *rig, leader, follower *rigHost) {
+		if err := follower.end(); err != nil {
+			t.Fatal(err)
+		}
+		mustPut(t, leader.node, "k", "v")
+		time.Sleep(50 * time.Millisecond)
+		r.start(follower.name)
+		eventually(t, time.Second, "applied by the follower", func() bool { return get(follower.node, "k") == "v" })
+	})
+}
+
+func TestIdleLeaderCallsEachFollowerOnceABeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.mesh(3)
+		time.Sleep(5 * time.Second)
+		before := r.net.Calls()
+		time.Sleep(time.Minute)
+		// A proof and a heartbeat are due at the same moment, and in virtual time both may go out.
+		if calls, most := r.net.Calls()-before, 2*int(time.Minute/beatEvery+time.Minute/defaultHeartbeat); calls > most {
+			t.Errorf("%d calls in a minute, want at most %d", calls, most)
+		}
+	})
+}
