@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// longest is the longest time between two calls of Step.
-const longest = 5 * time.Second
+// LongestStep is the longest time between two calls of Step.
+const LongestStep = 5 * time.Second
 
 // Step does the work that is due. It returns the time until the next call, unless Bell
 // signals earlier.
@@ -86,7 +86,7 @@ func (k *Keeper) wantAgain(o Owner, h *holding) {
 // requests. It returns the time until the next check.
 func (k *Keeper) check() time.Duration {
 	_, now := k.cfg.Clock()
-	wake := longest
+	wake := LongestStep
 	type asked struct {
 		o Owner
 		w pendingClaim

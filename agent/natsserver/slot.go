@@ -173,8 +173,6 @@ func (n *Slot) serve(ctx context.Context) error {
 // follow keeps the server's routes and connections to hosts of the mesh, until this
 // host leaves the quorum or has moved, or the server has ended.
 func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}) {
-	tick := time.NewTicker(natsLook)
-	defer tick.Stop()
 	var again <-chan time.Time
 	for n.isVoter() {
 		gossiped := n.pool.Changed()
@@ -183,7 +181,7 @@ func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}
 			done <- err // for serve
 			return
 		case <-gossiped:
-		case <-tick.C:
+		case <-time.After(pause.Tick(natsLook)):
 		case <-n.removals:
 			again = time.After(natsLook) // a handshake may have begun before the removal
 			n.recheck(srv)

@@ -150,7 +150,18 @@ const (
 )
 
 // Book records the tries of one host. The zero value is ready.
-type Book struct{ tries map[Try]record }
+type Book struct {
+	tries map[Try]record
+	round time.Time // see nextRound
+}
+
+// nextRound returns when the ports that answer are tried again. All share one wake-up.
+func (b *Book) nextRound(now time.Time) time.Time {
+	if !now.Add(slack).Before(b.round) {
+		b.round = now.Add(every)
+	}
+	return b.round
+}
 
 type record struct {
 	known  bool // it has answered, or failed often enough
@@ -200,7 +211,7 @@ func (b *Book) Note(t Try, ok bool, now time.Time) (news, missed bool) {
 	if !kept {
 		return false, false
 	}
-	r := record{known: true, next: now.Add(every)}
+	r := record{known: true, next: b.nextRound(now)}
 	if !ok {
 		r.failed = before.failed + 1
 		r.known = before.known || r.missed(t.Port)

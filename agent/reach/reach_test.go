@@ -203,3 +203,25 @@ func TestNotes(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestTriesThatSucceedShareOneRound(t *testing.T) {
+	var b Book
+	var list []Try
+	var rounds []int
+	begun := time.Now()
+	for now := begun; now.Sub(begun) < time.Minute; now = now.Add(time.Second) {
+		if len(list) < 3 { // hosts join a second apart
+			list = append(list, Try{Host: fmt.Sprint("h", len(list)), Port: Mesh})
+		}
+		due := b.Due(list, now)
+		for _, try := range due {
+			b.Note(try, true, now)
+		}
+		if len(due) > 0 {
+			rounds = append(rounds, len(due))
+		}
+	}
+	if want := []int{1, 1, 1, 3, 3}; !slices.Equal(rounds, want) {
+		t.Errorf("tries in each round: %v, want %v", rounds, want)
+	}
+}

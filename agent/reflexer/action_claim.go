@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
@@ -160,7 +161,7 @@ func (c *addressClaims) run(ctx context.Context) {
 			c.retain(ctx)
 			looked = time.Now()
 		}
-		timer := time.NewTimer(c.addresses.Step())
+		timer := time.NewTimer(min(c.addresses.Step(), pause.Tick(addresses.LongestStep)))
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
