@@ -85,6 +85,8 @@ func TestLeaderIsReplaced(t *testing.T) {
 						m.AwaitMembers(60*time.Second, 5)
 						m.AwaitVoters(60*time.Second, 3)
 						m.AwaitReady(60*time.Second, fmt.Sprintf("app%d", round), 1)
+						// The bound is for one fault. Until the old leader's log has caught up, it is a second one.
+						Sleep(12 * time.Second)
 					}
 					if m.Elections() < 5 {
 						t.Errorf("only %d elections", m.Elections())
