@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -63,14 +62,10 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 				patience = doubtPatience
 			}
 			late := time.AfterFunc(patience, cancel) // all others wait for it to begin
-			err := s.links.Client(m.Tags[mesh.TagMesh]).StreamWithHeader(ctx, "/v1/local/logs/"+c.ID, q, func(http.Header) { late.Stop() }, func(line []byte) bool {
+			return streamOutput(ctx, s.links.Client(m.Tags[mesh.TagMesh]), c, q, func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})
-			if errors.Is(err, context.Canceled) {
-				return fmt.Errorf("read output: host %s gives no answer (ganglion hosts)", c.Host)
-			}
-			return err
 		})
 	}
 	return p
