@@ -43,7 +43,7 @@ type Config struct {
 	// Transport replaces the network; nil means UDP and TCP. It is a test seam.
 	Transport memberlist.NodeAwareTransport
 	Timing    Timing
-	// Slowdown returns the factor by which this host stretches its work because it lacks CPU
+	// Slowdown returns the factor by which this host stretches its work for lack of CPU
 	// time; nil: always 1. It must not block.
 	Slowdown func() int
 	Logger   *slog.Logger

@@ -153,6 +153,7 @@ type seam struct {
 	install   func()
 	installed bool
 	slowdown  func() int
+	hosts     func() int
 }
 
 func (s *seam) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {

@@ -46,7 +46,7 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			p.resync(ctx)
 		}
 		attempt = 0
-		after := seedRetry
+		after := seedRetry * time.Duration(p.cfg.Slowdown())
 		if soon > 0 {
 			after, soon = seedRetrySoon, soon-1
 		}
@@ -92,7 +92,7 @@ func followInvitation(ctx context.Context, p *Pool, at netip.AddrPort) {
 // the time that many joins take.
 func (p *Pool) resync(ctx context.Context) {
 	for range 2 {
-		after := resyncAfter * time.Duration((1+p.Size()/(3*smallMesh))*p.cfg.Slowdown())
+		after := resyncAfter * time.Duration((1+p.Size()/(3*SmallMesh))*p.cfg.Slowdown())
 		pause.For(ctx, after+rand.N(after))
 		var others []netip.AddrPort
 		for _, m := range p.Members() {
@@ -123,7 +123,7 @@ func (p *Pool) waitJoined(ctx context.Context, timer <-chan time.Time) wakeReaso
 		if p.alone() {
 			return leftAlone
 		}
-		if p.failures.newlyFailed(p.Members()) && p.Size() <= smallMesh && p.cfg.Slowdown() == 1 {
+		if p.failures.newlyFailed(p.Members()) && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
 			return hostFailed
 		}
 		select {
@@ -179,7 +179,7 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 			return false
 		}
 		var err error
-		if p.Size() > smallMesh && !first {
+		if p.Size() > SmallMesh && !first {
 			_, err = s.Memberlist().Join([]string{h.String()}) // serf would announce this host to all once more
 		} else {
 			_, err = s.Join([]string{h.String()}, true)

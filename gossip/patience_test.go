@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -86,6 +87,63 @@ func TestStarvedMeshGetsCheaper(t *testing.T) {
 			}
 		})
 	}
+}
+
+// toLateHost is the way to a host whose kernel accepts streams, and whose agent reads them late and misses packets.
+type toLateHost struct {
+	memberlist.NodeAwareTransport
+	name string
+	late *atomic.Int64
+}
+
+func (t toLateHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	if a.Name == t.name && t.late.Load() > 0 {
+		return time.Now(), nil
+	}
+	return t.NodeAwareTransport.WriteToAddress(b, a)
+}
+
+func (t toLateHost) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	conn, err := t.NodeAwareTransport.DialAddressTimeout(a, timeout)
+	if err != nil || a.Name != t.name {
+		return conn, err
+	}
+	return lateConn{conn, time.Now().Add(time.Duration(t.late.Load()))}, nil
+}
+
+type lateConn struct {
+	net.Conn
+	from time.Time
+}
+
+func (c lateConn) Read(b []byte) (int, error) {
+	pass(time.Until(c.from))
+	return c.Conn.Read(b)
+}
+
+func TestLargeMeshWaitsForALateHost(t *testing.T) {
+	inMesh(t, func(m *mesh) {
+		const n = SmallMesh + 1
+		var late atomic.Int64
+		var hosts []*host
+		for i := 1; i <= n; i++ {
+			cfg := m.config(i, 1)
+			cfg.Transport = toLateHost{cfg.Transport, fmt.Sprintf("h%d", n), &late}
+			hosts = append(hosts, m.start(cfg))
+		}
+		m.within(time.Minute, "all see all", func() bool {
+			return !slices.ContainsFunc(hosts, func(h *host) bool { return len(h.names(StatusAlive)) != n })
+		})
+		accused := func() bool { return len(hosts[0].names(StatusFailed)) > 0 }
+		late.Store(int64(largePatience / 2))
+		for i := range 60 {
+			if pass(time.Second); accused() {
+				t.Fatalf("a late host failed after %d s", i)
+			}
+		}
+		late.Store(int64(2 * largePatience))
+		m.within(time.Minute, "a hung host fails", accused)
+	})
 }
 
 func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {

@@ -214,7 +214,7 @@ func (p *Pool) publishTags(s *serf.Serf) {
 // create starts serf. It runs in Run because serf starts goroutines at once.
 func (p *Pool) create(ctx context.Context, events chan<- serf.Event) (*serf.Serf, error) {
 	mc := p.cfg.memberlistConfig()
-	seam := &seam{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown}
+	seam := &seam{NodeAwareTransport: p.transport, slowdown: p.cfg.Slowdown, hosts: p.Size}
 	// memberlist calls one of two hooks on the goroutine of each probe: a starved host rests there.
 	rest := func() {
 		if slowdown := p.cfg.Slowdown(); slowdown > 1 {

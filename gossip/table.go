@@ -21,9 +21,9 @@ const (
 	// host probes every other within two rounds of 750 ms a host, or 9 s, and gets its vitals
 	// in the answer. A record published 5 s before that is still fresh.
 	probedByAll = 7
-	// smallMesh is the largest mesh in which a host does extra work for each host that joins or
+	// SmallMesh is the largest mesh in which a host does extra work for each host that joins or
 	// fails. In a larger one that work would grow with the square of the size.
-	smallMesh = 32
+	SmallMesh = 32
 )
 
 // table holds the newest vitals heard of each host and the queues of outgoing broadcasts.
@@ -130,7 +130,7 @@ func (t *table) receiveOne(e entry, now time.Time) (news entry, changed bool) {
 			return entry{}, false
 		}
 		t.entries[e.host] = e
-		return e, e.bits != 0 || len(t.entries) <= smallMesh
+		return e, e.bits != 0 || len(t.entries) <= SmallMesh
 	}
 	best := merge(old, e)
 	t.entries[e.host] = best
