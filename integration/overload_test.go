@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -26,11 +27,11 @@ func TestOverload(t *testing.T) {
 	t.Parallel()
 	hosts := *overloadHosts
 	r, w := rig.New(t, hosts), newWitness(t)
-	r.Start()
+	formUnderLoad(t, r)
 	first := r.Hosts[0]
 	rig.Await(t, time.Minute, func() error { return hasVoters(first, 5) })
-	first.Must("apply", first.File("old.hcl", w.app("old", hosts)))
-	before, _ := awaitReady(t, first, "old", hosts, time.Minute)
+	first.Must("apply", "--detach", first.File("old.hcl", w.app("old", hosts)))
+	before, _ := awaitReady(t, first, "old", hosts, 2*time.Minute)
 
 	limit := r.LimitCPU()
 	wanted := coresUsed(t, r, 5*time.Second+time.Duration(hosts)*100*time.Millisecond)
@@ -78,6 +79,25 @@ func TestOverload(t *testing.T) {
 		}
 	}
 	w.check(t)
+}
+
+// formUnderLoad is rig.Start for a mesh whose joins alone can overload the machine and cause an election.
+func formUnderLoad(t *testing.T, r *rig.Rig) {
+	for _, h := range r.Hosts {
+		h.StartAgent()
+	}
+	first := r.Hosts[0]
+	first.Must("init", "--name", "test")
+	token := r.Token()
+	for _, h := range r.Hosts[1:] {
+		rig.Await(t, time.Minute, func() error {
+			if _, errs, code := h.CLI("join", first.Addr, "--token", token); code != 0 {
+				return errors.New(errs)
+			}
+			return nil
+		})
+	}
+	r.AwaitHosts(len(r.Hosts), time.Minute+time.Duration(len(r.Hosts))*time.Second/2)
 }
 
 // coresUsed measures the agents of a rig for a time.
