@@ -3,8 +3,10 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/overload"
 )
 
@@ -33,4 +35,15 @@ func (w *loadWatch) run(ctx context.Context) error {
 		w.notes.Set("overload", note)
 	})
 	return nil
+}
+
+// watchHandshakes returns a function that passes the durations of handshakes to meter. They count
+// only while no leader answers this host, so that one hung host does not slow down a mesh that works.
+// A small mesh has too few retries to starve its voters.
+func watchHandshakes(meter *overload.Meter, hosts func() int, led func() bool, log *slog.Logger) func(time.Duration) {
+	return func(took time.Duration) {
+		if hosts() > gossip.SmallMesh && !led() && meter.Handshake(took) {
+			log.Info("pace changed by how late other hosts answer", "slowdown", meter.Slowdown())
+		}
+	}
 }

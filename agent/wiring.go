@@ -31,13 +31,14 @@ func (m *member) connect() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Slowdown, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Own, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			notify.Send(m.cache.raftMoved)
 		},
 	})
 	m.router = mesh.NewRouter(m.membership())
+	m.links.Handshake = watchHandshakes(&m.load, m.pool.Size, m.router.Contact.Holds, m.log)
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
 	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
@@ -175,7 +176,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Data: m.data.Settle,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
-			return ok && v.Pressure > starvedAbove || m.load.Slowdown() > 1
+			return ok && v.Pressure > starvedAbove || m.load.Own() > 1
 		},
 	}
 }

@@ -18,7 +18,7 @@ const (
 
 	maxVoters   = 8  // addresses of voters in an answer
 	maxContacts = 24 // addresses that are stored
-	maxAsked    = 12 // hosts that are asked in one round
+	maxAsked    = 12 // hosts that are asked in one round, divided by the slowdown
 )
 
 // contacts remembers mesh ports of other hosts, because a host that has missed a rotation learns
@@ -88,20 +88,22 @@ func (c *contacts) queue() *queue {
 			others = append(others, netip.AddrPortFrom(at.Addr(), at.Port()+uint16(c.mesh.Self.Port-gossipPort)).String())
 		}
 	}
-	q := &queue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}}
+	q := &queue{addrs: shuffled(others), seen: map[string]bool{"": true, c.mesh.Self.Addr(): true}, slowdown: c.mesh.Pace.Slowdown}
 	q.prefer(voterAddrs(c.mesh))
 	return q
 }
 
-// queue yields at most maxAsked addresses, each once.
+// queue yields at most maxAsked addresses, each once. It yields fewer to a slowed host, because
+// each costs a TLS handshake.
 type queue struct {
-	addrs []string
-	seen  map[string]bool
-	asked int
+	addrs    []string
+	seen     map[string]bool
+	asked    int
+	slowdown func() int
 }
 
 func (q *queue) next() (string, bool) {
-	for len(q.addrs) > 0 && q.asked < maxAsked {
+	for len(q.addrs) > 0 && q.asked*q.slowdown() < maxAsked {
 		addr := q.addrs[0]
 		if q.addrs = q.addrs[1:]; !q.seen[addr] {
 			q.seen[addr], q.asked = true, q.asked+1

@@ -87,3 +87,16 @@ func TestKeysAreNoNewerThanTheKnownRemovals(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowedHostAsksFewerHosts(t *testing.T) {
+	for slowdown, want := range map[int]int{1: 12, 4: 3, 16: 1} {
+		q := &queue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
+		asked := 0
+		for _, ok := q.next(); ok; _, ok = q.next() {
+			asked++
+		}
+		if asked != want {
+			t.Errorf("slowdown %d: asked %d hosts, want %d", slowdown, asked, want)
+		}
+	}
+}

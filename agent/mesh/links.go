@@ -29,11 +29,13 @@ type Links struct {
 	Refuse func(tls.ConnectionState) error
 	// Slowdown returns the factor by which a handshake may take longer; see overload.Meter.
 	Slowdown func() int
+	// Handshake is called with the duration of each TLS handshake, whatever its outcome.
+	Handshake func(took time.Duration)
 }
 
 // NewLinks returns Links that have no connection yet.
 func NewLinks(id *trust.Identity, network Dialer) *Links {
-	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }}
+	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }, Handshake: func(time.Duration) {}}
 	l.HTTP, l.Bulk = l.transport(), l.transport()
 	l.Bulk.IdleConnTimeout = 10 * time.Second
 	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
@@ -64,8 +66,9 @@ func (l *Links) Dial(ctx context.Context, addr string, protos ...string) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second*time.Duration(l.Slowdown()))
 	defer cancel()
-	tc := tls.Client(conn, l.id.ClientTLS(protos...))
-	if err := tc.HandshakeContext(ctx); err != nil {
+	tc, begun := tls.Client(conn, l.id.ClientTLS(protos...)), time.Now()
+	err = tc.HandshakeContext(ctx)
+	if l.Handshake(time.Since(begun)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	if l.Refuse != nil {

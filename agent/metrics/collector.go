@@ -65,7 +65,7 @@ var families = [...]struct {
 	frozenApps:    {"ganglion_frozen_apps", gauge, nil, "Apps that are frozen by name, as far as this host knows."},
 	certExpiry:    {"ganglion_certificate_expiry_timestamp_seconds", gauge, nil, "Unix time at which the certificate of this host expires."},
 	unsentEvents:  {"ganglion_events_unsent", gauge, nil, "Events of this host that NATS has not confirmed."},
-	slowdown:      {"ganglion_slowdown", gauge, nil, "Factor by which this agent stretches its periodic work because it lacks CPU time; 1 is none."},
+	slowdown:      {"ganglion_slowdown", gauge, nil, "Factor by which this agent stretches its periodic work because it or the voters lack CPU time; 1 is none."},
 	leaseLeft:     {"ganglion_lease_remaining_seconds", gauge, []string{"app"}, "Time for which a singleton may run on this host without a renewal."},
 	reflexFirings: {"ganglion_reflex_firings_total", counter, []string{"app", "reflex", "outcome"}, "Firings of a reflex on this host, by outcome."},
 

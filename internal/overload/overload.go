@@ -1,6 +1,7 @@
 // Package overload measures whether this process lacks CPU time, by how late its own timers
-// fire. The result is the slowdown: the factor by which the agent stretches its periodic work
-// and its timeouts, so that a starved mesh gets cheaper.
+// fire, and whether other hosts do, by how long their handshakes take. The result is the slowdown:
+// the factor by which the agent stretches its periodic work and its timeouts, so that a starved
+// mesh gets cheaper.
 package overload
 
 import (
@@ -32,12 +33,22 @@ const (
 )
 
 // Meter holds the slowdown. It is safe for concurrent use; the zero value is ready.
-type Meter struct{ extra atomic.Int32 }
+type Meter struct {
+	extra  atomic.Int32
+	others congestion
+}
 
-// Slowdown returns 1 while timers are punctual, and else a power of two up to MaxSlowdown.
-func (m *Meter) Slowdown() int { return 1 + int(m.extra.Load()) }
+// Slowdown returns 1 while timers and handshakes are punctual, and else a power of two up to MaxSlowdown.
+func (m *Meter) Slowdown() int { return max(m.Own(), m.others.slowdown(time.Now())) }
 
-// Run samples the lateness until ctx ends. It calls changed with each new slowdown.
+// Own returns the slowdown that the timers of this process call for.
+func (m *Meter) Own() int { return 1 + int(m.extra.Load()) }
+
+// Handshake takes the time for which a host that has accepted a connection was waited for. It
+// reports whether that is a new sign of congestion.
+func (m *Meter) Handshake(took time.Duration) bool { return m.others.handshake(took, time.Now()) }
+
+// Run samples the lateness of timers until ctx ends. It calls changed with each new value of Own.
 func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 	g := governor{slowdown: 1}
 	for wait := sampleCalm; ; {
@@ -51,7 +62,7 @@ func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 		runtime.Gosched() // a timer's goroutine runs first; others also wait for the run queue
 		now := time.Now()
 		wait = g.step(now.Sub(due), now)
-		if g.slowdown != m.Slowdown() {
+		if g.slowdown != m.Own() {
 			m.extra.Store(int32(g.slowdown - 1))
 			changed(g.slowdown)
 		}
@@ -71,11 +82,7 @@ func (g *governor) step(late time.Duration, now time.Time) time.Duration {
 	copy(g.samples[1:], g.samples[:])
 	g.samples[0] = late
 	median := slices.Sorted(slices.Values(g.samples[:]))[window/2]
-	want := 1
-	for bound := lateFrom; median >= bound && want < MaxSlowdown; bound *= 2 {
-		want *= 2
-	}
-	switch {
+	switch want := doubled(median, lateFrom, MaxSlowdown); {
 	case want >= g.slowdown:
 		g.slowdown, g.needed = want, now
 	case now.Sub(g.needed) >= recoverAfter, slices.Max(g.samples[:]) < punctual:
