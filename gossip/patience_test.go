@@ -89,11 +89,12 @@ func TestStarvedMeshGetsCheaper(t *testing.T) {
 	}
 }
 
-// toLateHost is the way to a host whose kernel accepts streams, and whose agent reads them late and misses packets.
+// toLateHost is the transport of self in a mesh with one late host. Its kernel accepts streams, but
+// its agent serves them late and misses packets.
 type toLateHost struct {
 	memberlist.NodeAwareTransport
-	name string
-	late *atomic.Int64
+	self, name string
+	late       *atomic.Int64
 }
 
 func (t toLateHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
@@ -105,7 +106,7 @@ func (t toLateHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 
 func (t toLateHost) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := t.NodeAwareTransport.DialAddressTimeout(a, timeout)
-	if err != nil || a.Name != t.name {
+	if err != nil || a.Name != t.name && t.self != t.name {
 		return conn, err
 	}
 	return lateConn{conn, time.Now().Add(time.Duration(t.late.Load()))}, nil
@@ -128,7 +129,7 @@ func TestLargeMeshWaitsForALateHost(t *testing.T) {
 		var hosts []*host
 		for i := 1; i <= n; i++ {
 			cfg := m.config(i, 1)
-			cfg.Transport = toLateHost{cfg.Transport, fmt.Sprintf("h%d", n), &late}
+			cfg.Transport = toLateHost{cfg.Transport, cfg.Name, fmt.Sprintf("h%d", n), &late}
 			hosts = append(hosts, m.start(cfg))
 		}
 		m.within(time.Minute, "all see all", func() bool {
@@ -141,7 +142,7 @@ func TestLargeMeshWaitsForALateHost(t *testing.T) {
 				t.Fatalf("a late host failed after %d s", i)
 			}
 		}
-		late.Store(int64(2 * largePatience))
+		late.Store(int64(3 * largePatience))
 		m.within(time.Minute, "a hung host fails", accused)
 	})
 }
