@@ -37,13 +37,24 @@ func (w *loadWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// watchHandshakes returns a function that passes the durations of handshakes to meter. They count
-// only while no leader answers this host, so that one hung host does not slow down a mesh that works.
-// A small mesh has too few retries to starve its voters.
-func watchHandshakes(meter *overload.Meter, hosts func() int, led func() bool, log *slog.Logger) func(time.Duration) {
-	return func(took time.Duration) {
-		if hosts() > gossip.SmallMesh && !led() && meter.Handshake(took) {
-			log.Info("pace changed by how late other hosts answer", "slowdown", meter.Slowdown())
-		}
+// congestionWatch passes signs of starved voters to the overload meter. It ignores them in a small
+// mesh, whose hosts are too few to starve their voters.
+type congestionWatch struct {
+	meter *overload.Meter
+	hosts func() int
+	led   func() bool // whether a leader answers this host
+	log   *slog.Logger
+}
+
+// handshake counts only without a leader, so that one hung host does not slow down a mesh that works.
+func (w congestionWatch) handshake(took time.Duration) {
+	if w.hosts() > gossip.SmallMesh && !w.led() && w.meter.Handshake(took) {
+		w.log.Info("pace changed by how late other hosts answer", "slowdown", w.meter.Slowdown())
+	}
+}
+
+func (w congestionWatch) election() {
+	if w.hosts() > gossip.SmallMesh && w.meter.Election() {
+		w.log.Info("pace changed because the leader has changed again", "slowdown", w.meter.Slowdown())
 	}
 }

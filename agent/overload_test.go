@@ -8,16 +8,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/overload"
 )
 
-func TestLateHandshakesSlowOnlyALargeMeshWithoutALeader(t *testing.T) {
+func TestCongestionSlowsOnlyALargeMesh(t *testing.T) {
 	for _, c := range []struct {
 		hosts int
 		led   bool
-		want  int
-	}{{200, false, 8}, {200, true, 1}, {32, false, 1}} {
+
+		afterHandshake, afterElections int
+	}{{200, false, 8, 8}, {200, true, 1, 8}, {32, false, 1, 1}} {
 		var meter overload.Meter
-		watchHandshakes(&meter, func() int { return c.hosts }, func() bool { return c.led }, slog.New(slog.DiscardHandler))(5 * time.Second)
-		if meter.Slowdown() != c.want || meter.Own() != 1 {
-			t.Errorf("%+v: slowdown %d, of which its own %d", c, meter.Slowdown(), meter.Own())
+		w := congestionWatch{meter: &meter, hosts: func() int { return c.hosts }, led: func() bool { return c.led }, log: slog.New(slog.DiscardHandler)}
+		if w.handshake(5 * time.Second); meter.Slowdown() != c.afterHandshake {
+			t.Errorf("%+v: slowdown %d after a late handshake", c, meter.Slowdown())
+		}
+		w.election()
+		if w.election(); meter.Slowdown() != c.afterElections || meter.Own() != 1 {
+			t.Errorf("%+v: slowdown %d after two elections, its own %d", c, meter.Slowdown(), meter.Own())
 		}
 	}
 }

@@ -39,6 +39,7 @@ type reporter struct {
 	notes     *mesh.Notes
 	prober    *mesh.PortProber
 	reportNow chan struct{} // cap 1: a report would say something new
+	elected   func()        // called when gossip names another leader
 	log       *slog.Logger
 
 	seq    uint64
@@ -128,6 +129,9 @@ func (r *reporter) followGossip() bool {
 	addr, term := r.mesh.Router.Announced()
 	if term == r.term || term == 0 {
 		return false
+	}
+	if r.term != 0 {
+		r.elected()
 	}
 	r.term = term
 	r.mesh.Router.Hint.Announce(addr)

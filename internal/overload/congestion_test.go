@@ -31,3 +31,14 @@ func TestCongestionRisesAtOnceAndHalves(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAShortTermIsCongestion(t *testing.T) {
+	var c congestion
+	now := time.Now()
+	for i, term := range []time.Duration{0, shortTerm, time.Hour, shortTerm - 1} {
+		now = now.Add(term)
+		if rose := c.election(now); rose != (i == 3) || rose != (c.slowdown(now) == maxCongestion) {
+			t.Errorf("after a term of %s: rose %t, slowdown %d", term, rose, c.slowdown(now))
+		}
+	}
+}

@@ -1,5 +1,5 @@
 // Package overload measures whether this process lacks CPU time, by how late its own timers
-// fire, and whether other hosts do, by how long their handshakes take. The result is the slowdown:
+// fire, and whether the voters do, by their handshakes and elections. The result is the slowdown:
 // the factor by which the agent stretches its periodic work and its timeouts, so that a starved
 // mesh gets cheaper.
 package overload
@@ -38,15 +38,17 @@ type Meter struct {
 	others congestion
 }
 
-// Slowdown returns 1 while timers and handshakes are punctual, and else a power of two up to MaxSlowdown.
+// Slowdown returns 1 while timers and voters are punctual, and else a power of two up to MaxSlowdown.
 func (m *Meter) Slowdown() int { return max(m.Own(), m.others.slowdown(time.Now())) }
 
 // Own returns the slowdown that the timers of this process call for.
 func (m *Meter) Own() int { return 1 + int(m.extra.Load()) }
 
-// Handshake takes the time for which a host that has accepted a connection was waited for. It
-// reports whether that is a new sign of congestion.
+// Handshake takes the duration of a TLS handshake, and reports whether it shows more congestion.
 func (m *Meter) Handshake(took time.Duration) bool { return m.others.handshake(took, time.Now()) }
+
+// Election takes a change of the leader, and reports whether it shows more congestion.
+func (m *Meter) Election() bool { return m.others.election(time.Now()) }
 
 // Run samples the lateness of timers until ctx ends. It calls changed with each new value of Own.
 func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
