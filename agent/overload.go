@@ -46,6 +46,10 @@ type congestionWatch struct {
 	log   *slog.Logger
 }
 
+func newCongestionWatch(m *member) congestionWatch {
+	return congestionWatch{meter: &m.load, hosts: m.pool.Size, led: m.router.Contact.Holds, log: m.log}
+}
+
 // handshake counts only without a leader, so that one hung host does not slow down a mesh that works.
 func (w congestionWatch) handshake(took time.Duration) {
 	if w.hosts() > gossip.SmallMesh && !w.led() && w.meter.Handshake(took) {

@@ -39,7 +39,7 @@ type reporter struct {
 	notes     *mesh.Notes
 	prober    *mesh.PortProber
 	reportNow chan struct{} // cap 1: a report would say something new
-	elected   func()        // called when gossip names another leader
+	elected   func()        // called when gossip names a later leader
 	log       *slog.Logger
 
 	seq    uint64
@@ -130,7 +130,7 @@ func (r *reporter) followGossip() bool {
 	if term == r.term || term == 0 {
 		return false
 	}
-	if r.term != 0 {
+	if r.term != 0 && term > r.term {
 		r.elected()
 	}
 	r.term = term

@@ -26,10 +26,6 @@ func (m *member) membership() mesh.Membership {
 	}
 }
 
-func (m *member) congestion() congestionWatch {
-	return congestionWatch{meter: &m.load, hosts: m.pool.Size, led: m.router.Contact.Holds, log: m.log}
-}
-
 // connect builds the parts that talk to other hosts through the open ports.
 func (m *member) connect() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
@@ -42,7 +38,7 @@ func (m *member) connect() {
 		},
 	})
 	m.router = mesh.NewRouter(m.membership())
-	m.links.Handshake = m.congestion().handshake
+	m.links.Handshake = newCongestionWatch(m).handshake
 	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
 	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
