@@ -3,11 +3,20 @@ package virtual
 import (
 	"fmt"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 )
+
+// TestMain trades memory for time: the histories allocate much and keep little.
+func TestMain(m *testing.M) {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
+	}
+	m.Run()
+}
 
 // seeds runs f for a number of seeds, GANGLION_SEEDS times more where that is
 // set. Each is a test of its own, so that -run can pick the one that failed.
