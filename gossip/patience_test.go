@@ -93,12 +93,12 @@ func TestStarvedMeshGetsCheaper(t *testing.T) {
 // its agent serves them late and misses packets.
 type toLateHost struct {
 	memberlist.NodeAwareTransport
-	self, name string
-	late       *atomic.Int64
+	self, lateHost string
+	late           *atomic.Int64
 }
 
 func (t toLateHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	if a.Name == t.name && t.late.Load() > 0 {
+	if a.Name == t.lateHost && t.late.Load() > 0 {
 		return time.Now(), nil
 	}
 	return t.NodeAwareTransport.WriteToAddress(b, a)
@@ -106,7 +106,7 @@ func (t toLateHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 
 func (t toLateHost) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := t.NodeAwareTransport.DialAddressTimeout(a, timeout)
-	if err != nil || a.Name != t.name && t.self != t.name {
+	if err != nil || a.Name != t.lateHost && t.self != t.lateHost {
 		return conn, err
 	}
 	return lateConn{conn, time.Now().Add(time.Duration(t.late.Load()))}, nil
