@@ -26,7 +26,7 @@ build:
 check:
 	@test -z "$$(gofmt -l .)" || { echo "gofmt: these files are not formatted:"; gofmt -l .; exit 1; }
 	$(GO) vet $(PKGS)
-	$(GO) test -count=1 .
+	$(GO) test -count=1 ./integration/repository
 
 # The tests on real hosts have deadlines: they run last, with no other package beside them.
 # Most tests wait, so three packages run at once, and six of the tests on real hosts. The

@@ -1,4 +1,4 @@
-package ganglion_test
+package repository_test
 
 import (
 	"bytes"
@@ -19,7 +19,7 @@ var updateSurface = goflag.Bool("update", false, "add what is new to testdata/su
 
 // surfaceFile lists the public interface, with one line for each command, flag, configuration
 // key, route, JSON field, event field, and exported name of the public packages.
-const surfaceFile = "testdata/surface.txt"
+const surfaceFile = "integration/repository/testdata/surface.txt"
 
 // publicPackages may be imported by users.
 var publicPackages = []string{"intent", "intent/hcl", "events", "agent", "agent/api"}
@@ -49,7 +49,7 @@ func TestSurfaceOnlyGrows(t *testing.T) {
 	}
 	fresh := slices.DeleteFunc(now, func(line string) bool { return slices.Contains(kept, line) })
 	if len(fresh) > 0 {
-		t.Errorf("not recorded yet; run go test -run TestSurfaceOnlyGrows . -update:\n%s", strings.Join(fresh, "\n"))
+		t.Errorf("not recorded yet; run go test -run TestSurfaceOnlyGrows ./integration/repository -update:\n%s", strings.Join(fresh, "\n"))
 	}
 }
 

@@ -1,4 +1,4 @@
-package ganglion_test
+package repository_test
 
 import (
 	"errors"

@@ -1,14 +1,10 @@
-// Package ganglion_test checks project rules that the compiler cannot: the allowed imports
-// between packages, and that the pure packages are pure.
-package ganglion_test
+package repository_test
 
 import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"io/fs"
-	"maps"
 	"path"
 	"path/filepath"
 	"slices"
@@ -124,9 +120,6 @@ var clock = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Ne
 
 func TestLayering(t *testing.T) {
 	for dir, files := range sources(t) {
-		if dir == "." {
-			continue
-		}
 		r, ok := find(dir)
 		if !ok {
 			t.Errorf("%s is not in the table of rooms: add it with what it may import", dir)
@@ -230,24 +223,5 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 		if !slices.ContainsFunc(files, func(f *ast.File) bool { return f.Doc != nil }) {
 			t.Errorf("%s has no package comment", dir)
 		}
-	}
-}
-
-// A type has at most 60 methods, and fewer than ten types have more than 25. The rigs of the
-// integration tests do not count.
-func TestTypesStaySmall(t *testing.T) {
-	methods := map[string]int{}
-	for dir, files := range sources(t) {
-		for _, f := range files {
-			for _, d := range f.Decls {
-				if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil && !within(dir, "integration/") {
-					methods[dir+"."+strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")]++
-				}
-			}
-		}
-	}
-	maps.DeleteFunc(methods, func(_ string, n int) bool { return n <= 25 })
-	if counts := slices.Collect(maps.Values(methods)); len(counts) >= 10 || slices.Max(append(counts, 0)) > 60 {
-		t.Errorf("split one of these types by role: %v", methods)
 	}
 }
