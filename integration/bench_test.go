@@ -173,7 +173,7 @@ func resident(b testing.TB, pid int, field string) float64 {
 
 // BenchmarkRestartByAgent measures the restart as a user sees it: from the SIGKILL of a copy
 // to the new process executing, through a whole agent with its supervision, events and checks,
-// beside the C floor and an earlier agent in the same run. That is the first release, or the binary
+// beside the C floor and an earlier agent in the same run. That is the last release, or the binary
 // that GANGLION_TEST_BEFORE names. The saturated cases add two busy loops per core. As "services",
 // each agent, floor and loop has a CPU control group, as under systemd. As "sessions", autogroup
 // scheduling applies, and a child that makes a session loses its core; so does that of a second floor.
@@ -188,7 +188,7 @@ func restartByAgent(b *testing.B, hogs int, services bool) {
 	stamp, floor := compileC(b, "stamp"), compileC(b, "floor")
 	r := rig.New(b, 2)
 	if r.Hosts[1].Binary = os.Getenv("GANGLION_TEST_BEFORE"); r.Hosts[1].Binary == "" {
-		r.Hosts[1].Binary = rig.Released(b)
+		r.Hosts[1].Binary = rig.Released(b, rig.LastRelease)
 	}
 	group := func(pid int) {
 		if services {

@@ -59,10 +59,16 @@ app "due" {
 
 // A mesh is upgraded from the previous release host by host, the leader last, and downgraded,
 // the leader first. In each mix every host serves reads and writes, and no copy is restarted
-// or moved.
+// or moved. Only the first release holds the level back, and lacks fields of today's files and
+// messages.
 func TestHostsOfTwoReleasesMix(t *testing.T) {
 	t.Parallel()
-	before := rig.Released(t)
+	last, first := rig.Released(t, rig.LastRelease), rig.Released(t, rig.FirstRelease)
+	t.Run("last", func(t *testing.T) { upgradeAndGoBack(t, last) })
+	t.Run("first", func(t *testing.T) { upgradeAndGoBack(t, first) })
+}
+
+func upgradeAndGoBack(t *testing.T, before string) {
 	r := rig.New(t, 3)
 	now := r.Hosts[0].Binary
 	for _, h := range r.Hosts {
@@ -387,14 +393,24 @@ func (m *mix) checkLog(h *rig.Host) {
 	}
 }
 
-// A reflex drains its host with the permit of a leader of the other release.
+// A reflex drains its host with the permit of a leader of the other release. Only the first
+// release uses /v1/loan and /v1/act in place of /v1/permit.
 func TestPermitsOfTwoReleases(t *testing.T) {
 	t.Parallel()
-	before := rig.Released(t)
-	for old, name := range []string{"old leader", "old agent"} {
-		t.Run(name, func(t *testing.T) {
+	last, first := rig.Released(t, rig.LastRelease), rig.Released(t, rig.FirstRelease)
+	for _, c := range []struct {
+		name   string
+		old    int // index of the host that runs the binary
+		binary string
+	}{
+		{"leader of the last", 0, last},
+		{"agent of the last", 1, last},
+		{"leader of the first", 0, first},
+		{"agent of the first", 1, first},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			r := rig.New(t, 2) // the first alone votes
-			r.Hosts[old].Binary = before
+			r.Hosts[c.old].Binary = c.binary
 			r.Start()
 			leader, host := r.Hosts[0], r.Hosts[1]
 			leader.Must("mesh", "set", "reflex_stage=off")

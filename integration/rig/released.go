@@ -9,14 +9,23 @@ import (
 	"testing"
 )
 
-// released is the commit that counts as the release before this one.
-const released = "d73614f"
+// Release is the commit of an earlier release.
+type Release string
 
-// Released builds the ganglion binary of the release before this one from the history
-// of the repository, and returns its path, for Host.Binary. It skips the test where the
-// history is not there, as in an archive of the source.
-func Released(t testing.TB) string {
+const (
+	// LastRelease is the release before this one. Tests of mixed releases use it.
+	LastRelease Release = "eba3b67"
+	// FirstRelease is at level 0 and has other routes for permits. It is for tests that
+	// LastRelease cannot serve.
+	FirstRelease Release = "d73614f"
+)
+
+// Released builds the ganglion binary of a release from the history of the repository, and
+// returns its path, for Host.Binary. It skips the test where the history is not there, as in
+// an archive of the source.
+func Released(t testing.TB, release Release) string {
 	t.Helper()
+	released := string(release)
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil || exec.Command("git", "cat-file", "-e", released+"^{commit}").Run() != nil {
 		t.Skipf("needs commit %s in the history of the repository", released)
