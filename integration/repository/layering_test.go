@@ -38,7 +38,9 @@ var house = map[string]room{
 	"workload/image":     {may: []string{"intent", "workload"}, pure: true, why: "layers are applied and checked in memory, so no name from one reaches a disk unresolved"},
 	"workload/signature": {pure: true, why: "whether a signature is good follows from its bytes, a key and a package alone; who is trusted is decided elsewhere"},
 
-	"internal/mutanttest":          {why: "puts bugs into source for tests to catch; knows no package"},
+	"internal/mutanttest":          {may: []string{"internal/tiertest"}, why: "puts bugs into source for tests to catch; knows no package of the product"},
+	"internal/tiertest":            {why: "seeds and built programs, for tests; knows no package"},
+	"internal/waittest":            {why: "waits for a condition, for tests; knows no package"},
 	"internal/pid1":                {why: "a connection to systemd, for whoever needs one; knows nobody"},
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
 	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
@@ -76,7 +78,7 @@ var house = map[string]room{
 	"workload/vip":            {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":       {may: []string{"workload/bootclock"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":       {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
-	"workload/workloadtest":   {may: []string{"intent", "workload", "workload/image", "workload/output"}, why: "the conformance suite knows no driver"},
+	"workload/workloadtest":   {may: []string{"intent", "internal/waittest", "workload", "workload/image", "workload/output"}, why: "the conformance suite knows no driver"},
 
 	"agent":                   {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},
 	"agent/leader":            {may: []string{"agent/api", "agent/freeze", "agent/keys", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
@@ -108,7 +110,7 @@ var house = map[string]room{
 	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
 	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/idle", "internal/pause", "internal/priority", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
-	"integration/": {may: []string{"internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
+	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }
 

@@ -1,0 +1,128 @@
+package tiertest
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// Root returns the directory of the module.
+func Root(t testing.TB) string {
+	t.Helper()
+	s, err := sources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.root
+}
+
+// Built returns the path of a file or directory that build writes at the path it is given.
+// All test processes share the result, below bin/built, until a source changes: do not modify it.
+// A test named TestBuild… calls Built in the first stage, so that no compiler runs beside a
+// test in real time. In the quick tier Built skips the test.
+func Built(t testing.TB, name string, build func(path string) error) string {
+	t.Helper()
+	Slow(t, "builds "+name)
+	s, err := sources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path, err := once(filepath.Join(s.root, "bin", "built", name), s.digest, build)
+	if err != nil {
+		t.Fatalf("build %s: %v", name, err)
+	}
+	return path
+}
+
+// Program is Built for a main package, given by its directory in the module, such as "cmd/ganglion".
+func Program(t testing.TB, dir string) string {
+	t.Helper()
+	return Built(t, strings.ReplaceAll(dir, "/", "-"), func(path string) error {
+		return Run(Root(t), "go", "build", "-trimpath", "-o", path, "./"+dir)
+	})
+}
+
+// Run runs one step of a build in dir, without cgo. The error has the step's output.
+func Run(dir string, argv ...string) error {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, out)
+	}
+	return nil
+}
+
+// once returns dir/digest. If that is missing, once empties dir and builds it.
+func once(dir, digest string, build func(path string) error) (string, error) {
+	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+		return "", err
+	}
+	lock, err := os.OpenFile(dir+".lock", os.O_CREATE|os.O_RDWR, 0o644)
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", err
+	}
+	path, partial := filepath.Join(dir, digest), filepath.Join(dir, "partial")
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
+	}
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil {
+		return "", err
+	}
+	if err := build(partial); err != nil {
+		return "", err
+	}
+	return path, os.Rename(partial, path)
+}
+
+// tree is the module's directory with a digest of its files.
+type tree struct{ root, digest string }
+
+// sources reads all files of the module. That also makes go test drop a cached result when
+// one of them changes.
+var sources = sync.OnceValues(func() (tree, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return tree{}, err
+	}
+	for ; dir != "/"; dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			digest, err := digestOf(os.DirFS(dir))
+			return tree{dir, digest}, err
+		}
+	}
+	return tree{}, errors.New("find the module: no go.mod above the working directory")
+})
+
+// digestOf leaves out hidden files and the results of builds.
+func digestOf(files fs.FS) (string, error) {
+	sum := sha256.New()
+	err := fs.WalkDir(files, ".", func(path string, e fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return err
+		}
+		ignored := path == "bin" || path == "dist" || strings.HasPrefix(e.Name(), ".")
+		if ignored && e.IsDir() {
+			return fs.SkipDir
+		}
+		if ignored || !e.Type().IsRegular() {
+			return nil
+		}
+		content, err := fs.ReadFile(files, path)
+		fmt.Fprintf(sum, "%s %x\n", path, sha256.Sum256(content))
+		return err
+	})
+	return fmt.Sprintf("%.8x", sum.Sum(nil)), err
+}
