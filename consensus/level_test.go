@@ -14,8 +14,8 @@ import (
 // releases returns two releases. The older one lacks a field and halts on an entry with that
 // field, as its codec would.
 func releases() [2]topology.Release {
-	since := map[string]uint{"topology.PutToken.Role": 1}
-	return [2]topology.Release{{Level: 0, Since: since}, {Level: 1, Since: since}}
+	added := []topology.Feature{{Level: 1, Fields: []string{"topology.PutToken.Role"}}}
+	return [2]topology.Release{{Level: 0, Features: added}, {Level: 1, Features: added}}
 }
 
 // Voters are upgraded one by one, the founder first or last. Meanwhile, entries that some

@@ -344,7 +344,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.DownFor = ho.ReportAge
 	} else {
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
-		ho.BelowLevel4, ho.NoSecrets = level < 4, level < topology.AccessLevel
+		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
 	}
 	r, ok := o.byHost[h.Name]
 	if !ok || r.HostID != h.ID {
@@ -356,7 +356,10 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
-	ho.NoVolumes, ho.Checkpoints = !r.Volumes, r.Data
+	ho.Checkpoints = r.Data
+	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
+		ho.LevelsBehind = topology.Level
+	}
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
 	for _, t := range r.Transfers {

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -133,12 +134,23 @@ func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 	}
 }
 
+func TestFirstReleaseIsKnownByItsReport(t *testing.T) {
+	for volumes, want := range map[bool]uint{false: topology.Level, true: 0} {
+		o := newHostReports(paceOf(5))
+		o.byHost["h1"] = received{Report: api.Report{HostID: "1", Volumes: volumes}}
+		obs := o.observe([]topology.Host{{Name: "h1", ID: "1"}}, nil, time.Now())
+		if got := obs.Hosts["h1"].LevelsBehind; got != want {
+			t.Errorf("volumes %v: LevelsBehind is %d", volumes, got)
+		}
+	}
+}
+
 func TestLevelOfAHostIsObserved(t *testing.T) {
-	for level, want := range map[string]bool{"": true, "3": true, "4": false, "10": false} {
+	for level, want := range map[string]uint{"": topology.Level, "3": topology.Level - 3, fmt.Sprint(topology.Level): 0, "1000": 0} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
 		obs := newHostReports(paceOf(5)).observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
-		if got := obs.Hosts["h1"].BelowLevel4; got != want {
-			t.Errorf("level %q: BelowLevel4 is %v", level, got)
+		if got := obs.Hosts["h1"].LevelsBehind; got != want {
+			t.Errorf("level %q: LevelsBehind is %v", level, got)
 		}
 	}
 }

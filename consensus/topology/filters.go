@@ -25,7 +25,14 @@ type need struct {
 	home    *Home          // the host that has its data; nil: it may have any
 	goal    string         // the host to which a user moves it; empty: any
 	ranks   *ranking       // spares choose its pass over all hosts; may be nil
-	level4  *string        // see level4Field; nil: not computed yet
+
+	unknown map[levelCase]string // results of unknownFeature
+}
+
+// levelCase holds the inputs of unknownFeature that vary for one need.
+type levelCase struct {
+	levelsBehind uint
+	hasHome      bool
 }
 
 func (a *appPlan) need(key CopyKey, version string, keep map[string]int) *need {
@@ -45,6 +52,28 @@ func (a *appPlan) need(key CopyKey, version string, keep map[string]int) *need {
 	return n
 }
 
+// unknownFeature names a feature of the copy that the host's agent would ignore, or returns "".
+// It is computed once for all hosts of a level, because HasLiteral encodes the whole spec.
+func (n *need) unknownFeature(h *hostPlan) string {
+	if h.obs.LevelsBehind == 0 {
+		return ""
+	}
+	key := levelCase{h.obs.LevelsBehind, n.home != nil}
+	name, ok := n.unknown[key]
+	if !ok {
+		spec := n.spec
+		if spec.Volumes = n.app.Spec.Volumes; key.hasHome {
+			spec.Volumes = nil // a copy whose data is there already stays
+		}
+		name = h.obs.UnknownFeature(spec)
+		if n.unknown == nil {
+			n.unknown = map[levelCase]string{}
+		}
+		n.unknown[key] = name
+	}
+	return name
+}
+
 // filter is one reason why a host cannot have a copy. Check decides and Explain
 // says why not, in words that follow "2 of 3 hosts ".
 type filter struct {
@@ -58,10 +87,6 @@ var hostFilters = []filter{
 	{
 		check:   (*need).mayHaveData,
 		explain: func(n *need, _ *hostPlan) string { return "without its data, which is on " + n.home.Host },
-	}, {
-		// A copy whose data is there already stays.
-		check:   func(n *need, h *hostPlan) bool { return !h.obs.NoVolumes || n.home != nil || !n.app.keepsData() },
-		explain: func(*need, *hostPlan) string { return "with an agent of an earlier release, which knows no volumes" },
 	}, {
 		check:   func(n *need, h *hostPlan) bool { return n.goal == "" || n.goal == h.Name },
 		explain: func(n *need, _ *hostPlan) string { return "not " + n.goal + ", to which a user moves it" },
@@ -106,13 +131,10 @@ var capacityFilters = []filter{
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
-		check: func(n *need, h *hostPlan) bool { return !h.obs.BelowLevel4 || n.level4Field() == "" },
-		explain: func(n *need, _ *hostPlan) string {
-			return "with an agent of an earlier release, which knows no " + n.level4Field()
+		check: func(n *need, h *hostPlan) bool { return n.unknownFeature(h) == "" },
+		explain: func(n *need, h *hostPlan) string {
+			return "with an agent of an earlier release, which knows no " + n.unknownFeature(h)
 		},
-	}, {
-		check:   func(n *need, h *hostPlan) bool { return !h.obs.NoSecrets || len(n.spec.Secrets) == 0 },
-		explain: func(*need, *hostPlan) string { return "with an agent of an earlier release, which knows no secrets" },
 	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },

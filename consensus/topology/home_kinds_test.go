@@ -83,7 +83,9 @@ func TestOldAgentsGetNoVolumes(t *testing.T) {
 	w := newHomeWorld(t, app("db", 1))
 	home := w.hostOf("db")
 	for name, o := range w.obs.Hosts {
-		o.NoVolumes = name != w.other(home)
+		if name != w.other(home) {
+			o.LevelsBehind = Level
+		}
 		w.obs.Hosts[name] = o
 	}
 	w.put(app("db", 1, withData(intent.OnLossWait)), app("log", 2, withData(intent.OnLossWait)))

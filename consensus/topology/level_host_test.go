@@ -34,12 +34,33 @@ func TestFieldsOfLevel4AvoidEarlierReleases(t *testing.T) {
 		}
 		w := newJobWorld(t, "h1")
 		earlier := w.obs["h1"]
-		earlier.BelowLevel4 = true
+		earlier.LevelsBehind = Level - 3
 		w.obs["h1"] = earlier
 		w.must(put)
 		w.settle()
 		if cp := w.status(c.spec.Name).Copies[0]; (cp.Host == "") != c.needs || strings.Contains(cp.Why, "earlier release") != c.needs {
 			t.Errorf("%s: %+v", name, cp)
+		}
+	}
+}
+
+// A host knows a feature from the feature's own level on.
+func TestUnknownFeature(t *testing.T) {
+	for _, c := range []struct {
+		spec  intent.App
+		level uint
+		name  string
+	}{
+		{intent.App{Volumes: map[string]intent.Volume{"data": {}}}, 1, "volumes"},
+		{intent.App{Run: intent.Run{Timeout: intent.Hour}}, 4, "run.timeout"},
+		{intent.App{Checks: []intent.Check{{}, {Status: []int{401}}}}, 4, "scheme, headers or status of a check"},
+		{intent.App{Restart: intent.Restart{Never: true}}, 4, "restart.limit = 0"},
+		{intent.App{Run: intent.Run{Command: []string{intent.Literal("${HOME}")}}}, 4, "literal ${"},
+		{intent.App{Secrets: map[string]intent.Secret{"pw": {}}}, 5, "secrets"},
+	} {
+		at, below := HostObs{LevelsBehind: Level - c.level}, HostObs{LevelsBehind: Level - c.level + 1}
+		if at, below := at.UnknownFeature(c.spec), below.UnknownFeature(c.spec); at != "" || below != c.name {
+			t.Errorf("%s: unknown at level %d: %q; below it: %q", c.name, c.level, at, below)
 		}
 	}
 }

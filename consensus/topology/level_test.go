@@ -3,7 +3,6 @@ package topology
 import (
 	"bytes"
 	"errors"
-	"reflect"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -50,7 +49,7 @@ func TestLevelRisesAndStays(t *testing.T) {
 
 // A field is found wherever a command carries it, and only if it is set.
 func TestWhatIsAboveTheLevel(t *testing.T) {
-	r := Release{Level: 3, Since: map[string]uint{"intent.Check.Path": 2, "topology.Command.Thaw": 3}}
+	r := Release{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"topology.Command.Thaw"}}}}
 	check := func(path string) Command {
 		a := intent.App{Name: "web", Checks: []intent.Check{{Type: "http", Path: path}}}
 		return Command{Restore: &Restore{Apps: []App{{Versions: map[string]intent.App{"v": a}}}}}
@@ -88,7 +87,7 @@ func TestSettingsOfRunNeedLevel4(t *testing.T) {
 	for name, run := range map[string]intent.Run{"run.umask": {Umask: "0027"}, "run.open_files": {OpenFiles: 4096}, "run.runtime_dir": {RuntimeDir: "web"}} {
 		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{{Name: "web", Run: run}}}}}
 		before, ok := errors.AsType[*AboveLevelError](ThisRelease().Fits(put, 3))
-		if now := ThisRelease().Fits(put, 4); !ok || featureNames[before.What] != name || now != nil {
+		if now := ThisRelease().Fits(put, 4); !ok || before.Feature != name || now != nil {
 			t.Errorf("%s: at level 3: %v; at level 4: %v", name, before, now)
 		}
 	}
@@ -104,37 +103,6 @@ func TestNoSurgeIntoARuntimeDir(t *testing.T) {
 		web.Run.RuntimeDir = c.dir
 		if got := (App{Spec: web}).surgeLimit(1); got != c.most {
 			t.Errorf("%+v: %d surge copies", c, got)
-		}
-	}
-}
-
-// This release's table of levels names existing fields, and none above its own level.
-func TestThisReleaseKnowsItsFields(t *testing.T) {
-	r := ThisRelease()
-	known := map[string]bool{}
-	fieldsOf(reflect.TypeFor[Command](), known)
-	fieldsOf(reflect.TypeFor[image](), known)
-	for name, since := range r.Since {
-		if !known[name] || since == 0 || since > r.Level {
-			t.Errorf("%s, since level %d of %d: is it a field?", name, since, r.Level)
-		}
-	}
-	if !known["intent.Check.Path"] || !known["topology.Command.Thaw"] {
-		t.Error("the fields were not found")
-	}
-}
-
-func fieldsOf(t reflect.Type, known map[string]bool) {
-	switch t.Kind() {
-	case reflect.Pointer, reflect.Slice, reflect.Map:
-		fieldsOf(t.Elem(), known)
-	case reflect.Struct:
-		for i := range t.NumField() {
-			name := t.String() + "." + t.Field(i).Name
-			if !known[name] {
-				known[name] = true
-				fieldsOf(t.Field(i).Type, known)
-			}
 		}
 	}
 }

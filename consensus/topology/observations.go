@@ -61,16 +61,12 @@ type HostObs struct {
 	// copies. Snapshot files omit the field, because the first release could not read them
 	// otherwise.
 	Disk string `json:"-"`
-	// NoVolumes says that its agent is of an earlier release, which would run a copy without
-	// its volumes.
-	NoVolumes bool `json:"-"`
+	// LevelsBehind is Level minus the level of its agent; 0: the agent is of this level, a later
+	// one, or unknown. See UnknownFeature.
+	LevelsBehind uint `json:"-"`
 	// NoServices says that its agent is of an earlier release or has services = "off". It can
 	// fill no references, and does not wait for the apps in after.
 	NoServices bool `json:"-"`
-	// BelowLevel4 says that its agent is of a release that would ignore the fields of level 4.
-	BelowLevel4 bool `json:"-"`
-	// NoSecrets says that its agent is of a release that would run a copy without its secrets.
-	NoSecrets bool `json:"-"`
 	// NoImages says that it cannot run images. ImageArch is the architecture of those that it
 	// runs; empty: unknown, as in a snapshot file.
 	NoImages  bool   `json:"-"`

@@ -265,7 +265,7 @@ func TestSecretsNeedTheirLevel(t *testing.T) {
 	}
 	w = withSecret(t, "")
 	w.putBound(app("web", 1, uses("pw", "")))
-	old := HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, NoSecrets: true}
+	old := HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, LevelsBehind: Level - AccessLevel + 1}
 	d := Decide(w.state, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
 	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
 		t.Errorf("on hosts of an earlier release: %+v", d)

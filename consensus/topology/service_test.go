@@ -57,7 +57,7 @@ func TestServicesBeginWithTheirLevel(t *testing.T) {
 	w := newWorld(t)
 	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel - 1}})
 	w.put(app("web", 1, declaring(map[string]intent.Port{"http": {}})), app("idle", 1))
-	if err := ThisRelease().fits(reflect.ValueOf(w.state.image().Apps), ServiceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
+	if err := ThisRelease().above(ServiceLevel-1).fits(reflect.ValueOf(w.state.image().Apps), ServiceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
 		t.Fatalf("the snapshot is above its level: %v", err)
 	}
 	refers := w.state.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("shop", 1, referring("${app.web.http}"))}}}})

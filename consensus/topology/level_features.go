@@ -1,0 +1,131 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Feature is an addition to the commands or the state since the first release.
+type Feature struct {
+	// Level added the feature.
+	Level uint
+	// Name is the feature as users know it. It is empty for fields that only go with other
+	// features.
+	Name string
+	// Fields holds the stored fields, each as "package.Type.Field". A level covers the fields
+	// within them, too.
+	Fields []string
+
+	// usedBy is set if the copy's host must know the feature, and reports whether an app uses
+	// it. onHost follows "an earlier release, which knows no"; empty: Name.
+	usedBy func(intent.App) bool
+	onHost string
+}
+
+const httpCheckFields = "scheme, headers or status of a check"
+
+// features is constant. A release puts all its additions at one new level.
+var features = []Feature{
+	{
+		Level: 1, Name: "a volume of an app", Fields: []string{"intent.App.Volumes"},
+		usedBy: func(a intent.App) bool { return len(a.Volumes) > 0 }, onHost: "volumes",
+	},
+	{Level: 1, Name: "to move a copy", Fields: []string{"topology.Command.MoveCopy"}},
+	{Level: 1, Name: "a drain that stops copies", Fields: []string{"topology.SetDrain.MayStop"}},
+	{Level: 1, Fields: []string{
+		"topology.App.Homes", "topology.App.Placed", "topology.Place.Rehomed", "topology.Placement.Goal", "topology.Host.MayStop",
+		"topology.Command.SetTransfer", "topology.Command.RecordData", "topology.image.Transfers",
+	}},
+
+	// HostObs.NoServices keeps these apps off hosts, because a host of any level may lack services.
+	{Level: ServiceLevel, Name: "after", Fields: []string{"intent.App.After"}},
+	{Level: ServiceLevel, Name: "a reference to another app", Fields: []string{"topology.PutIntents.Refers"}},
+	{Level: ServiceLevel, Name: "the service number of a port", Fields: []string{"intent.Port.Service"}},
+	{Level: ServiceLevel, Name: "the protocol of a port", Fields: []string{"intent.Port.Protocol"}},
+	{Level: ServiceLevel, Name: "stop.delay", Fields: []string{"intent.Stop.Delay"}},
+	{Level: ServiceLevel, Name: "service_range", Fields: []string{"topology.Command.ServiceRange"}},
+	{Level: ServiceLevel, Fields: []string{"intent.App.AfterTimeout", "topology.image.Services", "topology.image.ServiceRange"}},
+
+	{Level: 3, Name: "scrape on a port", Fields: []string{"intent.Port.Scrape"}},
+
+	{
+		Level: 4, Name: "run.timeout", Fields: []string{"intent.Run.Timeout"},
+		usedBy: func(a intent.App) bool { return a.Run.Timeout != 0 },
+	},
+	{
+		Level: 4, Name: "run.umask", Fields: []string{"intent.Run.Umask"},
+		usedBy: func(a intent.App) bool { return a.Run.Umask != "" },
+	},
+	{
+		Level: 4, Name: "run.open_files", Fields: []string{"intent.Run.OpenFiles"},
+		usedBy: func(a intent.App) bool { return a.Run.OpenFiles != 0 },
+	},
+	{
+		Level: 4, Name: "run.runtime_dir", Fields: []string{"intent.Run.RuntimeDir"},
+		usedBy: func(a intent.App) bool { return a.Run.RuntimeDir != "" },
+	},
+	{
+		Level: 4, Name: "the scheme of a check", Fields: []string{"intent.Check.Scheme"},
+		usedBy: anyCheck(func(c intent.Check) bool { return c.Scheme != "" }), onHost: httpCheckFields,
+	},
+	{
+		Level: 4, Name: "a header of a check", Fields: []string{"intent.Check.Headers"},
+		usedBy: anyCheck(func(c intent.Check) bool { return len(c.Headers) > 0 }), onHost: httpCheckFields,
+	},
+	{
+		Level: 4, Name: "the status of a check", Fields: []string{"intent.Check.Status"},
+		usedBy: anyCheck(func(c intent.Check) bool { return len(c.Status) > 0 }), onHost: httpCheckFields,
+	},
+	{
+		Level: 4, Name: "restart.limit = 0", Fields: []string{"intent.Restart.Never"},
+		usedBy: func(a intent.App) bool { return a.Restart.Never },
+	},
+	{
+		Level: 4, Name: "a literal ${", Fields: []string{"topology.PutIntents.Literal"},
+		usedBy: intent.App.HasLiteral, onHost: "literal ${",
+	},
+	{Level: 4, Name: "labels['NAME']", Fields: []string{"topology.PutIntents.Labels"}},
+	{Level: 4, Name: "this form of a schedule", Fields: []string{"topology.PutIntents.Cron"}},
+	{Level: 4, Name: "the body of a webhook", Fields: []string{"topology.PutIntents.Bodies"}},
+	{Level: 4, Name: "ttl_after_finished", Fields: []string{"intent.App.TTLAfterFinished"}},
+	{Level: 4, Fields: []string{"topology.DeleteApp.DecidedAt"}},
+
+	{
+		Level: AccessLevel, Name: "a secret",
+		Fields: []string{"intent.App.Secrets", "topology.Command.PutSecret", "topology.Command.DeleteSecret", "topology.Restore.Secrets"},
+		usedBy: func(a intent.App) bool { return len(a.Secrets) > 0 }, onHost: "secrets",
+	},
+	{Level: AccessLevel, Name: "a token with bounds or for an operator", Fields: []string{"topology.PutToken.Terms"}},
+	{Level: AccessLevel, Name: "to rotate the gossip key", Fields: []string{"topology.Command.RotateGossip"}},
+	{Level: AccessLevel, Fields: []string{
+		"topology.Command.ShareSecrets", "topology.Rollback.As", "topology.Placement.Reload", "topology.Host.Secrets",
+		"topology.Host.HadSecretKey", "topology.Revocation.Secrets", "topology.Trust.SecretKeys", "topology.image.Secrets",
+		"topology.PutToken.Ended", "topology.EnrolHost.Token", "topology.Command.UseToken", "topology.Applied.By", "topology.Thaw.User",
+		"topology.Trust.Rotation",
+	}},
+
+	// HostObs.NoImages keeps these apps off hosts, because a host of any level may lack images.
+	{Level: ImageLevel, Name: "an image", Fields: []string{"intent.Run.Image", "topology.Command.NameImage"}},
+	{Level: ImageLevel, Name: "image_root", Fields: []string{"topology.Command.ImageRoot"}},
+	{Level: ImageLevel, Fields: []string{
+		"intent.Run.Args", "intent.Run.Capabilities", "intent.Run.Devices", "intent.Run.Privileged", "intent.Run.PID",
+		"intent.Run.NoExpose", "intent.Run.Layers", "topology.image.Images",
+	}},
+}
+
+func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {
+	return func(a intent.App) bool { return slices.ContainsFunc(a.Checks, uses) }
+}
+
+// UnknownFeature names a feature of spec that the host's agent would ignore, or returns "".
+// The level of the mesh covers only voters: any other host may run an earlier release.
+func (o HostObs) UnknownFeature(spec intent.App) string {
+	for _, f := range features {
+		if f.usedBy != nil && f.Level+o.LevelsBehind > Level && f.usedBy(spec) {
+			return cmp.Or(f.onHost, f.Name)
+		}
+	}
+	return ""
+}
