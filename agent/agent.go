@@ -5,6 +5,9 @@
 // An agent is embeddable: New takes what it needs and starts no goroutine, Run
 // blocks until its context ends and has joined everything when it returns. Copies
 // outlive it.
+//
+// A program that embeds an agent calls [RunHelper] first in main. The agent starts that program
+// again for its helper processes, without which no singleton runs.
 package agent
 
 import (

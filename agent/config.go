@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 )
 
 // Config is the agent's configuration: the keys of agent.hcl, and the seams
@@ -61,13 +62,15 @@ type Config struct {
 	Version string
 	Built   time.Time // when the program was built: no mesh is created by a clock that shows an earlier time
 	Logger  *slog.Logger
-	// Collector is the command line of the process that collects the output of copies: the ganglion
-	// binary and "collector". Empty: copies write to files themselves, and can truncate them.
+	// Collector is the command line of the process that collects the output of copies, such as the
+	// ganglion binary and "collector". Default: this program, if it has called RunHelper. Without a
+	// collector, copies write to files themselves, and can truncate them.
 	Collector []string
 	Seams     Seams
 
 	roams   bool        // Advertise was found by the agent, and may change while it runs
 	natsTLS *tls.Config // from NATSCA
+	helpers helperProgram
 }
 
 // Ports of the agent. Zero means any free one, chosen once and kept.
@@ -213,6 +216,12 @@ func (c *Config) defaults() error {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	var err error
+	if c.helpers, err = findHelperProgram(); err != nil {
+		return err
+	}
+	if len(c.Collector) == 0 {
+		c.Collector = c.helpers.command(output.Command)
+	}
 	if c.DataDir, err = filepath.Abs(c.DataDir); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}

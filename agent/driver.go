@@ -64,13 +64,14 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		}
 	}
 	var d realDriver
-	keep, err := keeperCommand()
-	switch {
-	case err != nil:
-	case name == "systemd":
-		d, err = openSystemd(cfg, keep)
-	default:
-		d, err = process.New(process.Config{Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger})
+	var err error
+	if name == "systemd" {
+		d, err = openSystemd(cfg)
+	} else {
+		d, err = process.New(process.Config{
+			Dir: cfg.DataDir, Host: cfg.Name, Keeper: cfg.helpers.command(keeper.Command), Collector: cfg.Collector,
+			InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
+		})
 	}
 	if err != nil {
 		return hostDriver{}, fmt.Errorf("open %s driver: %w", name, err)
@@ -84,23 +85,13 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	return h, nil
 }
 
-// keeperCommand returns the command that runs this binary as the keeper of a singleton. After
-// an upgrade it starts the newer binary.
-func keeperCommand() ([]string, error) {
-	exe, err := os.Executable()
-	if err != nil {
-		return nil, fmt.Errorf("find this program, to be the keeper of singletons: %w", err)
-	}
-	return []string{exe, keeper.Command}, nil
-}
-
-func openSystemd(cfg *Config, keep []string) (realDriver, error) {
+func openSystemd(cfg *Config) (realDriver, error) {
 	if !isPID1Systemd() {
 		return nil, errors.New("PID 1 of this host is not systemd; set driver to process")
 	}
 	return systemd.New(systemd.Config{
-		Dir: cfg.DataDir, Host: cfg.Name, Keeper: keep, Launcher: []string{keep[0], container.Command}, Collector: cfg.Collector,
-		InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
+		Dir: cfg.DataDir, Host: cfg.Name, Keeper: cfg.helpers.command(keeper.Command), Launcher: cfg.helpers.command(container.Command),
+		Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
 	})
 }
 

@@ -10,13 +10,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 )
 
 // servicesHost returns the settings for this host's service addresses.
 func (c *Config) servicesHost() services.Host {
 	h := services.Host{
 		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
-		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"),
+		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
 	}
 	if c.Seams.Network != nil {
 		h.Mode = services.ModeSimulated

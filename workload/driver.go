@@ -6,6 +6,7 @@ package workload
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -200,6 +201,10 @@ type Dirs interface {
 type StateDirs interface {
 	StateDir(id CopyID) string
 }
+
+// ErrNoHelpers is the cause of a start that needs a helper process, such as a keeper, for which
+// no command line is configured.
+var ErrNoHelpers = errors.New("the program that embeds the agent must call agent.RunHelper first in main")
 
 // StartError is a start that will fail again unless something is changed: the
 // binary is missing or cannot be executed, the user does not exist. Supervision

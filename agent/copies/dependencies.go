@@ -15,6 +15,8 @@ import (
 type Services interface {
 	// Addr returns the address for a reference, once this host provides it.
 	Addr(intent.Reference) (netip.AddrPort, bool)
+	// Fault returns the error that keeps this host from providing all addresses, or nil.
+	Fault() error
 	// Up reports whether an app is ready, so that others may start after it.
 	Up(app string) bool
 	// Changed returns a channel that is closed when an answer may have changed.
@@ -25,6 +27,7 @@ type Services interface {
 type noServices struct{}
 
 func (noServices) Addr(intent.Reference) (netip.AddrPort, bool) { return netip.AddrPort{}, false }
+func (noServices) Fault() error                                 { return nil }
 func (noServices) Up(string) bool                               { return false }
 func (noServices) Changed() <-chan struct{}                     { return nil }
 

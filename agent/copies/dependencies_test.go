@@ -29,6 +29,8 @@ func (o *otherApps) Addr(intent.Reference) (netip.AddrPort, bool) {
 	return o.addr, o.addr.IsValid()
 }
 
+func (o *otherApps) Fault() error { return nil }
+
 func (o *otherApps) Up(app string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -192,7 +193,11 @@ func (f *filler) reference(ref intent.Reference, part string) string {
 	addr, ok := f.cfg.Services.Addr(ref)
 	switch {
 	case !ok:
-		f.o.unfilled = cmp.Or(f.o.unfilled, fmt.Sprintf("waits for the address of %v (ganglion services on its host)", ref))
+		hint := "ganglion services on its host"
+		if err := f.cfg.Services.Fault(); errors.Is(err, workload.ErrNoHelpers) {
+			hint = err.Error()
+		}
+		f.o.unfilled = cmp.Or(f.o.unfilled, fmt.Sprintf("waits for the address of %v (%s)", ref, hint))
 		return ""
 	case part == intent.PartHost:
 		return addr.Addr().String()

@@ -47,7 +47,7 @@ func (d *Directory) watch() (*snapshot, <-chan struct{}) {
 	return d.now, d.changed
 }
 
-// Changed returns a channel that is closed when Addr or Up may answer differently.
+// Changed returns a channel that is closed when Addr, Fault or Up may answer differently.
 func (d *Directory) Changed() <-chan struct{} {
 	_, changed := d.watch()
 	return changed
@@ -64,6 +64,12 @@ func (d *Directory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
 	service, _ := s.view.Service(ref.App)
 	port, ok := service.Port(ref.Port)
 	return netip.AddrPortFrom(service.Addr, uint16(port.Number)), ok
+}
+
+// Fault returns the error that keeps this host from providing all addresses, or nil.
+func (d *Directory) Fault() error {
+	s, _ := d.watch()
+	return s.err
 }
 
 // Up reports whether other apps may start after an app; see names.Table.Up.

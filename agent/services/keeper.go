@@ -42,6 +42,7 @@ type Host struct {
 	Loopback  bool   // the agent is bound to loopback, as when one machine runs several
 	DNS       bool   // whether service addresses get names
 	HostsFile string
+	Forwarder []string // see forward.Client.Command
 }
 
 // Config configures a Keeper. Every field is required.

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // installedFile marks a data directory whose agent has changed the host's network. Only that
@@ -59,7 +60,7 @@ type provider struct {
 func newProvider(host Host, wake func(), log *slog.Logger) *provider {
 	p := &provider{
 		host: host, log: log, installed: isInstalled(host.Dir),
-		forwarder: &forward.Client{Dir: host.Dir, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
+		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
 	}
 	var err error
 	switch {
@@ -197,7 +198,11 @@ func (p *provider) forward(view names.View, assigned topology.HostAssignments, r
 		}
 		routes, addrs[ref] = append(routes, route), route.Listen
 	}
-	if err := p.forwarder.Apply(routes); err != nil {
+	err := p.forwarder.Apply(routes)
+	if errors.Is(err, forward.ErrNoCommand) {
+		err = fmt.Errorf("start forwarder: %w", workload.ErrNoHelpers)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return addrs, nil

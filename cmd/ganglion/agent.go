@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -105,9 +104,6 @@ func agentConfig(c *cli, cmd *cobra.Command, file string) (agent.Config, error) 
 	cfg, err := all.config()
 	if err == nil {
 		cfg.Lease, err = testLease(c.getenv("GANGLION_TEST_LEASE"))
-	}
-	if exe, err := os.Executable(); err == nil { // otherwise opening the driver fails, and says why
-		cfg.Collector = []string{exe, collectorCommand}
 	}
 	cfg.HostRoot = c.getenv("GANGLION_HOST_ROOT") // set by the unit, in whose own view /etc is read-only
 	cfg.Version, cfg.Built = buildVersion(), builtAt(debug.ReadBuildInfo())

@@ -36,7 +36,7 @@ func TestKeeperIsSmallAndStill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(bin, keeperCommand)
+	cmd := exec.Command(bin, keeper.Command)
 	cmd.Stdin, cmd.SysProcAttr = l, &syscall.SysProcAttr{Setsid: true}
 	begun := time.Now()
 	if err := cmd.Start(); err != nil {

@@ -16,19 +16,7 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
 		os.Exit(runWorkload(os.Stderr))
 	}
-	// The same holds for the keeper of a singleton, the launcher of an image, the forwarder and the collector, which must stay small.
-	if len(os.Args) == 2 && os.Args[1] == keeperCommand {
-		os.Exit(runKeeper(os.Stderr))
-	}
-	if len(os.Args) == 3 && os.Args[1] == launcherCommand {
-		os.Exit(runLauncher(os.Args[2], os.Stderr))
-	}
-	if len(os.Args) == 3 && os.Args[1] == forwarderCommand {
-		os.Exit(runForwarder(os.Args[2]))
-	}
-	if len(os.Args) == 3 && os.Args[1] == collectorCommand {
-		os.Exit(runCollector(os.Args[2], os.Stderr))
-	}
+	runHelper()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	code := newCLI().run(ctx, os.Args[1:])
 	stop()

@@ -14,25 +14,8 @@ const workloadCommand = "demo-copy"
 
 func runWorkload(io.Writer) int { return exitUsage }
 
-// keeperCommand does not exist here either.
-const keeperCommand = "keeper"
-
-func runKeeper(io.Writer) int { return exitUsage }
-
-// launcherCommand does not exist here either.
-const launcherCommand = "enter"
-
-func runLauncher(string, io.Writer) int { return exitUsage }
-
-// forwarderCommand does not exist here either.
-const forwarderCommand = "forwarder"
-
-func runForwarder(string) int { return exitUsage }
-
-// collectorCommand does not exist here either.
-const collectorCommand = "collector"
-
-func runCollector(string, io.Writer) int { return exitUsage }
+// runHelper returns at once: no agent runs on this system.
+func runHelper() {}
 
 func agentCommand(c *cli) *cobra.Command { return onLinux("agent", "Run this host's agent") }
 func releaseCommand(c *cli) *cobra.Command {

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/services/forward"
+	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -46,7 +48,7 @@ func belongsTo(pid int, dir string) bool {
 		return false
 	}
 	argv := strings.Split(string(cmdline), "\x00")
-	if len(argv) > 2 && (argv[1] == forwarderCommand || argv[1] == collectorCommand) {
+	if len(argv) > 2 && (argv[1] == forward.Command || argv[1] == output.Command) {
 		return strings.HasPrefix(argv[2], dir+"/")
 	}
 	i := slices.Index(argv, "--data-dir")

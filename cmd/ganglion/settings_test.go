@@ -72,10 +72,7 @@ func TestEveryKeyParses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(cfg.Collector) != 2 || cfg.Collector[1] != collectorCommand {
-		t.Errorf("the collector is %q", cfg.Collector)
-	}
-	cfg.Logger, cfg.Collector = nil, nil
+	cfg.Logger = nil
 	wanted := agent.Config{
 		Name: "file", DataDir: "/d", Socket: "/s", Bind: "127.0.0.1", Advertise: "10.0.0.1", Init: true,
 		Seeds: []string{"a", "b:1"}, TokenFile: "/t", Labels: map[string]string{"zone": "a", "rack": "7,8"}, Voter: "never",

@@ -118,7 +118,7 @@ func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n
 // itself if no request comes.
 func (d *Driver) startKeeper(p *prepared, n int) (*handle, error) {
 	if len(d.cfg.Keeper) == 0 {
-		return nil, errors.New("the copy is a singleton, and this driver has no keeper command")
+		return nil, &workload.StartError{ID: p.spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
 	}
 	if err := d.arm(p, run{Boot: d.boot}); err != nil {
 		return nil, fmt.Errorf("record: %w", err)

@@ -26,7 +26,7 @@ func launchFile(unit string) string { return filepath.Join(secretEnvDir, unit+".
 // because the launcher or the keeper mounts the image and drops the rights.
 func prepareImage(d *Driver, spec workload.Spec, argv []string) (*prepared, error) {
 	if len(d.cfg.Launcher) == 0 {
-		return nil, fmt.Errorf("start %s: the copy runs an image, and this driver has no launcher command", spec.ID)
+		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("an image needs a launcher: %w", workload.ErrNoHelpers)}
 	}
 	at := container.Places{Own: d.dirs.copyDir(spec.ID), State: d.StateDir(spec.ID)}
 	if dir, err := d.secrets.Dir(spec.ID); err == nil && len(spec.Secrets) > 0 {

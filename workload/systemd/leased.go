@@ -65,7 +65,7 @@ func keeperProps(props []property, argv []string, spec workload.Spec, orders *os
 // the copy. The caller holds the slot's lock.
 func (d *Driver) startLeased(ctx context.Context, s *slot, spec workload.Spec, n int) (workload.Handle, error) {
 	if len(d.cfg.Keeper) == 0 {
-		return nil, fmt.Errorf("start %s: the copy is a singleton, and this driver has no keeper command", spec.ID)
+		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("a singleton needs a keeper: %w", workload.ErrNoHelpers)}
 	}
 	if err := keeper.MayStart(*spec.Lease); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)

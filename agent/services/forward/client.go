@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -17,10 +18,14 @@ import (
 // patience bounds the start of a forwarder, and its answer.
 const patience = 10 * time.Second
 
+// ErrNoCommand is returned by Apply if a forwarder is needed and the Client cannot start one.
+var ErrNoCommand = errors.New("no command line is set")
+
 // Client controls the forwarder of one data directory. It is for one goroutine.
 type Client struct {
-	Dir   string
-	Ended func() // called from another goroutine when the forwarder has ended
+	Dir     string
+	Command []string // command line of a forwarder (Run), without the directory; empty: none can start
+	Ended   func()   // called from another goroutine when the forwarder has ended
 
 	conn    net.Conn    // nil: not connected
 	answers chan answer // closed when conn has ended
@@ -129,19 +134,18 @@ func (c *Client) dial() error {
 	return nil
 }
 
-// start runs this binary as a forwarder in its own session. The forwarder closes its output when it
+// start runs a forwarder in its own session. The forwarder closes its output when it
 // listens, or writes the reason why it cannot.
 func (c *Client) start() error {
-	program, err := os.Executable()
-	if err != nil {
-		return err
+	if len(c.Command) == 0 {
+		return ErrNoCommand
 	}
 	output, input, err := os.Pipe()
 	if err != nil {
 		return err
 	}
 	defer output.Close()
-	c.child = exec.Command(program, Command, c.Dir)
+	c.child = exec.Command(c.Command[0], append(slices.Clone(c.Command[1:]), c.Dir)...)
 	c.child.Dir, c.child.Env, c.child.Stdout = "/", []string{}, input
 	c.child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = c.child.Start()

@@ -63,7 +63,7 @@ func backend(t *testing.T, name string) netip.AddrPort {
 func newClient(t *testing.T) (*Client, Route, chan struct{}) {
 	dir, ended := filepath.Join(t.TempDir(), strings.Repeat("long", 30)), make(chan struct{}, 16)
 	os.Mkdir(dir, 0o711)
-	c := &Client{Dir: dir, Ended: func() { ended <- struct{}{} }}
+	c := &Client{Dir: dir, Command: []string{"/proc/self/exe", Command}, Ended: func() { ended <- struct{}{} }}
 	t.Cleanup(func() {
 		if err := c.Apply(nil); err != nil {
 			t.Error(err)

@@ -1,0 +1,80 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/forward"
+	"github.com/ganglion-mesh/ganglion/internal/resident"
+	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/output"
+)
+
+// runsHelpers is set once RunHelper has returned. It is a fact about the program, not about one
+// agent.
+var runsHelpers atomic.Bool
+
+// RunHelper runs this process as a helper process and exits, if an agent has started it as one.
+// Otherwise it returns at once. Call it first in main, or in TestMain.
+//
+// An agent starts its own program again for the work that must go on while the agent is stopped.
+// RunHelper therefore takes these command lines:
+//
+//	PROGRAM keeper          ends a singleton's copy when its lease ends
+//	PROGRAM enter FILE      starts the copy of an image in a systemd unit
+//	PROGRAM forwarder DIR   provides service addresses where the kernel does not
+//	PROGRAM collector DIR   collects the output of copies
+//
+// An agent never starts a program that has not called RunHelper. A copy that needs one of the
+// first three helpers then does not start, and its reason names this function. For the fourth,
+// see Config.Collector.
+func RunHelper() {
+	var err error
+	switch args := os.Args; {
+	case len(args) == 2 && args[1] == keeper.Command:
+		err = keeper.Run()
+	case len(args) == 3 && args[1] == container.Command:
+		os.Exit(container.RunLauncher(args[2], os.Stderr))
+	case len(args) == 3 && args[1] == forward.Command:
+		resident.UnmapProgram()
+		if forward.Run(args[2], os.Stdout) != nil { // Run has written the reason
+			os.Exit(1)
+		}
+	case len(args) == 3 && args[1] == output.Command:
+		resident.UnmapProgram()
+		err = output.RunCollector(args[2])
+	default:
+		runsHelpers.Store(true)
+		return
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "ganglion: "+err.Error())
+		os.Exit(1)
+	}
+	os.Exit(0)
+}
+
+// helperProgram is the path of the program that runs the helper processes. After an upgrade the
+// path leads to the newer binary. Empty: the program has not called RunHelper.
+type helperProgram string
+
+func findHelperProgram() (helperProgram, error) {
+	if !runsHelpers.Load() {
+		return "", nil
+	}
+	path, err := os.Executable()
+	if err != nil {
+		return "", fmt.Errorf("find this program, to run it as a helper process: %w", err)
+	}
+	return helperProgram(path), nil
+}
+
+// command returns the command line of a helper process, or nil if the program cannot run one.
+func (p helperProgram) command(name string) []string {
+	if p == "" {
+		return nil
+	}
+	return []string{string(p), name}
+}
