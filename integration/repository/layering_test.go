@@ -69,7 +69,7 @@ var house = map[string]room{
 	"workload/program":        {may: []string{"workload", "internal/durable", "internal/textfile"}, why: "what drivers share about a copy's program; knows no driver"},
 	"workload/hook":           {may: []string{"workload/program"}, why: "runs one command of a user's, bounded: knows no copy and no reflex"},
 	"workload/keeper":         {may: []string{"internal/priority", "internal/resident", "workload", "workload/bootclock", "workload/container", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
-	"workload/process":        {may: []string{"internal/durable", "internal/spawn", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
+	"workload/process":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":        {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
 	"workload/container":      {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/image", "workload/program"}, why: "mounts and starts a copy of an image; knows no driver"},
 	"workload/image/source":   {may: []string{"workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},

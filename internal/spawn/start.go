@@ -33,18 +33,6 @@ type Attr struct {
 	Cgroup *os.File // the directory of the v2 group that it starts in; nil: the caller's
 }
 
-// args returns the arguments of clone3(2) for a child with the attributes. The caller keeps Cgroup open.
-func (a Attr) args(flags uint64) *cloneArgs {
-	args := &cloneArgs{flags: flags}
-	if a.NewPID {
-		args.flags |= unix.CLONE_NEWPID
-	}
-	if a.Cgroup != nil {
-		args.flags, args.cgroup = args.flags|unix.CLONE_INTO_CGROUP, uint64(a.Cgroup.Fd())
-	}
-	return args
-}
-
 // child is the memory that the kernel and a child write to.
 type child struct {
 	script  Script
@@ -67,13 +55,20 @@ func newChild(first, s, last *Script) (c *child, onFailure int) {
 
 // clone starts the child. CLONE_CLEAR_SIGHAND removes Go's signal handlers, which would run on the
 // parent's stack.
-func (c *child) clone(onFailure int, args *cloneArgs) (int, error) {
+func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, error) {
 	if c.script.err != nil {
 		return 0, c.script.err
 	}
-	args.flags |= unix.CLONE_VM | unix.CLONE_CLEAR_SIGHAND
+	args := &cloneArgs{flags: flags | unix.CLONE_VM | unix.CLONE_CLEAR_SIGHAND, exitSignal: exitSignal}
 	args.pidfd = uint64(c.script.word("", &c.pidfd))
+	if attr.NewPID {
+		args.flags |= unix.CLONE_NEWPID
+	}
+	if attr.Cgroup != nil {
+		args.flags, args.cgroup = args.flags|unix.CLONE_INTO_CGROUP, uint64(attr.Cgroup.Fd())
+	}
 	result := clone(args, unsafe.Sizeof(*args), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
+	runtime.KeepAlive(attr.Cgroup)
 	if result < 0 {
 		return 0, &Error{"make a process", syscall.Errno(-result)}
 	}
@@ -83,29 +78,15 @@ func (c *child) clone(onFailure int, args *cloneArgs) (int, error) {
 // Start runs a script, which must end with an exec, in a child. It returns after that exec. The
 // caller reaps the child, unless there is an error.
 func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
-	defer runtime.KeepAlive(attr.Cgroup)
-	return s.start(attr.args(unix.CLONE_PIDFD))
-}
-
-// StartIn is Start in the v2 group whose directory is open as cgroup. It opens no descriptor.
-func (s *Script) StartIn(cgroup int) (pid int, err error) {
-	pid, _, err = s.start(&cloneArgs{flags: unix.CLONE_INTO_CGROUP, cgroup: uint64(cgroup)})
-	return pid, err
-}
-
-func (s *Script) start(args *cloneArgs) (pid, pidfd int, err error) {
-	args.flags, args.exitSignal = args.flags|unix.CLONE_VFORK, uint64(unix.SIGCHLD)
 	c, onFailure := newChild(&Script{}, s, &Script{})
-	if pid, err = c.clone(onFailure, args); err != nil {
+	if pid, err = c.clone(onFailure, attr, unix.CLONE_VFORK|unix.CLONE_PIDFD, uint64(unix.SIGCHLD)); err != nil {
 		return 0, -1, err
 	}
 	if err := c.script.errorOf(&c.failure); err != nil {
 		for reaped := error(unix.EINTR); errors.Is(reaped, unix.EINTR); {
-			_, reaped = unix.Wait4(pid, nil, 0, nil)
+			reaped = unix.Waitid(unix.P_PIDFD, int(c.pidfd), nil, unix.WEXITED, nil)
 		}
-		if c.pidfd >= 0 {
-			unix.Close(int(c.pidfd))
-		}
+		unix.Close(int(c.pidfd))
 		return 0, -1, err
 	}
 	return pid, int(c.pidfd), nil
@@ -126,8 +107,7 @@ func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 	last.Add("wait for the caller's end", unix.SYS_READ, gate[0], new(byte), 1)
 	c, onFailure := newChild(&first, s, &last)
 	abandoned = append(abandoned, c)
-	pid, err := c.clone(onFailure, attr.args(unix.CLONE_PARENT))
-	runtime.KeepAlive(attr.Cgroup)
+	pid, err := c.clone(onFailure, attr, unix.CLONE_PARENT, 0)
 	if err != nil {
 		return err
 	}

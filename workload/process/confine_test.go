@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -105,6 +106,24 @@ func TestOpenFilesBeyondTheAgents(t *testing.T) {
 	_, err := fresh(t, Config{}).Start(ctxOf(t), s, 1)
 	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "LimitNOFILE=") {
 		t.Errorf("start: %v, want a StartError with the remedy", err)
+	}
+}
+
+// Go raises its own limit of open files. Copies get the limit that the agent was started with.
+func TestCopiesGetTheOriginalLimit(t *testing.T) {
+	const limit, inner = "777", "GANGLION_TEST_LIMITED"
+	if os.Getenv(inner) == "" {
+		cmd := exec.Command("sh", "-c", `ulimit -Sn `+limit+` && exec "$@"`, "sh", ownKeeper(t)[0], "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), inner+"=1")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+		return
+	}
+	d, s := fresh(t, Config{}), shell(1, "ulimit -Sn")
+	exitFrom(t, start(t, d, s, 1))
+	if got := strings.TrimSpace(printed(t, d, s.ID)); got != limit {
+		t.Errorf("the copy may open %s files, want %s", got, limit)
 	}
 }
 

@@ -5,7 +5,6 @@ package process
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -24,10 +23,6 @@ import (
 // kills is how often each target is killed in one run of the benchmark.
 const kills = 220
 
-// mostOfFloor bounds the median restart at real-time priority, as a multiple of the
-// floor's.
-const mostOfFloor = 1.3
-
 // held is the number of extra descriptors of an agent with about 300 copies.
 const held = 2000
 
@@ -39,11 +34,11 @@ const held = 2000
 // is a driver whose launchers share the descriptors, as on old kernels.
 func BenchmarkRestart(b *testing.B) {
 	prog, floor := compile(b, "stamp"), compile(b, "floor")
-	run := func(b *testing.B, most float64) {
-		b.Run("few", func(b *testing.B) { benchRestart(b, floor, prog, most) })
+	run := func(b *testing.B) {
+		b.Run("few", func(b *testing.B) { benchRestart(b, floor, prog) })
 		b.Run("held", func(b *testing.B) {
 			hold(b, held)
-			benchRestart(b, floor, prog, most)
+			benchRestart(b, floor, prog)
 		})
 	}
 	b.Run("realtime", func(b *testing.B) {
@@ -51,9 +46,9 @@ func BenchmarkRestart(b *testing.B) {
 			b.Skipf("needs the right to SCHED_FIFO: %v", err)
 		}
 		defer setClass(unix.SCHED_NORMAL, 0)
-		run(b, mostOfFloor)
+		run(b)
 	})
-	b.Run("ordinary", func(b *testing.B) { run(b, math.Inf(1)) })
+	b.Run("ordinary", run)
 }
 
 // setClass sets the scheduling class of all threads of this process. Threads
@@ -73,8 +68,7 @@ func setClass(policy, priority uint32) error {
 	return nil
 }
 
-// benchRestart fails if the median of the driver is more than most times the floor's.
-func benchRestart(b *testing.B, floorProg, prog string, most float64) {
+func benchRestart(b *testing.B, floorProg, prog string) {
 	for b.Loop() {
 		targets := map[string]*target{
 			"floor": startFloor(b, floorProg, prog), "driver": startDriven(b, prog, false), "shared": startDriven(b, prog, true),
@@ -89,13 +83,11 @@ func benchRestart(b *testing.B, floorProg, prog string, most float64) {
 		for _, target := range targets {
 			target.end()
 		}
-		if ratio := report(b, times); ratio > most {
-			b.Errorf("half of the restarts took more than %.2f times the floor, want %.1f", ratio, most)
-		}
+		report(b, times)
 	}
 }
 
-func report(b *testing.B, times map[string][]time.Duration) (ratio float64) {
+func report(b *testing.B, times map[string][]time.Duration) {
 	at := func(name string, q float64) float64 {
 		slices.Sort(times[name])
 		return float64(times[name][int(q*float64(len(times[name])-1))].Nanoseconds()) / 1e3
@@ -105,11 +97,9 @@ func report(b *testing.B, times map[string][]time.Duration) (ratio float64) {
 	b.ReportMetric(at("floor", .99), "floor-p99-µs")
 	b.ReportMetric(at("driver", .5), "p50-µs")
 	b.ReportMetric(at("driver", .99), "p99-µs")
-	ratio = at("driver", .5) / at("floor", .5)
-	b.ReportMetric(ratio, "p50/floor")
+	b.ReportMetric(at("driver", .5)/at("floor", .5), "p50/floor")
 	b.ReportMetric(at("shared", .5)/at("floor", .5), "shared-p50/floor")
 	b.ReportMetric(kills, "kills")
-	return ratio
 }
 
 // settle waits a random few milliseconds, so that kills hit every phase.

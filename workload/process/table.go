@@ -154,5 +154,5 @@ func (t *table) forkExec(path string, argv []string, attr *syscall.ProcAttr) (in
 			return 0, err
 		}
 	}
-	return forkExec(path, argv, &own)
+	return syscall.ForkExec(path, argv, &own)
 }
