@@ -230,7 +230,6 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	if err := errors.Join(priority.Raise(), priority.RelaxTimers()); err != nil {
 		cfg.Logger.Debug("the agent runs at ordinary priority", "error", err)
 	}
-	idle.StopNATSSampling()
 	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
 	var beside sync.WaitGroup
 	defer beside.Wait() // or the process could exit before systemd is notified

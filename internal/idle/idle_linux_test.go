@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"testing"
 	"time"
-
-	"github.com/nats-io/nats-server/v2/server/pse"
 )
 
 func TestProcessorsFollowTheWork(t *testing.T) {
@@ -32,13 +30,5 @@ func TestProcessorsFollowTheWork(t *testing.T) {
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
-	}
-}
-
-// The sampler and ProcUsage read the same file.
-func TestNATSCannotSampleAfterTheStop(t *testing.T) {
-	StopNATSSampling()
-	if err := pse.ProcUsage(new(float64), new(int64), new(int64)); err == nil {
-		t.Error("nats-server still reads this process's usage")
 	}
 }
