@@ -21,8 +21,8 @@ var (
 )
 
 // A mesh gets half the CPU time that it uses when idle, and is then asked for ten copies a host.
-// Its copies keep running, a killed one is restarted, the agents slow down, and the mesh is whole
-// within a minute after the load is gone.
+// Its copies keep running, a killed one is restarted, and the agents slow down. Once the load is
+// gone, the new copies start, and the mesh is whole within a minute after that.
 func TestOverload(t *testing.T) {
 	t.Parallel()
 	hosts := *overloadHosts
