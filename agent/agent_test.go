@@ -18,6 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // host is an agent of a test, in this process, on loopback.
@@ -33,6 +35,7 @@ type host struct {
 // short, because socket paths are.
 func startHost(t *testing.T, name string, edit func(*Config)) *host {
 	t.Helper()
+	tiertest.Slow(t, "starts real agents")
 	dir, err := os.MkdirTemp("", "gan")
 	if err != nil {
 		t.Fatal(err)
@@ -97,7 +100,7 @@ func (h *host) stop(t *testing.T) {
 		if err != nil && !errors.Is(err, ErrLeft) {
 			t.Errorf("agent %s ended: %v", h.cfg.Name, err)
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(waittest.Patience):
 		t.Fatalf("agent %s does not end", h.cfg.Name)
 	}
 }
@@ -109,21 +112,6 @@ func (w testWriter) Write(b []byte) (int, error) {
 		w.t.Log(strings.TrimSpace(string(b)))
 	}
 	return len(b), nil
-}
-
-func await(t *testing.T, within time.Duration, what string, cond func() error) {
-	t.Helper()
-	deadline := time.Now().Add(within)
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: not within %s: %v", what, within, err)
-		}
-		time.Sleep(10 * time.Millisecond) // poll interval
-	}
 }
 
 func (h *host) init(t *testing.T) string {
@@ -151,7 +139,7 @@ func (h *host) apply(t *testing.T, apps ...intent.App) api.ApplyResponse {
 func (h *host) awaitReady(t *testing.T, app string, ready int) topology.AppStatus {
 	t.Helper()
 	var st topology.AppStatus
-	await(t, 20*time.Second, app+" ready", func() error {
+	waittest.For(t, app+" ready", func() error {
 		if err := h.Get(t.Context(), "/v1/status", url.Values{"app": {app}}, &st); err != nil {
 			return err
 		}
@@ -192,7 +180,7 @@ func TestOneHostRunsAnApp(t *testing.T) {
 	h.apply(t, sleeper("web", 3))
 	before := h.awaitReady(t, "web", 3)
 	for _, path := range []string{"/v1/hosts", "/v1/local/hosts"} {
-		await(t, 20*time.Second, "the version in "+path, func() error {
+		waittest.For(t, "the version in "+path, func() error {
 			var hosts []api.Host
 			if err := h.Get(t.Context(), path, nil, &hosts); err != nil || len(hosts) != 1 || hosts[0].Version != version[:48] {
 				return errors.Join(err, errors.New("the version is missing"))
@@ -212,7 +200,7 @@ func TestOneHostRunsAnApp(t *testing.T) {
 	if err := h.Delete(t.Context(), "/v1/apps/web", nil); err != nil {
 		t.Fatal(err)
 	}
-	await(t, 20*time.Second, "web gone", func() error {
+	waittest.For(t, "web gone", func() error {
 		err := h.Get(t.Context(), "/v1/status", url.Values{"app": {"web"}}, nil)
 		if err == nil {
 			return errors.New("still there")

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -93,7 +93,7 @@ func TestPackagesOfAMesh(t *testing.T) {
 	if err := hosts[2].Delete(t.Context(), "/v1/apps/web", nil); err != nil {
 		t.Fatal(err)
 	}
-	await(t, 30*time.Second, "it can be removed", func() error {
+	waittest.For(t, "it can be removed", func() error {
 		return hosts[2].Delete(t.Context(), "/v1/artifacts/"+digest, nil)
 	})
 	if has, err := hosts[1].HasArtifact(t.Context(), digest); has || err != nil {
@@ -124,14 +124,14 @@ func newVersionWaits(t *testing.T, h *host) {
 		}
 		return st.Copies[0]
 	}
-	await(t, 20*time.Second, "it is told why", func() error {
+	waittest.For(t, "it is told why", func() error {
 		if c := look(); !strings.Contains(c.Why, "at any of 0 hosts") || c.Pid != before.Pid || !c.Ready {
 			return fmt.Errorf("%+v", c)
 		}
 		return nil
 	})
 	h.push(t, two, second)
-	await(t, 40*time.Second, "the new version runs", func() error {
+	waittest.For(t, "the new version runs", func() error {
 		if c := look(); c.Version == before.Version || !c.Ready || c.Pid == before.Pid {
 			return fmt.Errorf("%+v", c)
 		}

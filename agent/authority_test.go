@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -305,7 +306,7 @@ func TestLaterReleasesAreHeard(t *testing.T) {
 		Later string `json:"of_a_later_release"`
 	}{api.Report{Host: "h1"}, "news"}
 	own := credential{name: "host", base: "https://" + h.addr(), client: callAs(t, h.agent.member.Load().self.Identity)}
-	await(t, 10*time.Second, "report taken", func() error {
+	waittest.For(t, "report taken", func() error {
 		if status, code := own.call(t, http.MethodPost, "/v1/report", body); status != http.StatusOK {
 			return fmt.Errorf("status %d, code %q", status, code)
 		}

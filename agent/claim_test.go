@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -52,7 +52,7 @@ func TestManyInitsMakeOneMesh(t *testing.T) {
 func awaitMesh(t *testing.T, h *host) api.Mesh {
 	t.Helper()
 	var m api.Mesh
-	await(t, 10*time.Second, "the mesh is founded", func() (err error) {
+	waittest.For(t, "the mesh is founded", func() (err error) {
 		if m, err = h.mesh(t); err == nil && m.ID == "" {
 			err = errors.New("not yet")
 		}
@@ -85,13 +85,13 @@ func TestCutShortLeaveOrFoundLeavesNothing(t *testing.T) {
 		if n := h.agent.member.Load().raft.Node(); n != nil && n.State().MeshID() != seed.agent.member.Load().self.Identity.Peer().MeshID {
 			t.Fatalf("a raft server of mesh %s runs", n.State().MeshID())
 		}
-		await(t, 20*time.Second, "sees all", func() error { return h.sees(t, 2) })
+		waittest.For(t, "sees all", func() error { return h.sees(t, 2) })
 		if _, err := os.Stat(filepath.Join(h.cfg.DataDir, fileFounding)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("founding file: %v", err)
 		}
 		h.stop(t)
 		h.run(t)
-		await(t, 20*time.Second, "is a member", func() error {
+		waittest.For(t, "is a member", func() error {
 			if h.agent.member.Load() == nil {
 				return errors.New("no")
 			}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -151,7 +152,7 @@ func TestCopyOfAMachineGivesWay(t *testing.T) {
 	before := h1.awaitReady(t, "web", 3)
 	clone := h3.clone(t, "127.0.0.2")
 	h3.run(t)
-	await(t, 20*time.Second, "the original is back", func() error { return h1.sees(t, 3) })
+	waittest.For(t, "the original is back", func() error { return h1.sees(t, 3) })
 
 	clone.run(t)
 	clone.changes(t)
@@ -179,7 +180,7 @@ func TestCopyOfAMachineGivesWay(t *testing.T) {
 			}
 		}
 	}
-	await(t, 10*time.Second, "the mesh names the clone", func() error {
+	waittest.For(t, "the mesh names the clone", func() error {
 		var all []api.Host
 		if err := h1.Get(t.Context(), "/v1/hosts", nil, &all); err != nil {
 			return err
@@ -206,9 +207,9 @@ func TestCopyOfAMachineGivesWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	clone.changes(t)
-	await(t, 20*time.Second, "four hosts", func() error { return h1.sees(t, 4) })
-	await(t, 20*time.Second, "the clone is a member", func() error { return clone.sees(t, 4) })
+	waittest.For(t, "four hosts", func() error { return h1.sees(t, 4) })
+	waittest.For(t, "the clone is a member", func() error { return clone.sees(t, 4) })
 	clone.stop(t)
 	clone.run(t) // with the name of the original in its configuration
-	await(t, 20*time.Second, "the clone is a member again", func() error { return clone.sees(t, 4) })
+	waittest.For(t, "the clone is a member again", func() error { return clone.sees(t, 4) })
 }

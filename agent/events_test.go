@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // follow collects the marks that h streams until the test ends.
@@ -54,7 +55,7 @@ func TestFollowerMissesNothingInABreak(t *testing.T) {
 		}
 		return nil
 	}
-	await(t, 10*time.Second, "following", func() error {
+	waittest.For(t, "following", func() error {
 		n++
 		hosts[1].mark(n)
 		if next(); seen == 0 {
@@ -62,11 +63,11 @@ func TestFollowerMissesNothingInABreak(t *testing.T) {
 		}
 		return nil
 	})
-	await(t, 10*time.Second, "all marks", next)
+	waittest.For(t, "all marks", next)
 	for range 2 {
 		hosts[1].stop(t)
 		hosts[1].run(t)
-		await(t, 10*time.Second, "up", func() error {
+		waittest.For(t, "up", func() error {
 			if hosts[1].agent.member.Load() == nil {
 				return errors.New("not yet")
 			}
@@ -76,7 +77,7 @@ func TestFollowerMissesNothingInABreak(t *testing.T) {
 			n++
 			hosts[1].mark(n)
 		}
-		await(t, 20*time.Second, "all marks", next)
+		waittest.For(t, "all marks", next)
 	}
 }
 
@@ -90,7 +91,7 @@ func TestFollowerIsNotToldThePast(t *testing.T) {
 	}
 	for range 20 {
 		marks := h.follow(t, url.Values{"follow": {"true"}, "filter": {"host.h2.drained"}})
-		await(t, 10*time.Second, "a mark", func() error {
+		waittest.For(t, "a mark", func() error {
 			h.mark(past + 1)
 			select {
 			case got := <-marks:
@@ -134,7 +135,7 @@ func TestEventsRightAfterARestart(t *testing.T) {
 	hosts[0].run(t)
 	news := hosts[0].follow(t, url.Values{"follow": {"true"}, "filter": marks["filter"]})
 	seen := map[int64]bool{}
-	await(t, 10*time.Second, "news of both", func() error {
+	waittest.For(t, "news of both", func() error {
 		for i, h := range hosts {
 			if h.agent.member.Load() != nil {
 				h.mark(11 + int64(i))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -151,14 +152,14 @@ func TestExecEndsWithItsClient(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	const word = "1000.0407"
 	h.beginExec(ctx, t, "sleep "+word+" & sleep "+word)
-	await(t, 10*time.Second, "start of the command", func() error { // a command line is empty during an exec
+	waittest.For(t, "start of the command", func() error { // a command line is empty during an exec
 		if running(t, word) == 0 {
 			return errors.New("no command is seen to run")
 		}
 		return nil
 	})
 	cancel()
-	await(t, 10*time.Second, "end of the command", func() error {
+	waittest.For(t, "end of the command", func() error {
 		if n := running(t, word); n > 0 {
 			return fmt.Errorf("%d processes run on", n)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -63,7 +64,7 @@ func (d *fullDisk) live(t *testing.T, soak time.Duration) {
 	hog := here(sleeper(noisy, 1))
 	hog.Run = intent.Run{Command: []string{"sh", "-c", `while :; do cat /dev/zero >> "$STATE_DIR/rubbish"; sleep 0.05; done 2>/dev/null`}}
 	d.leader.apply(t, hog)
-	await(t, 20*time.Second, "all say that the disk is full", func() error { return d.says(t, web, "disk full") })
+	waittest.For(t, "all say that the disk is full", func() error { return d.says(t, web, "disk full") })
 
 	d.leader.apply(t, here(sleeper(late, 1)))
 	var rounds []time.Duration // from the kills until all copies run again
@@ -78,7 +79,7 @@ func (d *fullDisk) live(t *testing.T, soak time.Duration) {
 			break
 		}
 		<-time.After(soakRest)
-		await(t, 20*time.Second, "all still say that the disk is full", func() error { return d.says(t, web, "disk full") })
+		waittest.For(t, "all still say that the disk is full", func() error { return d.says(t, web, "disk full") })
 	}
 	var st topology.AppStatus
 	if err := d.leader.Get(t.Context(), "/v1/status", url.Values{"app": {late}}, &st); err != nil {
@@ -93,7 +94,7 @@ func (d *fullDisk) live(t *testing.T, soak time.Duration) {
 	if err := os.Remove(rubbish); err != nil {
 		t.Fatal(err)
 	}
-	await(t, 20*time.Second, "all say that the disk is well", func() error { return d.says(t, web, "") })
+	waittest.For(t, "all say that the disk is well", func() error { return d.says(t, web, "") })
 	d.pids(t, late, 1)
 	well := d.kill(t, web, pids[copies/2:])
 	if soak > 0 { // a disk that is full for long drops the events that compare reads
@@ -138,7 +139,7 @@ func (d *fullDisk) running(app string) (n int) {
 // pids waits until want copies of an app run on the host, and returns their processes.
 func (d *fullDisk) pids(t *testing.T, app string, want int) (pids []int) {
 	t.Helper()
-	await(t, 20*time.Second, fmt.Sprintf("%d copies of %s run", want, app), func() error {
+	waittest.For(t, fmt.Sprintf("%d copies of %s run", want, app), func() error {
 		pids = pids[:0]
 		var all []topology.AppStatus
 		if err := d.host.Get(t.Context(), "/v1/local/status", url.Values{"app": {app}}, &all); err != nil {
@@ -168,7 +169,7 @@ func (d *fullDisk) kill(t *testing.T, app string, pids []int) time.Duration {
 			t.Fatal(err)
 		}
 	}
-	await(t, 20*time.Second, "killed copies run again", func() error {
+	waittest.For(t, "killed copies run again", func() error {
 		now := d.pids(t, app, want)
 		if i := slices.IndexFunc(now, func(pid int) bool { return slices.Contains(pids, pid) }); i >= 0 {
 			return fmt.Errorf("process %d is still reported", now[i])

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestFullDisk: the only voter of a mesh takes small decisions while its disk is full. An
@@ -45,7 +45,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		return 0, fmt.Errorf("%+v", s.copies.Reports())
 	}
-	await(t, 20*time.Second, "adopted", func() error {
+	waittest.For(t, "adopted", func() error {
 		now, err := runs()
 		if err == nil && now != pid {
 			err = fmt.Errorf("pid %d, it was %d", now, pid)
@@ -55,7 +55,7 @@ func TestFullDisk(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	await(t, 20*time.Second, "restarted", func() error {
+	waittest.For(t, "restarted", func() error {
 		now, err := runs()
 		if err == nil && now == pid {
 			err = errors.New("not yet")

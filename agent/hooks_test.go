@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -93,7 +93,7 @@ func TestHooksAreOff(t *testing.T) {
 	watch := hookOf("watch", "true", nil)
 	watch.Mode = intent.ModeObserve
 	h.declare(t, hookOf("look", "true", nil), watch)
-	await(t, 30*time.Second, "observed, and off", func() error {
+	waittest.For(t, "observed, and off", func() error {
 		if len(h.told(t, "reflex.watch.*.observed")) == 0 {
 			return errors.New("not observed")
 		}

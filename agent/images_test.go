@@ -11,12 +11,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
@@ -109,7 +109,7 @@ func imageNames(t *testing.T, leader, h *host) {
 	if err := h.Get(t.Context(), "/v1/images", nil, &got); err != nil || got.Hosts != 2 || !reflect.DeepEqual(got.Images, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	await(t, 20*time.Second, "the voter keeps the image and its layer", func() error {
+	waittest.For(t, "the voter keeps the image and its layer", func() error {
 		var list []api.LocalArtifact
 		err := leader.Get(t.Context(), "/v1/local/artifacts", nil, &list)
 		if err == nil && (len(list) != 2 || !list[0].Pinned || !list[1].Pinned) {
@@ -122,7 +122,7 @@ func imageNames(t *testing.T, leader, h *host) {
 		t.Fatal(err)
 	}
 	failsWith(t, h.Delete(t.Context(), "/v1/images/"+url.PathEscape(name), nil), api.CodeNotFound, name)
-	await(t, 20*time.Second, "the layer can be removed", func() error { return h.Delete(t.Context(), "/v1/artifacts/"+layer, nil) })
+	waittest.For(t, "the layer can be removed", func() error { return h.Delete(t.Context(), "/v1/artifacts/"+layer, nil) })
 }
 
 // imageChecks: a host checks an image that another host has. A refusal names the field and the reason.

@@ -5,12 +5,12 @@ import (
 	"net/url"
 	"reflect"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestRollbackAfterRollback: the mesh rolls back a failing version. A user's rollback after that
@@ -50,7 +50,7 @@ func TestRollbackAfterRollback(t *testing.T) {
 // awaitOutcome waits until the change of an app has ended, well or not.
 func (h *host) awaitOutcome(t *testing.T, app string) {
 	t.Helper()
-	await(t, 30*time.Second, "end of the rollout", func() error {
+	waittest.For(t, "end of the rollout", func() error {
 		var st topology.AppStatus
 		if err := h.Get(t.Context(), "/v1/status", url.Values{"app": {app}}, &st); err != nil {
 			return err

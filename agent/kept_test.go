@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
@@ -54,7 +55,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 		write(t, file)
 	})
 	h.init(t)
-	await(t, 10*time.Second, "a member", func() error {
+	waittest.For(t, "a member", func() error {
 		if h.agent.member.Load() == nil {
 			return errors.New("not yet")
 		}
@@ -82,7 +83,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 	first := m.assignments.stored().Assignments[0].Created
 	remove()
 	h.apply(t, sleeper("db", 1))
-	await(t, 20*time.Second, "declared again", func() error {
+	waittest.For(t, "declared again", func() error {
 		held := m.assignments.stored()
 		if held.Kept[topology.CopyKey{App: "db"}] == first {
 			return errors.New("it still has the data of the one before")
@@ -107,7 +108,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 	h.awaitReady(t, "db", 1)
 	there("after a restart of the agent", true)
 	h.renames(t, "db", "store")
-	await(t, 20*time.Second, "db gone", func() error {
+	waittest.For(t, "db gone", func() error {
 		if err := h.Get(t.Context(), "/v1/status", url.Values{"app": {"db"}}, nil); api.CodeOf(err) != api.CodeNotFound {
 			return errors.New("still there")
 		}
@@ -141,7 +142,7 @@ func (h *host) renames(t *testing.T, from, to string) {
 		}
 		return nil
 	}
-	await(t, 20*time.Second, "the plan names the data", func() error {
+	waittest.For(t, "the plan names the data", func() error {
 		var preview topology.Preview
 		if err := h.Post(t.Context(), "/v1/plan", nil, req, &preview); err != nil {
 			return err

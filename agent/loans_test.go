@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // The budget lends one token and no second. An unspent token is free as soon as its holder
@@ -26,7 +26,7 @@ func TestBorrow(t *testing.T) {
 		}
 		return resp, resp.Why, err
 	}
-	await(t, 10*time.Second, "the leader to decide", func() error {
+	waittest.For(t, "the leader to decide", func() error {
 		if m.leader.Decision() == nil {
 			return errors.New("it has not")
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // A follower of an app's output receives each line once, across restarts, and follows the copy
@@ -34,7 +35,7 @@ func TestLogsAreFollowedWhereCopiesGo(t *testing.T) {
 	hear := func(host string, more int) {
 		t.Helper()
 		want := last[host] + more
-		await(t, 20*time.Second, "lines from "+host, func() error {
+		waittest.For(t, "lines from "+host, func() error {
 			for len(said) > 0 {
 				c := <-said
 				var n int
@@ -72,7 +73,7 @@ func TestLogsOfAQuietCopyAreFollowed(t *testing.T) {
 	h.apply(t, quiet)
 	h.awaitReady(t, "quiet", 1)
 	for _, query := range []url.Values{{}, {"follow": {"true"}}} { // the first read shows that the line is written
-		await(t, 20*time.Second, "the line", func() error {
+		waittest.For(t, "the line", func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			var c api.LogChunk

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // The only voter of a mesh loses its log. Its copies run on, nothing is decided from an
@@ -34,7 +34,7 @@ func TestOnlyVoterWithoutItsLog(t *testing.T) {
 		}
 		return nil
 	}
-	await(t, 20*time.Second, "the copy is adopted", runs)
+	waittest.For(t, "the copy is adopted", runs)
 	if node := h.agent.member.Load().raft.Node(); len(node.Status().Peers) > 0 || node.State().Revision() != 0 {
 		t.Errorf("a server without its log is in a quorum: %+v", node.Status())
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -246,7 +247,7 @@ func besideCopy() []string { return []string{"sleep", "1000." + strconv.Itoa(os.
 
 // awaitCommands waits until n processes run besideCopy.
 func awaitCommands(t *testing.T, n int) {
-	await(t, 20*time.Second, "commands beside copies", func() error {
+	waittest.For(t, "commands beside copies", func() error {
 		procs, err := os.ReadDir("/proc")
 		procs = slices.DeleteFunc(procs, func(p os.DirEntry) bool {
 			line, _ := os.ReadFile("/proc/" + p.Name() + "/cmdline")
@@ -286,7 +287,7 @@ func portTable(t *testing.T, h *host, columns []column) string {
 	ports := m.ports
 	at := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 	ping := "CONNECT {\"verbose\":false,\"cluster\":\"" + m.self.MeshID() + "\"}\r\nPING\r\n"
-	await(t, 20*time.Second, "NATS", func() error {
+	waittest.For(t, "NATS", func() error {
 		if !(probe{addr: at(ports.NATS), plain: true, send: ping, want: "PONG"}).serves(t, columns[2]) {
 			return io.EOF
 		}

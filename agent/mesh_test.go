@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // startMesh starts n agents in this process and makes one mesh of them.
@@ -33,9 +34,9 @@ func startMesh(t *testing.T, n int) []*host {
 		}
 	}
 	for _, h := range hosts {
-		await(t, 20*time.Second, h.cfg.Name+" sees all", func() error { return h.sees(t, n) })
+		waittest.For(t, h.cfg.Name+" sees all", func() error { return h.sees(t, n) })
 		// The leader places no copy on a host before the host's first report.
-		await(t, 20*time.Second, h.cfg.Name+" has reported", func() error {
+		waittest.For(t, h.cfg.Name+" has reported", func() error {
 			for _, other := range hosts {
 				l := other.agent.member.Load().leader
 				if _, _, ok := l.Reports().Last(h.cfg.Name, time.Now()); ok && l.Leading() {
@@ -79,7 +80,7 @@ func (h *host) mesh(t *testing.T) (api.Mesh, error) {
 func awaitVoters(t *testing.T, h *host, n int) api.Mesh {
 	t.Helper()
 	var m api.Mesh
-	await(t, 30*time.Second, "voters", func() (err error) {
+	waittest.For(t, "voters", func() (err error) {
 		if m, err = h.mesh(t); err == nil && len(m.Voters) != n {
 			err = fmt.Errorf("voters %v, want %d", m.Voters, n)
 		}
@@ -113,7 +114,7 @@ func TestLeaderLossIsSurvived(t *testing.T) {
 	gone, left := hosts[i], slices.Delete(slices.Clone(hosts), i, i+1)
 	gone.stop(t)
 	begun := time.Now()
-	await(t, 15*time.Second, "new leader", func() error {
+	waittest.For(t, "new leader", func() error {
 		m, err := left[0].mesh(t)
 		if err == nil && m.Leader == gone.cfg.Name {
 			err = errors.New("the old one")

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -28,7 +29,7 @@ func TestRemovedHostHearsNoMore(t *testing.T) {
 		}
 		return answer, err
 	}
-	await(t, 20*time.Second, "a server", func() (err error) {
+	waittest.For(t, "a server", func() (err error) {
 		if conn, err = links.Dial(t.Context(), hosts[0].addr(), trust.ALPNNATS); err == nil {
 			t.Cleanup(func() { conn.Close() })
 			from = bufio.NewReader(conn)
@@ -52,7 +53,7 @@ func TestRemovedHostHearsNoMore(t *testing.T) {
 			t.Fatal("a removed host is answered")
 		}
 	}
-	await(t, 10*time.Second, "the connection of its agent is closed", func() error {
+	waittest.For(t, "the connection of its agent is closed", func() error {
 		if !nc.IsClosed() {
 			return errors.New("it is open")
 		}
@@ -66,7 +67,7 @@ func TestNobodyIsAVoterByGossipAlone(t *testing.T) {
 	hosts := startMesh(t, 2)
 	h1, h2 := hosts[0].agent.member.Load(), hosts[1].agent.member.Load()
 	h2.tags.Set(mesh.TagRaftID, h1.raft.ServerID())
-	await(t, 10*time.Second, "h2's claim is heard", func() error {
+	waittest.For(t, "h2's claim is heard", func() error {
 		if mesh.ByName(h1.pool.Members())["h2"].Tags[mesh.TagRaftID] != h1.raft.ServerID() {
 			return errors.New("not yet")
 		}

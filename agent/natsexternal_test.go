@@ -22,6 +22,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func writeFile(t *testing.T, name string, text []byte) string {
@@ -120,7 +121,7 @@ func TestExternalNATSWithAuthorityAndCredentials(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- p.Run(ctx) }()
-	await(t, 10*time.Second, "the event is published", func() error {
+	waittest.For(t, "the event is published", func() error {
 		if p.Confirmed() != 1 {
 			return context.DeadlineExceeded
 		}

@@ -3,9 +3,9 @@ package agent
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestHostNotes sets notes from two parts of one agent: the mesh and the host itself
@@ -16,7 +16,7 @@ func TestHostNotes(t *testing.T) {
 	shows := func(want string) {
 		t.Helper()
 		for _, path := range []string{"/v1/local/hosts", "/v1/hosts"} {
-			await(t, 10*time.Second, "the note "+want, func() error {
+			waittest.For(t, "the note "+want, func() error {
 				var hosts []api.Host
 				if err := h.Get(t.Context(), path, nil, &hosts); err != nil {
 					return err

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -86,7 +87,7 @@ func startStar(t *testing.T, n int) []*host {
 		hosts = append(hosts, h)
 	}
 	for _, h := range hosts {
-		await(t, 20*time.Second, h.cfg.Name+" knows all, and has reported", func() error {
+		waittest.For(t, h.cfg.Name+" knows all, and has reported", func() error {
 			_, _, reported := hosts[0].agent.member.Load().leader.Reports().Last(h.cfg.Name, time.Now())
 			if !reported || len(h.agent.member.Load().pool.Members()) < n {
 				return errors.New("not yet")
@@ -146,7 +147,7 @@ func checkSeesOnlyWeb(t *testing.T, h *host, ann *api.Client) {
 		"/v1/local/reflexes": true, "/v1/usage": true, "/v1/local/usage": true, "/v1/events": true, "/v1/local/events": true,
 		"/v1/local/freeze": false, "/v1/mesh": false,
 	} {
-		await(t, 10*time.Second, "root sees the other app in "+path, func() error {
+		waittest.For(t, "root sees the other app in "+path, func() error {
 			if text, err := readAll(t.Context(), h.Client, path); err != nil || !strings.Contains(text, "hidden") {
 				return fmt.Errorf("%v: %s", err, text)
 			}
@@ -221,7 +222,7 @@ func checkChangesAreNamed(t *testing.T, h *host, ann *api.Client, app intent.App
 		"/v1/events?filter=freeze.*.frozen":    `"user":"` + local,
 		"/v1/events?filter=freeze.*.thawed":    `"user":"` + local,
 	} {
-		await(t, 10*time.Second, want+" in "+path, func() error {
+		waittest.For(t, want+" in "+path, func() error {
 			if text, err := readAll(t.Context(), h.Client, path); err != nil || !strings.Contains(text, want) {
 				return fmt.Errorf("%v: %s", err, text)
 			}
@@ -326,7 +327,7 @@ func TestOperatorWithoutALeader(t *testing.T) {
 	awaitVoters(t, hosts[0], 3)
 	ann := h.login(t, operatorToken("ann", topology.CanRead))
 	node := h.agent.member.Load().raft.Node()
-	await(t, 10*time.Second, "the token at the last voter", func() error {
+	waittest.For(t, "the token at the last voter", func() error {
 		if _, ok := node.State().Token(ann.token.ID); !ok {
 			return errors.New("not yet")
 		}
@@ -334,7 +335,7 @@ func TestOperatorWithoutALeader(t *testing.T) {
 	})
 	hosts[1].stop(t)
 	hosts[0].stop(t)
-	await(t, 20*time.Second, "no leader", func() error {
+	waittest.For(t, "no leader", func() error {
 		if at := node.Status().LeaderAddr; at != "" {
 			return errors.New(at + " leads")
 		}

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestActWithoutToken: a reflex's request without a token of the action budget (S7) is refused,
@@ -16,7 +16,7 @@ func TestActWithoutToken(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for _, op := range []string{"drain_self", "evict"} {
-		await(t, 20*time.Second, op+" to be refused", func() error { // once there is a leader
+		waittest.For(t, op+" to be refused", func() error { // once there is a leader
 			err := h.agent.member.Load().leader.Act(t.Context(), api.ActRequest{Host: "h1", Op: op, App: "web", Rule: "r", Why: "test"}, "key")
 			if api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "no token") {
 				return fmt.Errorf("it says %v", err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -117,7 +118,7 @@ func portsShowRenewal(t *testing.T, hosts []*host) {
 			return err
 		},
 	}
-	await(t, 20*time.Second, "a NATS server", ports["nats"])
+	waittest.For(t, "a NATS server", ports["nats"])
 
 	// The certificate of the caller ends, so the ports accept it only once it presents the next.
 	renew := func(id *trust.Identity, life time.Duration) {

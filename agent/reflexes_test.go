@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -51,7 +52,7 @@ func (h *host) told(t *testing.T, filter string) (out []events.Event) {
 // fired waits for the first event that a rule fired and returns its data.
 func (h *host) fired(t *testing.T, rule string) (data events.ReflexFired) {
 	t.Helper()
-	await(t, 30*time.Second, rule+" fired", func() error {
+	waittest.For(t, rule+" fired", func() error {
 		list := h.told(t, "reflex."+rule+".*.fired")
 		if len(list) == 0 {
 			var rules []api.LocalReflex
@@ -103,7 +104,7 @@ func sickly(t *testing.T, name string) (intent.App, func(pid int)) {
 // than pid.
 func (h *host) another(t *testing.T, pid int) (c topology.CopyStatus) {
 	t.Helper()
-	await(t, 30*time.Second, "another process", func() error {
+	waittest.For(t, "another process", func() error {
 		var list []topology.AppStatus
 		if err := h.Get(t.Context(), "/v1/local/status", nil, &list); err != nil {
 			return err
@@ -135,7 +136,7 @@ func TestReflexRestartsWhatIsSick(t *testing.T) {
 	if before.Pid == after.Pid || fired.Result != "ok" || fired.App != "web" || fired.Target != "copy:web/0" || string(fired.Facts["app.running"]) != "true" {
 		t.Errorf("pid %d, then %d; fired: %+v", before.Pid, after.Pid, fired)
 	}
-	await(t, 20*time.Second, "the rule that only watches", func() error {
+	waittest.For(t, "the rule that only watches", func() error {
 		if list := h.told(t, "reflex.watch.*.observed"); len(list) == 0 {
 			return errors.New("told nothing")
 		}
@@ -162,7 +163,7 @@ func TestReflexStopsACopy(t *testing.T) {
 	if fired := h.fired(t, "quit"); fired.Result != "ok" || fired.Action != "stop()" {
 		t.Errorf("fired: %+v", fired)
 	}
-	await(t, 20*time.Second, "the stop", func() error {
+	waittest.For(t, "the stop", func() error {
 		var list []topology.AppStatus
 		if err := h.Get(t.Context(), "/v1/local/status", nil, &list); err != nil {
 			return err
@@ -232,7 +233,7 @@ func TestReflexHeldByFreeze(t *testing.T) {
 		t.Fatal(err)
 	}
 	sicken(before.Pid)
-	await(t, 30*time.Second, "the freeze", func() error {
+	waittest.For(t, "the freeze", func() error {
 		for _, e := range h.told(t, "reflex.heal.*.suppressed") {
 			if strings.Contains(string(e.Data), `"reason":"frozen`) {
 				return nil
@@ -253,7 +254,7 @@ func TestReflexHeldByFreeze(t *testing.T) {
 // awaitRules waits until a host has n rules that have a target.
 func awaitRules(t *testing.T, h *host, n int) (list []api.LocalReflex) {
 	t.Helper()
-	await(t, 20*time.Second, "rules", func() error {
+	waittest.For(t, "rules", func() error {
 		if err := h.Get(t.Context(), "/v1/local/reflexes", nil, &list); err != nil {
 			return err
 		}
@@ -368,7 +369,7 @@ func TestReflexesOutliveTheAgent(t *testing.T) {
 		t.Errorf("after the restart: %+v", list)
 	}
 	sicken(st.Pid)
-	await(t, 30*time.Second, "the limit", func() error {
+	waittest.For(t, "the limit", func() error {
 		for _, e := range h.told(t, "reflex.heal.*.suppressed") {
 			if strings.Contains(string(e.Data), "limit is used up") {
 				return nil
@@ -391,7 +392,7 @@ func TestVariablesAreShown(t *testing.T) {
 	h.init(t)
 	h.apply(t, sleeper("web", 1))
 	h.awaitReady(t, "web", 1)
-	await(t, 20*time.Second, "values", func() error {
+	waittest.For(t, "values", func() error {
 		var list []api.ReflexVar
 		if err := h.Get(t.Context(), "/v1/local/reflexes/vars", nil, &list); err != nil {
 			t.Fatal(err)
@@ -457,7 +458,7 @@ func TestReflexesAreMutedAndReset(t *testing.T) {
 	h.stop(t)
 	h.run(t)
 	sicken(h.another(t, 0).Pid)
-	await(t, 20*time.Second, "muted", func() error {
+	waittest.For(t, "muted", func() error {
 		var list []api.LocalReflex
 		if err := h.Get(t.Context(), "/v1/local/reflexes", nil, &list); err != nil {
 			return err
@@ -498,7 +499,7 @@ func TestReflexPostsItsOwnBody(t *testing.T) {
 	if got := <-bodies; got != want {
 		t.Errorf("posted %s, want %s", got, want)
 	}
-	await(t, 20*time.Second, "the event of the refusal", func() error {
+	waittest.For(t, "the event of the refusal", func() error {
 		var all string
 		err := h.Stream(t.Context(), "/v1/local/events", nil, func(line []byte) bool { all += string(line); return true })
 		if err == nil && (!strings.Contains(all, `404 Not Found: \"channel_not_found\"`) || strings.Contains(all, `"rule":"other"`)) {

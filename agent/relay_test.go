@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -29,14 +30,14 @@ func TestReportsAndLogsWithoutTheLeader(t *testing.T) {
 	report := func(seq uint64) api.Report {
 		return api.Report{Host: plain.cfg.Name, HostID: "forged", Boot: "test", Seq: seq, Voter: "auto"}
 	}
-	await(t, 10*time.Second, "relayed", func() error {
+	waittest.For(t, "relayed", func() error {
 		if status, code := own.call(t, "POST", "/v1/report", report(1)); status != 200 {
 			return fmt.Errorf("status %d, code %q", status, code)
 		}
 		return nil
 	})
 	s := leader.agent.member.Load()
-	await(t, 10*time.Second, "at the leader", func() error {
+	waittest.For(t, "at the leader", func() error {
 		own.call(t, "POST", "/v1/report", report(2)) // its agent goes on reporting too
 		if r, _, _ := s.leader.Reports().Last(plain.cfg.Name, time.Now()); r.Boot != "test" || r.HostID != plain.agent.member.Load().self.ID() {
 			return fmt.Errorf("the leader has %+v", r)

@@ -11,12 +11,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // remove asks for the removal of a host until it is done or refused.
 func (h *host) remove(t *testing.T, name string, force bool) (out api.Removal, err error) {
 	t.Helper()
-	await(t, 40*time.Second, "removal of "+name, func() error {
+	waittest.For(t, "removal of "+name, func() error {
 		out = api.Removal{}
 		err = h.Post(t.Context(), "/v1/hosts/"+name+"/remove", nil, api.RemoveRequest{Force: force}, &out)
 		if err == nil && !out.Done {
@@ -83,7 +84,7 @@ func TestRemoveProves(t *testing.T) {
 	}
 	for _, h := range hosts[:2] { // the second may have no Raft server, and learn of the removal from its assignments
 		c := credential{name: "removed", client: callAs(t, old), base: "https://" + h.addr()}
-		await(t, 10*time.Second, "refused by "+h.cfg.Name, func() error {
+		waittest.For(t, "refused by "+h.cfg.Name, func() error {
 			if _, code := c.call(t, "GET", "/v1/local/status", nil); code != api.CodeRemoved {
 				return errors.New("answered " + string(code))
 			}
@@ -91,7 +92,7 @@ func TestRemoveProves(t *testing.T) {
 		})
 	}
 	var told string
-	await(t, 10*time.Second, "the event", func() error {
+	waittest.For(t, "the event", func() error {
 		if told = eventsOf(t, hosts[0], "host.h3.removed"); told == "" {
 			return errors.New("not told yet")
 		}
@@ -124,7 +125,7 @@ func TestRemovedWhileAway(t *testing.T) {
 	hosts[0].awaitReady(t, "web", 2)
 	hosts[1].stop(t) // its copies run on
 	var err error
-	await(t, 30*time.Second, "refused", func() error {
+	waittest.For(t, "refused", func() error {
 		_, err = hosts[0].removeOnce(t, "h2", false)
 		if err == nil {
 			return errors.New("not known to be away")

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
@@ -63,7 +63,7 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	}
 	web.Secrets = nil
 	h2.apply(t, web)
-	await(t, time.Minute, "the secret is unused", func() error {
+	waittest.For(t, "the secret is unused", func() error {
 		if err := ann.Get(t.Context(), "/v1/secrets", nil, &list); err != nil || len(list) > 0 {
 			return errors.Join(err, fmt.Errorf("%+v", list))
 		}

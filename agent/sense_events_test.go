@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestReflexesHearTheStory: rules on all hosts answer the event of one host's rule. No rule may
@@ -65,7 +65,7 @@ func TestReflexesHearTheStory(t *testing.T) {
 			t.Errorf("%s answered with the chain %q and the cause %q of %q", h.cfg.Name, answer.Chain, answer.CauseID, signals)
 		}
 		var passed []events.Event
-		await(t, 30*time.Second, h.cfg.Name+" does not echo", func() error {
+		waittest.For(t, h.cfg.Name+" does not echo", func() error {
 			if passed = h.told(t, "reflex.echo.*.suppressed"); len(passed) == 0 {
 				return errors.New("nothing is told of it")
 			}
@@ -77,7 +77,7 @@ func TestReflexesHearTheStory(t *testing.T) {
 		if list := h.told(t, "reflex.echo.*.fired"); len(list) > 0 {
 			t.Errorf("%s echoed: %s", h.cfg.Name, texts(list))
 		}
-		await(t, 30*time.Second, "the restart is told", func() error {
+		waittest.For(t, "the restart is told", func() error {
 			for _, e := range h.told(t, "app.web.*.>") {
 				if e.Chain == "signal,answer" {
 					return nil
@@ -121,7 +121,7 @@ func TestPeersAreSensed(t *testing.T) {
 		}
 		return nil
 	}
-	await(t, 30*time.Second, "h2 is sensed", func() error { return known(true) })
+	waittest.For(t, "h2 is sensed", func() error { return known(true) })
 	hosts[1].stop(t)
-	await(t, 40*time.Second, "nothing is known of h2", func() error { return known(false) })
+	waittest.For(t, "nothing is known of h2", func() error { return known(false) })
 }

@@ -6,10 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // sense declares senses, each with a rule that emits an event when the condition holds.
@@ -90,7 +90,7 @@ func TestSensesOfUsers(t *testing.T) {
 // is not known.
 func awaitValue(t *testing.T, h *host, name, target, want string) {
 	t.Helper()
-	await(t, 40*time.Second, name+" of "+target, func() error {
+	waittest.For(t, name+" of "+target, func() error {
 		var list []api.ReflexVar
 		if err := h.Get(t.Context(), "/v1/local/reflexes/vars", nil, &list); err != nil {
 			return err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"aead.dev/minisign"
 	"github.com/hiddeco/sshsig"
@@ -15,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
@@ -206,7 +206,7 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 	h := hosts[0]
 	data, digest := sleeping(t, "forged")
 	h.push(t, data, digest)
-	await(t, 60*time.Second, "the version before is proved", func() error {
+	waittest.For(t, "the version before is proved", func() error {
 		var st topology.AppStatus
 		if err := h.Get(t.Context(), "/v1/status?app=web", nil, &st); err != nil || st.Rollout.Outcome != topology.OutcomeDone {
 			return fmt.Errorf("%+v, %v", st.Rollout, err)
@@ -220,7 +220,7 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 	}
 	put := topology.Command{PutSignature: &topology.PutSignature{Digest: digest, Key: key.String(), Text: release.sign([]byte("x"))}}
 	committed := false
-	await(t, 20*time.Second, "the leader commits it", func() error {
+	waittest.For(t, "the leader commits it", func() error {
 		for _, h := range hosts {
 			if n := h.agent.member.Load().raft.Node(); n != nil && n.Status().Leader && !committed {
 				res, err := n.Apply(t.Context(), put)
@@ -236,7 +236,7 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 		return nil
 	})
 	h.apply(t, packaged("web", 3, digest))
-	await(t, 60*time.Second, "hosts refuse it", func() error {
+	waittest.For(t, "hosts refuse it", func() error {
 		var st topology.AppStatus
 		if err := h.Get(t.Context(), "/v1/status?app=web", nil, &st); err != nil {
 			return err

@@ -12,13 +12,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // throttled waits until the only rule of a host has a throttle, or none if want is false. It
 // returns the descriptions of the throttles.
 func (h *host) throttled(t *testing.T, want bool) (holds []string) {
 	t.Helper()
-	await(t, 40*time.Second, fmt.Sprintf("held back: %v", want), func() error {
+	waittest.For(t, fmt.Sprintf("held back: %v", want), func() error {
 		var list []api.LocalReflex
 		if err := h.Get(t.Context(), "/v1/local/reflexes", url.Values{"name": {"slow"}}, &list); err != nil {
 			return err
@@ -124,7 +125,7 @@ func TestReflexThrottles(t *testing.T) {
 // awaitFree waits until a process has no quota.
 func awaitFree(t *testing.T, pid int) {
 	t.Helper()
-	await(t, 20*time.Second, "no quota", func() error {
+	waittest.For(t, "no quota", func() error {
 		if q := quotaOf(t, pid); q != "max" && q != "-1" {
 			return errors.New("quota " + q)
 		}
@@ -157,7 +158,7 @@ func TestThrottleEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	kill(t, pid, syscall.SIGUSR2)
-	await(t, 20*time.Second, "over", func() error {
+	waittest.For(t, "over", func() error {
 		var list []api.LocalReflex
 		if err := h.Get(t.Context(), "/v1/local/reflexes", nil, &list); err != nil {
 			return err

@@ -3,9 +3,9 @@ package agent
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func TestUsageOfAllHostsNeedsNoLeader(t *testing.T) {
@@ -29,7 +29,7 @@ func TestUsageOfAllHostsNeedsNoLeader(t *testing.T) {
 			return nil
 		}
 	}
-	await(t, 20*time.Second, "usage of both hosts", measured("h1", "h2"))
+	waittest.For(t, "usage of both hosts", measured("h1", "h2"))
 	h1.stop(t)
-	await(t, 20*time.Second, "usage without the only voter", measured("h2"))
+	waittest.For(t, "usage without the only voter", measured("h2"))
 }

@@ -8,11 +8,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestReflexCallsAWebhook: the event of a firing reaches a server on the host. A failed delivery
@@ -36,7 +36,7 @@ func TestReflexCallsAWebhook(t *testing.T) {
 	}
 	h.declare(t, rule("calls", "/ok"), rule("strays", "/moved"))
 	h.fired(t, "calls")
-	await(t, 30*time.Second, "the event, and the failure", func() error {
+	waittest.For(t, "the event, and the failure", func() error {
 		if len(got) == 0 {
 			return errors.New("nothing came")
 		}

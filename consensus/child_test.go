@@ -17,6 +17,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // childEnv makes the test binary a server that is driven through its standard
@@ -241,11 +244,11 @@ func three(t *testing.T) (all []*process, leader *process) {
 		cands = append(cands, Candidate{ID: r.Status.ID, Addr: p.addr, Host: fmt.Sprint("h", i), Alive: true, Since: time.Now()})
 	}
 	leader = all[0]
-	eventually(t, 10*time.Second, "bootstrapped", func() bool {
+	waittest.Until(t, "bootstrapped", func() bool {
 		_, err := leader.ask(order{Do: "bootstrap"})
 		return err == nil
 	})
-	eventually(t, 20*time.Second, "three voters", func() bool {
+	waittest.Until(t, "three voters", func() bool {
 		r, err := leader.ask(order{Do: "tend", Cands: cands})
 		return err == nil && r.Plan.Voters == 3
 	})
@@ -259,7 +262,7 @@ func without(all []*process, one *process) []*process {
 func leaderOf(t *testing.T, all []*process) *process {
 	t.Helper()
 	var leader *process
-	eventually(t, 30*time.Second, "a leader", func() bool {
+	waittest.Until(t, "a leader", func() bool {
 		for _, p := range all {
 			if p.leads() {
 				leader = p
@@ -330,16 +333,14 @@ func TestPausedLeaderServesNoStaleRead(t *testing.T) {
 	if r.Latest.After(woken) {
 		t.Errorf("a read that began %v after the leader woke gave what it knew before", r.Latest.Sub(woken))
 	}
-	eventually(t, 10*time.Second, "it follows", func() bool {
+	waittest.Until(t, "it follows", func() bool {
 		r, err := old.ask(order{Do: "status"})
 		return err == nil && !r.Status.Leader && r.Status.LeaderAddr == next.addr
 	})
 }
 
 func TestKilledLeaderIsReplacedWithinFiveSeconds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tiertest.Timed(t)
 	all, old := three(t)
 	began := time.Now()
 	old.kill()

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // register is the model: a value that is written and read.
@@ -83,7 +85,7 @@ func client(ctx context.Context, id int, nodes []*Node, rng *rand.Rand, h *histo
 }
 
 func TestReadsAndWritesAreLinearizable(t *testing.T) {
-	for seed := range uint64(4) {
+	for _, seed := range tiertest.Seeds(t, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{}
 			synctest.Test(t, func(t *testing.T) { record(t, h, seed) })

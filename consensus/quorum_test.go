@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func TestThreeServersElectAndFailOver(t *testing.T) {
@@ -357,6 +359,7 @@ func TestWipedVoterComesBackAsAnotherServer(t *testing.T) {
 }
 
 func TestServerMovesToAnotherAddress(t *testing.T) {
+	tiertest.Slow(t, "moves a voter, which races inside hashicorp/raft")
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func TestMain(m *testing.M) {
@@ -91,7 +92,7 @@ func (r *rig) start(name string) *rigHost {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	h.node, h.stop, h.done, h.since = node, cancel, make(chan error, 1), time.Now()
 	go func() { h.done <- node.Run(ctx) }()
-	eventually(r.t, 10*time.Second, "it runs", func() bool { return node.raft.Load() != nil })
+	waittest.Until(r.t, "it runs", func() bool { return node.raft.Load() != nil })
 	return h
 }
 
@@ -219,18 +220,8 @@ func within(t *testing.T, d time.Duration, do func(context.Context) error) error
 	return do(ctx)
 }
 
-// eventually polls a condition until it holds or the limit has passed.
+// eventually waits for a condition within a limit of virtual time.
 func eventually(t *testing.T, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-deadline.C:
-			t.Fatalf("within %v: not %s", limit, what)
-		case <-tick.C:
-		}
-	}
+	waittest.Within(t, limit, what, waittest.True(ok))
 }

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // overTCP starts a server on a loopback port.
@@ -40,29 +43,29 @@ func TestThreeServersOverTCP(t *testing.T) {
 		nodes, cands = append(nodes, n), append(cands, c)
 	}
 	first := nodes[0]
-	eventually(t, 10*time.Second, "running", func() bool { return first.raft.Load() != nil })
+	waittest.Until(t, "running", func() bool { return first.raft.Load() != nil })
 	if err := first.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 20*time.Second, "three voters", func() bool {
+	waittest.Until(t, "three voters", func() bool {
 		p, err := first.Tend(t.Context(), cands)
 		return err == nil && p.Voters == 3
 	})
 	mustPut(t, first, "k", "v")
 	first.SetAddr("moved:7947")
-	eventually(t, 10*time.Second, "everyone knows where the leader is now", func() bool {
+	waittest.Until(t, "everyone knows where the leader is now", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.Status().LeaderAddr != "moved:7947" })
 	})
 	if err := within(t, 5*time.Second, first.Transfer); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 10*time.Second, "another leads and has it", func() bool {
+	waittest.Until(t, "another leads and has it", func() bool {
 		return slices.ContainsFunc(nodes[1:], func(n *Node) bool {
 			return within(t, time.Second, n.Barrier) == nil && get(n, "k") == "v"
 		})
 	})
 	for _, n := range nodes {
-		eventually(t, 5*time.Second, "everyone knows the leader", func() bool {
+		waittest.Until(t, "everyone knows the leader", func() bool {
 			st := n.Status()
 			return st.LeaderAddr != "" && st.LeaderAddr != "moved:7947" && st.LastContact < 2*time.Second
 		})
@@ -76,7 +79,7 @@ func TestResolvedAddressIsDialled(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	eventually(t, 10*time.Second, "running", func() bool { return n.raft.Load() != nil })
+	waittest.Until(t, "running", func() bool { return n.raft.Load() != nil })
 	asked := ""
 	other := &Node{cfg: Config{Resolve: func(id string) (string, bool) { asked = id; return c.Addr, true }}}
 	if got := other.resolve(raft.ServerID(c.ID), "nowhere:1"); string(got) != c.Addr || asked != c.ID {
@@ -144,7 +147,7 @@ func TestDialNeedsATarget(t *testing.T) {
 // A silent connection blocks neither other connections nor the end of Run.
 func TestSilentConnectionIsHarmless(t *testing.T) {
 	n, c, stop := overTCP(t, "h1")
-	eventually(t, 10*time.Second, "running", func() bool { return n.raft.Load() != nil })
+	waittest.Until(t, "running", func() bool { return n.raft.Load() != nil })
 	for range 20 {
 		conn, err := net.Dial("tcp", c.Addr)
 		if err != nil {
@@ -155,7 +158,7 @@ func TestSilentConnectionIsHarmless(t *testing.T) {
 	if err := n.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 10*time.Second, "it works", func() bool {
+	waittest.Until(t, "it works", func() bool {
 		return within(t, time.Second, func(ctx context.Context) error { return put(ctx, n, "k", "v") }) == nil
 	})
 	if err := stop(); err != nil {
@@ -164,6 +167,7 @@ func TestSilentConnectionIsHarmless(t *testing.T) {
 }
 
 func TestSilentPeersDoNotHoldUpTheEnd(t *testing.T) {
+	tiertest.Timed(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -182,14 +186,14 @@ func TestSilentPeersDoNotHoldUpTheEnd(t *testing.T) {
 		}
 	}()
 	n, self, stop := overTCP(t, "h1")
-	eventually(t, 10*time.Second, "running", func() bool { return n.raft.Load() != nil })
+	waittest.Until(t, "running", func() bool { return n.raft.Load() != nil })
 	if err := n.Bootstrap(); err != nil {
 		t.Fatal(err)
 	}
 	silent := func(id string) Candidate {
 		return Candidate{ID: id, Addr: l.Addr().String(), Host: id, Alive: true, Since: time.Now()}
 	}
-	eventually(t, 20*time.Second, "a silent peer", func() bool {
+	waittest.Until(t, "a silent peer", func() bool {
 		_, err := n.Tend(t.Context(), []Candidate{self, silent("h2"), silent("h3")})
 		return err == nil && len(called) > 0
 	})

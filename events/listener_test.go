@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // listening runs l.Listen until stop is called or it fails; err receives the result.
@@ -91,7 +93,7 @@ func TestListenerHearsTheStory(t *testing.T) {
 	if err := <-storyErr; err != nil {
 		t.Error(err)
 	}
-	eventually(t, "the connection is closed", func() bool { return s.nats.NumClients() == 1 }) // the publisher's
+	waittest.Until(t, "the connection is closed", func() bool { return s.nats.NumClients() == 1 }) // the publisher's
 	if len(web) > 0 {
 		t.Errorf("heard %+v without being asked", <-web)
 	}
@@ -160,7 +162,7 @@ func TestListenerLosesItsServer(t *testing.T) {
 	}
 	stopAgain()
 	stopToo()
-	eventually(t, "the connection is closed", func() bool { return s.nats.NumClients() == 0 })
+	waittest.Until(t, "the connection is closed", func() bool { return s.nats.NumClients() == 0 })
 }
 
 func TestListenerConfigIsChecked(t *testing.T) {

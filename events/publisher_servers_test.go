@@ -12,6 +12,9 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // A voter's agent restarts, its server with it: subscribers on other hosts,
@@ -47,15 +50,15 @@ func TestVoterRestartsUnderRemoteSubscribers(t *testing.T) {
 			mustAppend(t, r, started(round))
 		}
 		last := uint64(20 * (round + 1))
-		eventually(t, "the round is confirmed", func() bool { return p.Confirmed() == last })
-		eventually(t, "the round is heard on another host", func() bool { return heard.has(last) })
+		waittest.Until(t, "the round is confirmed", func() bool { return p.Confirmed() == last })
+		waittest.Until(t, "the round is heard on another host", func() bool { return heard.has(last) })
 		for _, stop := range stops {
 			stop()
 		}
 		if err := r.Close(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the others see it go", func() bool { return s2.Peers() == 1 && s3.Peers() == 1 })
+		waittest.Until(t, "the others see it go", func() bool { return s2.Peers() == 1 && s3.Peers() == 1 })
 	}
 	heard.check(t, 40)
 }
@@ -85,7 +88,7 @@ func TestExternalNATS(t *testing.T) {
 	if e, err := Parse(receive(t, heard).Data); err != nil || e.ID != want.ID {
 		t.Errorf("heard %+v, %v", e, err)
 	}
-	eventually(t, "both are dealt with", func() bool { return p.Confirmed() == 2 })
+	waittest.Until(t, "both are dealt with", func() bool { return p.Confirmed() == 2 })
 	if !out.has("cannot take an event") || out.has("secret") {
 		t.Errorf("log: %s", out.b.String())
 	}
@@ -117,6 +120,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 
 // A server that accepts and stays silent does not delay the agent's shutdown.
 func TestSilentServerDoesNotHoldUpShutdown(t *testing.T) {
+	tiertest.Timed(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -192,8 +196,8 @@ func TestRefusedEventsDoNotBlock(t *testing.T) {
 	running(t, p.Run)
 	mustAppend(t, r, New(RolloutSubject("web"), RolloutDone{}))
 	mustAppend(t, r, started(2))
-	eventually(t, "the one after is heard", func() bool { return heard.has(1) && p.Confirmed() == 2 })
-	eventually(t, "the refusal is logged", func() bool { return out.has("ermissions") })
+	waittest.Until(t, "the one after is heard", func() bool { return heard.has(1) && p.Confirmed() == 2 })
+	waittest.Until(t, "the refusal is logged", func() bool { return out.has("ermissions") })
 	if heard.id(2) == "" {
 		t.Error("the wrong one was heard")
 	}
@@ -223,8 +227,8 @@ func TestPublisherPassesOverWhatIsGone(t *testing.T) {
 		c.Logger = out.logger()
 	})
 	running(t, p.Run)
-	eventually(t, "all that is left is confirmed", func() bool { return p.Confirmed() == 200 })
-	eventually(t, "all that is left is heard", func() bool { return heard.count() == len(kept) })
+	waittest.Until(t, "all that is left is confirmed", func() bool { return p.Confirmed() == 200 })
+	waittest.Until(t, "all that is left is heard", func() bool { return heard.count() == len(kept) })
 	if !out.has("evicted") {
 		t.Error("what was lost is not logged")
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // collector is a subscriber that records the seqs received from a host.
@@ -136,20 +138,20 @@ func TestNATSStoppedWhileThingsHappen(t *testing.T) {
 		for range 100 {
 			mustAppend(t, r, started(1))
 		}
-		eventually(t, "what happened so far is heard", func() bool { return heard.has(200*round + 100) })
+		waittest.Until(t, "what happened so far is heard", func() bool { return heard.has(200*round + 100) })
 		stop()
 		for range 100 {
 			mustAppend(t, r, started(1))
 		}
-		eventually(t, "the publisher notices", func() bool { return !p.Connected() })
+		waittest.Until(t, "the publisher notices", func() bool { return !p.Connected() })
 		if p.Confirmed() > 200*round+100 {
 			t.Errorf("confirmed %d with no server", p.Confirmed())
 		}
 		_, stop = startServer(t, cfg)
 	}
-	eventually(t, "everything is heard", func() bool { return heard.has(600) })
+	waittest.Until(t, "everything is heard", func() bool { return heard.has(600) })
 	heard.check(t, 600)
-	eventually(t, "everything is confirmed", func() bool { return p.Confirmed() == 600 })
+	waittest.Until(t, "everything is confirmed", func() bool { return p.Confirmed() == 600 })
 }
 
 // A publisher that is stopped and started, with its agent, misses nothing and
@@ -172,7 +174,7 @@ func TestPublisherRestarts(t *testing.T) {
 		for range each {
 			mustAppend(t, r, started(round))
 		}
-		eventually(t, "half a round is heard", func() bool { return heard.count() > round*each+each/2 })
+		waittest.Until(t, "half a round is heard", func() bool { return heard.count() > round*each+each/2 })
 		stopPublish() // possibly with events still unsent
 		stopSync()
 		if err := r.Close(); err != nil {
@@ -182,7 +184,7 @@ func TestPublisherRestarts(t *testing.T) {
 	r := open(t, dir)
 	running(t, r.Run)
 	running(t, publisherFor(t, r, func(c *PublisherConfig) { c.Local = func() InProcess { return s } }).Run)
-	eventually(t, "all rounds are heard", func() bool { return heard.has(rounds * each) })
+	waittest.Until(t, "all rounds are heard", func() bool { return heard.has(rounds * each) })
 	heard.check(t, rounds*each)
 }
 
@@ -199,11 +201,11 @@ func TestNothingIsPublishedBeforeItsFsync(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustAppend(t, r, started(1))
-	eventually(t, "the synced ones are heard", func() bool { return heard.has(10) })
+	waittest.Until(t, "the synced ones are heard", func() bool { return heard.has(10) })
 	if err := r.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the last one is heard", func() bool { return heard.has(11) })
+	waittest.Until(t, "the last one is heard", func() bool { return heard.has(11) })
 	heard.check(t, 11)
 }
 
@@ -230,19 +232,19 @@ func TestPublisherPrefersItsOwnServer(t *testing.T) {
 	})
 	running(t, p.Run)
 	mustAppend(t, r, started(1))
-	eventually(t, "heard through the other host", func() bool { return heard.has(1) })
+	waittest.Until(t, "heard through the other host", func() bool { return heard.has(1) })
 
 	own, stop := startServer(t, ServerConfig{Name: "h2", Mesh: "main", InProcessOnly: true})
 	ownHeard := collect(t, "", nats.InProcessServer(own))
 	local.Store(own)
 	p.Reconnect()
 	mustAppend(t, r, started(2))
-	eventually(t, "heard on its own server", func() bool { return ownHeard.id(2) != "" })
+	waittest.Until(t, "heard on its own server", func() bool { return ownHeard.id(2) != "" })
 	local.Store(nil)
 	stop()
 	mustAppend(t, r, started(3))
 	p.Reconnect()
-	eventually(t, "heard through the other host again", func() bool { return heard.id(3) != "" })
+	waittest.Until(t, "heard through the other host again", func() bool { return heard.id(3) != "" })
 }
 
 // The publisher makes only its jittered connection attempts, waits for Settle, and loses no

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // A host that is removed while it is connected is cut off by the next check: its
@@ -32,7 +34,7 @@ func TestRemovedHostIsCutOff(t *testing.T) {
 	h2, _ := startServer(t, careful(config("h2")))
 	h9, _ := startServer(t, config("h9", h2))
 	h1, _ := startServer(t, careful(config("h1", h2, h9)))
-	eventually(t, "three servers are routed to each other", func() bool { return h1.Peers() == 2 && h2.Peers() == 2 && h9.Peers() == 2 })
+	waittest.Until(t, "three servers are routed to each other", func() bool { return h1.Peers() == 2 && h2.Peers() == 2 && h9.Peers() == 2 })
 
 	stays, _ := client(t, h1.ClientURL(), secure(t, ca, "h3"))
 	_, tlsOfRemoved := ca.tls(t, "h9")
@@ -48,9 +50,9 @@ func TestRemovedHostIsCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the client of the removed host is cut off", goes.IsClosed)
-	eventually(t, "its server is cut off", func() bool { return h9.Peers() == 0 })
-	eventually(t, "the others are routed to each other", func() bool { return h1.Peers() == 1 && h2.Peers() == 1 })
+	waittest.Until(t, "the client of the removed host is cut off", goes.IsClosed)
+	waittest.Until(t, "its server is cut off", func() bool { return h9.Peers() == 0 })
+	waittest.Until(t, "the others are routed to each other", func() bool { return h1.Peers() == 1 && h2.Peers() == 1 })
 	if stays.Stats().Reconnects > 0 || !stays.IsConnected() {
 		t.Error("the client of another host lost its connection")
 	}
@@ -84,8 +86,8 @@ func TestRemovedServerIsLeft(t *testing.T) {
 	})
 	running(t, p.Run)
 	mustAppend(t, r, started(1))
-	eventually(t, "an event is confirmed", func() bool { return p.Confirmed() == 1 })
+	waittest.Until(t, "an event is confirmed", func() bool { return p.Confirmed() == 1 })
 	removed.Store(true)
 	mustAppend(t, r, started(2))
-	eventually(t, "the event goes to another server", func() bool { return heard.id(2) != "" })
+	waittest.Until(t, "the event goes to another server", func() bool { return heard.id(2) != "" })
 }

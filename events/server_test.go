@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func TestServerConfigIsChecked(t *testing.T) {
@@ -250,7 +252,7 @@ func TestCluster(t *testing.T) {
 	meshed := func() bool {
 		return !slices.ContainsFunc(servers, func(s *Server) bool { return s.Peers() != 2 })
 	}
-	eventually(t, "three servers are routed to each other", meshed)
+	waittest.Until(t, "three servers are routed to each other", meshed)
 	if !anon.IsConnected() || anon.Stats().Reconnects > 0 {
 		t.Error("a change of routes disturbed a client")
 	}
@@ -260,7 +262,7 @@ func TestCluster(t *testing.T) {
 	back := config(1)
 	back.Routes = []string{seed[0], fmt.Sprintf("127.0.0.1:%d", ports[5])}
 	servers[1], _ = startServer(t, back)
-	eventually(t, "the server that was away is routed again", meshed)
+	waittest.Until(t, "the server that was away is routed again", meshed)
 	publishAndHear(t, servers[1], story)
 	if err := servers[1].SetRoutes([]string{"nonsense"}); err == nil {
 		t.Error("a bad route is accepted")
@@ -283,7 +285,7 @@ func TestFailedRoutesAreTriedAgain(t *testing.T) {
 	if err := s.SetRoutes(routes); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the servers are routed to each other", func() bool { return s.Peers() == 1 })
+	waittest.Until(t, "the servers are routed to each other", func() bool { return s.Peers() == 1 })
 }
 
 // publishAndHear publishes until it is heard: interest travels over new routes
@@ -291,7 +293,7 @@ func TestFailedRoutesAreTriedAgain(t *testing.T) {
 func publishAndHear(t *testing.T, s *Server, story <-chan *nats.Msg) {
 	t.Helper()
 	nc, _ := client(t, "", nats.InProcessServer(s))
-	eventually(t, "a message crosses the cluster", func() bool {
+	waittest.Until(t, "a message crosses the cluster", func() bool {
 		if err := nc.Publish("ganglion.main.host.h2.vitals", nil); err != nil {
 			t.Fatal(err)
 		}
@@ -316,7 +318,7 @@ func TestRightsFollowTheVoters(t *testing.T) {
 	peer := serverConfig(t, ca, "h2")
 	peer.Routes = []string{fmt.Sprintf("127.0.0.1:%d", s.ClusterPort())}
 	startServer(t, peer)
-	eventually(t, "the voter is routed", func() bool { return s.Peers() == 1 })
+	waittest.Until(t, "the voter is routed", func() bool { return s.Peers() == 1 })
 
 	nc, refused := client(t, s.ClientURL(), secure(t, ca, "h2"))
 	story := subscribe(t, nc, "ganglion.>")
@@ -336,7 +338,7 @@ func TestRightsFollowTheVoters(t *testing.T) {
 	if err := refusal(refused); !errors.Is(err, nats.ErrPermissionViolation) {
 		t.Errorf("publishing after the loss of the vote: %v", err)
 	}
-	eventually(t, "its route is cut", func() bool { return s.Peers() == 0 })
+	waittest.Until(t, "its route is cut", func() bool { return s.Peers() == 0 })
 	if nc.Stats().Reconnects > 0 {
 		t.Error("the client lost its connection")
 	}
@@ -356,7 +358,7 @@ func TestRoutesAreForVoters(t *testing.T) {
 		cfg.Routes = route
 		startServer(t, cfg)
 	}
-	eventually(t, "both are refused", func() bool { return out.has("authentication error") && out.has("handshake error") })
+	waittest.Until(t, "both are refused", func() bool { return out.has("authentication error") && out.has("handshake error") })
 	if s.Peers() != 0 {
 		t.Errorf("%d routes", s.Peers())
 	}

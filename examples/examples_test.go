@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // known lists the examples. One that is not here fails the test.
@@ -53,6 +54,7 @@ func TestFileForm(t *testing.T) {
 // TestGoFormSaysTheSame runs each Go form as a user would, and compares its output with the
 // file form beside it.
 func TestGoFormSaysTheSame(t *testing.T) {
+	tiertest.Slow(t, "compiles programs")
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+string(filepath.Separator), "./...").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // Everything in this file uses real sockets and real time.
@@ -55,7 +58,7 @@ func realMesh(t testing.TB, n int) []*host {
 		t.Cleanup(h.stop)
 		hosts = append(hosts, h)
 	}
-	within(t, patience, "all see all", func() bool {
+	waittest.Until(t, "all see all", func() bool {
 		for _, h := range hosts {
 			if len(h.names(StatusAlive)) != n {
 				return false
@@ -72,15 +75,15 @@ func TestRealSocketsJoinVitalsAndDeath(t *testing.T) {
 	for i, h := range hosts {
 		h.PublishVitals(Vitals{Bits: uint32(i)})
 	}
-	within(t, patience, "all know all", func() bool { return knowAll(hosts, hosts) })
+	waittest.Until(t, "all know all", func() bool { return knowAll(hosts, hosts) })
 	late := run(t, loopback("h6", hosts[3]))
-	within(t, patience, "the late one is in", func() bool { joined, _ := late.JoinState(); return joined })
+	waittest.Until(t, "the late one is in", func() bool { joined, _ := late.JoinState(); return joined })
 	if !knowAll([]*host{late}, hosts) {
 		t.Error("joined without everyone's vitals")
 	}
-	within(t, patience, "h1 sees it", func() bool { return len(hosts[0].names(StatusAlive)) == 6 })
+	waittest.Until(t, "h1 sees it", func() bool { return len(hosts[0].names(StatusAlive)) == 6 })
 	late.stop()
-	took := within(t, patience, "its death is seen", func() bool { return allSee(hosts, StatusFailed, "h6") })
+	took := waittest.Until(t, "its death is seen", func() bool { return allSee(hosts, StatusFailed, "h6") })
 	t.Logf("death seen by all in %v", took)
 }
 
@@ -93,7 +96,7 @@ func TestRealSocketsRefuseAnotherMeshAndANameTaken(t *testing.T) {
 	defer stranger.stop()
 	twin := run(t, loopback("h2", hosts[0]))
 	defer twin.stop()
-	within(t, patience, "both learn why", func() bool {
+	waittest.Until(t, "both learn why", func() bool {
 		_, err1 := stranger.JoinState()
 		_, err2 := twin.JoinState()
 		var c *ConflictError
@@ -160,7 +163,7 @@ func TestNewStartsNothingAndCloseFreesThePort(t *testing.T) {
 
 // Silent connections cannot exhaust a host, and do not delay its shutdown.
 func TestSilentStreamsAreBounded(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	hosts := realMesh(t, 1)
 	var conns []net.Conn
 	for range maxStreams + 50 {
@@ -171,7 +174,7 @@ func TestSilentStreamsAreBounded(t *testing.T) {
 		conns = append(conns, c)
 	}
 	tr := hosts[0].transport.(*netTransport)
-	within(t, patience, "the slots are taken", func() bool { return len(tr.slots) == maxStreams })
+	waittest.Until(t, "the slots are taken", func() bool { return len(tr.slots) == maxStreams })
 	start := time.Now()
 	hosts[0].stop()
 	if took := time.Since(start); took > 8*time.Second { // memberlist gives a silent stream 10
@@ -180,7 +183,7 @@ func TestSilentStreamsAreBounded(t *testing.T) {
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	within(t, patience, "the slots are free", func() bool { return len(tr.slots) == 0 })
+	waittest.Until(t, "the slots are free", func() bool { return len(tr.slots) == 0 })
 }
 
 // Noise on the ports changes nothing.
@@ -211,7 +214,7 @@ func TestNoiseOnThePorts(t *testing.T) {
 		_ = tcp.Close()
 	}
 	hosts[1].PublishVitals(Vitals{Bits: 77})
-	within(t, patience, "gossip goes on", func() bool { v, _, _ := hosts[0].Vitals("h2"); return v.Bits == 77 })
+	waittest.Until(t, "gossip goes on", func() bool { v, _, _ := hosts[0].Vitals("h2"); return v.Bits == 77 })
 }
 
 func TestAdvertise(t *testing.T) {

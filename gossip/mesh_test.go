@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/gossip/gossiptest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 var testKey = bytes.Repeat([]byte{7}, 32)
@@ -115,21 +116,7 @@ func (m *mesh) five() []*host {
 // within polls in small steps until ok, and returns how long that took.
 func (m *mesh) within(limit time.Duration, what string, ok func() bool) time.Duration {
 	m.t.Helper()
-	return within(m.t, limit, what, ok)
-}
-
-func within(t testing.TB, limit time.Duration, what string, ok func() bool) time.Duration {
-	t.Helper()
-	start := time.Now()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		if time.Since(start) > limit {
-			t.Fatalf("not within %v: %s", limit, what)
-		}
-		<-tick.C
-	}
-	return time.Since(start)
+	return waittest.Within(m.t, limit, what, waittest.True(ok))
 }
 
 func (h *host) names(s Status) []string {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func newWishTable(hosts int) *table {
@@ -119,7 +121,7 @@ func TestManyWishersAreTheSameEverywhere(t *testing.T) {
 	}
 	slices.Sort(want)
 	want = want[:MaxPendingHosts]
-	for seed := range uint64(20) {
+	for _, seed := range tiertest.Seeds(t, 20) {
 		tab := newWishTable(100)
 		for i := range MaxPendingHosts {
 			if err := tab.pending.hear(said(fmt.Sprintf("old%d", i), now.Add(-PendingFor+time.Second), "web"), tab.self, now); err != nil {

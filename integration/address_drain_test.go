@@ -13,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // unhurried are timers of leases that do not expire on a busy machine, so that an address
@@ -36,7 +37,7 @@ func TestIPv6AddressIsHeldInAFreezeAndLeavesWithADrain(t *testing.T) {
 	awaitFrozen(t, true, m.Hosts[:3]...)
 	begun := time.Now()
 	m.link(holder, "down")
-	rig.Await(t, 30*time.Second, func() error { return m.eyes.renewed(holder, begun) })
+	rig.Await(t, func() error { return m.eyes.renewed(holder, begun) })
 	if now := m.shown(holder); now != token {
 		t.Errorf("in a freeze the token is %d, not %d", now, token)
 	}
@@ -66,7 +67,7 @@ func (m *addressMesh) known(to *rig.Host) {
 	if flags&unix.IFA_F_TENTATIVE != 0 || flags&unix.IFA_F_NODAD == 0 {
 		m.t.Errorf("the address on %s has flags %#x: tentative, or to be probed for", to.Name, flags)
 	}
-	rig.Await(m.t, heardWithin, func() error {
+	waittest.Within(m.t, heardWithin, "the address answers", func() error {
 		list, err := m.eyes.at[3].NeighList(0, netlink.FAMILY_V6)
 		if err != nil {
 			return err
@@ -108,7 +109,7 @@ func (e *eyes) on(h *rig.Host) (mac net.HardwareAddr, flags int) {
 // await waits until a host has the address; nil: until none has.
 func (e *eyes) await(h *rig.Host) {
 	e.t.Helper()
-	rig.Await(e.t, 30*time.Second, func() error {
+	rig.Await(e.t, func() error {
 		if now := e.holder(); now != h {
 			return fmt.Errorf("the address is on %s", nameOf(now))
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
@@ -116,7 +117,7 @@ func TestAddressMovesFromAHostThatIsLost(t *testing.T) {
 		fault.hit(lost)
 		holder = m.moves(fault.what, lost)
 		fault.heal(lost)
-		m.AwaitHosts(3, 30*time.Second)
+		m.AwaitHosts(3)
 	}
 }
 
@@ -194,7 +195,7 @@ func (m *addressMesh) moves(what string, from *rig.Host) (to *rig.Host) {
 		time.Sleep(20 * time.Millisecond) // the poll's pace, not a synchronisation
 	}
 	took := time.Since(begun)
-	heard := rig.Await(m.t, heardWithin, func() error {
+	heard := waittest.Within(m.t, heardWithin, "the address answers", func() error {
 		name, err := m.eyes.dial(m.user, m.addr.Addr())
 		if err == nil && name != to.Name {
 			err = fmt.Errorf("%s answers", name)
@@ -222,7 +223,7 @@ func (m *addressMesh) restarted(holder *rig.Host, token uint64) {
 	begun, before := time.Now(), m.eyes.without()
 	holder.StopAgent()
 	holder.StartAgent(mayClaim...)
-	rig.Await(m.t, 20*time.Second, func() error { return m.eyes.renewed(holder, begun) })
+	rig.Await(m.t, func() error { return m.eyes.renewed(holder, begun) })
 	away, gaps := time.Since(begun), m.eyes.without()-before
 	m.t.Logf("its agent restarts: renewed after %s, seen without the address %d times", away.Round(10*time.Millisecond), gaps)
 	if gaps > 0 && away < leftAtLeast {
@@ -236,7 +237,7 @@ func (m *addressMesh) restarted(holder *rig.Host, token uint64) {
 // shown checks that the API and the commands show the holder, and returns the token.
 func (m *addressMesh) shown(holder *rig.Host) (token uint64) {
 	m.t.Helper()
-	rig.Await(m.t, 10*time.Second, func() error {
+	rig.Await(m.t, func() error {
 		var hosts []api.Host
 		if err := holder.Get("/v1/hosts", &hosts); err != nil {
 			return err

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // where maps each copy to its host.
@@ -36,7 +37,7 @@ func TestLeaderFrozen(t *testing.T) {
 	r.Start()
 	awaitVoters(t, r, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", w.app("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10, 30*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
 	leader := r.Leader()
 	if len(pids(before, leader.Name)) == 0 {
 		t.Fatal("no copy on the leader's host")
@@ -58,7 +59,7 @@ func TestLeaderFrozen(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader.Signal(syscall.SIGCONT)
-	after, _ := awaitReady(t, leader, "web", 10, 30*time.Second)
+	after, _ := awaitReady(t, leader, "web", 10)
 	if !maps.Equal(where(before), where(during)) || !maps.Equal(where(before), where(after)) {
 		t.Errorf("copies moved: %v before, %v during, %v after", where(before), where(during), where(after))
 	}
@@ -77,8 +78,8 @@ func TestSiteReboot(t *testing.T) {
 	r := startMesh(t, 5, 3)
 	first := r.Hosts[0]
 	first.Must("apply", first.File("web.hcl", sleepers("web", 10)+sleepers("gone", 5)))
-	awaitReady(t, first, "gone", 5, 30*time.Second)
-	before, _ := awaitReady(t, first, "web", 10, 30*time.Second)
+	awaitReady(t, first, "gone", 5)
+	before, _ := awaitReady(t, first, "web", 10)
 	site := siteWithoutQuorum(t, r)
 	rest := others(r, site...)
 	r.Partition(site, rest)
@@ -91,7 +92,7 @@ func TestSiteReboot(t *testing.T) {
 	}
 	begun := time.Now()
 	for _, h := range site {
-		rig.Await(t, 40*time.Second, func() error { return runsAlone(h, len(pids(before, h.Name))) })
+		rig.Await(t, func() error { return runsAlone(h, len(pids(before, h.Name))) })
 	}
 	t.Logf("a site that was cut off ran its work again %s after its agents", time.Since(begun).Round(100*time.Millisecond))
 	h := site[0]
@@ -104,8 +105,8 @@ func TestSiteReboot(t *testing.T) {
 	// An app that is deleted during the partition stops when the partition heals.
 	rest[0].Must("delete", "gone", "--detach", "--yes")
 	r.Heal()
-	r.AwaitHosts(5, 60*time.Second)
-	rig.Await(t, 60*time.Second, func() error {
+	r.AwaitHosts(5)
+	rig.Await(t, func() error {
 		for _, h := range site {
 			for _, c := range local(h) {
 				if strings.HasPrefix(c.ID, "gone/") {
@@ -115,7 +116,7 @@ func TestSiteReboot(t *testing.T) {
 		}
 		return nil
 	})
-	awaitReady(t, h, "web", 10, 60*time.Second)
+	awaitReady(t, h, "web", 10)
 }
 
 // siteWithoutQuorum picks two hosts without which the others can decide, and
@@ -177,17 +178,17 @@ func runsAlone(h *rig.Host, want int) error {
 // A host dies during an election. The new leader moves its copies as quickly as an established
 // leader would.
 func TestHostLostInElection(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	r := startMesh(t, 7, 5)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 14)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 14, 40*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 14)
 	leader := r.Leader()
 	lost := siteWithoutQuorum(t, r)[0]
 	rest := others(r, leader, lost)
 	leader.Kill() // its copies run on
 	lost.Crash()
 	begun := time.Now()
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		st, err := status(rest[0], "web")
 		if err != nil {
 			return err
@@ -213,7 +214,7 @@ func TestRemoveHost(t *testing.T) {
 	leader := r.Leader()
 	gone, first := leader, others(r, leader)[0] // the leader is the hardest case
 	first.Must("apply", first.File("web.hcl", sleepers("web", 8)))
-	awaitReady(t, first, "web", 8, 30*time.Second)
+	awaitReady(t, first, "web", 8)
 	clearly := func(out string) {
 		if !strings.Contains(out, "gone for certain: its copies, their directories, its part in the quorum, its identity") {
 			t.Errorf("remove said: %s", out)
@@ -223,8 +224,8 @@ func TestRemoveHost(t *testing.T) {
 		t.Errorf("remove without --yes: exit %d, want 2", code)
 	}
 	clearly(first.Must("remove", gone.Name, "--yes"))
-	awaitReady(t, first, "web", 8, 30*time.Second, gone.Name)
-	rig.Await(t, 30*time.Second, func() error {
+	awaitReady(t, first, "web", 8, gone.Name)
+	rig.Await(t, func() error {
 		if n := len(gone.Pids()); n > 1 {
 			return fmt.Errorf("%d processes on the removed host, want the agent alone", n)
 		}
@@ -241,7 +242,7 @@ func TestRemoveHost(t *testing.T) {
 	}
 	awaitOutput(t, first, `"identity"`, "events", "--since", "1h", "-o", "json", "host."+gone.Name+".removed")
 	gone.Must("join", first.Addr, "--token", strings.TrimSpace(first.Must("token", "create")))
-	r.AwaitHosts(4, 30*time.Second)
+	r.AwaitHosts(4)
 }
 
 // A host that is cut off from the leader alone reports and changes things through
@@ -253,13 +254,13 @@ func TestCutOffFromTheLeaderAlone(t *testing.T) {
 	for _, h := range []*rig.Host{siteWithoutQuorum(t, r)[0], others(r, leader)[0]} { // with a vote, and without
 		r.Partition([]*rig.Host{leader}, []*rig.Host{h})
 		app := "by-" + h.Name
-		rig.Await(t, 20*time.Second, func() error { // until connections that are cut have been given up
+		rig.Await(t, func() error { // until connections that are cut have been given up
 			if out, errs, code := h.CLI("apply", "--timeout", "15s", h.File(app+".hcl", sleepers(app, 8))); code != 0 {
 				return fmt.Errorf("apply: %s %s", out, errs)
 			}
 			return nil
 		})
-		st, _ := awaitReady(t, h, app, 8, 20*time.Second)
+		st, _ := awaitReady(t, h, app, 8)
 		if len(pids(st, h.Name)) == 0 {
 			t.Errorf("%s, which reports through others, gets no copies", h.Name)
 		}

@@ -36,7 +36,7 @@ func BenchmarkApply100(b *testing.B) {
 			begun := monotonic()
 			r.Hosts[0].Must("apply", "--detach", intents)
 			time.Sleep(500 * time.Millisecond) // none is ready before, and polls would compete with the starts
-			rig.Await(b, time.Minute, func() error {
+			rig.Await(b, func() error {
 				st, err := status(r.Hosts[0], app)
 				if err == nil && st.Ready != copies {
 					err = fmt.Errorf("%d ready", st.Ready)
@@ -66,7 +66,7 @@ func BenchmarkApply100(b *testing.B) {
 }
 
 func awaitAllVoters(b *testing.B, r *rig.Rig) {
-	rig.Await(b, 40*time.Second, func() error { return hasVoters(r.Hosts[0], 3) })
+	rig.Await(b, func() error { return hasVoters(r.Hosts[0], 3) })
 }
 
 func hasVoters(h *rig.Host, n int) error {
@@ -295,7 +295,7 @@ func killAndTime(b *testing.B, path string) time.Duration {
 // lastStamp waits until path is larger than size and reads its last stamp.
 func lastStamp(b *testing.B, path string, size int64) (pid int, at, newSize int64) {
 	const stampSize = 16
-	rig.Await(b, 20*time.Second, func() error {
+	rig.Await(b, func() error {
 		f, err := os.Open(path)
 		if err != nil {
 			return err

@@ -52,7 +52,7 @@ func TestImagesOfAComposeFile(t *testing.T) {
 	hosts := map[string]bool{}
 	addrs := map[string]string{}
 	for app, copies := range map[string]int{"proxy": 1, "web": 2, "worker": 1, "scheduler": 1, "admin": 1, "db": 1, "cache": 1} {
-		st, _ := awaitReady(t, first, app, copies, 2*time.Minute)
+		st, _ := awaitReady(t, first, app, copies)
 		for _, c := range st.Copies {
 			hosts[c.Host] = true
 			for _, port := range c.Ports {
@@ -66,13 +66,13 @@ func TestImagesOfAComposeFile(t *testing.T) {
 	awaitHits(t, first, "postgres", addrs["db"], 100000) // the rows of migrate
 	awaitHits(t, first, "redis", addrs["cache"], 100000) // by worker, from a task of scheduler
 	awaitHits(t, first, "s6", addrs["admin"], 0)
-	rig.Await(t, 2*time.Minute, func() error { return askThroughProxy(first, addrs["proxy"]) })
+	rig.Await(t, func() error { return askThroughProxy(first, addrs["proxy"]) })
 }
 
 // awaitHits waits until an image at an address has counted more than the given hits.
 func awaitHits(t *testing.T, from *rig.Host, image, addr string, hits int) {
 	t.Helper()
-	rig.Await(t, 2*time.Minute, func() error {
+	rig.Await(t, func() error {
 		conn, err := from.Dial(t.Context(), "tcp", addr)
 		if err != nil {
 			return err

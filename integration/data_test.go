@@ -56,17 +56,17 @@ func TestDataIsMovedWhileItIsWritten(t *testing.T) {
 	r := rig.New(t, 3)
 	r.Start()
 	file := r.Hosts[0].File("db.hcl", w.database())
-	rig.Await(t, time.Minute, func() error { // until the leader knows that all voters support volumes
+	rig.Await(t, func() error { // until the leader knows that all voters support volumes
 		_, stderr, code := r.Hosts[0].CLI("apply", "--detach", file)
 		if code != 0 {
 			return errors.New(stderr)
 		}
 		return nil
 	})
-	st, _ := awaitReady(t, r.Hosts[0], "db", 1, time.Minute)
+	st, _ := awaitReady(t, r.Hosts[0], "db", 1)
 	for round := range 3 {
 		wrote := w.checkStory(t)
-		rig.Await(t, time.Minute, func() error {
+		rig.Await(t, func() error {
 			if n := w.checkStory(t); n < wrote+20 {
 				return fmt.Errorf("it has written up to %d", n)
 			}
@@ -86,7 +86,7 @@ func TestDataIsMovedWhileItIsWritten(t *testing.T) {
 		}
 		cancel()
 		c.CloseIdle()
-		rig.Await(t, time.Minute, func() error { // until the transfer has begun or is over
+		rig.Await(t, func() error { // until the transfer has begun or is over
 			st, err := status(leader, "db")
 			if err == nil && len(st.Data) == 1 && st.Data[0].Host == from && (st.Data[0].Moving == nil || st.Data[0].Moving.Bytes == 0) {
 				err = fmt.Errorf("nothing is copied yet: %+v", st.Data[0])
@@ -99,7 +99,7 @@ func TestDataIsMovedWhileItIsWritten(t *testing.T) {
 			asked = r.Hosts[1]
 		}
 		begun := time.Now()
-		rig.Await(t, time.Minute, func() error {
+		rig.Await(t, func() error {
 			var m api.Mesh
 			err := asked.Get("/v1/mesh", &m)
 			if err == nil && (m.Leader == "" || m.Leader == leader.Name) {
@@ -108,9 +108,9 @@ func TestDataIsMovedWhileItIsWritten(t *testing.T) {
 			return err
 		})
 		leader.StartAgent() // the data may be there, or on its way there
-		st, _ = awaitReady(t, asked, "db", 1, 2*time.Minute, from)
+		st, _ = awaitReady(t, asked, "db", 1, from)
 		t.Logf("from %s to %s, with the leader %s killed: %v", from, to.Name, leader.Name, time.Since(begun))
-		r.AwaitHosts(3, time.Minute)
+		r.AwaitHosts(3)
 	}
 	w.check(t)
 	if w.checkStory(t) < 60 {

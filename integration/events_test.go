@@ -107,8 +107,8 @@ func TestNATSStoppedForAMinute(t *testing.T) {
 	r.Start("--nats", url)
 	log := filepath.Join(h.Dir, "heard.log")
 	h.Must("apply", h.File("web.hcl", sleepers("web", 6)))
-	before, _ := awaitReady(t, h, "web", 6, 20*time.Second)
-	rig.Await(t, 60*time.Second, func() error { return heard(t, log).missing(recorded(t, h)) })
+	before, _ := awaitReady(t, h, "web", 6)
+	rig.Await(t, func() error { return heard(t, log).missing(recorded(t, h)) })
 
 	server.Process.Kill()
 	server.Wait()
@@ -118,17 +118,17 @@ func TestNATSStoppedForAMinute(t *testing.T) {
 	if err := syscall.Kill(killed.Pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	awaitReady(t, h, "web", 6, 20*time.Second)
+	awaitReady(t, h, "web", 6)
 	r.Hosts[1].Kill() // an agent restarts meanwhile
 	r.Hosts[1].StartAgent("--nats", url)
 	h.Must("delete", "more", "--yes")
 	time.Sleep(time.Until(gone.Add(time.Minute))) // the minute that is promised
 
 	startHelper(t, h, "nats", "nats.log", h.Addr)
-	rig.Await(t, 90*time.Second, func() error { return heard(t, log).missing(recorded(t, h)) })
+	rig.Await(t, func() error { return heard(t, log).missing(recorded(t, h)) })
 	recorded(t, h).gapless(t)
 	heard(t, log).gapless(t)
-	after, _ := awaitReady(t, h, "web", 6, 20*time.Second)
+	after, _ := awaitReady(t, h, "web", 6)
 	for i, c := range before.Copies {
 		if a := after.Copies[i]; a.ID != killed.ID && (a.Pid != c.Pid || a.Host != c.Host) {
 			t.Errorf("copy %s noticed: pid %d on %s, then %d on %s", c.ID, c.Pid, c.Host, a.Pid, a.Host)
@@ -142,7 +142,7 @@ func TestAnyNATSClientHearsTheStory(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	for _, h := range r.Hosts { // the start of a host's own server disconnects earlier subscribers
-		rig.Await(t, 30*time.Second, func() error {
+		rig.Await(t, func() error {
 			if out := h.Must("nats"); strings.Count(out, "nats://") < 1+3 {
 				return fmt.Errorf("%s knows of too few servers: %s", h.Name, out)
 			}
@@ -170,7 +170,7 @@ func TestNATSBoundToOneAddress(t *testing.T) {
 	r := rig.New(t, 1)
 	h := r.Hosts[0]
 	r.Start("--bind", h.Addr)
-	rig.Await(t, 10*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must("nats"); strings.Count(out, "nats://") != 2 {
 			return fmt.Errorf("nats prints %s", out)
 		}
@@ -195,7 +195,7 @@ func firstNATS(h *rig.Host) string {
 func hears(t *testing.T, h *rig.Host, url string) {
 	t.Helper()
 	startHelper(t, h, "subscribe", "heard.log", url)
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if b, _ := os.ReadFile(filepath.Join(h.Dir, "heard.log")); !strings.Contains(string(b), "subscribed") {
 			return fmt.Errorf("%s is not subscribed at %s: %s", h.Name, url, b)
 		}
@@ -208,7 +208,7 @@ func hears(t *testing.T, h *rig.Host, url string) {
 func awaitRoutes(t *testing.T, hosts []*rig.Host) {
 	t.Helper()
 	n := 0
-	rig.Await(t, 60*time.Second, func() error {
+	rig.Await(t, func() error {
 		n++
 		hosts[0].Must("mesh", "set", fmt.Sprintf("rebalance=%d/10m", 1+n%1000))
 		for _, h := range hosts {
@@ -222,7 +222,7 @@ func awaitRoutes(t *testing.T, hosts []*rig.Host) {
 
 func awaitHeard(t *testing.T, h *rig.Host, types ...string) {
 	t.Helper()
-	rig.Await(t, 60*time.Second, func() error { return unheard(h, types...) })
+	rig.Await(t, func() error { return unheard(h, types...) })
 }
 
 // unheard returns an error if the subscriber on a host has not received one of the types.

@@ -48,7 +48,7 @@ func BenchmarkReflexOnOOM(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			rig.Await(b, 20*time.Second, func() error { return known(h, "oom.count", actsOf) })
+			rig.Await(b, func() error { return known(h, "oom.count", actsOf) })
 			for n := range actsOf {
 				pid := pids(st, h.Name)[fmt.Sprintf("hog/%d", n)]
 				counter := openOOMCount(b, pid)

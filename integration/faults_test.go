@@ -141,7 +141,7 @@ func TestSeedThatNeverAnswers(t *testing.T) {
 	second.StopAgent()
 	file := second.File("token", token)
 	second.StartAgent("--seeds", "10.88.0.99,"+first.Addr, "--token-file", file)
-	r.AwaitHosts(2, 40*time.Second)
+	r.AwaitHosts(2)
 }
 
 func TestNoLeader(t *testing.T) {
@@ -149,11 +149,11 @@ func TestNoLeader(t *testing.T) {
 	r := startMesh(t, 3, 3)
 	h := r.Hosts[2]
 	h.Must("apply", h.File("web.hcl", sleepers("web", 3)))
-	before, _ := awaitReady(t, h, "web", 3, 20*time.Second)
+	before, _ := awaitReady(t, h, "web", 3)
 	r.Hosts[0].Kill()
 	r.Hosts[1].Kill()
 	intents := h.File("more.hcl", sleepers("more", 1))
-	rig.Await(t, 20*time.Second, func() error { // until it has noticed
+	rig.Await(t, func() error { // until it has noticed
 		if _, _, code := h.CLI("mesh"); code == 0 {
 			return errors.New("still has a leader")
 		}
@@ -173,7 +173,7 @@ func TestNoLeader(t *testing.T) {
 		t.Errorf("status --local: %s", out)
 	}
 	h.Must("stop", "web", "--local")
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		for id, pid := range mine {
 			if alive(pid) {
 				return fmt.Errorf("copy %s still runs", id)
@@ -186,7 +186,7 @@ func TestNoLeader(t *testing.T) {
 	h.Kill()
 	h.KillCopies()
 	h.StartAgent()
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out, _, _ := h.CLI("status", "--local", "-o", "json"); !strings.Contains(out, "\"running\"") {
 			return fmt.Errorf("not running alone: %s", out)
 		}
@@ -200,21 +200,21 @@ func TestDrainAndLeave(t *testing.T) {
 	h := r.Hosts[0]
 	web := strings.Replace(sleepers("web", 8), "{\n", "{\n  update {\n    healthy_for = \"500ms\"\n  }\n", 1)
 	h.Must("apply", h.File("web.hcl", web))
-	awaitReady(t, h, "web", 8, 20*time.Second)
+	awaitReady(t, h, "web", 8)
 	h.Must("drain", "h4")
-	awaitReady(t, h, "web", 8, 30*time.Second, "h4")
+	awaitReady(t, h, "web", 8, "h4")
 	for _, want := range []string{"dev.ganglion.host.draining", "dev.ganglion.host.drained"} {
 		awaitOutput(t, h, want, "events", "--since", "1h", "-o", "json", "host.h4.>")
 	}
 	startedFirst(t, h, "web", "h4")
 	h.Must("undrain", "h4")
 	h.Must("drain", "h3")
-	st, _ := awaitReady(t, h, "web", 8, 30*time.Second, "h3")
+	st, _ := awaitReady(t, h, "web", 8, "h3")
 	if len(pids(st, "h4")) == 0 {
 		t.Error("nothing came to a host that was taken back")
 	}
 	r.Hosts[2].Must("leave", "--yes")
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		var hosts []api.Host
 		if err := h.Get("/v1/hosts", &hosts); err != nil {
 			return err
@@ -229,7 +229,7 @@ func TestDrainAndLeave(t *testing.T) {
 	}
 	// It can join again.
 	r.Hosts[2].Must("join", h.Addr, "--token", r.Token())
-	r.AwaitHosts(4, 30*time.Second)
+	r.AwaitHosts(4)
 }
 
 // startedFirst checks the events of an app's moves off a host: each replacement was ready
@@ -272,14 +272,14 @@ func TestDaemonIsStoppedWhole(t *testing.T) {
 	h.Must("init")
 	script := `setsid sh -c 'sleep 98765 & sleep 98765' & exec sleep 98765`
 	h.Must("apply", h.File("d.hcl", fmt.Sprintf("app \"d\" {\n stop {\n grace = \"2s\"\n }\n run {\n command = [\"/bin/sh\", \"-c\", %q]\n }\n}", script)))
-	rig.Await(t, 15*time.Second, func() error {
+	rig.Await(t, func() error {
 		if n := len(h.Pids()); n < 6 {
 			return fmt.Errorf("%d processes on the host, want the agent, the collector and four of the copy", n)
 		}
 		return nil
 	})
 	h.Must("delete", "d", "--yes")
-	rig.Await(t, 15*time.Second, func() error {
+	rig.Await(t, func() error {
 		if left := h.Pids(); len(left) != 2 {
 			return fmt.Errorf("processes left on the host: %v", left)
 		}

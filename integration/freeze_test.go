@@ -24,7 +24,7 @@ func frozenOn(h *rig.Host) (*api.Frozen, error) {
 
 func awaitFrozen(t *testing.T, want bool, hosts ...*rig.Host) {
 	t.Helper()
-	rig.Await(t, 60*time.Second, func() error {
+	rig.Await(t, func() error {
 		for _, h := range hosts {
 			if f, err := frozenOn(h); err != nil || (f != nil) != want {
 				return fmt.Errorf("%s: frozen %v, %v", h.Name, f != nil, err)
@@ -43,7 +43,7 @@ func TestFreezeMesh(t *testing.T) {
 	r := startMesh(t, 5, 3)
 	first := r.Hosts[0]
 	first.Must("apply", first.File("web.hcl", sleepers("web", 10)))
-	awaitReady(t, first, "web", 10, 60*time.Second)
+	awaitReady(t, first, "web", 10)
 	island := siteWithoutQuorum(t, r)[0]
 	island.Isolate()
 	if out := island.Must("freeze"); !strings.Contains(out, "everything (epoch 1)") {
@@ -58,15 +58,15 @@ func TestFreezeMesh(t *testing.T) {
 	old := r.Leader()
 	old.StopAgent()
 	old.StartAgent()
-	r.AwaitHosts(5, 60*time.Second)
-	awaitReady(t, first, "web", 10, 60*time.Second)
+	r.AwaitHosts(5)
+	awaitReady(t, first, "web", 10)
 	victim := others(r, r.Leader())[0]
 	held := holdRestart(t, victim)
-	r.AwaitHosts(5, 60*time.Second) // one fault at a time, or the failure gate would stop the moves
+	r.AwaitHosts(5) // one fault at a time, or the failure gate would stop the moves
 	lost := loseOne(t, r, victim)
 	victim.Must("thaw")
 	awaitFrozen(t, false, others(r, lost)...)
-	awaitReady(t, victim, "web", 10, 240*time.Second, lost.Name) // the failure gate closes for two minutes if another host looks dead
+	awaitReady(t, victim, "web", 10, lost.Name) // the failure gate closes for two minutes if another host looks dead
 	if out := victim.Must("events", "--since", "10m", "freeze.>"); !strings.Contains(out, "freeze."+victim.Name+".frozen") || !strings.Contains(out, "freeze."+victim.Name+".thawed") {
 		t.Errorf("events of the freeze:\n%s", out)
 	}
@@ -91,7 +91,7 @@ func loseOne(t *testing.T, r *rig.Rig, keep *rig.Host) *rig.Host {
 		t.Fatalf("the copies are on two hosts: %v", where(before))
 	}
 	lost.Crash()
-	rig.Await(t, 60*time.Second, func() error {
+	rig.Await(t, func() error {
 		st, err := status(keep, "web")
 		if err != nil {
 			return err
@@ -133,7 +133,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 	}
 	kill(pid)
 	now := 0
-	rig.Await(t, 60*time.Second, func() error {
+	rig.Await(t, func() error {
 		st, err := status(h, "web")
 		if now = pids(st, h.Name)[id]; err == nil && (now == 0 || now == pid) {
 			err = fmt.Errorf("%s has pid %d, had %d", id, now, pid)
@@ -143,14 +143,14 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 	if err := os.WriteFile(filepath.Join(h.DataDir(), "freeze"), []byte("--hard\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if f, err := frozenOn(h); err != nil || f == nil || !f.Hard {
 			return fmt.Errorf("%+v, %v", f, err)
 		}
 		return nil
 	})
 	kill(now)
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		for _, c := range local(h) {
 			if c.ID == id && c.Pid == 0 && strings.Contains(c.Why, "restarts are frozen too") {
 				return nil

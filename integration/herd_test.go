@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // herd is a mesh of five hosts that share one metric, with rules that fire when it goes bad:
@@ -50,7 +51,7 @@ func newHerd(t *testing.T, seed uint64) *herd {
 	first.Must("mesh", "set", "reflex_stage=off") // all of them at once, from the start
 	first.Must("apply", first.File("herd.hcl", intents))
 	for _, x := range h.Hosts {
-		rig.Await(t, 60*time.Second, func() error { return watches(x) })
+		rig.Await(t, func() error { return watches(x) })
 	}
 	return h
 }
@@ -91,7 +92,7 @@ func (h *herd) turn(value string) {
 // leader returns the leader, once all running hosts agree on it.
 func (h *herd) leader() (lead *rig.Host) {
 	h.t.Helper()
-	rig.Await(h.t, 90*time.Second, func() error {
+	rig.Await(h.t, func() error {
 		names := map[string]bool{}
 		for _, x := range h.Hosts {
 			var m api.Mesh
@@ -150,7 +151,7 @@ func (h *herd) reborn(x *rig.Host) {
 // told returns the events in a host's recorder, in order.
 func (h *herd) told(x *rig.Host, filter string) (list []events.Event) {
 	h.t.Helper()
-	rig.Await(h.t, 30*time.Second, func() error {
+	rig.Await(h.t, func() error {
 		list = nil
 		c := x.Client()
 		defer c.CloseIdle()
@@ -268,7 +269,7 @@ func TestBudgetOnIslands(t *testing.T) {
 	}
 	h.turn("2")
 	var first bolt
-	took := rig.Await(t, 5*time.Minute, func() error { // a paused host is in self-doubt for a minute
+	took := waittest.Within(t, 5*time.Minute, "a host acts", func() error { // a paused host is in self-doubt for a minute
 		list, refused := h.bolts()
 		if len(list) == 0 {
 			return fmt.Errorf("nobody has acted: %v", refused)
@@ -284,7 +285,7 @@ func TestBudgetOnIslands(t *testing.T) {
 			return func() { h.reborn(first.host) }
 		})
 	}
-	h.AwaitHosts(herdHosts, 60*time.Second)
+	h.AwaitHosts(herdHosts)
 	lead := h.leader()
 	lead.Must("apply", lead.File("more.hcl", sleepers("more", 2)))
 	list, refused := h.bolts()
@@ -319,8 +320,8 @@ func TestFreezeAndGateHoldTheHerd(t *testing.T) {
 	for _, x := range dead {
 		x.Crash()
 	}
-	h.AwaitHosts(herdHosts-len(dead), 60*time.Second)
-	rig.Await(t, 60*time.Second, func() error {
+	h.AwaitHosts(herdHosts - len(dead))
+	rig.Await(t, func() error {
 		if out, errs, code := lead.CLI("thaw"); code != 0 {
 			return errors.New(out + errs)
 		}
@@ -340,7 +341,7 @@ func TestFreezeAndGateHoldTheHerd(t *testing.T) {
 		x.Reboot()
 		x.StartAgent("--allow-run")
 	}
-	h.AwaitHosts(herdHosts, 60*time.Second)
+	h.AwaitHosts(herdHosts)
 	list, refused := h.bolts()
 	elections := h.elections()
 	t.Logf("%d elections; refused: %v", elections, sum(refused))
@@ -355,7 +356,7 @@ func TestFreezeAndGateHoldTheHerd(t *testing.T) {
 	if os.Getenv("GANGLION_TEST_SOAK") == "" {
 		return // the failure gate opens only after two healthy minutes
 	}
-	rig.Await(t, 6*time.Minute, func() error {
+	waittest.Within(t, 6*time.Minute, "the failure gate opens", func() error {
 		if list, refused := h.bolts(); len(list) == 0 {
 			return fmt.Errorf("nobody acts when nothing holds it: %v", refused)
 		}
@@ -367,14 +368,14 @@ func TestFreezeAndGateHoldTheHerd(t *testing.T) {
 func (h *herd) awaitCalm(hosts []*rig.Host) {
 	h.t.Helper()
 	for _, x := range hosts {
-		rig.Await(h.t, 60*time.Second, func() error { return watches(x) })
+		rig.Await(h.t, func() error { return watches(x) })
 	}
 }
 
 // awaitRefused waits until each of the hosts has suppressed an action for the reason.
 func (h *herd) awaitRefused(reason string, hosts ...*rig.Host) {
 	h.t.Helper()
-	rig.Await(h.t, 2*time.Minute, func() error {
+	rig.Await(h.t, func() error {
 		_, refused := h.bolts()
 		for _, x := range hosts {
 			if refused[x.Name][reason] == 0 {

@@ -35,7 +35,7 @@ func (w witness) lines(name string) (hosts []string) {
 func awaitOutcome(t *testing.T, h *rig.Host, app string, want topology.RunOutcome) topology.AppStatus {
 	t.Helper()
 	var st topology.AppStatus
-	rig.Await(t, 30*time.Second, func() (err error) {
+	rig.Await(t, func() (err error) {
 		if st, err = status(h, app); err == nil && (st.Last == nil || st.Last.Outcome != want) {
 			err = fmt.Errorf("%+v, last run %+v", st, st.Last)
 		}
@@ -70,7 +70,7 @@ func TestOneShotRunsToItsEndAndNeverAgain(t *testing.T) {
 	// A host that is lost in the middle of a run: it is run elsewhere.
 	h.Must("apply", "--detach", h.File("long.hcl", w.job("long", "once = true", "[ $tries -ge 1 ] || exec sleep 1000")))
 	var ran string
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		if got := w.lines("long"); len(got) == 1 {
 			ran = got[0]
 			return nil
@@ -96,7 +96,7 @@ func TestOneShotRunsToItsEndAndNeverAgain(t *testing.T) {
 	leader.StartAgent()
 	lost.Reboot()
 	lost.StartAgent()
-	r.AwaitHosts(4, 30*time.Second)
+	r.AwaitHosts(4)
 	rest[1].Must("apply", migrate)
 	if n := len(w.lines("migrate")) + len(w.lines("long")) + len(w.lines("bad")); n != 7 {
 		t.Errorf("something ran again: %v, %v, %v", w.lines("migrate"), w.lines("long"), w.lines("bad"))
@@ -121,7 +121,7 @@ func TestScheduleOverALeaderChange(t *testing.T) {
 	rest[0].Must("apply", rest[0].File("slow.hcl", w.job("slow", `schedule = "@every 2s"`, "exec sleep 5")))
 	enough := func(n int) {
 		t.Helper()
-		rig.Await(t, 40*time.Second, func() error {
+		rig.Await(t, func() error {
 			if got := len(w.lines("tick")); got < n {
 				return fmt.Errorf("%d runs, want %d", got, n)
 			}

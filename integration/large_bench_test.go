@@ -42,7 +42,7 @@ func BenchmarkReflexOnExitInLargeProcess(b *testing.B) {
   }
 }
 `, copies, stamp)+watchful(others)))
-		rig.Await(b, time.Minute, func() error { return rulesBegun(h, others+1) })
+		rig.Await(b, func() error { return rulesBegun(h, others+1) })
 	}
 	var built, rule [2][]time.Duration
 	for b.Loop() {
@@ -109,7 +109,7 @@ func startEmbedded(b *testing.B, h *rig.Host, heap int) {
 		"GANGLION_TEST_HELPER=agent", "GANGLION_TEST_NAME=" + h.Name, "GANGLION_TEST_ADDR=" + h.Addr, "GANGLION_TEST_DIR=" + h.DataDir(),
 		"GANGLION_TEST_SOCKET=" + h.Socket(), "GANGLION_TEST_HEAP=" + strconv.Itoa(heap),
 	}, "agent.log", "nice", "-n", "-20", self) // the priority that an agent has
-	rig.Await(b, time.Minute, func() error { return h.Get("/v1/mesh", &api.Mesh{}) })
+	rig.Await(b, func() error { return h.Get("/v1/mesh", &api.Mesh{}) })
 }
 
 // serveAgent is a program that embeds an agent, and has memory of its own.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
@@ -26,6 +27,20 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	rig.RemoveBinary()
 	os.Exit(code)
+}
+
+// The TestBuild tests run in the first stage, and leave their results to the other tests.
+func TestBuildBinary(t *testing.T) { rig.Binary(t) }
+
+func TestBuildReleases(t *testing.T) {
+	rig.Released(t, rig.LastRelease)
+	rig.Released(t, rig.FirstRelease)
+}
+
+func TestBuildImages(t *testing.T) {
+	for _, name := range images.Quick {
+		images.Archive(t, name)
+	}
 }
 
 // witness is a directory that detects duplicate copies: each copy takes a lock named after it,
@@ -68,10 +83,10 @@ func status(h *rig.Host, app string) (topology.AppStatus, error) {
 
 // awaitReady waits until an app has the given number of ready copies and no others, none of
 // them on the hosts in not.
-func awaitReady(t *testing.T, h *rig.Host, app string, ready int, within time.Duration, not ...string) (topology.AppStatus, time.Duration) {
+func awaitReady(t *testing.T, h *rig.Host, app string, ready int, not ...string) (topology.AppStatus, time.Duration) {
 	t.Helper()
 	var st topology.AppStatus
-	took := rig.Await(t, within, func() (err error) {
+	took := rig.Await(t, func() (err error) {
 		if st, err = status(h, app); err != nil {
 			return err
 		}
@@ -93,7 +108,7 @@ func awaitReady(t *testing.T, h *rig.Host, app string, ready int, within time.Du
 // awaitOutput repeats a command until its output contains want.
 func awaitOutput(t *testing.T, h *rig.Host, want string, args ...string) {
 	t.Helper()
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must(args...); !strings.Contains(out, want) {
 			return fmt.Errorf("%v on %s does not print %q:\n%s", args, h.Name, want, out)
 		}

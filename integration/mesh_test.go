@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // others returns the hosts of r without h.
@@ -29,9 +30,9 @@ func TestFiveHostsFindEachOther(t *testing.T) {
 		h.Must("join", r.Hosts[0].Addr, "--token", token)
 	}
 	begun := time.Now()
-	r.AwaitHosts(5, 5*time.Second)
+	r.AwaitHosts(5)
 	t.Logf("all hosts saw all %s after the last join", time.Since(begun).Round(time.Millisecond))
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		var m api.Mesh
 		if err := r.Hosts[4].Get("/v1/mesh", &m); err != nil {
 			return err
@@ -56,14 +57,14 @@ func TestFiveHostsFindEachOther(t *testing.T) {
 }
 
 func TestLeaderKilled(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	r := rig.New(t, 5)
 	w := newWitness(t)
 	r.Start()
 	awaitVoters(t, r, 3)
 	intents := r.Hosts[0].File("web.hcl", w.app("web", 10))
 	r.Hosts[0].Must("apply", intents)
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10, 20*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
 
 	leader := r.Leader()
 	rest := others(r, leader)
@@ -84,11 +85,11 @@ func TestLeaderKilled(t *testing.T) {
 		}
 	}
 	leader.StartAgent()
-	after, _ := awaitReady(t, leader, "web", 10, 30*time.Second)
+	after, _ := awaitReady(t, leader, "web", 10)
 	if got := pids(after, leader.Name); !maps.Equal(got, mine) {
 		t.Errorf("copies on %s: %v before the kill, %v after the agent came back", leader.Name, mine, got)
 	}
-	awaitReady(t, leader, "more", 3, 30*time.Second)
+	awaitReady(t, leader, "more", 3)
 	w.check(t)
 }
 
@@ -115,7 +116,7 @@ func votersOf(t *testing.T, h *rig.Host) func(*rig.Host) bool {
 
 func awaitVoters(t *testing.T, r *rig.Rig, n int) {
 	t.Helper()
-	rig.Await(t, 40*time.Second, func() error {
+	rig.Await(t, func() error {
 		var peers []api.Peer
 		if err := r.Hosts[0].Get("/v1/peers", &peers); err != nil {
 			return err
@@ -139,7 +140,7 @@ func TestAgentKilledCopiesLive(t *testing.T) {
 	r.Start()
 	h := r.Hosts[2]
 	h.Must("apply", h.File("web.hcl", sleepers("web", 6)))
-	before, _ := awaitReady(t, h, "web", 6, 20*time.Second)
+	before, _ := awaitReady(t, h, "web", 6)
 	mine := pids(before, h.Name)
 	if len(mine) == 0 {
 		t.Fatal("no copy on the host under test")
@@ -148,25 +149,25 @@ func TestAgentKilledCopiesLive(t *testing.T) {
 		h.Kill()
 		h.StartAgent()
 	}
-	after, _ := awaitReady(t, h, "web", 6, 20*time.Second)
+	after, _ := awaitReady(t, h, "web", 6)
 	if got := pids(after, h.Name); !maps.Equal(got, mine) {
 		t.Errorf("pids %v before three kills of the agent, %v after", mine, got)
 	}
 }
 
 func TestHostLostItsWorkMoves(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	r := rig.New(t, 5)
 	w := newWitness(t)
 	r.Start()
 	awaitVoters(t, r, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", w.app("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10, 20*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
 
 	lost := others(r, r.Leader())[3]
 	rest := others(r, lost)
 	lost.Crash()
-	after, took := awaitReady(t, rest[0], "web", 10, 30*time.Second, lost.Name)
+	after, took := awaitReady(t, rest[0], "web", 10, lost.Name)
 	t.Logf("the lost host's copies ran elsewhere after %s", took.Round(time.Millisecond))
 	if took > 15*time.Second {
 		t.Errorf("moved after %s, want at most 15s", took)
@@ -182,8 +183,8 @@ func TestHostLostItsWorkMoves(t *testing.T) {
 	// The host comes back, with nothing doubled and nothing moved.
 	lost.Reboot()
 	lost.StartAgent()
-	r.AwaitHosts(5, 30*time.Second)
-	awaitReady(t, lost, "web", 10, 30*time.Second)
+	r.AwaitHosts(5)
+	awaitReady(t, lost, "web", 10)
 	w.check(t)
 }
 
@@ -191,11 +192,11 @@ func TestLeaderAndLostHostAtOnce(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
-	awaitReady(t, r.Hosts[0], "web", 10, 20*time.Second)
+	awaitReady(t, r.Hosts[0], "web", 10)
 	leader := r.Leader()
 	rest := others(r, leader)
 	leader.Crash()
-	_, took := awaitReady(t, rest[0], "web", 10, 40*time.Second, leader.Name)
+	_, took := awaitReady(t, rest[0], "web", 10, leader.Name)
 	t.Logf("the lost leader's copies ran elsewhere after %s", took.Round(time.Millisecond))
 }
 
@@ -205,11 +206,11 @@ func TestLeaderCutOff(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10, 20*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
 	leader := r.Leader()
 	rest := others(r, leader)
 	r.Partition([]*rig.Host{leader}, rest)
-	awaitReady(t, rest[0], "web", 10, 40*time.Second, leader.Name)
+	awaitReady(t, rest[0], "web", 10, leader.Name)
 	for id, pid := range pids(before, leader.Name) {
 		if !alive(pid) {
 			t.Errorf("copy %s on the cut-off host was stopped: only a lease may stop work", id)
@@ -221,8 +222,8 @@ func TestLeaderCutOff(t *testing.T) {
 	}
 	leader.Must("status", "--local")
 	r.Heal()
-	awaitReady(t, leader, "web", 10, 60*time.Second)
-	rig.Await(t, 60*time.Second, func() error {
+	awaitReady(t, leader, "web", 10)
+	rig.Await(t, func() error {
 		for id, pid := range pids(before, leader.Name) {
 			if alive(pid) {
 				return fmt.Errorf("copy %s still runs on %s besides its replacement", id, leader.Name)
@@ -237,7 +238,7 @@ func TestPopulationGate(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10, 20*time.Second)
+	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
 	leader := r.Leader()
 	dead := slices.DeleteFunc(others(r, leader), votersOf(t, leader))
 	if len(dead) != 2 {
@@ -247,7 +248,7 @@ func TestPopulationGate(t *testing.T) {
 		h.Crash()
 	}
 	// Both are known to be dead, and well past every grace.
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		var hosts []api.Host
 		if err := leader.Get("/v1/hosts", &hosts); err != nil {
 			return err
@@ -286,7 +287,7 @@ func TestLeaderPaused(t *testing.T) {
 	r.Start()
 	awaitVoters(t, r, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", w.app("web", 6)))
-	awaitReady(t, r.Hosts[0], "web", 6, 20*time.Second)
+	awaitReady(t, r.Hosts[0], "web", 6)
 	leader := r.Leader()
 	rest := others(r, leader)
 	leader.Signal(syscall.SIGSTOP)
@@ -297,11 +298,11 @@ func TestLeaderPaused(t *testing.T) {
 	}
 	leader.Signal(syscall.SIGCONT)
 	var told api.Mesh
-	rig.Await(t, 15*time.Second, func() error { return leader.Get("/v1/mesh", &told) })
+	rig.Await(t, func() error { return leader.Get("/v1/mesh", &told) })
 	if told.Revision < now.Revision {
 		t.Errorf("the paused leader told revision %d after %d was committed", told.Revision, now.Revision)
 	}
-	awaitReady(t, leader, "more", 2, 30*time.Second)
-	awaitReady(t, leader, "web", 6, 30*time.Second)
+	awaitReady(t, leader, "more", 2)
+	awaitReady(t, leader, "web", 6)
 	w.check(t)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // trio declares three copies with one static port, so that each needs a host of its own.
@@ -74,7 +75,7 @@ func TestHostIsOff(t *testing.T) {
 	run(0, "takes copies again", "undrain", off.Name)
 	off.Reboot()
 	off.StartAgent()
-	r.AwaitHosts(3, 30*time.Second)
+	r.AwaitHosts(3)
 	awaitSteady(t, h)
 	run(1, "port 8090 is taken on every other host", "drain", off.Name)
 	run(0, "drained", "drain", off.Name, "--yes")
@@ -88,15 +89,11 @@ func TestHostIsOff(t *testing.T) {
 // awaitSteady waits until every copy of web is ready at the version that was applied last.
 func awaitSteady(t *testing.T, h *rig.Host) {
 	t.Helper()
-	var last error
-	for begun := time.Now(); time.Since(begun) < 40*time.Second; time.Sleep(100 * time.Millisecond) { //nolint:forbidigo // polls
+	waittest.For(t, "web is steady", func() error {
 		st, err := status(h, "web")
-		if last = err; err == nil && st.State == topology.AppSteady {
-			return
+		if err == nil && st.State != topology.AppSteady {
+			return errors.New(string(st.State) + ": " + st.Why)
 		}
-		if err == nil {
-			last = errors.New(string(st.State) + ": " + st.Why)
-		}
-	}
-	t.Fatalf("web is not steady: %v", last)
+		return err
+	})
 }

@@ -51,7 +51,7 @@ func BenchmarkOutput(b *testing.B) {
 
 // collectorOf waits for the output collector of a host.
 func collectorOf(t testing.TB, h *rig.Host) (pid int) {
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		for _, pid = range h.Pids() {
 			if argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.Contains(string(argv), "\x00collector\x00") {
 				return nil

@@ -69,7 +69,7 @@ func testOutputAfterARollback(t *testing.T, h *rig.Host) {
 	if out, errs, code := h.CLI("apply", declare("seq 50; exit 1")); code != 1 {
 		t.Fatalf("a bad version: exit %d: %s%s", code, out, errs)
 	}
-	rig.Await(t, time.Minute, func() error {
+	rig.Await(t, func() error {
 		if st, err := status(h, "shop"); err != nil || len(st.Copies) != 1 {
 			return fmt.Errorf("the bad copy is still placed: %+v, %w", st.Copies, err)
 		}
@@ -99,7 +99,7 @@ func testOutputWithoutAnAgent(t *testing.T, r *rig.Rig) {
 		h.Kill()
 	}
 	h.File("begin", "")
-	rig.Await(t, time.Minute, func() error {
+	rig.Await(t, func() error {
 		if out, _ := h.Run("cat", end); out != "\n\n" {
 			return fmt.Errorf("%d of 2 copies have written all", len(out))
 		}
@@ -108,7 +108,7 @@ func testOutputWithoutAnAgent(t *testing.T, r *rig.Rig) {
 	for _, h := range r.Hosts {
 		h.StartAgent()
 	}
-	awaitReady(t, h, "loud", 2, time.Minute)
+	awaitReady(t, h, "loud", 2)
 	lines := strings.Fields(h.Must("logs", "loud", "--local"))[1:] // the oldest line may be cut
 	for i, line := range lines {
 		if want := strconv.Itoa(7000000 - len(lines) + 1 + i); line != want {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 var (
@@ -24,14 +26,14 @@ var (
 // Its copies keep running, a killed one is restarted, and the agents slow down. Once the load is
 // gone, the new copies start, and the mesh is whole within a minute after that.
 func TestOverload(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	hosts := *overloadHosts
 	r, w := rig.New(t, hosts), newWitness(t)
 	formUnderLoad(t, r)
 	first := r.Hosts[0]
-	rig.Await(t, time.Minute, func() error { return hasVoters(first, 5) })
+	rig.Await(t, func() error { return hasVoters(first, 5) })
 	first.Must("apply", "--detach", first.File("old.hcl", w.app("old", hosts)))
-	before, _ := awaitReady(t, first, "old", hosts, 2*time.Minute)
+	before, _ := awaitReady(t, first, "old", hosts)
 
 	limit := r.LimitCPU()
 	wanted := coresUsed(t, r, 5*time.Second+time.Duration(hosts)*100*time.Millisecond)
@@ -43,7 +45,7 @@ func TestOverload(t *testing.T) {
 	}
 	early, late := coresUsed(t, r, *overloadFor/2), coresUsed(t, r, *overloadFor/2)
 	home := r.Hosts[slices.IndexFunc(r.Hosts, func(h *rig.Host) bool { return h.Name == killed.Host })]
-	rig.Await(t, 2*time.Minute, func() error { // a new process competes with the higher priority of all agents
+	waittest.Within(t, 2*time.Minute, "the killed copy runs", func() error { // a new process competes with the higher priority of all agents
 		if pause(time.Second); !runsCopy(home, "old") {
 			return fmt.Errorf("%s was killed, and does not run again while the mesh is starved", killed.ID)
 		}
@@ -58,11 +60,11 @@ func TestOverload(t *testing.T) {
 	limit.Set(0)
 
 	// On one machine, the starts of a large mesh are an overload of their own.
-	started := rig.Await(t, time.Minute+time.Duration(hosts)*time.Second/2, func() error {
+	started := waittest.Within(t, time.Minute+time.Duration(hosts)*time.Second/2, "all copies start", func() error {
 		pause(time.Second)
 		return copiesRun(r, 10*hosts)
 	})
-	took := rig.Await(t, time.Minute, func() error {
+	took := waittest.Within(t, time.Minute, "the mesh is whole", func() error {
 		pause(time.Second)
 		return meshIsWhole(first, hosts)
 	})
@@ -72,7 +74,7 @@ func TestOverload(t *testing.T) {
 	if slowed < hosts/2 {
 		t.Errorf("only %d of %d agents slowed down", slowed, hosts)
 	}
-	after, _ := awaitReady(t, first, "old", hosts, time.Minute)
+	after, _ := awaitReady(t, first, "old", hosts)
 	for i, c := range before.Copies[1:] {
 		if now := after.Copies[i+1]; now.Pid != c.Pid {
 			t.Errorf("%s was pid %d on %s, and is pid %d on %s", c.ID, c.Pid, c.Host, now.Pid, now.Host)
@@ -90,14 +92,14 @@ func formUnderLoad(t *testing.T, r *rig.Rig) {
 	first.Must("init", "--name", "test")
 	token := r.Token()
 	for _, h := range r.Hosts[1:] {
-		rig.Await(t, time.Minute, func() error {
+		waittest.Within(t, time.Minute, "the host joins", func() error {
 			if _, errs, code := h.CLI("join", first.Addr, "--token", token); code != 0 {
 				return errors.New(errs)
 			}
 			return nil
 		})
 	}
-	r.AwaitHosts(len(r.Hosts), time.Minute+time.Duration(len(r.Hosts))*time.Second/2)
+	r.AwaitHosts(len(r.Hosts))
 }
 
 // coresUsed measures the agents of a rig for a time.

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -104,7 +103,7 @@ func received(t testing.TB, h *rig.Host) (n int64) {
 
 func awaitReadyOn(t *testing.T, h *rig.Host, app string, n int) {
 	t.Helper()
-	rig.Await(t, 2*time.Minute, func() error {
+	rig.Await(t, func() error {
 		st, err := status(h, app)
 		if err == nil && st.Ready != n {
 			err = fmt.Errorf("%d of %d ready: %+v", st.Ready, n, st.Copies)
@@ -182,7 +181,7 @@ func killedFetch(t *testing.T, r *rig.Rig) {
 	r.Hosts[0].Must("apply", "--detach", r.Hosts[0].File("big.hcl", everywhere("big", digest)))
 	part := filepath.Join(h.DataDir(), "artifacts", "parts", digest[len("sha256:"):])
 	for _, share := range []int64{size / 2, size * 3 / 4} {
-		rig.Await(t, time.Minute, func() error {
+		rig.Await(t, func() error {
 			if n := written(part); n < share {
 				return fmt.Errorf("%d bytes are there", n)
 			}
@@ -269,7 +268,7 @@ func fullDisk(t *testing.T, r *rig.Rig, h *rig.Host, disk string) {
 	src := packageDir(t, filepath.Join(r.Hosts[0].Dir, "wide"), 5, 30<<20)
 	r.Hosts[0].Must("apply", "--detach", r.Hosts[0].File("wide.hcl", everywhere("wide", src)))
 	awaitReadyOn(t, r.Hosts[0], "wide", len(r.Hosts)-1)
-	rig.Await(t, time.Minute, func() error {
+	rig.Await(t, func() error {
 		st, err := status(r.Hosts[0], "wide")
 		for _, c := range st.Copies {
 			if c.Host == h.Name && c.State == topology.CopyFetching && strings.Contains(c.Why, "no space") {

@@ -18,7 +18,7 @@ func TestAPausedHostSaysSo(t *testing.T) {
 	h := r.Hosts[0]
 	h.StartAgent()
 	h.Must("init", "--name", "test")
-	rig.Await(t, 20*time.Second, func() error { // the loop that samples vitals also detects pauses
+	rig.Await(t, func() error { // the loop that samples vitals also detects pauses
 		var hosts []api.Host
 		err := h.Get("/v1/local/hosts", &hosts)
 		if err == nil && (len(hosts) != 1 || hosts[0].Vitals.AgeMS < 0) {
@@ -29,7 +29,7 @@ func TestAPausedHostSaysSo(t *testing.T) {
 	h.Signal(syscall.SIGSTOP)
 	time.Sleep(8 * time.Second) // longer than the interval at which the agent checks its clock
 	h.Signal(syscall.SIGCONT)
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out, errs, code := h.CLI("events", "--since", "1m", "host.*.paused"); code != 0 || !strings.Contains(out, "gap_ms=") {
 			return errors.New(out + errs)
 		}

@@ -55,7 +55,7 @@ func benchPressure(b *testing.B, under ...string) {
 			for i, h := range r.Hosts {
 				rule := fmt.Sprintf("reflex \"psi%d\" {\n  when = \"host.psi.memory.some_1s >= %g\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, mark, n)
 				h.Must("apply", h.File("rule.hcl", rule))
-				rig.Await(b, 20*time.Second, func() error { return rulesReady(h, n+1) })
+				rig.Await(b, func() error { return rulesReady(h, n+1) })
 				atOnce(b, h, n)
 				_, _, sizes[i] = lastStamp(b, stamps(h, n), 0)
 			}
@@ -94,7 +94,7 @@ func startThrashing(b *testing.B, h *rig.Host) (thrash func(on bool)) {
 		b.Fatal(err)
 	}
 	pid := pids(st, h.Name)["thrash/0"]
-	rig.Await(b, 20*time.Second, func() error {
+	rig.Await(b, func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err == nil && !strings.Contains(string(stat), ") T ") {
 			err = errors.New("it does not stop")

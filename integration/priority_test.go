@@ -32,7 +32,7 @@ reflex "ordinary" {
   act   = [emit("ordinary")]
 }
 `))
-	st, _ := awaitReady(t, h, "web", 1, 20*time.Second)
+	st, _ := awaitReady(t, h, "web", 1)
 	for pid, want := range map[int]string{h.Pid(): "-20", pids(st, h.Name)["web/0"]: "0"} {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		if err != nil || len(threads) == 0 {
@@ -54,7 +54,7 @@ reflex "ordinary" {
 	if web != usual || usual != 0 && agent != 3*time.Millisecond { // kernels before 6.12 report no slice
 		t.Errorf("the agent has a time slice of %s and its copy of %s, want 3ms and %s", agent, web, usual)
 	}
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must("events", "--since", "10m", "reflex.>"); !strings.Contains(out, "reflex.ordinary.h1.fired") {
 			return fmt.Errorf("no command of a user was seen at ordinary priority: %s\n%s", out, h.Must("reflex", "vars", "sense.text"))
 		}

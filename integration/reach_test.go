@@ -121,7 +121,7 @@ func closeThree(t *testing.T, r *rig.Rig, i int) *shut {
 	t.Helper()
 	hosts := byRole(t, r)
 	s := &shut{rig: r, from: hosts["other"], missing: map[string]closing{}}
-	s.web, _ = awaitReady(t, s.from, "web", 4, 20*time.Second)
+	s.web, _ = awaitReady(t, s.from, "web", 4)
 	for n, role := range []string{"leader", "voter", "agent"} {
 		if c := closings[(i+3*n)%len(closings)]; c.matters(role) {
 			firewall(t, hosts[role], c)
@@ -137,7 +137,7 @@ func closeThree(t *testing.T, r *rig.Rig, i int) *shut {
 // and goes, so they need not be named at once.
 func (s *shut) awaitNotes(t *testing.T) {
 	t.Helper()
-	rig.Await(t, time.Minute, func() error {
+	rig.Await(t, func() error {
 		var list []api.Host
 		if err := s.from.Get("/v1/hosts", &list); err != nil {
 			return err
@@ -158,8 +158,8 @@ func (s *shut) awaitNotes(t *testing.T) {
 // awaitOpen waits until all hosts are alive, and checks that the copies kept running.
 func (s *shut) awaitOpen(t *testing.T) {
 	t.Helper()
-	s.rig.AwaitHosts(len(s.rig.Hosts), time.Minute)
-	after, _ := awaitReady(t, s.from, "web", 4, 20*time.Second)
+	s.rig.AwaitHosts(len(s.rig.Hosts))
+	after, _ := awaitReady(t, s.from, "web", 4)
 	for _, h := range s.rig.Hosts {
 		if a, b := pids(s.web, h.Name), pids(after, h.Name); !maps.Equal(a, b) {
 			t.Errorf("the copies of %s did not run on: %v, before %v", h.Name, b, a)
@@ -172,7 +172,7 @@ func (s *shut) awaitOpen(t *testing.T) {
 func byRole(t *testing.T, r *rig.Rig) map[string]*rig.Host {
 	t.Helper()
 	var out map[string]*rig.Host
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		out = map[string]*rig.Host{}
 		var list []api.Host
 		if err := r.Hosts[0].Get("/v1/hosts", &list); err != nil {

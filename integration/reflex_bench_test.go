@@ -80,7 +80,7 @@ func BenchmarkReflexOnLink(b *testing.B) {
 	var took []time.Duration
 	for b.Loop() {
 		for i, h := range r.Hosts {
-			rig.Await(b, 20*time.Second, func() error { return rulesReady(h, links) })
+			rig.Await(b, func() error { return rulesReady(h, links) })
 			for n := range links {
 				path := filepath.Join(h.DataDir(), "output", "hand", strconv.Itoa(n), "stdout.log")
 				_, _, size := lastStamp(b, path, 0)

@@ -26,8 +26,8 @@ func TestReflexesAlone(t *testing.T) {
 	}
 	first, w := r.Hosts[0], newWitness(t)
 	first.Must("apply", first.File("tunnel.hcl", w.tunnel()))
-	awaitReady(t, first, "tunnel", 3, 30*time.Second)
-	rig.Await(t, 20*time.Second, func() error {
+	awaitReady(t, first, "tunnel", 3)
+	rig.Await(t, func() error {
 		for _, h := range r.Hosts {
 			if err := ruleIs(h, "inactive", 2); err != nil {
 				return err
@@ -41,26 +41,26 @@ func TestReflexesAlone(t *testing.T) {
 	}
 
 	h.IP("link", "set", "wg0", "down")
-	healed := rig.Await(t, 20*time.Second, func() error { return w.counts(h, "end", 1, "begin", 2) })
+	healed := rig.Await(t, func() error { return w.counts(h, "end", 1, "begin", 2) })
 	h.IP("link", "set", "wg0", "up") // or the rule would fire again
 	t.Logf("healed with no leader %s after its link went down", healed.Round(time.Millisecond))
-	rig.Await(t, 20*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must("events", "--since", "10m", "reflex.>"); strings.Count(out, "reflex.nic-down."+h.Name+".fired") != 1 {
 			return fmt.Errorf("fired once, and told:\n%s", out)
 		}
 		return nil
 	})
-	rig.Await(t, 20*time.Second, func() error { return ruleIs(h, "inactive", 1) })
+	rig.Await(t, func() error { return ruleIs(h, "inactive", 1) })
 
 	if err := os.WriteFile(filepath.Join(w.dir, "hold"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	before := local(h)
 	h.IP("link", "set", "wg0", "down")
-	rig.Await(t, 20*time.Second, func() error { return w.counts(h, "end", 2, "begin", 2) })
+	rig.Await(t, func() error { return w.counts(h, "end", 2, "begin", 2) })
 	h.Kill()
 	h.StartAgent()
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must("events", "--since", "10m", "reflex.>"); !strings.Contains(out, "reflex.nic-down."+h.Name+".suppressed") || !strings.Contains(out, "needs_human=true") {
 			return fmt.Errorf("held back after two acts in a minute, by its limit or for good, and told:\n%s", out)
 		}

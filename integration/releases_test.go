@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // oneOfEachKind declares an app of each kind; all but the schedule run on. %[1]s is the
@@ -84,7 +85,7 @@ func upgradeAndGoBack(t *testing.T, before string) {
 	m.goBack()
 	m.stopped.Must("start", "--local", m.stoppedCopy)
 	m.ready["still"] = 3
-	rig.Await(t, 20*time.Second, func() (err error) { m.runs, err = m.running(m.stopped); return err })
+	rig.Await(t, func() (err error) { m.runs, err = m.running(m.stopped); return err })
 	m.restart(m.stopped, now, (*rig.Host).StopAgent) // reads its files after the previous release has rewritten them
 	for _, h := range r.Hosts {
 		m.checkLog(h)
@@ -159,7 +160,7 @@ func newMix(t *testing.T, r *rig.Rig, before string) *mix {
 		t.Fatal(err)
 	}
 	h.Must("apply", m.file)
-	rig.Await(t, 20*time.Second, func() (err error) { m.runs, err = m.running(h); return err })
+	rig.Await(t, func() (err error) { m.runs, err = m.running(h); return err })
 	return m
 }
 
@@ -205,7 +206,7 @@ func (m *mix) leaveTraces(h *rig.Host) {
 	}
 	h.Must("stop", "--local", m.stoppedCopy)
 	m.ready["later"], m.ready["still"] = 3, 2
-	rig.Await(m.t, 20*time.Second, func() (err error) {
+	rig.Await(m.t, func() (err error) {
 		m.runs, err = m.running(h)
 		if pid := m.runs[h.Name+" "+m.stoppedCopy]; pid > 0 {
 			err = errors.Join(err, fmt.Errorf("%s still runs", m.stoppedCopy))
@@ -217,12 +218,12 @@ func (m *mix) leaveTraces(h *rig.Host) {
 // killCopy kills one copy of the web app, and waits until it has restarted with its state.
 func (m *mix) killCopy() {
 	m.t.Helper()
-	st, _ := awaitReady(m.t, m.r.Hosts[0], "web", m.ready["web"], 20*time.Second) // an unreported copy has pid 0
+	st, _ := awaitReady(m.t, m.r.Hosts[0], "web", m.ready["web"]) // an unreported copy has pid 0
 	c := st.Copies[m.count%len(st.Copies)]
 	if err := syscall.Kill(c.Pid, syscall.SIGKILL); err != nil {
 		m.t.Fatal(err)
 	}
-	rig.Await(m.t, 20*time.Second, func() error {
+	rig.Await(m.t, func() error {
 		now, err := m.running(m.r.Hosts[0])
 		key := c.Host + " " + c.ID
 		if err == nil && now[key] == c.Pid {
@@ -238,10 +239,10 @@ func (m *mix) killCopy() {
 // check verifies that every host reports the same running copies as before.
 func (m *mix) check() {
 	m.t.Helper()
-	m.r.AwaitHosts(3, 30*time.Second)
+	m.r.AwaitHosts(3)
 	awaitVoters(m.t, m.r, 3)
 	for _, h := range m.r.Hosts {
-		rig.Await(m.t, 20*time.Second, func() error {
+		rig.Await(m.t, func() error {
 			now, err := m.running(h)
 			if err == nil && !maps.Equal(now, m.runs) {
 				err = fmt.Errorf("%s: copies run as %v, and ran as %v", h.Name, now, m.runs)
@@ -252,7 +253,7 @@ func (m *mix) check() {
 	if err := m.eachState("web", func(id string) string { return id + "\n" }); err != nil {
 		m.t.Error(err)
 	}
-	rig.Await(m.t, 20*time.Second, func() error {
+	rig.Await(m.t, func() error {
 		b, err := os.ReadFile(filepath.Join(m.w.dir, "due"))
 		if n := strings.Count(string(b), "\n"); err == nil && n <= m.due {
 			err = fmt.Errorf("the schedule has not run again after %d times", n)
@@ -290,7 +291,7 @@ func (m *mix) checkCommands() {
 	for _, h := range m.r.Hosts {
 		m.checkCommandsOn(h)
 	}
-	rig.Await(m.t, 20*time.Second, func() error { return m.hasTold(m.r.Hosts[0]) })
+	rig.Await(m.t, func() error { return m.hasTold(m.r.Hosts[0]) })
 }
 
 func (m *mix) checkCommandsOn(h *rig.Host) {
@@ -366,7 +367,7 @@ func (m *mix) checkStory() {
 	m.t.Helper()
 	begun, told := time.Now(), time.Time{}
 	for _, h := range m.r.Hosts {
-		rig.Await(m.t, time.Minute, func() error {
+		rig.Await(m.t, func() error {
 			err := heardSince(h, begun, len(m.r.Hosts))
 			if err != nil && time.Since(told) > 3*time.Second { // servers that have not found each other yet pass nothing on
 				told = time.Now()
@@ -420,7 +421,7 @@ func TestPermitsOfTwoReleases(t *testing.T) {
   cooldown = "1s"
   limit    = "1/10m"
 }`))
-			rig.Await(t, 150*time.Second, func() error { // a starved host waits a minute
+			waittest.Within(t, 150*time.Second, "the reflex acts", func() error { // a starved host waits a minute
 				var hosts []api.Host
 				err := json.Unmarshal([]byte(leader.Must("hosts", "-o", "json")), &hosts)
 				if !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == host.Name && h.Drain != topology.DrainNone }) {

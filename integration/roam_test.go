@@ -6,7 +6,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -27,14 +26,14 @@ func TestHostsGetOtherAddresses(t *testing.T) {
   check "http" {}
 }`))
 	awaitVoters(t, r, 3)
-	web, _ := awaitReady(t, first, "web", 3, 30*time.Second)
+	web, _ := awaitReady(t, first, "web", 3)
 	leader := r.Leader()
 	for _, h := range []*rig.Host{leader, r.Hosts[(int(leader.Name[1]-'1')+1)%3]} {
 		old := h.Addr
 		h.Addr = strings.Replace(old, "10.88.0.", "10.88.0.20", 1)
 		h.IP("addr", "del", old+"/24", "dev", "eth0")
 		h.IP("addr", "add", h.Addr+"/24", "dev", "eth0")
-		took := rig.Await(t, 40*time.Second, func() error {
+		took := rig.Await(t, func() error {
 			for _, from := range r.Hosts {
 				if err := knownAt(from, h); err != nil {
 					return fmt.Errorf("%s: %w", from.Name, err)
@@ -44,7 +43,7 @@ func TestHostsGetOtherAddresses(t *testing.T) {
 		})
 		t.Logf("all know %s at %s after %s", h.Name, h.Addr, took)
 		awaitVoters(t, r, 3)
-		if now, _ := awaitReady(t, first, "web", 3, 10*time.Second); !maps.Equal(allPids(now), allPids(web)) {
+		if now, _ := awaitReady(t, first, "web", 3); !maps.Equal(allPids(now), allPids(web)) {
 			t.Errorf("copies were restarted or moved: %+v, before %+v", now.Copies, web.Copies)
 		}
 	}

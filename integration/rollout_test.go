@@ -102,7 +102,7 @@ func TestBadVersionOfFiftyCopies(t *testing.T) {
 	r.Start()
 	h := r.Hosts[0]
 	h.Must("apply", h.File("web.hcl", shipped("web", count, "exec sleep 100000", "healthy_for = \"1s\"")))
-	before, _ := awaitReady(t, h, "web", count, 60*time.Second)
+	before, _ := awaitReady(t, h, "web", count)
 	nothing := func(topology.AppStatus) {}
 
 	seen, errs, code := watchApply(t, h, "web", h.File("bad.hcl", shipped("web", count, "echo no database; exit 1", "parallel = 3\n canary = 2\n healthy_for = \"1s\"")), before.Version, nothing)
@@ -113,7 +113,7 @@ func TestBadVersionOfFiftyCopies(t *testing.T) {
 	if seen.reached > 3 || seen.reached == 0 || seen.least < count {
 		t.Errorf("it reached %d copies (at most 3 may have it), %d of %d were ready at the worst moment", seen.reached, seen.least, count)
 	}
-	after, _ := awaitReady(t, h, "web", count, 30*time.Second)
+	after, _ := awaitReady(t, h, "web", count)
 	for id, pid := range allPids(before) {
 		if now := allPids(after)[id]; now != pid {
 			t.Errorf("%s was well and was touched: pid %d, now %d", id, pid, now)
@@ -131,7 +131,7 @@ func TestBadVersionOfFiftyCopies(t *testing.T) {
 	if seen.bad > parallel || seen.least < count-parallel {
 		t.Errorf("%d copies were bad at once, %d of %d ready at the worst moment, parallel is %d", seen.bad, seen.least, count, parallel)
 	}
-	after, _ = awaitReady(t, h, "web", count, 30*time.Second)
+	after, _ = awaitReady(t, h, "web", count)
 	if after.Version != before.Version || after.State != topology.AppSteady {
 		t.Errorf("after it: %s at version %s, want steady at %s", after.State, after.Version, before.Version)
 	}
@@ -154,7 +154,7 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 	leader := r.Leader()
 	h := others(r, leader)[0]
 	h.Must("apply", h.File("one.hcl", version("1", "healthy_for = \"1s\"")))
-	before, _ := awaitReady(t, h, "web", 6, 30*time.Second)
+	before, _ := awaitReady(t, h, "web", 6)
 
 	kill := func(changed int) func(topology.AppStatus) {
 		killed := false
@@ -169,7 +169,7 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 				killed = true
 				old := leader
 				old.Kill()
-				rig.Await(t, 20*time.Second, func() error {
+				rig.Await(t, func() error {
 					var m api.Mesh
 					if err := h.Get("/v1/mesh", &m); err != nil || m.Leader == old.Name {
 						return fmt.Errorf("leader %q, %v", m.Leader, err)
@@ -184,7 +184,7 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 	if code != 0 || seen.least < 6-1 {
 		t.Errorf("a good version, the leader killed: exit %d, %d of 6 ready at the worst moment, %s", code, seen.least, errs)
 	}
-	before, _ = awaitReady(t, h, "web", 6, 30*time.Second)
+	before, _ = awaitReady(t, h, "web", 6)
 
 	leader = r.Leader()
 	h = others(r, leader)[0]
@@ -193,7 +193,7 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 	if code != 1 || !strings.Contains(errs, "was rolled back") || seen.reached > 1 {
 		t.Errorf("a bad version, the leader killed: exit %d, it reached %d copies, %s", code, seen.reached, errs)
 	}
-	after, _ := awaitReady(t, h, "web", 6, 30*time.Second)
+	after, _ := awaitReady(t, h, "web", 6)
 	for id, pid := range allPids(before) {
 		if now := allPids(after)[id]; now != pid {
 			t.Errorf("%s was well and was touched: pid %d, now %d", id, pid, now)

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 var crowdSizes = flag.String("crowds", "500,1000,5000", "the sizes of the meshes of BenchmarkCrowd")
@@ -61,7 +62,7 @@ func measureCrowd(b *testing.B, size int) {
 	r.Hosts = append(r.Hosts, other)
 	s := &crowdRun{b: b, rig: r, light: size - realAgents, plain: r.Hosts[mayVote], table: tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)}
 	defer s.table.Flush()
-	rig.Await(b, time.Minute, func() error { return hasVoters(r.Hosts[0], 5) })
+	rig.Await(b, func() error { return hasVoters(r.Hosts[0], 5) })
 	fmt.Fprintf(s.table, "%d hosts\ttook\tleader\t\tvoter\t\tagent\t\n", size)
 
 	s.phase("join storm", 0, func() {
@@ -127,7 +128,7 @@ func electionsWon(hosts []*rig.Host) (n int) {
 // await polls seldom, because an answer about the whole mesh adds to the cost of the leader.
 func (s *crowdRun) await(cond func() error) {
 	s.b.Helper()
-	rig.Await(s.b, 5*time.Minute, func() error {
+	waittest.Within(s.b, 5*time.Minute, "the crowd settles", func() error {
 		pause(2 * time.Second)
 		return cond()
 	})

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -74,7 +73,7 @@ func TestSecretIsOnlyInTheTmpfs(t *testing.T) {
 	set("tls", canary+"-a", false)
 	file := plain.File("apps.hcl", secretApps)
 	said = append(said, plain.Must("apply", file))
-	web, _ := awaitReady(t, plain, "web", 4, 30*time.Second)
+	web, _ := awaitReady(t, plain, "web", 4)
 
 	set("pw", canary+"-2", false)
 	set("tls", canary+"-b", false)
@@ -83,7 +82,7 @@ func TestSecretIsOnlyInTheTmpfs(t *testing.T) {
 		t.Errorf("after a wrong value: %s%s", said[len(said)-1], out)
 	}
 	plain.Must("secret", "rollback", "pw")
-	if now, _ := awaitReady(t, plain, "web", 4, 30*time.Second); now.Version == web.Version || now.Copies[0].Pid != web.Copies[0].Pid {
+	if now, _ := awaitReady(t, plain, "web", 4); now.Version == web.Version || now.Copies[0].Pid != web.Copies[0].Pid {
 		t.Errorf("web was not reloaded: %+v, before %+v", now, web)
 	}
 	awaitReads(t, plain, "web", canary+"-b")
@@ -103,7 +102,7 @@ func TestSecretIsOnlyInTheTmpfs(t *testing.T) {
 	}
 	said = append(said, commandLines(r)...)
 	plain.Signal(syscall.SIGABRT) // prints all goroutines, as after the watchdog
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if plain.Running() || !strings.Contains(plain.Log(), "goroutine ") {
 			return errors.New("the agent has not crashed")
 		}
@@ -121,7 +120,7 @@ func TestSecretIsOnlyInTheTmpfs(t *testing.T) {
 func awaitReads(t *testing.T, h *rig.Host, app, value string) {
 	t.Helper()
 	sum, err := h.Run("sh", "-c", `printf %s "$0" | cksum`, value)
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out, _, _ := h.CLI("logs", app); err != nil || !strings.Contains(out, sum) {
 			return errors.Join(err, fmt.Errorf("%s has not read the value with the sum %s: %s", app, sum, out))
 		}
@@ -181,7 +180,7 @@ func restoreIntoNewMesh(t *testing.T, keys, bare, password string) {
 	if code != 0 || !strings.Contains(errs, "secret pw is lost") || !strings.Contains(errs, "secret tls is lost") {
 		t.Fatalf("restore without keys: exit %d, %s", code, errs)
 	}
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if out := h.Must("status", "db"); !strings.Contains(out, "ganglion secret set pw") {
 			return errors.New(out)
 		}

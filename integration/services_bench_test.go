@@ -101,7 +101,7 @@ func benchmarkScale(b *testing.B, apps int, port string) {
 		first.Must("stop", "--detach", "web") // the copies run on, so only the table can refuse
 		begun := time.Now()
 		for _, h := range r.Hosts {
-			rig.Await(b, time.Minute, func() error {
+			rig.Await(b, func() error {
 				if _, err := call(h, "tcp", addr, time.Second); err == nil {
 					return fmt.Errorf("%s still reaches web", h.Name)
 				}

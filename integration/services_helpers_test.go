@@ -112,7 +112,7 @@ func call(h *rig.Host, network, addr string, within time.Duration) (echo, error)
 // awaitBackends waits until a host sends to n copies of an app, and returns the service address.
 func awaitBackends(t testing.TB, h *rig.Host, app string, n int) (addr string) {
 	t.Helper()
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		var have api.Services
 		if err := h.Get("/v1/local/services", &have); err != nil {
 			return err
@@ -206,7 +206,7 @@ func (c *client) judge(t *testing.T, phase string, excused func(failure) bool) {
 	c.mu.Lock()
 	now, enough := time.Now(), c.done+100
 	c.mu.Unlock()
-	rig.Await(t, 2*time.Minute, func() error {
+	rig.Await(t, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for begun := range c.open {

@@ -58,7 +58,7 @@ func (n *neighbours) sh(h *rig.Host, script string) string {
 // reach calls an address until db answers.
 func (n *neighbours) reach(from *rig.Host, network, addr string) (e echo) {
 	n.Helper()
-	rig.Await(n, 20*time.Second, func() (err error) {
+	rig.Await(n, func() (err error) {
 		if e, err = call(from, network, addr, time.Second); err == nil && e.host != n.b.Name {
 			return fmt.Errorf("%s answers", e.host)
 		}
@@ -70,7 +70,7 @@ func (n *neighbours) reach(from *rig.Host, network, addr string) (e echo) {
 // referenceOn returns the address that the copy of shop on a host has for db.
 func (n *neighbours) referenceOn(h *rig.Host) string {
 	n.Helper()
-	st, _ := awaitReady(n.T, n.a, "shop", 2, 30*time.Second)
+	st, _ := awaitReady(n.T, n.a, "shop", 2)
 	for _, c := range st.Copies {
 		if e, _ := call(h, "tcp", fmt.Sprintf("%s:%d", c.Addr, c.Ports["http"]), 5*time.Second); e.host == h.Name {
 			return e.to
@@ -96,7 +96,7 @@ func (n *neighbours) references() {
 // awaitNote waits until a command prints want on standard error, and returns the rest of that line.
 func (n *neighbours) awaitNote(want string, args ...string) (rest string) {
 	n.Helper()
-	rig.Await(n, 30*time.Second, func() error {
+	rig.Await(n, func() error {
 		_, errs, _ := n.a.CLI(args...)
 		_, after, found := strings.Cut(errs, want)
 		if rest, _, _ = strings.Cut(after, "\n"); !found {
@@ -144,7 +144,7 @@ func (n *neighbours) names() {
 	n.a.Start(nil, "dnsmasq.log", "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--no-resolv", "--no-hosts", "--stop-dns-rebind",
 		"--server=/test.internal/"+strings.Replace(resolver.Addr, ":", "#", 1), "--rebind-domain-ok=/test.internal/")
 	var records []dns.RR
-	rig.Await(n, 20*time.Second, func() (err error) {
+	rig.Await(n, func() (err error) {
 		records, err = lookUp(n.a, "127.0.0.1:53", "_http._tcp.db.test.internal.", dns.TypeSRV)
 		return err
 	})
@@ -227,13 +227,13 @@ func (n *neighbours) firewall() {
 	}
 	n.sh(n.b, command)
 	n.reach(n.a, "tcp", n.db)
-	n.r.AwaitHosts(len(n.r.Hosts), 30*time.Second) // without notes
+	n.r.AwaitHosts(len(n.r.Hosts)) // without notes
 }
 
 // redeclare deletes db, and brings it back with another service number. Copies of shop keep
 // their processes and their addresses.
 func (n *neighbours) redeclare() {
-	before, _ := awaitReady(n.T, n.a, "shop", 2, 30*time.Second)
+	before, _ := awaitReady(n.T, n.a, "shop", 2)
 	if _, errs, _ := n.a.CLI("delete", "db", "--yes"); !strings.Contains(errs, "shop refers to ${app.db.http}, which is no longer declared") {
 		n.Errorf("delete db: %s", errs)
 	}
@@ -241,7 +241,7 @@ func (n *neighbours) redeclare() {
 	n.reach(n.a, "tcp", "198.19.0.1:5432")
 	n.reach(n.a, "tcp", n.referenceOn(n.a))
 	n.reach(n.c, "tcp", n.referenceOn(n.c))
-	if now, _ := awaitReady(n.T, n.a, "shop", 2, 30*time.Second); fmt.Sprint(allPids(now)) != fmt.Sprint(allPids(before)) {
+	if now, _ := awaitReady(n.T, n.a, "shop", 2); fmt.Sprint(allPids(now)) != fmt.Sprint(allPids(before)) {
 		n.Errorf("shop was restarted: %+v, before %+v", now.Copies, before.Copies)
 	}
 }
@@ -255,7 +255,7 @@ func (n *neighbours) traces() string {
 func (n *neighbours) leave() {
 	awaitTraces := func(gone func(traces string) bool) {
 		n.Helper()
-		rig.Await(n, 30*time.Second, func() error {
+		rig.Await(n, func() error {
 			if got := n.traces(); !gone(got) {
 				return fmt.Errorf("left on the host:\n%s", got)
 			}
@@ -273,7 +273,7 @@ func (n *neighbours) leave() {
 		h.Must("leave", "--yes")
 	}
 	awaitTraces(func(got string) bool { return got == n.clean })
-	rig.Await(n.T, 20*time.Second, func() error {
+	rig.Await(n.T, func() error {
 		if left := n.c.Pids(); len(left) != 1 {
 			return fmt.Errorf("beside the agent, processes are left on %s: %v", n.c.Name, left)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // traffic is a mesh of five hosts in which a client on the first calls the app web.
@@ -63,7 +64,7 @@ func (s *traffic) apply(version string) {
 
 func (s *traffic) settled() topology.AppStatus {
 	s.Helper()
-	st, _ := awaitReady(s.T, s.first, "web", trafficCopies, time.Minute)
+	st, _ := awaitReady(s.T, s.first, "web", trafficCopies)
 	return st
 }
 
@@ -93,7 +94,7 @@ func (s *traffic) kill(c topology.CopyStatus) func(failure) bool {
 	}
 	defer unix.Close(pidfd)
 	syscall.Kill(c.Pid, syscall.SIGKILL)
-	rig.Await(s, 10*time.Second, func() error { // /proc shows no descriptors before the last thread has closed them
+	rig.Await(s, func() error { // /proc shows no descriptors before the last thread has closed them
 		if ended, _ := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 1000); ended < 1 {
 			return errors.New("the copy has its sockets")
 		}
@@ -121,7 +122,7 @@ func (s *traffic) loseLeaderAndQuorum() {
 	for _, h := range s.r.Hosts[1:] {
 		h.StartAgent()
 	}
-	s.r.AwaitHosts(len(s.r.Hosts), time.Minute)
+	s.r.AwaitHosts(len(s.r.Hosts))
 	s.settled()
 	s.client.judge(s.T, "return of the quorum", nil)
 }
@@ -131,7 +132,7 @@ func (s *traffic) powerOff() {
 	lost := s.host(s.elsewhere().Host)
 	reader, flow := s.connectTo(lost, "tcp"), s.connectTo(lost, "udp")
 	lost.Crash()
-	rig.Await(s, time.Minute, func() error {
+	rig.Await(s, func() error {
 		var hosts []api.Host
 		err := s.first.Get("/v1/local/hosts", &hosts)
 		if !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == lost.Name && h.Status == "failed" }) {
@@ -152,7 +153,7 @@ func (s *traffic) powerOff() {
 
 // connectTo returns a connection through the service address that has reached a host.
 func (s *traffic) connectTo(h *rig.Host, network string) (conn net.Conn) {
-	rig.Await(s, 30*time.Second, func() (err error) {
+	rig.Await(s, func() (err error) {
 		if conn, err = s.first.Dial(context.Background(), network, s.addr); err != nil {
 			return err
 		}
@@ -168,7 +169,7 @@ func (s *traffic) connectTo(h *rig.Host, network string) (conn net.Conn) {
 
 // Each host in turn is cut off for 30 s. GANGLION_TEST_CUTS says how often; make soak asks for 100.
 func TestServicesAfterACut(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t)
 	cuts, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_CUTS"), "1"))
 	r := rig.New(t, 5)
 	startLabelled(r)
@@ -196,7 +197,7 @@ func TestServicesAfterACut(t *testing.T) {
 	}
 	var took []time.Duration
 	for i := range cuts {
-		rig.Await(t, time.Minute, reachAll)
+		rig.Await(t, reachAll)
 		h := r.Hosts[i%len(r.Hosts)]
 		r.Partition([]*rig.Host{h}, slices.DeleteFunc(slices.Clone(r.Hosts), func(other *rig.Host) bool { return other == h }))
 		time.Sleep(30 * time.Second) // the length of the fault
@@ -204,7 +205,7 @@ func TestServicesAfterACut(t *testing.T) {
 			t.Errorf("during cut %d, of %s: h1 does not reach its own copy: %v", i, h.Name, err)
 		}
 		r.Heal()
-		if took = append(took, rig.Await(t, time.Minute, reachAll)); took[i] > 5*time.Second {
+		if took = append(took, rig.Await(t, reachAll)); took[i] > 5*time.Second {
 			t.Errorf("cut %d, of %s: all hosts reached all apps after %s", i, h.Name, took[i])
 		}
 	}
@@ -241,7 +242,7 @@ func TestServicesOfIPv6(t *testing.T) {
 
 func awaitFile(t *testing.T, path, want string) {
 	t.Helper()
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		if got, err := os.ReadFile(path); !strings.Contains(string(got), want) {
 			return fmt.Errorf("%s lacks %q (%v):\n%s", path, want, err, got)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 const (
@@ -106,7 +107,7 @@ func (c *campaign) form(t *testing.T, seed uint64) (*nemesis, witness) {
 	w := newWitness(t)
 	h := r.Hosts[0]
 	h.Must("apply", "--detach", h.File("one.hcl", w.singletons(singletons)))
-	awaitReady(t, h, w.appName(singletons-1), 1, time.Minute)
+	awaitReady(t, h, w.appName(singletons-1), 1)
 	return &nemesis{t: t, rig: r, rnd: rand.New(rand.NewPCG(seed, 1)), unit: c.timers.Hold}, w
 }
 
@@ -116,7 +117,7 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 	o := watchOwners(w, singletons)
 	defer o.stop()
 	for {
-		rig.Await(t, 2*time.Minute, o.owned)
+		rig.Await(t, o.owned)
 		shut := c.awaitWhole(t, n.rig)
 		pair, number := c.next()
 		if number == 0 {
@@ -130,7 +131,7 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 		if w.check(t); t.Failed() {
 			t.Fatalf("pair %d: %s", number, b.what)
 		}
-		rig.Await(t, 2*time.Minute, o.owned)
+		rig.Await(t, o.owned)
 		gap, app := o.longest(begun, b.since)
 		c.judge(t, fmt.Sprintf("pair %d: %s: %s", number, b.what, app), b, gap, before.most(queued(n.rig)))
 	}
@@ -145,7 +146,7 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 // reports whether the failure gate is still closed. That happens only in a soak run, whose
 // faults are as long as real leases: waiting for the gate would take most of the run.
 func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) (shut bool) {
-	rig.Await(t, 4*time.Minute, func() error {
+	waittest.Within(t, 4*time.Minute, "the mesh is whole", func() error {
 		var hosts []api.Host
 		var m api.Mesh
 		if err := r.Hosts[0].Get("/v1/hosts", &hosts); err != nil {

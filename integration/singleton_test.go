@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func (w witness) appName(i int) string { return fmt.Sprintf("one%d", i) }
@@ -183,7 +184,7 @@ func TestKilledKeeperTakesItsCopyAlong(t *testing.T) {
 	w := newWitness(t)
 	h.Must("apply", h.File("one.hcl", w.singletons(1)))
 	for range 2 { // more would be a crash loop, with its back-off
-		st, _ := awaitReady(t, h, w.appName(0), 1, 30*time.Second)
+		st, _ := awaitReady(t, h, w.appName(0), 1)
 		pid := st.Copies[0].Pid
 		keeper := parentOf(t, pid)
 		if cmd, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", keeper)); !strings.Contains(string(cmd), "keeper") {
@@ -192,13 +193,13 @@ func TestKilledKeeperTakesItsCopyAlong(t *testing.T) {
 		if err := syscall.Kill(keeper, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		rig.Await(t, 5*time.Second, func() error {
+		waittest.Within(t, 5*time.Second, "the copy ends with its keeper, before its lease", func() error {
 			if alive(pid) {
 				return fmt.Errorf("copy %d outlives its keeper", pid)
 			}
 			return nil
 		})
-		rig.Await(t, 30*time.Second, func() error {
+		rig.Await(t, func() error {
 			st, err := status(h, w.appName(0))
 			if err == nil && (st.Ready != 1 || st.Copies[0].Pid == pid) {
 				err = fmt.Errorf("not back: %+v", st)

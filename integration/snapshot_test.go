@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -30,12 +29,12 @@ func TestSnapshotRestored(t *testing.T) {
 		x.StartAgent()
 		x.Must("join", h.Addr, "--token", token)
 	}
-	r.AwaitHosts(4, 30*time.Second)
+	r.AwaitHosts(4)
 	awaitVoters(t, r, 3)
 	all := h.File("all.hcl", quick("same", 4, "1")+quick("scaled", 2, "1")+quick("deleted", 2, "1")+quick("stopped", 1, "1")+quick("changed", 2, "1"))
 	h.Must("apply", all)
 	pidsOf := func(app string) map[string]int {
-		st, _ := awaitReady(t, h, app, map[string]int{"same": 4, "stopped": 1}[app], 30*time.Second)
+		st, _ := awaitReady(t, h, app, map[string]int{"same": 4, "stopped": 1}[app])
 		out := map[string]int{}
 		for _, x := range r.Hosts {
 			maps.Copy(out, pids(st, x.Name))
@@ -64,7 +63,7 @@ func TestSnapshotRestored(t *testing.T) {
 	h.Must("apply", h.File("more.hcl", quick("added", 2, "1")+quick("scaled", 5, "1")+quick("changed", 2, "2")))
 	late.StartAgent()
 	late.Must("join", h.Addr, "--token", token)
-	r.AwaitHosts(5, 30*time.Second)
+	r.AwaitHosts(5)
 
 	if _, errs, code := plain.CLI("snapshot", "restore", file); code != 2 || !strings.Contains(errs, "--yes") {
 		t.Errorf("restore without --yes: exit %d, %s", code, errs)
@@ -92,7 +91,7 @@ func quick(name string, count int, n string) string {
 
 func placesOf(t *testing.T, h *rig.Host, app string) map[string]string {
 	t.Helper()
-	st, _ := awaitReady(t, h, app, 2, 30*time.Second)
+	st, _ := awaitReady(t, h, app, 2)
 	out := map[string]string{}
 	for _, c := range st.Copies {
 		out[c.ID] = c.Host
@@ -127,7 +126,7 @@ func planFromFile(t *testing.T, h *rig.Host, file string) {
 		}
 		return p, err
 	}
-	rig.Await(t, 30*time.Second, func() error {
+	rig.Await(t, func() error {
 		h.Must("snapshot", "save", file)
 		paper, err := plan("--from", file)
 		if err != nil {
@@ -144,7 +143,7 @@ func planFromFile(t *testing.T, h *rig.Host, file string) {
 // awaitRestored waits until exactly these apps are steady with so many copies.
 func awaitRestored(t *testing.T, h *rig.Host, want map[string]int) {
 	t.Helper()
-	rig.Await(t, 60*time.Second, func() error {
+	rig.Await(t, func() error {
 		var list []topology.AppStatus
 		if err := h.Get("/v1/status", &list); err != nil {
 			return err

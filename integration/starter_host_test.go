@@ -104,12 +104,12 @@ func (f hostFaults) happen(t *testing.T, fired func(rule, what string)) {
 			t.Fatal(err)
 		}
 	}
-	st, _ := awaitReady(t, f.h, "tunnel", 1, 20*time.Second)
+	st, _ := awaitReady(t, f.h, "tunnel", 1)
 	old := st.Copies[0].Pid
 	f.h.IP("link", "del", "wg0") // as when a tunnel's program exits
 	fired("nic-down", "restart")
-	rig.Await(t, 20*time.Second, func() error { // the event may precede the host report
-		if st, _ = awaitReady(t, f.h, "tunnel", 1, 20*time.Second); st.Copies[0].Pid == old {
+	rig.Await(t, func() error { // the event may precede the host report
+		if st, _ = awaitReady(t, f.h, "tunnel", 1); st.Copies[0].Pid == old {
 			return fmt.Errorf("tunnel/0 still has pid %d", old)
 		}
 		return nil
@@ -121,7 +121,7 @@ func (f hostFaults) happen(t *testing.T, fired func(rule, what string)) {
 
 	touch("thrash")
 	fired("memory-pressure", "signal")
-	rig.Await(t, 10*time.Second, func() error {
+	rig.Await(t, func() error {
 		_, err := os.Stat(filepath.Join(f.dir, "given-back"))
 		return err
 	})
@@ -136,7 +136,7 @@ func (f hostFaults) happen(t *testing.T, fired func(rule, what string)) {
 	if err := unix.Statfs(f.disk(), &disk); err != nil || disk.Bavail < disk.Blocks/2 {
 		t.Errorf("it was to be told while there is time: %d of %d blocks are free, %v", disk.Bavail, disk.Blocks, err)
 	}
-	rig.Await(t, 10*time.Second, func() error {
+	rig.Await(t, func() error {
 		_, err := os.Stat(filepath.Join(f.dir, "rotated"))
 		return err
 	})

@@ -59,10 +59,10 @@ app "sessions" {
 		starterRule(t, "unhealthy-but-running", "uptime_seconds > 60", "uptime_seconds > 2", `"1m"`, `"2s"`)+
 		starterRule(t, "crash-loop")+
 		starterRule(t, "clock-gap", "gap_seconds > 30", "gap_seconds > 3")))
-	awaitReady(t, h, "web", 1, 20*time.Second)
+	awaitReady(t, h, "web", 1)
 	fired := func(rule, what string) {
 		t.Helper()
-		took := rig.Await(t, 90*time.Second, func() error {
+		took := rig.Await(t, func() error {
 			out := h.Must("events", "--since", "10m", "reflex.>")
 			for line := range strings.Lines(out) {
 				if strings.Contains(line, "reflex."+rule+".h1.fired") && strings.Contains(line, what) && strings.Contains(line, "result=ok") {
@@ -78,12 +78,12 @@ app "sessions" {
 	time.Sleep(4 * time.Second) // the fault: the length of the pause
 	h.Signal(syscall.SIGCONT)
 	fired("clock-gap", "signal")
-	rig.Await(t, 10*time.Second, func() error {
+	rig.Await(t, func() error {
 		_, err := os.Stat(filepath.Join(w.dir, "sessions"))
 		return err
 	})
 
-	st, _ := awaitReady(t, h, "web", 1, 20*time.Second)
+	st, _ := awaitReady(t, h, "web", 1)
 	hung := pids(st, h.Name)
 	touch := func(name string) {
 		t.Helper()
@@ -97,7 +97,7 @@ app "sessions" {
 	if err := os.Remove(filepath.Join(w.dir, "hang")); err != nil {
 		t.Fatal(err)
 	}
-	st, _ = awaitReady(t, h, "web", 1, 20*time.Second)
+	st, _ = awaitReady(t, h, "web", 1)
 	for id, pid := range pids(st, h.Name) {
 		if pid == hung[id] {
 			t.Errorf("%s hung with pid %d and still has it", id, pid)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // chatter is a mesh of engines whose rules react to the events of rules on any host.
@@ -172,7 +174,7 @@ func (c *chatter) act(host *chatterer, facts []Fact) {
 // emitting.
 func TestRulesDoNotAnswerForEver(t *testing.T) {
 	var acts, deep, own, tooDeep int
-	for seed := range uint64(1000) {
+	for _, seed := range tiertest.Seeds(t, 1000) {
 		c := newChatter(t, seed)
 		for range 1 + c.rnd.IntN(4) {
 			c.tell(-1, "")

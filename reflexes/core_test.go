@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // hostUnderTest is an engine under test with its facts.
@@ -277,7 +279,7 @@ func TestExitAllocatesNothing(t *testing.T) {
 // the end, and calls for a person about once a minute. Other copies are unaffected.
 func TestCrashLoopLeavesNeighboursAlone(t *testing.T) {
 	rules := compile(t, reviveRule+"\n"+strings.ReplaceAll(strings.ReplaceAll(reviveRule, `"web"`, `"db"`), `"revive"`, `"revive-db"`))
-	for seed := range uint64(50) {
+	for _, seed := range tiertest.Seeds(t, 50) {
 		e := NewEngine(Config{Boot: "1", Seed: seed})
 		e.SetRules(0, rules)
 		restarts, last, calls := 0, Boot(0), []Boot{}

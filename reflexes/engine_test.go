@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 const reviveRule = `app "web" {
@@ -19,7 +21,7 @@ const reviveRule = `app "web" {
 // An hour of a copy that ends as soon as it is started.
 func TestHourOfCrashLoop(t *testing.T) {
 	rules := compile(t, reviveRule)
-	for seed := range uint64(200) {
+	for _, seed := range tiertest.Seeds(t, 200) {
 		e := NewEngine(Config{Seed: seed})
 		e.SetRules(0, rules)
 		var count, lastAct Boot
@@ -141,7 +143,7 @@ func TestLimitAndFreezeHoldOverRestarts(t *testing.T) {
 }`)
 	limit := Limit{3, 10 * time.Minute}
 	total := 0
-	for seed := range uint64(100) {
+	for _, seed := range tiertest.Seeds(t, 100) {
 		acts, frozen := live(rules, seed, sound)
 		total += len(acts)
 		if frozen || overspent(acts, limit) {

@@ -114,20 +114,6 @@ func serveEach(t testing.TB, l net.Listener, serve func(net.Conn)) {
 	})
 }
 
-// eventually polls cond until it holds.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(5 * time.Second)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 5 s: %s", what)
-		}
-		<-tick.C
-	}
-}
-
 // resigned gives i a changed certificate.
 func resigned(t testing.TB, leaf *x509.Certificate, i *Identity, ca *x509.Certificate, key crypto.Signer) *Identity {
 	t.Helper()

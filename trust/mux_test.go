@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // counts reads the mux's bookkeeping.
@@ -52,7 +54,7 @@ func TestSlowlorisIsCutOff(t *testing.T) {
 			t.Errorf("slow connection %d is still open", i)
 		}
 	}
-	eventually(t, "all slots free", func() bool { conns, pending, addrs := m.counts(); return conns+pending+addrs == 0 })
+	waittest.Until(t, "all slots free", func() bool { conns, pending, addrs := m.counts(); return conns+pending+addrs == 0 })
 }
 
 // TestPendingCapPerAddress: an address at its limit of pending handshakes is refused at once.
@@ -66,18 +68,18 @@ func TestPendingCapPerAddress(t *testing.T) {
 		conn, err := peer.Dial(context.Background(), m.Addr().String(), ALPNRaft)
 		must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
-		eventually(t, "authenticated", func() bool { _, pending, _ := m.counts(); return pending == 0 })
+		waittest.Until(t, "authenticated", func() bool { _, pending, _ := m.counts(); return pending == 0 })
 	}
 	var held []net.Conn
 	for range 3 {
 		held = append(held, rawDial(t, m))
 	}
-	eventually(t, "three pending", func() bool { _, pending, _ := m.counts(); return pending == 3 })
+	waittest.Until(t, "three pending", func() bool { _, pending, _ := m.counts(); return pending == 3 })
 	if !closedByPeer(t, rawDial(t, m), 5*time.Second) {
 		t.Fatal("a fourth pending connection of one address is held")
 	}
 	must(t, held[0].Close())
-	eventually(t, "a free place", func() bool { _, pending, _ := m.counts(); return pending == 2 })
+	waittest.Until(t, "a free place", func() bool { _, pending, _ := m.counts(); return pending == 2 })
 	conn, err := peer.Dial(context.Background(), m.Addr().String(), ALPNRaft)
 	must(t, err)
 	_ = conn.Close() // no data is exchanged, so the peer may have closed first
@@ -103,7 +105,7 @@ func TestJoinsStayPending(t *testing.T) {
 	for _, c := range conns {
 		must(t, c.Close())
 	}
-	eventually(t, "all slots free", func() bool { n, p, _ := m.counts(); return n+p == 0 })
+	waittest.Until(t, "all slots free", func() bool { n, p, _ := m.counts(); return n+p == 0 })
 }
 
 func TestCapsInAll(t *testing.T) {
@@ -183,7 +185,7 @@ func TestRunEndsWhole(t *testing.T) {
 	waiting, err := a.identity(t, "h2", RoleAgent).Dial(context.Background(), m.Addr().String(), ALPNRaft)
 	must(t, err)
 	defer waiting.Close()
-	eventually(t, "both known", func() bool { conns, p, _ := m.counts(); return conns == 2 && p == 1 })
+	waittest.Until(t, "both known", func() bool { conns, p, _ := m.counts(); return conns == 2 && p == 1 })
 	accepting := make(chan error, 1)
 	must(t, m.Listener(ALPNRaft).Close()) // closed by itself: refuses, and Run goes on
 	go func() { _, err := m.Listener(ALPNRaft).Accept(); accepting <- err }()

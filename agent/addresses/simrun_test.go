@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // brief are the timers of tests, with lifetimes that the kernel's whole seconds leave
@@ -279,7 +280,9 @@ const seeds = 1000
 func TestOneHostHasTheAddressAtAnyInstant(t *testing.T) {
 	t.Parallel()
 	var sum figures
-	for seed := range uint64(seeds) {
+	all := tiertest.Seeds(t, seeds)
+	n := len(all)
+	for _, seed := range all {
 		timers := brief
 		if seed%2 == 0 {
 			timers = tight
@@ -290,10 +293,10 @@ func TestOneHostHasTheAddressAtAnyInstant(t *testing.T) {
 		}
 		sum.add(s.figures)
 	}
-	t.Logf("%d histories: %+v", seeds, sum)
+	t.Logf("%d histories: %+v", n, sum)
 	// Histories in which nothing happens prove nothing.
-	if sum.elections < seeds || sum.grants < 2*seeds || sum.puts < 2*seeds || sum.paused < seeds/4 || sum.stalls < seeds || sum.killedAtWork < seeds/20 ||
-		sum.given < seeds || sum.held < seeds/5 {
+	if sum.elections < n || sum.grants < 2*n || sum.puts < 2*n || sum.paused < n/4 || sum.stalls < n || sum.killedAtWork < n/20 ||
+		sum.given < n || sum.held < n/5 {
 		t.Errorf("the faults did not bite: %+v", sum)
 	}
 }

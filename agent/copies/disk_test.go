@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // While a file of the Manager takes for ever to be written, copies that end are
@@ -33,7 +34,7 @@ func TestNothingWaitsForTheDisk(t *testing.T) {
 			r.m.Set(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{
 				assign("web", 0, 5), assign("web", 1, 6), assign("db", 0, 7, func(a *topology.Assignment) { a.Spec.Singleton = true }),
 			}, Leases: []topology.HeldLease{lease("db"), lease("gone")}})
-			soon(t, "web/0 runs", func() bool { return r.startsOf(copyOf("web", 0)) == 1 })
+			waittest.Until(t, "web/0 runs", func() bool { return r.startsOf(copyOf("web", 0)) == 1 })
 
 			release := hang(t, filepath.Join(r.cfg.Dir, c.file+".new"))
 			written := make(chan struct{})
@@ -45,7 +46,7 @@ func TestNothingWaitsForTheDisk(t *testing.T) {
 				release()
 				<-written
 			}()
-			soon(t, "it writes", func() bool {
+			waittest.Until(t, "it writes", func() bool {
 				free := r.m.disk.TryLock()
 				if free {
 					r.m.disk.Unlock()
@@ -58,7 +59,7 @@ func TestNothingWaitsForTheDisk(t *testing.T) {
 				r.m.Changed()
 				r.m.Leases()
 				r.host.Kill(copyOf("web", 0), syscall.SIGKILL)
-				soon(t, "web/0 runs again", func() bool { return r.startsOf(copyOf("web", 0)) == 2 })
+				waittest.Until(t, "web/0 runs again", func() bool { return r.startsOf(copyOf("web", 0)) == 2 })
 			}()
 			select {
 			case <-goesOn:
@@ -85,16 +86,6 @@ func hang(t *testing.T, path string) (release func()) {
 	return func() {
 		if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
 			t.Cleanup(func() { f.Close() })
-		}
-	}
-}
-
-func soon(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for begun := time.Now(); !cond(); time.Sleep(time.Millisecond) {
-		if time.Since(begun) > 5*time.Second {
-			t.Errorf("not within 5 s: %s", what)
-			return
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -103,7 +104,7 @@ func TestEndsOfWhatIsNotWantedAreForgotten(t *testing.T) {
 // However often the agent dies, and whenever the job ends, every try is counted
 // once and a success is the last.
 func TestEndsAreCountedOnce(t *testing.T) {
-	for seed := range uint64(60) {
+	for _, seed := range tiertest.Seeds(t, 60) {
 		bubble(t, func(t *testing.T, r *rig) {
 			rnd := rand.New(rand.NewPCG(seed, 7))
 			job := copyOf("job", 0)

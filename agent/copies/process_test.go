@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/process"
 )
@@ -19,7 +20,7 @@ import (
 // await waits until the report of a copy satisfies ok.
 func (r *rig) await(id workload.CopyID, what string, ok func(CopyReport) bool) CopyReport {
 	r.t.Helper()
-	late := time.After(20 * time.Second)
+	late := time.After(waittest.Patience)
 	for {
 		changed := r.m.Changed()
 		var last CopyReport
@@ -102,7 +103,7 @@ func TestRealProcesses(t *testing.T) {
 		t.Errorf("adopted as %+v, was %+v", rep, second)
 	}
 	r.m.Set(topology.HostAssignments{Index: 100})
-	for late := time.After(20 * time.Second); len(r.m.Reports()) > 0; {
+	for late := time.After(waittest.Patience); len(r.m.Reports()) > 0; {
 		select {
 		case <-r.m.Changed():
 		case <-late:

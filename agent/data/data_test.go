@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
@@ -161,7 +162,7 @@ func (h *host) put(t *testing.T, text string) {
 // until waits for a report about a transfer.
 func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool) {
 	t.Helper()
-	late := time.After(20 * time.Second)
+	late := time.After(waittest.Patience)
 	for {
 		for _, r := range h.Reports() {
 			if r.ID == id && ok(r.TransferObs) {
@@ -200,11 +201,7 @@ func (n *net) move(id uint64, has topology.Data, from, to *host, last string) to
 	to.Set(slice(topology.Data{}, o))
 	to.until(n.t, id, synced)
 	// Run writes the note that tidy needs, and the transfer does not wait for Run.
-	for begun := time.Now(); !exists(from.cfg.file(db, sentSuffix)); time.Sleep(time.Millisecond) {
-		if time.Since(begun) > 20*time.Second {
-			n.t.Fatalf("host %s has not noted the transfer", from.name)
-		}
-	}
+	waittest.Until(n.t, "host "+from.name+" notes the transfer", func() bool { return exists(from.cfg.file(db, sentSuffix)) })
 	from.put(n.t, last) // the copy's last write
 	o.Final = true
 	from.Set(slice(has, o))

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -262,7 +263,7 @@ func TestSetsAgree(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	ids := []*trust.Identity{m.host("h1"), m.host("h2"), m.host("h3")}
 	apps := []string{"a", "b", "c"}
-	for seed := range uint64(300) {
+	for _, seed := range tiertest.Seeds(t, 300) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		var all []*Signed
 		var sets [3]set

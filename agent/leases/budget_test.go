@@ -3,7 +3,6 @@ package leases_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strconv"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -323,31 +323,23 @@ func fleeRule(t testing.TB) []*reflexes.Rule {
 	return []*reflexes.Rule{r}
 }
 
-// seedsOf is how many histories are run: GANGLION_SEEDS times as many if it is set.
-func seedsOf(n uint64) uint64 {
-	if times, err := strconv.ParseUint(os.Getenv("GANGLION_SEEDS"), 10, 16); err == nil && times > 0 {
-		return n * times
-	}
-	return n
-}
-
 // A rule fires on every host at once, with partitions, changing leaders and dying agents. No
 // window exceeds the action budget (S7), and no host acts during a freeze (S8) or while the
 // failure gate (S9) is shut.
 func TestBudgetFreezeAndGateHold(t *testing.T) {
 	rule := fleeRule(t)
 	acts := 0
-	seeds := seedsOf(1000)
-	for seed := range seeds {
+	seeds := tiertest.Seeds(t, 1000)
+	for _, seed := range seeds {
 		m := newBudgetMesh(rule, seed, sound)
 		if broken := m.run(); broken != "" {
 			t.Fatalf("seed %d: %s", seed, broken)
 		}
 		acts += len(m.acts)
 	}
-	t.Logf("%d actions in %d histories", acts, seeds)
-	if acts < int(seeds) {
-		t.Errorf("%d actions in %d histories: nothing was tested", acts, seeds)
+	t.Logf("%d actions in %d histories", acts, len(seeds))
+	if acts < len(seeds) {
+		t.Errorf("%d actions in %d histories: nothing was tested", acts, len(seeds))
 	}
 }
 
@@ -355,7 +347,8 @@ func TestBudgetFreezeAndGateHold(t *testing.T) {
 func TestBudgetHoldsWhereActsAreRefused(t *testing.T) {
 	rule := fleeRule(t)
 	acts := 0
-	for seed := range seedsOf(200) {
+	seeds := tiertest.Seeds(t, 200)
+	for _, seed := range seeds {
 		m := newBudgetMesh(rule, seed, sound)
 		m.denies = true
 		if broken := m.run(); broken != "" {
@@ -363,7 +356,7 @@ func TestBudgetHoldsWhereActsAreRefused(t *testing.T) {
 		}
 		acts += len(m.acts)
 	}
-	if acts < 100 {
+	if acts < len(seeds)/2 {
 		t.Errorf("%d actions in all: nothing was tested", acts)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // brief are the timers of tests; tight ones are the least that Check allows.
@@ -45,7 +46,9 @@ const seeds = 2000
 func TestOneCopyAtAnyInstant(t *testing.T) {
 	t.Parallel()
 	var sum figures
-	for seed := range uint64(seeds) {
+	all := tiertest.Seeds(t, seeds)
+	n := len(all)
+	for _, seed := range all {
 		timers := brief
 		if seed%2 == 0 {
 			timers = tight
@@ -61,9 +64,9 @@ func TestOneCopyAtAnyInstant(t *testing.T) {
 		sum.grants += f.grants
 		sum.paused += f.paused
 	}
-	t.Logf("%d histories: %+v", seeds, sum)
+	t.Logf("%d histories: %+v", n, sum)
 	// Histories in which nothing happens prove nothing.
-	if sum.elections < 2*seeds || sum.fenced < seeds/2 || sum.grants < 2*seeds || sum.paused < seeds/2 {
+	if sum.elections < 2*n || sum.fenced < n/2 || sum.grants < 2*n || sum.paused < n/2 {
 		t.Errorf("the faults did not bite: %+v", sum)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // deafStreams is a stream layer of a host without peers.
@@ -88,10 +89,10 @@ func TestRaftSlotSurvivesAFullDisk(t *testing.T) {
 		if _, err := s.Found(); err != nil {
 			t.Fatal(err)
 		}
-		await(t, 10*time.Second, "a leader", func() error { return s.write(t.Context(), "first", 1) })
+		waittest.Within(t, 10*time.Second, "a leader", func() error { return s.write(t.Context(), "first", 1) })
 		ballast := filepath.Join(dir, "ballast")
 		durabletest.Fill(t, ballast)
-		await(t, time.Minute, "the end of the server", func() error {
+		waittest.Within(t, time.Minute, "the end of the server", func() error {
 			_ = s.write(t.Context(), "big", 100<<10) // fails once the log finds no room
 			if s.failed() == nil {
 				return os.ErrProcessDone
@@ -105,7 +106,7 @@ func TestRaftSlotSurvivesAFullDisk(t *testing.T) {
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
-		await(t, reopenMax+10*time.Second, "a leader again", func() error { return s.write(t.Context(), "last", 1) })
+		waittest.Within(t, reopenMax+10*time.Second, "a leader again", func() error { return s.write(t.Context(), "last", 1) })
 		if _, ok := s.Node().State().Token("first"); !ok {
 			t.Error("an acknowledged write is lost")
 		}
@@ -136,15 +137,4 @@ func TestRaftSlotOpensLater(t *testing.T) {
 			t.Errorf("it is not open: %v", s.failed())
 		}
 	})
-}
-
-// await polls cond in virtual time.
-func await(t *testing.T, within time.Duration, what string, cond func() error) {
-	t.Helper()
-	for begun, err := time.Now(), cond(); err != nil; err = cond() {
-		if time.Since(begun) > within {
-			t.Fatalf("%s: not within %s: %v", what, within, err)
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
 }

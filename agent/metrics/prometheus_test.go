@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // The app own is a second Prometheus, which has metrics of its own. The app frail fails from
@@ -109,7 +110,7 @@ func checkDashboard(t *testing.T, p prometheus) {
 	variables := strings.NewReplacer("$mesh", "test", "$host", ".*", "$app", ".*", "$__rate_interval", "10m")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			await(t, "panel "+panel.Title, func() error {
+			waittest.For(t, "panel "+panel.Title, func() error {
 				series, err := p.query(variables.Replace(target.Expr))
 				if err == nil && len(series) == 0 && panel.Title != "Lease time left" {
 					err = fmt.Errorf("%s has no result", target.Expr)

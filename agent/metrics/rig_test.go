@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 const shipped = "../../packaging/monitoring/"
@@ -52,23 +53,6 @@ func promtool(t *testing.T, stdin string, args ...string) {
 	cmd.Stdin = strings.NewReader(stdin)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", args, err, out)
-	}
-}
-
-func await(t *testing.T, what string, cond func() error) {
-	t.Helper()
-	poll := time.NewTicker(100 * time.Millisecond)
-	defer poll.Stop()
-	for late := time.After(time.Minute); ; {
-		err := cond()
-		if err == nil {
-			return
-		}
-		select {
-		case <-poll.C:
-		case <-late:
-			t.Fatalf("%s: %v", what, err)
-		}
 	}
 }
 
@@ -138,7 +122,7 @@ func startHost(t *testing.T, name, http string) *host {
 
 // url returns the address of the host's http port, which the kernel has chosen.
 func (h *host) url(t *testing.T) (url string) {
-	await(t, h.name+" lists itself", func() error {
+	waittest.For(t, h.name+" lists itself", func() error {
 		var list []api.TargetGroup
 		err := h.Get(t.Context(), "/v1/prometheus", nil, &list)
 		for _, g := range list {
@@ -175,7 +159,7 @@ func startPrometheus(t *testing.T, agentURL string) (p prometheus) {
 		cmd.Process.Kill()
 		cmd.Wait()
 	})
-	await(t, "Prometheus listens", func() error {
+	waittest.For(t, "Prometheus listens", func() error {
 		m := regexp.MustCompile(`"Listening on".* address=(\S+)`).FindStringSubmatch(read(t, log.Name()))
 		if m == nil {
 			return errors.New(read(t, log.Name()))
@@ -202,7 +186,7 @@ func (p prometheus) query(expr string) ([]json.RawMessage, error) {
 // await waits until expr has n series.
 func (p prometheus) await(t *testing.T, n int, expr string) {
 	t.Helper()
-	await(t, expr, func() error {
+	waittest.For(t, expr, func() error {
 		series, err := p.query(expr)
 		if err == nil && len(series) != n {
 			err = fmt.Errorf("want %d series, got %s", n, series)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -137,9 +138,9 @@ func TestWantedAndCollected(t *testing.T) {
 	w := Wanted{Unpacked: []Ref{{Digest: run, Plain: "web"}}, Stored: []Ref{{Digest: share}}, Pinned: map[artifact.Digest]bool{pinned: true}}
 	r.k.Want(w)
 	// A Get that races with the end of the fetch would pin the package for askedIn.
-	eventually(t, "unpacked", func() bool { _, ok := r.store.Tree(run, "web"); return ok })
+	waittest.Until(t, "unpacked", func() bool { _, ok := r.store.Tree(run, "web"); return ok })
 	r.await(named(run), "ready", func(s State) bool { return s.Ready })
-	eventually(t, "the share is here and the idle one gone", func() bool { return r.store.Has(share) && !r.store.Has(idle) })
+	waittest.Until(t, "the share is here and the idle one gone", func() bool { return r.store.Has(share) && !r.store.Has(idle) })
 	if !r.store.Has(pinned) || !r.store.Has(run) || len(r.store.List()) != 3 {
 		t.Errorf("left: %v", r.store.List())
 	}
@@ -150,7 +151,7 @@ func TestWantedAndCollected(t *testing.T) {
 		t.Error("the share is unpacked")
 	}
 	r.k.Want(Wanted{})
-	eventually(t, "all is gone", func() bool { return len(r.store.List()) == 0 })
+	waittest.Until(t, "all is gone", func() bool { return len(r.store.List()) == 0 })
 }
 
 func TestSpaceIsMade(t *testing.T) {
@@ -168,16 +169,7 @@ func TestFetchForOthers(t *testing.T) {
 	d := put(t, r.other.store, "\xfd7zXZ\x00") // cannot be unpacked, and need not be
 	r.k.Want(Wanted{})
 	r.k.Fetch(d, "h2")
-	eventually(t, "fetched", func() bool { return r.k.Fetch(d, "h2").Ready })
-}
-
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !cond(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
+	waittest.Until(t, "fetched", func() bool { return r.k.Fetch(d, "h2").Ready })
 }
 
 func TestShare(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -75,7 +76,7 @@ func put(t *testing.T, s *artifact.Store, content string) artifact.Digest {
 // await waits until the state of a package is as cond says.
 func (r *rig) await(run intent.Run, what string, cond func(State) bool) State {
 	r.t.Helper()
-	late := time.After(20 * time.Second)
+	late := time.After(waittest.Patience)
 	for {
 		changed := r.k.Changed()
 		st := r.k.Get(run)

@@ -33,12 +33,12 @@ func BenchmarkPageLatency(b *testing.B) {
 	report(b, "killed-s", page.await("#troubles", "web/1 exited").Seconds(), 2)
 
 	apply(h1, app("web", 3, badScript, ""), "--detach")
-	rig.Await(b, patience, func() error { return shows("status", string(status(b, h1, "web").State), []string{"held"}) })
+	rig.Await(b, func() error { return shows("status", string(status(b, h1, "web").State), []string{"held"}) })
 	report(b, "held-s", page.await("#troubles", "is held", "reading shop.conf").Seconds(), 2)
 
 	crashed := time.Now()
 	r.Hosts[2].Crash()
-	rig.Await(b, patience, func() error {
+	rig.Await(b, func() error {
 		var hosts []api.Host
 		h1.Get("/v1/hosts", &hosts)
 		return shows("hosts", fmt.Sprint(hosts), []string{"failed"})

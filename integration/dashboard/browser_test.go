@@ -99,7 +99,7 @@ func (b *browser) text(selector string) string {
 // await waits until an element shows all texts. One that begins with ! must be absent.
 func (b *browser) await(selector string, texts ...string) time.Duration {
 	b.Helper()
-	return rig.Await(b, patience, func() error { return shows(selector, b.text(selector), texts) })
+	return rig.Await(b, func() error { return shows(selector, b.text(selector), texts) })
 }
 
 func shows(where, got string, texts []string) error {
@@ -116,7 +116,7 @@ func shows(where, got string, texts []string) error {
 func (b *browser) click(within, label string) {
 	b.Helper()
 	find := fmt.Sprintf(`[...document.querySelectorAll(%q)].find((e) => (e.ariaLabel ?? e.innerText).startsWith(%q))`, within+" button", label)
-	rig.Await(b, patience, func() error {
+	rig.Await(b, func() error {
 		at := eval[[]float64](b, `(() => {
 			const button = `+find+`;
 			if (!button) return [];

@@ -41,7 +41,7 @@ func newMesh(t testing.TB, hosts int) *rig.Rig {
 }
 
 func awaitVoters(t testing.TB, r *rig.Rig) {
-	rig.Await(t, patience, func() error {
+	rig.Await(t, func() error {
 		var m api.Mesh
 		if err := r.Hosts[0].Get("/v1/mesh", &m); err != nil || len(r.Hosts) >= 3 && len(m.Voters) < 3 {
 			return fmt.Errorf("voters %v: %v", m.Voters, err)
@@ -66,7 +66,7 @@ func apply(h *rig.Host, text string, flags ...string) {
 
 func status(t testing.TB, h *rig.Host, name string) (st topology.AppStatus) {
 	t.Helper()
-	rig.Await(t, patience, func() error { return h.Get("/v1/status?app="+name, &st) })
+	rig.Await(t, func() error { return h.Get("/v1/status?app="+name, &st) })
 	return st
 }
 

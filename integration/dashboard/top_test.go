@@ -50,7 +50,7 @@ func (t *terminal) press(keys string, texts ...string) {
 // await waits until the screen shows all texts. One that begins with ! must be absent.
 func (t *terminal) await(texts ...string) {
 	t.Helper()
-	rig.Await(t, patience, func() error { return shows("the terminal", t.tmux("capture-pane", "-p"), texts) })
+	rig.Await(t, func() error { return shows("the terminal", t.tmux("capture-pane", "-p"), texts) })
 }
 
 func TestTop(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // app is an image on the mesh, with what the test has last seen of its one copy.
@@ -120,7 +121,7 @@ const pace = 80 * time.Millisecond
 // await repeats a ganglion command until accept takes its output.
 func (a *app) await(t *testing.T, accept func(out string) error, args ...string) {
 	t.Helper()
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "the output is accepted", func() error {
 		out, err := a.try(nil, args...)
 		if err == nil {
 			err = accept(out)
@@ -186,7 +187,7 @@ func (a *app) answer(t *testing.T, k keeps) {
 func (a *app) ask(t *testing.T) (got images.Answer) {
 	t.Helper()
 	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(a.copy.Ports[a.port]))
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "the copy answers", func() error {
 		conn, err := rig.DialIn(context.Background(), "/run/netns/"+a.host().Netns, "tcp", addr)
 		if err == nil {
 			got, err = images.Ask(a.fixture(), conn)
@@ -208,7 +209,7 @@ func (a *app) killProcess(t *testing.T) {
 	family := a.host().family(a.copy.Pid)
 	_, err := a.host().run(nil, "sh", "-c", "kill -KILL "+strconv.Itoa(a.copy.Pid))
 	must(t, err)
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "the copy runs again", func() error {
 		for _, pid := range family {
 			if _, err := os.Readlink(a.host().Path("/proc/" + pid + "/root")); err == nil { // a zombie has none
 				return fmt.Errorf("process %s of the killed copy still runs", pid)

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
@@ -79,7 +79,7 @@ func (h Host) traces(app string) (dirs, tables []string) {
 // awaitNoCopies waits until the host's agent has no copy.
 func (h Host) awaitNoCopies(t *testing.T) {
 	t.Helper()
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "no copy is left", func() error {
 		out, err := h.run(nil, "ganglion", "status", "--local")
 		if err == nil && localApp.MatchString(out) {
 			err = fmt.Errorf("%s has copies:\n%s", h.Name, out)
@@ -94,7 +94,7 @@ var localApp = regexp.MustCompile(`(?m)^\S+ +replicated `)
 // awaitNoTrace waits until the host has no scratch directory and no mount of an app.
 func (h Host) awaitNoTrace(t *testing.T, app string) {
 	t.Helper()
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "no trace is left", func() error {
 		if dirs, tables := h.traces(app); len(dirs)+len(tables) > 0 {
 			return fmt.Errorf("%s left %v on %s, and mounts in %v", app, dirs, h.Name, tables)
 		}
@@ -107,7 +107,7 @@ func (h Host) awaitNoTrace(t *testing.T, app string) {
 func (h Host) awaitNoNamespace(t *testing.T) {
 	t.Helper()
 	dir := h.Path(fmt.Sprintf("/proc/%d/fd", h.AgentPid()))
-	rig.Await(t, patience, func() error {
+	waittest.Within(t, patience, "no namespace is left", func() error {
 		files, err := os.ReadDir(dir)
 		for _, f := range files {
 			if target, _ := os.Readlink(filepath.Join(dir, f.Name())); strings.HasPrefix(target, "mnt:") {

@@ -182,7 +182,7 @@ func (d *deb) senseDisk() {
 	}
 	d.a.write("/root/writable.hcl", writable, 0o644)
 	d.a.must("ganglion", "apply", "/root/writable.hcl")
-	d.a.await(30*time.Second, func() error {
+	d.a.await(func() error {
 		out, err := d.a.try("ganglion", "events", "--since", "1m", "reflex.>")
 		if err == nil && !strings.Contains(out, "boot-is-writable") {
 			return fmt.Errorf("the reflex has not fired:\n%s", out)
@@ -198,7 +198,7 @@ func (d *deb) killCopy() {
 		old = pid
 		d.b.must("kill", "-KILL", fmt.Sprint(pid))
 	}
-	d.a.await(20*time.Second, func() error {
+	d.a.await(func() error {
 		out, err := d.a.try("ganglion", "events", "--since", "1m", "-o", "json", "app.web.>")
 		if err != nil {
 			return err
@@ -245,7 +245,7 @@ func (d *deb) settled(what string) {
 	d.Helper()
 	before := map[*host]map[string]int{d.a: d.a.units("web"), d.b: d.b.units("web")}
 	d.a.hostsAlive(2)
-	d.a.await(20*time.Second, func() error { // the leader may still have an older host report
+	d.a.await(func() error { // the leader may still have an older host report
 		pids := d.a.ready("web", 2)
 		for h, units := range before {
 			for unit, pid := range units {
@@ -288,7 +288,7 @@ func (d *deb) upgrade() {
 	if got := d.b.must("cat", configFile); got != strings.TrimSpace(config) {
 		d.Errorf("the upgrade changed the configuration to %s", got)
 	}
-	d.a.await(20*time.Second, func() error { // labels arrive with the next host report
+	d.a.await(func() error { // labels arrive with the next host report
 		if got := d.a.must("ganglion", "hosts", "-o", "wide"); !strings.Contains(got, "zone=z") {
 			return fmt.Errorf("the configuration has no effect:\n%s", got)
 		}
@@ -303,7 +303,7 @@ func (d *deb) hangAgent() {
 	copies, agent := d.b.units("web"), d.b.agent()
 	restarts := d.b.property("ganglion.service", "NRestarts")
 	d.b.must("kill", "-STOP", fmt.Sprint(agent))
-	took := d.b.await(45*time.Second, func() error {
+	took := d.b.await(func() error {
 		if d.b.property("ganglion.service", "NRestarts") == restarts || d.b.property("ganglion.service", "ActiveState") != "active" {
 			return fmt.Errorf("the agent hangs")
 		}
@@ -335,7 +335,7 @@ func (d *deb) remove() {
 	d.b.agent()
 	// The removal ended the copy. If the earlier steps were quick, that was its second exit within
 	// the window, so a back-off delays the restart.
-	d.b.await(20*time.Second, func() error {
+	d.b.await(func() error {
 		for _, pid := range d.b.units("web") {
 			if pid != 0 {
 				return nil
@@ -416,7 +416,7 @@ func (d *deb) again() {
 	before := d.b.must("sh", "-c", lines)
 	d.b.must("ganglion", "start", "web")
 	d.b.ready("web", 1)
-	d.b.await(20*time.Second, func() error { // a copy without checks is ready before it writes
+	d.b.await(func() error { // a copy without checks is ready before it writes
 		if after := d.b.must("sh", "-c", lines); after == before {
 			return fmt.Errorf("the copy cannot write to the diary that was brought back: it has %s lines", after)
 		}

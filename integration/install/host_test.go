@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // host is a booted host on which packages are installed.
@@ -103,21 +104,9 @@ func (h *host) write(path, text string, mode os.FileMode) {
 }
 
 // await polls until try succeeds, and returns how long that took.
-func (h *host) await(within time.Duration, try func() error) time.Duration {
+func (h *host) await(try func() error) time.Duration {
 	h.t.Helper()
-	begun := time.Now()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := try()
-		if err == nil {
-			return time.Since(begun)
-		}
-		if time.Since(begun) > within {
-			h.t.Fatalf("%s: after %s: %v", h.Name, within, err)
-		}
-		<-tick.C
-	}
+	return waittest.For(h.t, h.Name, try)
 }
 
 // property reads one of a unit's properties.
@@ -172,7 +161,7 @@ func (h *host) status(app string) (st topology.AppStatus, err error) {
 func (h *host) ready(app string, n int) map[string]int {
 	h.t.Helper()
 	pids := map[string]int{}
-	h.await(40*time.Second, func() error {
+	h.await(func() error {
 		st, err := h.status(app)
 		if err != nil {
 			return err
@@ -191,7 +180,7 @@ func (h *host) ready(app string, n int) map[string]int {
 // hostsAlive waits until the mesh has n living hosts.
 func (h *host) hostsAlive(n int) {
 	h.t.Helper()
-	h.await(30*time.Second, func() error {
+	h.await(func() error {
 		out, err := h.try("ganglion", "hosts")
 		if err != nil {
 			return err

@@ -5,7 +5,6 @@ package install
 import (
 	"fmt"
 	"maps"
-	"time"
 )
 
 // withSecrets writes the two values that it reads into its state directory, at its start and at
@@ -29,7 +28,7 @@ const withSecrets = `app "vault" {
 func (d *deb) secrets() {
 	const state = "/var/lib/ganglion/apps/vault/*/state/seen"
 	sees := func(want string) {
-		d.b.await(20*time.Second, func() error {
+		d.b.await(func() error {
 			if got, err := d.b.try("sh", "-c", "cat "+state); got != want {
 				return fmt.Errorf("the copy has read %q, want %q: %w", got, want, err)
 			}
@@ -57,7 +56,7 @@ func (d *deb) secrets() {
 	d.b.must("sh", "-c", "test $(cat /run/ganglion/secrets/vault/*/key) = third")
 
 	d.a.must("ganglion", "delete", "vault", "--yes")
-	d.b.await(20*time.Second, func() error {
+	d.b.await(func() error {
 		left, err := d.b.try("sh", "-c", "find /run/ganglion -type f; systemctl list-units --all --no-legend 'ganglion.user-*'")
 		if left != "" {
 			return fmt.Errorf("left of the app: %s", left)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
 
 // site is an app on the host with the label db, and a client beside it that runs as systemd's
@@ -57,7 +56,7 @@ func TestServicesBesideResolvedAndFirewalls(t *testing.T) {
 	} {
 		b.must("sh", "-ec", firewall.start)
 		var command string
-		a.await(time.Minute, func() error {
+		a.await(func() error {
 			out := a.must("sh", "-c", "ganglion status 2>&1")
 			_, command, _ = strings.Cut(out, "a firewall keeps host "+a.Name)
 			_, command, _ = strings.Cut(command, " run: ")
@@ -73,7 +72,7 @@ func TestServicesBesideResolvedAndFirewalls(t *testing.T) {
 		fetch(a)
 		fetch(b)
 		b.must("sh", "-ec", firewall.stop)
-		a.await(time.Minute, func() error { return lacks(a.must("sh", "-c", "ganglion status 2>&1"), "firewall") })
+		a.await(func() error { return lacks(a.must("sh", "-c", "ganglion status 2>&1"), "firewall") })
 	}
 
 	a.must("dpkg", "--remove", "ganglion")
@@ -110,16 +109,16 @@ func checkResolved(a, b *host) {
 		}
 		return nil
 	}
-	a.await(time.Minute, resolves)
+	a.await(resolves)
 	a.must("systemctl", "restart", "systemd-resolved")
-	a.await(time.Minute, resolves)
+	a.await(resolves)
 	if out, err := a.try("sh", "-c", "resolvectl query other.test 2>&1"); err == nil || !strings.Contains(out, "No appropriate name servers") {
 		a.t.Errorf("a name of another zone went to the agent: %s, %v", out, err)
 	}
 	// An editor replaces the file.
 	a.must("sed", "-i", "/db.main.internal/d", "/etc/hosts")
 	a.must("ganglion", "restart", "db", "--detach")
-	a.await(time.Minute, func() error {
+	a.await(func() error {
 		_, err := a.try("grep", "-x", "198.19.0.1 db.main.internal", "/etc/hosts")
 		return err
 	})

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // patience is the timeout for operations that are quick on an idle machine.
@@ -43,14 +44,7 @@ func startMeshOn(t testing.TB, h *Host, flags ...string) agent {
 // newAgent puts the binary on a host.
 func newAgent(t testing.TB, h *Host, flags []string) agent {
 	a := agent{h, t, flags}
-	touch(t, "../../")
-	bin := filepath.Join(t.TempDir(), "ganglion")
-	build := exec.Command("go", "build", "-o", bin, "github.com/ganglion-mesh/ganglion/cmd/ganglion")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build ganglion: %v\n%s", err, out)
-	}
-	a.CopyIn(t, bin, "/usr/bin/ganglion", 0o755)
+	a.CopyIn(t, tiertest.Program(t, "cmd/ganglion"), "/usr/bin/ganglion", 0o755)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := a.try("journalctl", "--no-pager", "-n", "60", "-o", "short-precise")
@@ -106,15 +100,7 @@ func (a agent) must(argv ...string) string {
 
 func (a agent) await(what string, try func() error) {
 	a.t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
-			a.t.Fatalf("%s: %v", what, err)
-		}
-		<-tick.C
-	}
+	waittest.For(a.t, what, try)
 }
 
 // apply declares apps, and does not wait for them.

@@ -42,21 +42,27 @@ func TestCookbookIsComplete(t *testing.T) {
 	}
 }
 
-// TestCookbook runs each daemon with both drivers, below the agent's packaged unit. The slow ones
-// run only with -daemons, as in make daemons.
-func TestCookbook(t *testing.T) {
-	chosen := slices.DeleteFunc(slices.Clone(recipes), func(r recipe) bool { return r.slow && !*daemons })
-	packages := []string{"curl"}
+// chosenRecipes returns the recipes to test, and the Debian packages that they need.
+func chosenRecipes() (chosen []recipe, packages []string) {
+	chosen = slices.DeleteFunc(slices.Clone(recipes), func(r recipe) bool { return r.slow && !*daemons })
+	packages = []string{"curl"}
 	for _, r := range chosen {
 		packages = append(packages, strings.Fields(r.packages)...)
 	}
 	slices.Sort(packages)
+	return chosen, slices.Compact(packages)
+}
+
+// TestCookbook runs each daemon with both drivers, below the agent's packaged unit. The slow ones
+// run only with -daemons, as in make daemons.
+func TestCookbook(t *testing.T) {
+	chosen, packages := chosenRecipes()
 	for _, driver := range []string{"systemd", "process"} {
 		t.Run(driver, func(t *testing.T) {
 			if !*daemons { // the slow ones need both cores
 				t.Parallel()
 			}
-			h := Boot(t, Options{Packages: slices.Compact(slices.Clone(packages))})
+			h := Boot(t, Options{Packages: packages})
 			if err := os.CopyFS(h.Path("/opt/cookbook"), os.DirFS(cookbook)); err != nil {
 				t.Fatal(err)
 			}

@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // Options of a host.
@@ -73,20 +75,28 @@ func skip(t testing.TB, why string) {
 	t.Skip(why)
 }
 
-// Boot starts a host and returns when its systemd has started everything. The
-// test is skipped by name where hosts cannot be booted, unless
-// GANGLION_TEST_REQUIRE is all: then it fails.
-func Boot(t testing.TB, opt Options) *Host {
+// prepare returns the image of a host with these packages, and makes it if it is missing.
+func prepare(t testing.TB, packages []string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(opt.Packages))*time.Minute)
+	tiertest.Slow(t, "boots a host")
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(packages))*time.Minute)
 	defer cancel()
-	image, err := imageWith(ctx, opt.Packages)
+	image, err := imageWith(ctx, packages)
 	if why, ok := errors.AsType[*Unavailable](err); ok {
 		skip(t, "needs hosts with systemd: "+why.Why)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
+	return image
+}
+
+// Boot starts a host and returns when its systemd has started everything. The
+// test is skipped by name where hosts cannot be booted, unless
+// GANGLION_TEST_REQUIRE is all: then it fails.
+func Boot(t testing.TB, opt Options) *Host {
+	t.Helper()
+	image := prepare(t, opt.Packages)
 	sweep(t)
 	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk}
 	if opt.Quotas {

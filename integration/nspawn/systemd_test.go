@@ -5,8 +5,7 @@ package nspawn
 import (
 	"context"
 	"flag"
-	"io/fs"
-	"os"
+	"fmt"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 var driverRun = flag.String("driver.run", "", "run only these tests of the systemd driver")
@@ -23,7 +24,7 @@ var driverRun = flag.String("driver.run", "", "run only these tests of the syste
 // is not PID 1, on a host where it is.
 func TestSystemdDriver(t *testing.T) {
 	h := Boot(t, Options{})
-	runTests(t, h, "workload/systemd", "TestConformance/StartStop", "-test.v", "-test.shuffle=on", "-test.run="+*driverRun)
+	runTests(t, h, "workload/systemd", "TestConformance/StartStop", "-test.v", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0]), "-test.run="+*driverRun)
 }
 
 // TestThrottles runs the throttle tests on a host whose kernel enforces quotas.
@@ -40,34 +41,28 @@ func TestUnitsSense(t *testing.T) {
 	runTests(t, h, "reflexes/senses", "TestUnits", "-test.v", "-test.run=^TestUnits")
 }
 
-// touch opens all sources below dir, because go test caches a result until a file that the
-// test opened changes.
-func touch(t testing.TB, dir string) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(p, ".go") {
-			return err
-		}
-		_, err = os.ReadFile(p)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+// TestBuildGuests builds the programs and the images of the hosts that the other tests boot.
+func TestBuildGuests(t *testing.T) {
+	tiertest.Program(t, "cmd/ganglion")
+	testBinary(t, "workload/systemd")
+	testBinary(t, "reflexes/senses")
+	_, packages := chosenRecipes()
+	prepare(t, packages)
 }
 
-// runTests compiles the tests of a package and runs them on h. The test named by
+// testBinary compiles the tests of a package.
+func testBinary(t testing.TB, pkg string) string {
+	t.Helper()
+	return tiertest.Built(t, path.Base(pkg)+".test", func(bin string) error {
+		return tiertest.Run(tiertest.Root(t), "go", "test", "-c", "-trimpath", "-vet=off", "-o", bin, "./"+pkg)
+	})
+}
+
+// runTests runs the tests of a package on h. The test named by
 // ran must be among those that passed.
 func runTests(t testing.TB, h *Host, pkg, ran string, args ...string) string {
 	t.Helper()
-	touch(t, "../../"+path.Dir(pkg))
-	bin := filepath.Join(t.TempDir(), "test")
-	build := exec.Command("go", "test", "-c", "-o", bin, "github.com/ganglion-mesh/ganglion/"+pkg)
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build tests of %s: %v\n%s", pkg, err, out)
-	}
-	h.CopyIn(t, bin, "/opt/test", 0o755)
+	h.CopyIn(t, testBinary(t, pkg), "/opt/test", 0o755)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	out, err := h.Command(ctx, append([]string{"/opt/test", "-test.timeout=9m"}, args...)...).CombinedOutput()

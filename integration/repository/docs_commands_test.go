@@ -3,11 +3,12 @@ package repository_test
 import (
 	"errors"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // agentKeys are the keys of the agent's configuration that users were promised.
@@ -69,11 +70,7 @@ type program struct{ path string }
 
 func build(t *testing.T) program {
 	t.Helper()
-	p := program{filepath.Join(t.TempDir(), "ganglion")}
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", p.path, "./cmd/ganglion").CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return p
+	return program{tiertest.Program(t, "cmd/ganglion")}
 }
 
 func (p program) help(t *testing.T, command ...string) string {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // pages are the texts for users: every page below docs/ but the decisions, and those
@@ -109,6 +110,7 @@ func checkAgentConfig(t *testing.T, page, body string) {
 
 // TestDocsGo runs the Go examples as apply does, and checks that their output can be applied.
 func TestDocsGo(t *testing.T) {
+	tiertest.Slow(t, "compiles programs")
 	found := 0
 	for _, page := range pages(t) {
 		for _, f := range fenced(t, page, "go") {

@@ -1,12 +1,11 @@
 package rig
 
 import (
-	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // Release is the commit of an earlier release.
@@ -25,33 +24,18 @@ const (
 // an archive of the source.
 func Released(t testing.TB, release Release) string {
 	t.Helper()
-	released := string(release)
-	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
-	if err != nil || exec.Command("git", "cat-file", "-e", released+"^{commit}").Run() != nil {
-		t.Skipf("needs commit %s in the history of the repository", released)
+	commit := string(release)
+	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("needs commit %s in the history of the repository", commit)
 	}
-	dir, err := os.MkdirTemp("", "released-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // unprivileged copies execute it too
-		t.Fatal(err)
-	}
-	src, bin := filepath.Join(dir, "src"), filepath.Join(dir, "ganglion")
-	for _, step := range []struct {
-		in   string
-		argv []string
-	}{
-		{strings.TrimSpace(string(top)), []string{"git", "archive", "--prefix=src/", "-o", src + ".tar", released}},
-		{dir, []string{"tar", "-xf", src + ".tar"}},
-		{src, []string{"go", "build", "-trimpath", "-buildvcs=false", "-o", bin, "./cmd/ganglion"}}, // from the build cache, wherever src is
-	} {
-		cmd := exec.Command(step.argv[0], step.argv[1:]...)
-		cmd.Dir, cmd.Env = step.in, append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatal(fmt.Errorf("build release %s: %s: %w\n%s", released, step.argv[0], err, out))
+	return Public(t, tiertest.Built(t, "ganglion-"+commit, func(path string) error {
+		dir := t.TempDir()
+		if err := tiertest.Run(tiertest.Root(t), "git", "archive", "-o", filepath.Join(dir, "src.tar"), commit); err != nil {
+			return err
 		}
-	}
-	return bin
+		if err := tiertest.Run(dir, "tar", "-xf", "src.tar"); err != nil {
+			return err
+		}
+		return tiertest.Run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-o", path, "./cmd/ganglion")
+	}))
 }

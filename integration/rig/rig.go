@@ -25,6 +25,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
@@ -40,50 +42,55 @@ type Rig struct {
 	sw  string // namespace of the switch
 }
 
-var (
-	buildOnce sync.Once
-	builtBin  string
-	buildErr  error
-)
-
-// Binary builds the ganglion binary once per test process and returns its path,
-// which unprivileged copies can execute too. GANGLION_TEST_BINARY names one to
-// test instead.
+// Binary returns the path of the ganglion binary, which unprivileged copies can execute too.
+// GANGLION_TEST_BINARY names one to test instead.
 func Binary(t testing.TB) string {
 	t.Helper()
 	if given := os.Getenv("GANGLION_TEST_BINARY"); given != "" {
 		return given
 	}
-	buildOnce.Do(func() {
-		dir, err := os.MkdirTemp("", "ganglion-bin-")
-		if err != nil {
-			buildErr = err
-			return
-		}
-		os.Chmod(dir, 0o755)
-		builtBin = filepath.Join(dir, "ganglion")
-		cmd := exec.Command("go", "build", "-o", builtBin, "github.com/ganglion-mesh/ganglion/cmd/ganglion")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			buildErr = fmt.Errorf("build ganglion: %w\n%s", err, out)
-		}
-	})
-	if buildErr != nil {
-		t.Fatal(buildErr)
-	}
-	return builtBin
+	return Public(t, tiertest.Program(t, "cmd/ganglion"))
 }
 
-// RemoveBinary removes what Binary built; call it from TestMain.
+// public has the copies that Public made, by the path of the original.
+var public = struct {
+	sync.Mutex
+	copies map[string]string
+}{copies: map[string]string{}}
+
+// Public returns a copy of a built program that all users can execute: the checkout may be
+// in a private directory.
+func Public(t testing.TB, program string) string {
+	t.Helper()
+	public.Lock()
+	defer public.Unlock()
+	if path, ok := public.copies[program]; ok {
+		return path
+	}
+	dir, err := os.MkdirTemp("", "ganglion-bin-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(dir, "ganglion")
+	// A process of its own writes the copy: a fork of this one would hold it open, and exec would fail.
+	if err := errors.Join(os.Chmod(dir, 0o755), tiertest.Run(dir, "install", "-m", "755", program, path)); err != nil {
+		t.Fatal(err)
+	}
+	public.copies[program] = path
+	return path
+}
+
+// RemoveBinary removes the copies that Public made; call it from TestMain.
 func RemoveBinary() {
-	if builtBin != "" {
-		os.RemoveAll(filepath.Dir(builtBin))
+	for _, path := range public.copies {
+		os.RemoveAll(filepath.Dir(path))
 	}
 }
 
 // New makes n hosts, h1 to hn, with a network and no agents.
 func New(t testing.TB, n int) *Rig {
 	t.Helper()
+	tiertest.Slow(t, "needs real hosts")
 	if os.Getuid() != 0 {
 		t.Skip("needs root: hosts are network namespaces")
 	}
@@ -187,7 +194,7 @@ func (r *Rig) Start(flags ...string) {
 		h.StartAgent(flags...)
 		h.Must("join", first.Addr, "--token", token)
 	}
-	r.AwaitHosts(len(r.Hosts), 30*time.Second+time.Duration(len(r.Hosts))*time.Second/2)
+	r.AwaitHosts(len(r.Hosts))
 }
 
 // Token makes a join token through the first host.
@@ -198,9 +205,10 @@ func (r *Rig) Token() string {
 
 // AwaitHosts waits until every running host sees n hosts alive, and the leader hears
 // from as many.
-func (r *Rig) AwaitHosts(n int, within time.Duration) {
+func (r *Rig) AwaitHosts(n int) {
 	r.t.Helper()
-	Await(r.t, within, func() error {
+	limit := waittest.Patience + time.Duration(len(r.Hosts))*time.Second/2 // hundreds of hosts share the machine in benchmarks
+	waittest.Within(r.t, limit, "hosts are alive", func() error {
 		for _, h := range r.Hosts {
 			if !h.Running() {
 				continue
@@ -223,7 +231,7 @@ func (r *Rig) AwaitHosts(n int, within time.Duration) {
 func (r *Rig) Leader() *Host {
 	r.t.Helper()
 	var leader *Host
-	Await(r.t, 15*time.Second, func() error {
+	Await(r.t, func() error {
 		for _, h := range r.Hosts {
 			var m api.Mesh
 			if !h.Running() || h.Get("/v1/mesh", &m) != nil {
@@ -268,21 +276,10 @@ func (r *Rig) Heal() {
 	}
 }
 
-// Await polls cond until it returns nil, and fails the test with its last error
-// when within has passed.
-func Await(t testing.TB, within time.Duration, cond func() error) time.Duration {
+// Await is waittest.For for a condition whose error says what is awaited.
+func Await(t testing.TB, cond func() error) time.Duration {
 	t.Helper()
-	begun := time.Now()
-	for {
-		err := cond()
-		if err == nil {
-			return time.Since(begun)
-		}
-		if time.Since(begun) > within {
-			t.Fatalf("not within %s: %v", within, err)
-		}
-		time.Sleep(20 * time.Millisecond) // the poll's pace, not a synchronisation
-	}
+	return waittest.For(t, "wait", cond)
 }
 
 func tail(path string, n int) []byte {
@@ -365,7 +362,7 @@ func (h *Host) StartAgent(flags ...string) {
 		cmd.Wait()
 		close(done)
 	}(h.cmd, h.done)
-	Await(t, 15*time.Second, func() error {
+	Await(t, func() error {
 		select {
 		case <-h.done:
 			t.Fatalf("agent of %s ended: %s", h.Name, tail(h.logPath(), 2000))

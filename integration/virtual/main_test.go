@@ -5,9 +5,10 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestMain trades memory for time: the histories allocate much and keep little.
@@ -18,18 +19,11 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// seeds runs f for a number of seeds, GANGLION_SEEDS times more where that is
-// set. Each is a test of its own, so that -run can pick the one that failed.
+// seeds runs f for each of tiertest.Seeds. Each is a test of its own, so that -run can pick the
+// one that failed.
 func seeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 	t.Helper()
-	times := 1
-	if s := os.Getenv("GANGLION_SEEDS"); s != "" {
-		var err error
-		if times, err = strconv.Atoi(s); err != nil || times < 1 {
-			t.Fatalf("GANGLION_SEEDS=%q: want how many times as many seeds", s)
-		}
-	}
-	for seed := uint64(1); seed <= uint64(n*times); seed++ {
+	for _, seed := range tiertest.Seeds(t, n) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { f(t, seed) })
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // hostile returns conditions designed to use much time or memory.
@@ -47,6 +49,7 @@ func hostile() []string {
 // A hostile condition is refused, or its evaluation ends within 5 ms for any values, with or
 // without a result. The fastest of several tries counts, because the machine may be busy.
 func TestHostileConditions(t *testing.T) {
+	tiertest.Timed(t)
 	const limit, toRead = 5 * time.Millisecond, 250 * time.Millisecond
 	vars := newVars(t)
 	long := String(strings.Repeat("a", MaxText))

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // Bug is a defect: Old, which occurs once in the file, is replaced by New.
@@ -44,6 +46,7 @@ func Fit(t *testing.T, root string, bugs []Bug) {
 // as they are.
 func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	t.Helper()
+	tiertest.Slow(t, "compiles the package once for each bug")
 	root, err := filepath.Abs(root) // an overlay needs absolute paths
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,13 @@ func Slow(t testing.TB, why string) {
 	}
 }
 
+// Timed marks a test that asserts elapsed real time. Call it in the test function itself, where
+// .ci/gotest looks for it: make test then runs the test alone. The quick tier skips the test.
+func Timed(t testing.TB) {
+	t.Helper()
+	Slow(t, "measures real time")
+}
+
 // Seeds returns the seeds of a simulation of n histories: 1 to n, and a tenth of them in the
 // quick tier. GANGLION_TEST_SEED replaces the first seed, and GANGLION_SEEDS multiplies n.
 func Seeds(t testing.TB, n int) []uint64 {

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -60,6 +61,7 @@ func TestHTTPJudgesTheStatus(t *testing.T) {
 }
 
 func TestHTTPThatNeverAnswersEndsInTime(t *testing.T) {
+	tiertest.Timed(t)
 	stop := make(chan struct{})
 	target := server(t, func(_ http.ResponseWriter, r *http.Request) {
 		select {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -129,7 +130,7 @@ func TestDirectoryChanges(t *testing.T) {
 	do(t, os.Mkdir(dir, 0o755))
 	w.told("it is made", dir)
 	// The directory is watched from the next poll on at the latest.
-	eventually(t, "it is watched", func() bool {
+	waittest.Until(t, "it is watched", func() bool {
 		do(t, os.WriteFile(filepath.Join(dir, "first"), []byte("1"), 0o644))
 		return w.heard() > 3
 	})
@@ -138,7 +139,7 @@ func TestDirectoryChanges(t *testing.T) {
 	sense := newFiles(t, dir)
 	w = watch(t, sense)
 	odd := filepath.Join(dir, "b\xff")
-	eventually(t, "it is watched", func() bool {
+	waittest.Until(t, "it is watched", func() bool {
 		do(t, os.WriteFile(odd, []byte("1"), 0o644))
 		return w.heard() > 1
 	})

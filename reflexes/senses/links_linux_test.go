@@ -17,6 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -354,7 +355,7 @@ func TestUnknownProtocolsAreNoLinkErrors(t *testing.T) {
 		s := must[netlink.Link](t)(ns.LinkByName("host")).Attrs().Statistics
 		return s.RxDropped, faultsOf(s)
 	}
-	eventually(t, "a frame of an unknown protocol", func() bool {
+	waittest.Until(t, "a frame of an unknown protocol", func() bool {
 		_ = send(port) // fails until the link has a carrier
 		dropped, _ := faults()
 		return dropped > 0
@@ -366,7 +367,7 @@ func TestUnknownProtocolsAreNoLinkErrors(t *testing.T) {
 	e := listen(t, errorsInNetns{must[*LinkErrors](t)(NewLinkErrors(LinkErrorsConfig{Now: bootNow, Interval: 20 * time.Millisecond})), ns})
 	e.waitFor(reflexes.LinkErrors, "host", known)
 	ns.down(t, port)
-	eventually(t, "a frame that cannot be sent", func() bool {
+	waittest.Until(t, "a frame that cannot be sent", func() bool {
 		_ = send(host)
 		_, counted := faults()
 		return counted > 0

@@ -1,10 +1,12 @@
 package senses
 
 import (
+	"fmt"
 	"os"
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
@@ -12,19 +14,12 @@ import (
 func awaitReading(t *testing.T, pid int, good func([]Reading) bool) {
 	t.Helper()
 	var m Meter
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for late := time.After(30 * time.Second); ; {
-		got := m.Read([]Instance{{ID: "web/0"}, {ID: "web/1", PID: pid}})
-		if good(got) {
-			return
+	waittest.For(t, "a good reading", func() error {
+		if got := m.Read([]Instance{{ID: "web/0"}, {ID: "web/1", PID: pid}}); !good(got) {
+			return fmt.Errorf("%+v", got)
 		}
-		select {
-		case <-poll.C:
-		case <-late:
-			t.Fatalf("last reading: %+v", got)
-		}
-	}
+		return nil
+	})
 }
 
 // The first process of the copy only waits. Its child holds 20 MB and uses the CPU.

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -86,7 +87,7 @@ func TestOOMOfAGroup(t *testing.T) {
 	e.stop()
 	eat()
 	kills := func() uint64 { return readField(t, counter, "oom_kill") }
-	eventually(t, "a fourth kill", func() bool { return kills() == 4 })
+	waittest.Until(t, "a fourth kill", func() bool { return kills() == 4 })
 	e = listen(t, sense)
 	e.waitFor(reflexes.OOMCount, "web/1", is(reflexes.Int(4)))
 
@@ -121,19 +122,6 @@ func TestOOMByTheLog(t *testing.T) {
 	e.waitFor(reflexes.OOMCount, "web/1", is(reflexes.Int(1)))
 	if v, _ := last(e.all(), reflexes.OOMCount, "web/2"); v != reflexes.Int(0) {
 		t.Errorf("its neighbour was killed %v times", v)
-	}
-}
-
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		<-tick.C
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -214,20 +215,12 @@ func groupV2(t testing.TB, controllers ...string) string {
 
 // removeGroup removes a cgroup once its killed processes are gone.
 func removeGroup(t testing.TB, dir string) {
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := unix.Rmdir(dir)
-		if err == nil || os.IsNotExist(err) {
-			return
+	waittest.For(t, "remove "+dir, func() error {
+		if err := unix.Rmdir(dir); !os.IsNotExist(err) {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Errorf("remove %s: %v", dir, err)
-			return
-		}
-		<-tick.C
-	}
+		return nil
+	})
 }
 
 func put(t testing.TB, dir, file, value string) {

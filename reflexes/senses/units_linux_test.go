@@ -18,6 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -80,7 +81,7 @@ func TestUnits(t *testing.T) {
 	e.waitFor(reflexes.UnitState, second, is(reflexes.Text("active")))
 	e.stop()
 	systemd(t, "systemctl", "kill", "-s", "KILL", second)
-	eventually(t, "its failure", func() bool { return exec.Command("systemctl", "is-failed", "-q", second).Run() == nil })
+	waittest.Until(t, "its failure", func() bool { return exec.Command("systemctl", "is-failed", "-q", second).Run() == nil })
 	e = listen(t, sense)
 	e.waitFor(reflexes.UnitFailures, second, is(reflexes.Int(1)))
 }
@@ -124,11 +125,11 @@ func TestUnitsAfterSystemdItself(t *testing.T) {
 		}
 	}
 	unit(t, name, "exec sleep 1000")
-	eventually(t, "the unit is known", knows(reflexes.UnitState, reflexes.Text("active")))
+	waittest.Until(t, "the unit is known", knows(reflexes.UnitState, reflexes.Text("active")))
 	systemd(t, "systemctl", "daemon-reexec")
 	systemd(t, "systemctl", "kill", "-s", "KILL", name)
-	eventually(t, "its failure is known", knows(reflexes.UnitFailures, reflexes.Int(1)))
-	eventually(t, "its state is known", knows(reflexes.UnitState, reflexes.Text("failed")))
+	waittest.Until(t, "its failure is known", knows(reflexes.UnitFailures, reflexes.Int(1)))
+	waittest.Until(t, "its state is known", knows(reflexes.UnitState, reflexes.Text("failed")))
 }
 
 func TestUnitsWithoutSystemd(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // peer is a host that has packages, with optional faults.
@@ -397,6 +398,7 @@ func (p *walledPeer) Describe(ctx context.Context, _ Digest) (Described, error) 
 
 // TestOneSilentSource: a fetch does not wait for a silent host if others have the package.
 func TestOneSilentSource(t *testing.T) {
+	tiertest.Timed(t)
 	data := noise(9, ChunkSize)
 	d, ps := peers(1, data)
 	s, begun := newStore(t), time.Now()

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -39,23 +40,10 @@ func shell(t *testing.T, text string) (c Command, dir string) {
 	return Command{Name: "test", Argv: []string{"/bin/sh", "-c", text, "sh", dir}, Timeout: patience, Output: 1 << 10, Errors: true}, dir
 }
 
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		<-tick.C
-	}
-}
-
 // pidIn returns the process that has written its number into a file.
 func pidIn(t *testing.T, path string) (pid int) {
 	t.Helper()
-	eventually(t, "a number in "+path, func() bool {
+	waittest.Until(t, "a number in "+path, func() bool {
 		b, _ := os.ReadFile(path)
 		n, err := strconv.Atoi(strings.TrimSuffix(string(b), "\n"))
 		pid = n
@@ -181,14 +169,14 @@ func TestTimeout(t *testing.T) {
 		t.Error("it ended well")
 	}
 	near, far := pidIn(t, filepath.Join(dir, "near")), pidIn(t, filepath.Join(dir, "far"))
-	eventually(t, "the end of its child", func() bool { return !alive(near) })
+	waittest.Until(t, "the end of its child", func() bool { return !alive(near) })
 	if grouped == nil {
 		if p, err := os.FindProcess(far); err == nil {
 			_ = p.Kill()
 		}
 		t.Skip("needs a cgroup v2 in which groups can be made")
 	}
-	eventually(t, "the end of the child that had left", func() bool { return !alive(far) })
+	waittest.Until(t, "the end of the child that had left", func() bool { return !alive(far) })
 	if l := left(t); len(l) > 0 {
 		t.Errorf("left behind: %v", l)
 	}

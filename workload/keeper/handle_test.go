@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
@@ -119,7 +120,7 @@ func TestStopWaitsForASlowKeeper(t *testing.T) {
 		t.Fatal(err)
 	}
 	go h.Run()
-	r.until("the trap", func() bool { return r.wrote("ready") })
+	waittest.Until(r.t, "the trap", func() bool { return r.wrote("ready") })
 	if err := r.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}

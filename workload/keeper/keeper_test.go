@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -183,23 +184,10 @@ func running(pid int) bool {
 	return err == nil && st.Running()
 }
 
-func (r *rig) until(what string, cond func() bool) {
-	r.t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for ctx := r.ctx(); !cond(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			r.t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // gone waits until nothing of the copy runs and returns when that was.
 func (r *rig) gone() time.Duration {
 	r.t.Helper()
-	r.until("the copy's end", func() bool {
+	waittest.Until(r.t, "the copy's end", func() bool {
 		for _, pid := range r.pids() {
 			if running(pid) {
 				return false
@@ -248,7 +236,7 @@ func TestAllOfTheCopyDiesAtTheDeadline(t *testing.T) {
 		if _, err := r.tryStart(r.shell(swarm), l); err != nil {
 			return false
 		}
-		r.until("four processes", func() bool { return len(r.pids()) == 4 || bootclock.Now() > l.Deadline })
+		waittest.Until(r.t, "four processes", func() bool { return len(r.pids()) == 4 || bootclock.Now() > l.Deadline })
 		st := r.last()
 		if len(r.pids()) < 4 || st.Phase != "over" { // killed by its own timer: it was starved
 			r.endLeft()
@@ -270,7 +258,7 @@ func TestFenceIsAsked(t *testing.T) {
 		if _, err := r.tryStart(r.shell(`trap "exit 3" TERM; : >$D/ready; while :; do sleep 0.01; done`), l); err != nil {
 			return false
 		}
-		r.until("the trap", func() bool { return r.wrote("ready") || bootclock.Now() > l.Deadline-l.Fence })
+		waittest.Until(r.t, "the trap", func() bool { return r.wrote("ready") || bootclock.Now() > l.Deadline-l.Fence })
 		trapped := bootclock.Now() < l.Deadline-l.Fence
 		st := r.last()
 		if trapped && (!st.Last.Fenced || st.Last.Code != 3 || st.Last.Signal != 0 || bootclock.Now() >= l.Deadline) {
@@ -344,13 +332,13 @@ func TestRestartWithinTheLease(t *testing.T) {
 func TestRestartWithNobodyThere(t *testing.T) {
 	r := launch(t)
 	r.start(r.shell(`test $GANGLION_START -gt 2 && exec sleep 1000; exit 5`), lease(time.Minute, time.Second))
-	r.until("start 3", func() bool { st, err := r.client.Status(r.ctx()); return err == nil && st.Start == 3 && st.Pid != 0 })
+	waittest.Until(r.t, "start 3", func() bool { st, err := r.client.Status(r.ctx()); return err == nil && st.Start == 3 && st.Pid != 0 })
 }
 
 func TestKilledKeeperTakesItsCopyAlong(t *testing.T) {
 	r := launch(t)
 	r.start(r.shell(`trap "" TERM; exec sleep 1000`), lease(time.Minute, time.Second))
-	r.until("the copy", func() bool { return len(r.pids()) == 1 })
+	waittest.Until(r.t, "the copy", func() bool { return len(r.pids()) == 1 })
 	if err := r.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -364,9 +352,9 @@ func TestStoppedKeeperEndsAtTheDeadline(t *testing.T) {
 		if _, err := r.tryStart(r.shell(`trap "" TERM; exec sleep 1000`), l); err != nil {
 			return false
 		}
-		r.until("the copy", func() bool { return len(r.pids()) == 1 || bootclock.Now() > l.Deadline-l.Fence })
+		waittest.Until(r.t, "the copy", func() bool { return len(r.pids()) == 1 || bootclock.Now() > l.Deadline-l.Fence })
 		_ = r.cmd.Process.Signal(syscall.SIGSTOP)
-		r.until("it is stopped", func() bool {
+		waittest.Until(r.t, "it is stopped", func() bool {
 			st, err := program.ReadStat(r.cmd.Process.Pid)
 			return err != nil || st.State == 'T' || !st.Running()
 		})
@@ -395,7 +383,7 @@ func TestStopGoesThroughTheKeeper(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := launch(t)
 			r.start(r.shell(c.script), lease(time.Minute, time.Second))
-			r.until("the trap", func() bool { return r.wrote("ready") })
+			waittest.Until(r.t, "the trap", func() bool { return r.wrote("ready") })
 			if _, err := r.client.Stop(r.ctx(), syscall.SIGUSR1, c.grace); err != nil {
 				t.Fatal(err)
 			}
@@ -415,7 +403,7 @@ func TestSignalsToTheKeeper(t *testing.T) {
 	p := r.shell(`trap "exit 6" TERM; : >$D/ready; while :; do sleep 0.01; done`)
 	p.Grace = patience
 	r.start(p, lease(time.Minute, time.Second))
-	r.until("the trap", func() bool { return r.wrote("ready") })
+	waittest.Until(r.t, "the trap", func() bool { return r.wrote("ready") })
 	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTSTP, syscall.SIGPIPE, syscall.SIGTERM} {
 		if err := r.cmd.Process.Signal(sig); err != nil {
 			t.Fatal(err)
@@ -472,7 +460,7 @@ func TestHostileOrders(t *testing.T) {
 	for _, c := range idle {
 		c.Close()
 	}
-	r.until("an answer", func() bool { st, err := r.client.Status(r.ctx()); return err == nil && st.Pid == pid && st.Start == 1 })
+	waittest.Until(r.t, "an answer", func() bool { st, err := r.client.Status(r.ctx()); return err == nil && st.Pid == pid && st.Start == 1 })
 }
 
 func needRoot(t *testing.T) {
@@ -516,7 +504,7 @@ func TestKeeperIsOutOfItsCopysReach(t *testing.T) {
 	p := r.shell(`kill -STOP $PPID && echo reached >$D/reached; cat /proc/self/status >$D/status.new; mv $D/status.new $D/status; exec sleep 1000`)
 	p.Plain = false
 	r.start(p, lease(time.Minute, time.Second))
-	r.until("the copy's report", func() bool { return r.wrote("status") })
+	waittest.Until(r.t, "the copy's report", func() bool { return r.wrote("status") })
 	if r.wrote("reached") {
 		t.Error("the copy may signal its keeper")
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -188,7 +189,7 @@ func (w *world) order() {
 // deadline, and the machine comes to an end.
 func TestMachineKeepsTheLease(t *testing.T) {
 	fenced, restarted, stopped := 0, 0, 0
-	for seed := range uint64(3000) {
+	for _, seed := range tiertest.Seeds(t, 3000) {
 		w := newWorld(t, seed)
 		w.turn()
 		for n := 0; w.m.phase != phaseOver; n++ {

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 const patience = 30 * time.Second
@@ -63,21 +63,10 @@ func running(t testing.TB, s *Store) (stop func()) {
 	return stop
 }
 
-func eventually(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	for !holds() {
-		if !pause.For(ctx, time.Millisecond) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
-}
-
 // collectorOf waits for a collector other than the process not, and returns its id.
 func collectorOf(t testing.TB, s *Store, not int) (pid int) {
 	t.Helper()
-	eventually(t, "a collector runs", func() bool { pid = s.collector.pid(); return pid != 0 && pid != not })
+	waittest.Until(t, "a collector runs", func() bool { pid = s.collector.pid(); return pid != 0 && pid != not })
 	return pid
 }
 
@@ -85,7 +74,7 @@ func collectorOf(t testing.TB, s *Store, not int) (pid int) {
 func filed(t testing.TB, s *Store, text string) {
 	t.Helper()
 	path, _ := s.Paths(web)
-	eventually(t, fmt.Sprintf("%q is in the file", text), func() bool {
+	waittest.Until(t, fmt.Sprintf("%q is in the file", text), func() bool {
 		b, _ := os.ReadFile(path)
 		return bytes.HasSuffix(b, []byte(text))
 	})
@@ -187,7 +176,7 @@ func TestCollectorOutlivesTheStore(t *testing.T) {
 	out.Close()
 	errs.Close()
 	var status unix.WaitStatus
-	eventually(t, "the collector ends", func() bool {
+	waittest.Until(t, "the collector ends", func() bool {
 		ended, _ := unix.Wait4(pid, &status, unix.WNOHANG, nil)
 		return ended == pid
 	})
@@ -255,7 +244,7 @@ func TestCollectorOnAFullDisk(t *testing.T) {
 	out, errs := opened(t, s)
 	fmt.Fprint(errs, "first\n")
 	fmt.Fprint(out, "second\n")
-	eventually(t, "both lines are in the files", func() bool { return unread(int(out.Fd()))+unread(int(errs.Fd())) == 0 })
+	waittest.Until(t, "both lines are in the files", func() bool { return unread(int(out.Fd()))+unread(int(errs.Fd())) == 0 })
 	merged(t, s, web, ReadOptions{})
 	filler := filepath.Join(dir, "filler")
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
@@ -264,7 +253,7 @@ func TestCollectorOnAFullDisk(t *testing.T) {
 	if err := shell(out, errs, "head -c 3000000 /dev/zero").Run(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the pipe is empty", func() bool { return unread(int(out.Fd())) == 0 })
+	waittest.Until(t, "the pipe is empty", func() bool { return unread(int(out.Fd())) == 0 })
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
@@ -334,7 +323,7 @@ func TestReleaseFreesTheCopy(t *testing.T) {
 	out.Close()
 	errs.Close()
 	s.Release(web)
-	eventually(t, "no process has the copy's pipes open", func() bool {
+	waittest.Until(t, "no process has the copy's pipes open", func() bool {
 		theirs, _ := filepath.Glob(fds)
 		ours, _ := filepath.Glob("/proc/self/fd/*")
 		for _, fd := range append(theirs, ours...) {
@@ -344,7 +333,7 @@ func TestReleaseFreesTheCopy(t *testing.T) {
 		}
 		return true
 	})
-	eventually(t, "the copy is not tracked", func() bool { return s.ledgers.get(web) == nil })
+	waittest.Until(t, "the copy is not tracked", func() bool { return s.ledgers.get(web) == nil })
 	if got, _, _ := all(t, s, ReadOptions{}); got != "done\n" {
 		t.Errorf("read %q", got)
 	}

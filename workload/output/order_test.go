@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -170,7 +171,7 @@ func TestStartsAreToldApart(t *testing.T) {
 // Whatever a copy writes, cuts and rotates, all that is kept of each stream is read, in
 // its order, once.
 func TestNoByteIsLostOrDoubled(t *testing.T) {
-	for seed := range uint64(15) {
+	for _, seed := range tiertest.Seeds(t, 15) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		s := store(t, 2000)
 		out, errs := opened(t, s)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -96,7 +97,7 @@ func TestKilledBeforeTheRecord(t *testing.T) {
 		s := shell(1, twiceForked+"exec sleep 1000")
 		runAgent(t, "agent-dies-unrecorded", agentConfig{Dir: cfg.Dir, NoCgroups: cfg.NoCgroups, Start: []workload.Spec{s}})
 		d = open(t, cfg)
-		until(t, "the copy", func() bool { return len(marks(t, d)) == 3 })
+		waittest.Until(t, "the copy", func() bool { return len(marks(t, d)) == 3 })
 		if _, err := d.Start(ctxOf(t), s, 1); err == nil {
 			t.Fatal("the copy was doubled by an agent that did not adopt")
 		}
@@ -228,7 +229,7 @@ func TestForgedMark(t *testing.T) {
 	evil := shell(1, fmt.Sprintf(`%s=%s-00 GANGLION_APP=victim setsid sleep 1001 & exec sleep 1002`, NonceVar, d.tag))
 	evil.ID.App = "evil"
 	h := start(t, d, evil, 1)
-	until(t, "the forger", func() bool { return len(marks(t, d)) == 2 })
+	waittest.Until(t, "the forger", func() bool { return len(marks(t, d)) == 2 })
 	d.Close()
 	d = open(t, d.cfg)
 	hs := adopt(t, d)
@@ -246,13 +247,13 @@ func TestRemnants(t *testing.T) {
 		d := fresh(t, cfg)
 		s := shell(1, twiceForked+"exec sleep 1000")
 		h := start(t, d, s, 1)
-		until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
+		waittest.Until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
 		d.Close()
 		if err := syscall.Kill(h.inst.Pid, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 		d = open(t, cfg)
-		until(t, "the end", func() bool { return !alive(h.inst.Pid) })
+		waittest.Until(t, "the end", func() bool { return !alive(h.inst.Pid) })
 		if hs := adopt(t, d); len(hs) != 0 {
 			t.Fatalf("adopted the dead or its rest: %+v", hs[0].inst)
 		}
@@ -294,7 +295,7 @@ func TestExitOnOldKernels(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
-	until(t, "the end", func() bool { return ended(fd) })
+	waittest.Until(t, "the end", func() bool { return ended(fd) })
 	if e, child := old.read(fd, pid, st.Start); !e.Known || e.Code != 0 || child {
 		t.Errorf("a zombie's exit: %+v, child %v", e, child)
 	}
@@ -302,7 +303,7 @@ func TestExitOnOldKernels(t *testing.T) {
 		t.Errorf("the exit of a process with a reused number is known: %+v", e)
 	}
 	_ = parent.Process.Kill()
-	until(t, "the reaping", func() bool { _, err := program.ReadStat(pid); return err != nil })
+	waittest.Until(t, "the reaping", func() bool { _, err := program.ReadStat(pid); return err != nil })
 	if e, _ := old.read(fd, pid, st.Start); e.Known {
 		t.Errorf("the exit of a reaped process is known: %+v", e)
 	}

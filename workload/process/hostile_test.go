@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -38,7 +39,7 @@ func TestDaemonIsStoppedWhole(t *testing.T) {
 		d := fresh(t, cfg)
 		for _, grace := range []time.Duration{0, 200 * time.Millisecond} {
 			h := start(t, d, shell(1, twiceForked+"wait; sleep 1002"), 1)
-			until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
+			waittest.Until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
 			stop(t, h, grace)
 			if left := marks(t, d); len(left) != 0 {
 				t.Errorf("grace %v: processes %v are left", grace, left)
@@ -56,7 +57,7 @@ func TestDaemonOfDeadCopyEnds(t *testing.T) {
 			t.Errorf("exit %+v", e)
 		}
 		next := start(t, d, shell(1, "exec sleep 1000"), 2)
-		until(t, "the daemon's end", func() bool { return len(marks(t, d)) == 1 })
+		waittest.Until(t, "the daemon's end", func() bool { return len(marks(t, d)) == 1 })
 		if !alive(next.inst.Pid) {
 			t.Error("the next copy was ended")
 		}
@@ -82,7 +83,7 @@ func TestForkBomb(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		h := start(t, d, shell(1, `trap "" TERM; while :; do setsid sleep 100 & sleep 0.005; done`), 1)
-		until(t, "the bomb", func() bool { return len(marks(t, d)) > 20 })
+		waittest.Until(t, "the bomb", func() bool { return len(marks(t, d)) > 20 })
 		stop(t, h, 50*time.Millisecond)
 		if left := marks(t, d); len(left) != 0 {
 			t.Errorf("%d processes are left", len(left))

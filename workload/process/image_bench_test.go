@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/image"
@@ -185,7 +186,7 @@ func crunSubject(b *testing.B, root string) *subject {
 		},
 		wait: func() { _ = cmd.Load().Wait() },
 		pid: func() (pid int) {
-			until(b, "crun to write the pid", func() bool {
+			waittest.Until(b, "crun to write the pid", func() bool {
 				text, _ := os.ReadFile(pidFile)
 				pid, _ = strconv.Atoi(string(text))
 				return pid > 0

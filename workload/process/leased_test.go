@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -32,7 +33,7 @@ const family = `(setsid env -i /bin/sh -c 'trap "" TERM; echo $$ >'$STATE_DIR/pi
 func daemonOf(t *testing.T, d *Driver, s workload.Spec) (pid int) {
 	t.Helper()
 	file := filepath.Join(d.dirs.copyDir(s.ID), stateDir, "pid")
-	until(t, "the daemon", func() bool {
+	waittest.Until(t, "the daemon", func() bool {
 		b, _ := os.ReadFile(file)
 		pid, _ = strconv.Atoi(strings.TrimSpace(string(b)))
 		return pid > 0 || bootclock.Now() > s.Lease.Deadline
@@ -73,7 +74,7 @@ func suspend(t *testing.T, pid int) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the process is stopped", func() bool {
+	waittest.Until(t, "the process is stopped", func() bool {
 		st, err := program.ReadStat(pid)
 		return err != nil || st.State == 'T'
 	})
@@ -202,7 +203,7 @@ func TestLeaseOutlivesNoAgent(t *testing.T) {
 				agent, copies := startAgent(t, "agent", agentConfig{Dir: d.cfg.Dir, Start: []workload.Spec{s}})
 				daemon, pid := daemonOf(t, d, s), copies[s.ID.String()]
 				_ = agent.Process.Signal(sig)
-				until(t, "the copy's end", func() bool { return !alive(pid) })
+				waittest.Until(t, "the copy's end", func() bool { return !alive(pid) })
 				if outran(t, daemon) {
 					_ = agent.Process.Kill()
 					return false
@@ -236,7 +237,7 @@ func TestKeeperWithoutOrders(t *testing.T) {
 	if hs, err := next.Adopt(ctxOf(t)); err != nil || len(hs) != 0 {
 		t.Fatalf("adopted %v, %v", hs, err)
 	}
-	until(t, "the keeper's end", func() bool { return !alive(pid) })
+	waittest.Until(t, "the keeper's end", func() bool { return !alive(pid) })
 	h2, err := next.Start(ctxOf(t), s, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -255,7 +256,7 @@ func TestLeasedCopyIsConfined(t *testing.T) {
 	h := startLeased(t, d, b)
 	lines := func(id workload.CopyID) (text string) {
 		path, _ := d.out.Paths(id)
-		until(t, "output of "+id.String(), func() bool {
+		waittest.Until(t, "output of "+id.String(), func() bool {
 			b, _ := os.ReadFile(path)
 			text = string(b)
 			return strings.Count(text, "\n") == 14

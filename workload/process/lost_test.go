@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -79,12 +80,12 @@ func TestLeftovers(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	s := shell(1, twiceForked+"exec sleep 1000")
 	h := start(t, d, s, 1)
-	until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
+	waittest.Until(t, "the daemon", func() bool { return len(marks(t, d)) == 3 })
 	d.Close()
 	if err := syscall.Kill(h.inst.Pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the end", func() bool { return !alive(h.inst.Pid) })
+	waittest.Until(t, "the end", func() bool { return !alive(h.inst.Pid) })
 	d = open(t, d.cfg)
 	if hs := adopt(t, d); len(hs) != 0 {
 		t.Fatalf("adopted %+v", hs[0].inst)
@@ -152,7 +153,7 @@ func TestCheckIsNoCopy(t *testing.T) {
 	}
 	defer check.Wait()
 	defer check.Process.Kill()
-	until(t, "the check", func() bool { return len(marks(t, d)) == 1 })
+	waittest.Until(t, "the check", func() bool { return len(marks(t, d)) == 1 })
 	d.Close()
 	if err := os.RemoveAll(d.dirs.recordDir(s.ID)); err != nil {
 		t.Fatal(err)

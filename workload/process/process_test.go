@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/container"
@@ -259,26 +260,11 @@ func exitFrom(t testing.TB, h workload.Handle) workload.Exit {
 	return workload.Exit{}
 }
 
-// until polls a condition.
-func until(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	ctx := ctxOf(t)
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // printed waits until a copy has printed something that ends in a newline.
 func printed(t testing.TB, d *Driver, id workload.CopyID) string {
 	t.Helper()
 	var b []byte
-	until(t, "output of "+id.String(), func() bool {
+	waittest.Until(t, "output of "+id.String(), func() bool {
 		b = nil
 		_ = d.out.Read(context.Background(), id, output.ReadOptions{}, func(c output.Chunk) error {
 			if c.Stream == output.Stdout {

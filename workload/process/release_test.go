@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -37,7 +38,7 @@ func TestReleasedCopyHoldsNoFiles(t *testing.T) {
 			if err := d.Release(ctxOf(t), job.ID); err != nil {
 				t.Fatal(err)
 			}
-			until(t, "the files are closed", func() bool { return len(openFilesOf(d, job.ID)) == 0 })
+			waittest.Until(t, "the files are closed", func() bool { return len(openFilesOf(d, job.ID)) == 0 })
 		}
 		if got := printed(t, d, job.ID); !strings.Contains(got, "run 1\nrun 2") {
 			t.Errorf("output: %q", got)

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -150,7 +151,7 @@ func (t *target) kill(b *testing.B) time.Duration {
 // next waits for the next stamp.
 func (t *target) next(b *testing.B) int64 {
 	var rec [16]byte
-	until(b, "a copy to start", func() bool {
+	waittest.Until(b, "a copy to start", func() bool {
 		n, _ := t.stamps.Read(rec[:])
 		if n != 0 && n != len(rec) {
 			b.Fatal(fmt.Errorf("a stamp of %d bytes", n))

@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -96,7 +97,7 @@ func TestLaunchersHoldNothing(t *testing.T) {
 		}
 	}
 	d.Close()
-	until(t, "the launchers to end", func() bool { return len(ownTables(t)) == 0 })
+	waittest.Until(t, "the launchers to end", func() bool { return len(ownTables(t)) == 0 })
 }
 
 // Copies inherit no descriptor that the running agent opens without close-on-exec.

@@ -3,12 +3,13 @@
 package process
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -89,17 +90,13 @@ func TestThrottle(t *testing.T) {
 // awaitThrottled waits until the kernel has throttled a cgroup.
 func awaitThrottled(t *testing.T, dir string) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
+	waittest.For(t, "the cgroup is throttled", func() error {
 		b, _ := os.ReadFile(filepath.Join(dir, "cpu.stat"))
-		if s := string(b); strings.Contains(s, "nr_throttled") && !strings.Contains(s, "nr_throttled 0\n") {
-			return
+		if s := string(b); !strings.Contains(s, "nr_throttled") || strings.Contains(s, "nr_throttled 0\n") {
+			return errors.New(s)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("never held back: %s", b)
-		}
-		<-time.After(10 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // TestThrottleBelowTheLimit: the limit of the spec also applies during a throttle, and is

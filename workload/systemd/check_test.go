@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"sync"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestChecksBesideReloads: a check has its exit status also if PID 1 reloads or executes itself
@@ -43,7 +45,7 @@ func TestChecksBesideReloads(t *testing.T) {
 		done()
 		checks.Wait()
 	}
-	eventually(t, "the units of the checks are gone", func() bool {
+	waittest.Until(t, "the units of the checks are gone", func() bool {
 		units, err := d.bus.list(ctxFor(t), checkPrefix+d.tag+"*"+unitSuffix)
 		return err == nil && len(units) == 0
 	})

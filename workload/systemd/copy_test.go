@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -20,7 +21,7 @@ func stdout(t testing.TB, d *Driver, id workload.CopyID, n int) string {
 	t.Helper()
 	path, _ := d.out.Paths(id)
 	var out string
-	eventually(t, "output", func() bool {
+	waittest.Until(t, "output", func() bool {
 		b, _ := os.ReadFile(path)
 		out = string(b)
 		return strings.Count(out, "\n") >= n
@@ -71,7 +72,7 @@ func TestEnvironmentIsExact(t *testing.T) {
 	path, _ := d.out.Paths(s.ID)
 	want := d.dirs.login(s).AddTo(s).Environ("h1", 7, filepath.Join(d.dirs.copyDir(s.ID), stateDir))
 	var b []byte
-	eventually(t, "the collector has the output", func() bool {
+	waittest.Until(t, "the collector has the output", func() bool {
 		b, _ = os.ReadFile(path)
 		return strings.Count(string(b), "\x00") >= len(want)
 	})
@@ -212,7 +213,7 @@ func TestOutputAndLimits(t *testing.T) {
 		t.Errorf("output after a restart %q", got)
 	}
 	_, errPath := d.out.Paths(s.ID)
-	eventually(t, "the error output of both starts", func() bool {
+	waittest.Until(t, "the error output of both starts", func() bool {
 		b, _ := os.ReadFile(errPath)
 		return string(b) == "err\nerr\n"
 	})

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -87,7 +88,7 @@ func TestHoldRestarts(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the end of a copy without an agent", func() bool { return !alive(pid) && len(units(t, dir)) == 2 })
+	waittest.Until(t, "the end of a copy without an agent", func() bool { return !alive(pid) && len(units(t, dir)) == 2 })
 
 	d = open(t, dir)
 	hs, err := d.Adopt(ctxFor(t))
@@ -123,5 +124,5 @@ func TestHoldRestarts(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	eventually(t, "no drop-in is left", func() bool { return len(dropIns(t, dir)) == 0 })
+	waittest.Until(t, "no drop-in is left", func() bool { return len(dropIns(t, dir)) == 0 })
 }

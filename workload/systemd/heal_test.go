@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -42,7 +43,7 @@ func TestPID1Restarts(t *testing.T) {
 	h := start(t, d, s, 3)
 	unit := h.(*handle).unit
 	was := h.Instance()
-	eventually(t, "the first to count itself", func() bool { return len(starts(t, d, s.ID)) == 1 })
+	waittest.Until(t, "the first to count itself", func() bool { return len(starts(t, d, s.ID)) == 1 })
 	for i := 1; i <= 3; i++ {
 		if err := h.Signal(syscall.SIGKILL); err != nil {
 			t.Fatal(err)
@@ -59,7 +60,7 @@ func TestPID1Restarts(t *testing.T) {
 		}
 		was = *e.Successor
 		n := i
-		eventually(t, "the successor to count itself", func() bool { return len(starts(t, d, s.ID)) == n+1 })
+		waittest.Until(t, "the successor to count itself", func() bool { return len(starts(t, d, s.ID)) == n+1 })
 	}
 	if got := strings.Join(starts(t, d, s.ID), " "); got != "3 4 5 6" {
 		t.Errorf("GANGLION_START of the starts: %s, want 3 4 5 6", got)
@@ -88,7 +89,7 @@ func TestHealedWithoutAgent(t *testing.T) {
 	s.SelfHeal, s.Env = true, map[string]string{"SECRET": "hunter2"}
 	h := start(t, d, s, 1)
 	first := h.Instance().Pid
-	eventually(t, "the first to count itself", func() bool { return len(starts(t, d, s.ID)) == 1 })
+	waittest.Until(t, "the first to count itself", func() bool { return len(starts(t, d, s.ID)) == 1 })
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +99,7 @@ func TestHealedWithoutAgent(t *testing.T) {
 	if err := syscall.Kill(first, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "PID 1 to restart it", func() bool { return len(starts(t, d, s.ID)) == 2 })
+	waittest.Until(t, "PID 1 to restart it", func() bool { return len(starts(t, d, s.ID)) == 2 })
 	d = open(t, dir)
 	hs, err := d.Adopt(ctxFor(t))
 	if err != nil || len(hs) != 1 {
@@ -210,7 +211,7 @@ func TestOtherStopRule(t *testing.T) {
 		s.SelfHeal = true
 		h := start(t, d, s, 1)
 		state := filepath.Join(d.dirs.copyDir(s.ID), stateDir)
-		eventually(t, "its traps", func() bool { _, err := os.Stat(filepath.Join(state, "ready")); return err == nil })
+		waittest.Until(t, "its traps", func() bool { _, err := os.Stat(filepath.Join(state, "ready")); return err == nil })
 		if err := h.Stop(ctxFor(t), c.sig, c.grace); err != nil {
 			t.Fatal(err)
 		}
@@ -242,7 +243,7 @@ func TestDaemonisedAndLeftOver(t *testing.T) {
 		b, _ := os.ReadFile(filepath.Join(d.dirs.copyDir(s.ID), stateDir, "daemons"))
 		return strings.Fields(string(b))
 	}
-	eventually(t, "a daemon", func() bool { return len(daemons()) == 1 })
+	waittest.Until(t, "a daemon", func() bool { return len(daemons()) == 1 })
 	begun := time.Now()
 	if err := h.Signal(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -254,7 +255,7 @@ func TestDaemonisedAndLeftOver(t *testing.T) {
 	if took := time.Since(begun); took > unitStopTime/3 {
 		t.Errorf("restarted after %v: what was left over stood in the way", took)
 	}
-	eventually(t, "a second daemon", func() bool { return len(daemons()) == 2 })
+	waittest.Until(t, "a second daemon", func() bool { return len(daemons()) == 2 })
 	if err := h.Stop(ctxFor(t), syscall.SIGTERM, 200*time.Millisecond); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -88,7 +89,7 @@ const daemons = `(setsid sh -c 'trap "" TERM; echo $$ >$STATE_DIR/pid.new; mv $S
 
 func daemonOf(t *testing.T, d *Driver, s workload.Spec) (pid int) {
 	t.Helper()
-	eventually(t, "the daemon", func() bool {
+	waittest.Until(t, "the daemon", func() bool {
 		b, err := os.ReadFile(d.dirs.copyDir(s.ID) + "/" + stateDir + "/pid")
 		pid, _ = strconv.Atoi(strings.TrimSpace(string(b)))
 		return err == nil && pid > 0
@@ -112,7 +113,7 @@ func TestKilledKeeperOfAUnit(t *testing.T) {
 	if err := syscall.Kill(kept, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the end of all", func() bool { return !alive(pid) && !alive(daemon) })
+	waittest.Until(t, "the end of all", func() bool { return !alive(pid) && !alive(daemon) })
 	d = open(t, dir)
 	if hs, err := d.Adopt(ctxFor(t)); err != nil || len(hs) != 0 {
 		t.Errorf("adopted %v, %v", hs, err)
@@ -151,7 +152,7 @@ func TestKeeperIsStoppedByPID1(t *testing.T) {
 	d := fresh(t, dataDir(t))
 	s := leasedSpec(sh(`trap 'exit 9' TERM; : >$STATE_DIR/pid; while :; do sleep 0.02; done`), time.Minute)
 	h := start(t, d, s, 1)
-	eventually(t, "the trap", func() bool {
+	waittest.Until(t, "the trap", func() bool {
 		_, err := os.Stat(d.dirs.copyDir(s.ID) + "/" + stateDir + "/pid")
 		return err == nil
 	})

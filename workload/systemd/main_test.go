@@ -151,19 +151,6 @@ func nextExit(t testing.TB, h workload.Handle) (workload.Exit, bool) {
 	}
 }
 
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		<-tick.C
-	}
-}
-
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 func property1(t testing.TB, unit, name string) string {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -67,7 +68,7 @@ func TestMovedDataDir(t *testing.T) {
 	}
 	next := start(t, d, s, 2)
 	out, _ := d.out.Paths(s.ID)
-	eventually(t, "the rows of both starts", func() bool {
+	waittest.Until(t, "the rows of both starts", func() bool {
 		b, _ := os.ReadFile(out)
 		return strings.HasSuffix(string(b), "2\n")
 	})

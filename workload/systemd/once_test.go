@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -45,7 +46,7 @@ func release(t testing.TB, d *Driver, h workload.Handle) {
 	if err := os.WriteFile(filepath.Join(d.dirs.copyDir(in.Spec.ID), stateDir, "go"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the end of "+in.Spec.ID.String(), func() bool {
+	waittest.Until(t, "the end of "+in.Spec.ID.String(), func() bool {
 		return property1(t, h.(*handle).unit, "MainPID") == "0"
 	})
 }
@@ -65,7 +66,7 @@ func reopen(t testing.TB, d *Driver, dir string) (*Driver, []workload.End) {
 
 func gone(t testing.TB, d *Driver, dir string) {
 	t.Helper()
-	eventually(t, "the units to be forgotten", func() bool {
+	waittest.Until(t, "the units to be forgotten", func() bool {
 		files, err := os.ReadDir(d.dirs.units)
 		return err == nil && len(files) == 0 && len(units(t, dir)) == 0
 	})

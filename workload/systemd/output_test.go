@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func journalOf(args ...string) string {
@@ -25,7 +27,7 @@ func TestOutputWithoutAnAgent(t *testing.T) {
 	collectors := collectorPrefix + d.tag + "*"
 	inJournal := func(starts int) {
 		t.Helper()
-		eventually(t, "the journal has the output", func() bool {
+		waittest.Until(t, "the journal has the output", func() bool {
 			text := journalOf("--unit", unit)
 			return strings.Count(text, "out\n") == starts && strings.Count(text, "no newline\n") == starts
 		})
@@ -38,7 +40,7 @@ func TestOutputWithoutAnAgent(t *testing.T) {
 		if out, err := exec.Command("systemctl", before...).CombinedOutput(); err != nil {
 			t.Fatalf("systemctl %v: %v: %s", before, err, out)
 		}
-		eventually(t, "the copy is killed", func() bool {
+		waittest.Until(t, "the copy is killed", func() bool {
 			return exec.Command("systemctl", "kill", "--signal=KILL", unit).Run() == nil
 		})
 		if got := stdout(t, d, s.ID, i+2); got != strings.Repeat("out\n", i+2) {
@@ -50,7 +52,7 @@ func TestOutputWithoutAnAgent(t *testing.T) {
 		t.Errorf("by app, copy and stream: %q", got)
 	}
 	endAll(t, d.cfg.Dir)
-	eventually(t, "the collector ends after the last copy", func() bool {
+	waittest.Until(t, "the collector ends after the last copy", func() bool {
 		out, err := exec.Command("systemctl", "list-units", "--all", "--no-legend", collectors).Output()
 		return err == nil && len(out) == 0
 	})

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/process"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
@@ -252,7 +253,7 @@ func monotonic() int64 {
 func lastStamp(b *testing.B, output string, after int) (pid int, at int64, size int) {
 	b.Helper()
 	var raw []byte
-	eventually(b, "a stamp", func() bool {
+	waittest.Until(b, "a stamp", func() bool {
 		raw, _ = os.ReadFile(output)
 		return len(raw) > after && len(raw)%16 == 0
 	})

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -25,7 +26,7 @@ func TestSettingsOutliveAReload(t *testing.T) {
 	printed := func(times int) {
 		t.Helper()
 		var got []byte
-		eventually(t, "the copy's output", func() bool {
+		waittest.Until(t, "the copy's output", func() bool {
 			got, _ = os.ReadFile(path)
 			return strings.Count(string(got), "\n") >= times
 		})

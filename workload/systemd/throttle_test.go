@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -39,7 +40,7 @@ func TestThrottle(t *testing.T) {
 	if err := h.Stop(ctxFor(t), unitStopSignal, 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "nothing is left of it", func() bool {
+	waittest.Until(t, "nothing is left of it", func() bool {
 		_, err := os.Stat(filepath.Join(transientUnits, h.unit+".d"))
 		return err != nil
 	})

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -152,7 +153,7 @@ func lives(r *rand.Rand) (moments []life, pids []uint32, codes []int) {
 // TestTrackerOnAllLives: whichever states PID 1 omits, repeats or sends late, the reports
 // are correct and ordered, and the last one has no successor.
 func TestTrackerOnAllLives(t *testing.T) {
-	for seed := range uint64(2000) {
+	for _, seed := range tiertest.Seeds(t, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		moments, pids, codes := lives(r)
 		tr := tracker{first: 5, heals: true}

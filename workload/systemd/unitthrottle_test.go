@@ -16,6 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -186,7 +188,7 @@ func (h *holding) throttle(most workload.Throttle) error {
 // reported as set is in force and never exceeds the unit's own observed limit. After the
 // throttle, the operator's files apply again.
 func TestUnitHoldHistories(t *testing.T) {
-	for seed := range uint64(150) {
+	for _, seed := range tiertest.Seeds(t, 150) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		dying := 0
 		f := &fakePID1{t: t, dir: t.TempDir(), running: true, shown: [...]uint64{unbounded, unbounded}}
@@ -374,7 +376,7 @@ func (u *throttledUnit) is(when, cpu, memory string) {
 		u.t.Fatal(err)
 	}
 	most := uint64(d.Microseconds())
-	eventually(u.t, when+": the kernel's quota of "+cpu, func() bool {
+	waittest.Until(u.t, when+": the kernel's quota of "+cpu, func() bool {
 		group := property1(u.t, throttledName, "ControlGroup")
 		return kernelHas(group, bounds[0], most) && !kernelHas(group, bounds[0], most-percent)
 	})

@@ -19,6 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // names are few, so that files often meet, replace each other and change their type.
@@ -115,7 +117,7 @@ func TestWriterGoesOnDuringPasses(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	defer stop()
-	for seed := range uint64(2) {
+	for _, seed := range tiertest.Seeds(t, 2) {
 		writing.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			for ctx.Err() == nil {

@@ -6,12 +6,14 @@ package workloadtest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -153,16 +155,10 @@ func (b *bench) receive(h workload.Handle) (workload.Exit, bool) {
 // eventually runs a check until it succeeds.
 func (b *bench) eventually(s workload.Spec, argv []string) {
 	b.t.Helper()
-	ctx := b.ctx()
-	for {
-		_, err := b.d.Exec(ctx, s, argv)
-		if err == nil {
-			return
-		}
-		if ctx.Err() != nil {
-			b.t.Fatalf("%q never succeeded: %v", argv, err)
-		}
-	}
+	waittest.For(b.t, fmt.Sprintf("%q succeeds", argv), func() error {
+		_, err := b.d.Exec(b.ctx(), s, argv)
+		return err
+	})
 }
 
 func testStartStop(t *testing.T, b *bench) {
