@@ -2,7 +2,7 @@
 # needs and can install (as root on Debian); elsewhere the tests that need it
 # skip by name.
 GO       ?= go
-PKGS     ?= ./...
+PKGS     ?= ./... ./.ci/gotest
 BIN      ?= bin/ganglion
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS  := -s -w -X main.version=$(VERSION)
@@ -10,38 +10,47 @@ LINT     := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2
 NFPM     := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 FUZZTIME ?= 20s
 
+SEED     ?= 1
 SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build check test race lint fuzz bench demo screenshots soak scale mutants daemons images package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants daemons images package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-check test lint package packages: export CGO_ENABLED := 0
-check test lint package packages: export GOFLAGS += -trimpath
+SHARED := vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak package packages
+$(SHARED): export CGO_ENABLED := 0
+$(SHARED): export GOFLAGS += -trimpath
+quick soak: export RAPID_SEED = $(SEED)
+quick soak: export GANGLION_TEST_SEED = $(SEED)
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion
 
-check:
+vet:
 	@test -z "$$(gofmt -l .)" || { echo "gofmt: these files are not formatted:"; gofmt -l .; exit 1; }
 	$(GO) vet $(PKGS)
+
+check: vet
 	$(GO) test -count=1 ./integration/repository
 
-# The tests on real hosts have deadlines: they run last, with no other package beside them.
-# Most tests wait, so three packages run at once, and six of the tests on real hosts. The
-# LONG packages begin first, so that short ones fill the end.
-LONG := agent|integration/nspawn|integration/virtual|integration/install|cmd/ganglion|workload/process
-test: deps
-	@failed=0; for part in -vx -x; do \
-	  pkgs=$$($(GO) list $(PKGS) | grep $$part '.*/ganglion/integration'); \
-	  pkgs=$$(for first in -x -vx; do echo "$$pkgs" | grep -E $$first '.*/ganglion/($(LONG))'; done); \
-	  [ $$part = -vx ] && parallel=-p=3 || parallel=-parallel=6; \
-	  [ -z "$$pkgs" ] || $(GO) test $$parallel -shuffle=on -timeout 20m $(TESTFLAGS) $$pkgs || failed=1; \
-	done; exit $$failed
+quick:
+	$(GO) test -short $(TESTFLAGS) $(PKGS)
 
-race: deps
-	$(GO) test -race -shuffle=on -timeout 40m $(PKGS)
+# .ci/gotest runs the stages, and decides which test belongs to which.
+GOTEST = $(GO) run ./.ci/gotest -seed $(SEED) -packages '$(PKGS)' -flags '$(TESTFLAGS)'
+
+test: deps
+	$(GOTEST) prebuild vet lint pure realtime timed $(MORE_STAGES)
+
+test-prebuild test-realtime test-timed: test-%: deps
+	$(GOTEST) $*
+
+test-pure:
+	$(GOTEST) vet lint pure
+
+race:
+	$(GOTEST) race
 
 # A cache of this checkout's own: findings of another one would come under its paths.
 lint:
@@ -65,11 +74,14 @@ demo:
 screenshots: deps
 	$(GO) test -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
 
-# Singletons under faults for SOAK, with the lease timers that meshes have; and
+# All draw from a new seed, which SEED=N repeats. First the tests of make test with that seed.
+# Then singletons under faults for SOAK, with the lease timers that meshes have; and
 # what a freeze and the gate held, until it is held no more. Before that, ten
 # thousand histories of the action budget, the freeze and the failure gate, and a hundred with whole agents.
 # After it, a host whose disk fills up again and again, for SOAK, and service addresses through a hundred cuts.
+soak: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
+	$(GOTEST) prebuild pure realtime
 	GANGLION_SEEDS=10 $(GO) test -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
 	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration

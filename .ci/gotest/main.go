@@ -1,131 +1,164 @@
-// Command gotest reads `go test -json` and prints what `go test` prints: the
-// output of tests that failed and a line for each package, and before that the
-// tests that it skipped. It fails if GANGLION_TEST_REQUIRE is all and one of them
-// is not in the table of those that may be.
+// Command gotest runs the stages of make test, which CONTRIBUTING.md describes:
 //
-// A test that skips where it cannot run is a promise that it runs somewhere;
-// this is where that is held.
+//	gotest [-seed N] [-packages PATTERNS] [-flags FLAGS] STAGE...
+//
+// A stage is prebuild, pure, realtime, timed or race; any other word is a target of make.
+// A stage that fails does not stop the later ones. gotest prints what go test prints, and the
+// tests that skipped. It ends with the slowest tests, and with each failure again: its
+// assertions, and the command that repeats it.
+//
+// If GANGLION_TEST_REQUIRE is all, a test may skip only if the table maySkip allows it.
 package main
 
 import (
-	"bufio"
-	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+	"time"
 )
 
-// maySkip are the tests that no one machine can run all of, by package and the
-// beginning of their names.
-var maySkip = []struct{ pkg, test, why string }{
-	{"workload/systemd", "", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
-	{"workload/process", "TestLimitsV1", "needs cgroup v1 and no swap"},
-	{"workload/process", "TestThrottle", "needs the cpu controller of cgroups"},
-	{"workload/process", "TestNextAgentKeepsItsCgroups", "needs a controller of cgroup v2"},
-	{"workload/hook", "TestTimeout", "needs a cgroup v2 in which groups can be made"},
-	{"workload/hook", "TestSweep", "needs a cgroup v2 in which groups can be made"},
-	{"integration/nspawn", "TestReflexThrottlesAUnit", "needs the cpu controller of cgroup version 1"},
-	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
-	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
-	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
-	{"consensus/topology", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
-	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
-	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
-	{"workload/output", "TestRotateWithoutRoom", "needs an ordinary user"},
-	{"reflexes/senses", "TestUnits", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
-	{"reflexes/senses", "TestPressureOfTheCPU", "needs a kernel that knows pressure, and one that tells of it"},
-	{"reflexes/senses/procfs", "TestThisKernel", "needs a kernel that knows pressure"},
-	{"reflexes/senses", "TestKernelLog", "needs a kernel log that may be read: containers have none"},
-	{"reflexes/senses", "TestOOMByTheLog", "needs a kernel log that may be read: containers have none"},
-	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
-	{"integration", "TestHostsOfTwoReleasesMix", "needs the history of the repository: an archive of the source has none"},
-	{"integration", "TestPermitsOfTwoReleases", "needs the history of the repository: an archive of the source has none"},
-}
-
-const module = "github.com/ganglion-mesh/ganglion/"
-
-// event is one line of go test -json.
-type event struct {
-	Action, Package, Test, Output string
-}
-
-// skipped is a test that did not run, with what it said.
-type skipped struct{ pkg, test, why string }
-
-func (s skipped) String() string { return s.pkg + " " + s.test + ": " + s.why }
-
-func (s skipped) may() bool {
-	for _, m := range maySkip {
-		if s.pkg == m.pkg && strings.HasPrefix(s.test, m.test) {
-			return true
-		}
-	}
-	return false
-}
-
 func main() {
-	if !read(os.Stdin, os.Stdout, os.Getenv("GANGLION_TEST_REQUIRE") == "all") {
+	seed := flag.Uint64("seed", 1, "the seed of rapid, of simulations, and of the order of tests")
+	patterns := flag.String("packages", "./...", "the packages to test")
+	flags := flag.String("flags", "", "more flags of go test")
+	flag.Parse()
+	r := runner{
+		dir: ".", seed: *seed, flags: strings.Fields(*flags),
+		report: &report{out: os.Stdout, sources: os.DirFS("."), all: os.Getenv("GANGLION_TEST_REQUIRE") == "all"},
+	}
+	if !r.run(strings.Fields(*patterns), flag.Args()) {
 		os.Exit(1)
 	}
 }
 
-// read passes on what people should see, and reports whether all is well: no test
-// failed, and with all none was skipped that had to run.
-func read(in io.Reader, out io.Writer, all bool) (good bool) {
-	good = true
-	said := map[[2]string]string{} // output of tests that have not ended, by package and test
-	lines := bufio.NewReader(in)
-	for {
-		line, err := lines.ReadString('\n')
-		if err != nil && line == "" {
-			return good
-		}
-		var e event
-		if json.Unmarshal([]byte(line), &e) != nil {
-			fmt.Fprint(out, line) // make's own words
-			continue
-		}
-		key := [2]string{e.Package, e.Test}
-		switch {
-		case e.Action == "build-output", e.Action == "output" && e.Test == "":
-			if e.Output != "PASS\n" {
-				fmt.Fprint(out, e.Output)
-			}
-		case e.Action == "output":
-			if !strings.HasPrefix(e.Output, "=== ") {
-				said[key] += e.Output
-			}
-		case e.Action == "skip" && e.Test != "":
-			s := skipped{strings.TrimPrefix(e.Package, module), e.Test, reason(said[key])}
-			delete(said, key)
-			switch {
-			case s.may():
-				fmt.Fprintf(out, "skipped, as it may: %s\n", s)
-			case all:
-				good = false
-				fmt.Fprintf(out, "FAIL: MUST RUN, BUT WAS SKIPPED: %s\n", s)
-			default:
-				fmt.Fprintf(out, "skipped: %s\n", s)
-			}
-		case e.Action == "pass":
-			delete(said, key)
-		case e.Action == "fail":
-			good = false
-			for k, text := range said { // of a package that ended: also tests that never did
-				if k == key || e.Test == "" && k[0] == e.Package {
-					fmt.Fprint(out, text)
-					delete(said, k)
-				}
-			}
-		}
+// runner runs stages in the module at dir.
+type runner struct {
+	dir    string
+	seed   uint64
+	flags  []string
+	race   bool // run the quick tier under the race detector
+	report *report
+}
+
+// run reports whether all stages passed.
+func (r runner) run(patterns, stages []string) bool {
+	pkgs, err := list(r.dir, patterns)
+	if err != nil {
+		r.report.print(err.Error() + "\n")
+		return false
+	}
+	var times []string
+	for _, name := range stages {
+		r.report.print("== " + name + "\n")
+		begun := time.Now()
+		r.stage(name, pkgs)
+		times = append(times, fmt.Sprintf("%s %s", name, time.Since(begun).Round(time.Second)))
+	}
+	r.report.print("\nstages: " + strings.Join(times, ", ") + "\n")
+	return r.report.end()
+}
+
+func (r runner) stage(name string, pkgs []pkg) {
+	test := func(p pkg) { r.test(p, stage(name)) }
+	switch stage(name) {
+	case prebuild:
+		r.link(pkgs)
+		each(in(pkgs, prebuild), 2, test)
+	case pure:
+		each(in(pkgs, pure), 2, test)
+	case realtime:
+		// Most of these tests wait. Those on real hosts have no other kind beside them.
+		waiting := in(pkgs, realtime)
+		each(slices.DeleteFunc(slices.Clone(waiting), pkg.onHosts), 3, test)
+		each(slices.DeleteFunc(waiting, func(p pkg) bool { return !p.onHosts() }), 2, test)
+	case timed:
+		each(in(pkgs, timed), 1, test)
+	case race:
+		r.race = true
+		r.link(pkgs)
+		each(in(pkgs, pure), 2, func(p pkg) { r.test(p, pure) })
+		each(in(pkgs, realtime), 2, func(p pkg) { r.test(p, realtime) })
+	default:
+		r.step("make", "--no-print-directory", name)
 	}
 }
 
-// reason is what a test said when it skipped, in one line.
-func reason(said string) string {
-	_, why, _ := strings.Cut(said, ".go:")
-	_, why, _ = strings.Cut(why, ": ")
-	why, _, _ = strings.Cut(why, "\n")
-	return why
+// link writes the test binaries. Later, go test -o finds them up to date and starts no linker.
+func (r runner) link(pkgs []pkg) {
+	// One command compiles the shared packages, so that two commands do not both compile them.
+	all := r.goCommand("list", "-export", "-test", "-deps", "-f={{if false}}{{end}}")
+	for _, p := range pkgs {
+		all = append(all, "./"+p.dir)
+	}
+	r.step(all...)
+	each(pkgs, 2, func(p pkg) { r.step(append(r.goTest(p), "-c", "./"+p.dir)...) })
+}
+
+// goCommand returns a command line of go with its environment.
+func (r runner) goCommand(verb string, args ...string) []string {
+	cgo := "CGO_ENABLED=0"
+	if r.race {
+		cgo, args = "CGO_ENABLED=1", append([]string{"-race"}, args...)
+	}
+	env := []string{"env", cgo, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed)}
+	return slices.Concat(env, []string{"go", verb, "-trimpath"}, args)
+}
+
+func (r runner) goTest(p pkg) []string {
+	name := "test"
+	if r.race {
+		name = "race"
+	}
+	return r.goCommand("test", "-vet=off", "-ldflags=-s -w", "-o", filepath.Join("bin", "tests", p.dir, name+".test"))
+}
+
+// test runs the tests of p that belong to stage s.
+func (r runner) test(p pkg, s stage) {
+	flags := append([]string{"-count=1", fmt.Sprint("-shuffle=", r.seed)}, r.flags...)
+	if r.race {
+		flags = append(flags, "-short")
+	}
+	argv := append(r.goTest(p), "-json", "-fullpath", "-timeout=30m", p.selection(s))
+	if s == realtime && p.onHosts() {
+		argv = append(argv, "-parallel=6")
+	}
+	cmd := r.command(slices.Concat(argv, []string{"./" + p.dir}, flags))
+	events, w := io.Pipe()
+	cmd.Stdout, cmd.Stderr = w, w
+	go func() { w.CloseWithError(cmd.Run()) }()
+	r.report.read(events, origin{dir: p.dir, command: strings.Join(r.goCommand("test", flags...), " "), quick: r.race})
+}
+
+// step runs a command that is not a test, and prints its output only if it fails.
+func (r runner) step(argv ...string) {
+	if out, err := r.command(argv).CombinedOutput(); err != nil {
+		r.report.fail(failure{name: err.Error(), text: string(out), repeat: shellWords(argv)})
+	}
+}
+
+func (r runner) command(argv []string) *exec.Cmd {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Dir = r.dir
+	cmd.WaitDelay = time.Minute // a process that a test left behind may hold the output open
+	return cmd
+}
+
+// each calls do for the packages in their order, n at a time.
+func each(pkgs []pkg, n int, do func(pkg)) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, n)
+	for _, p := range pkgs {
+		slots <- struct{}{}
+		running.Go(func() {
+			do(p)
+			<-slots
+		})
+	}
+	running.Wait()
 }

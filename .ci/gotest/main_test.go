@@ -1,57 +1,95 @@
 package main
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+)
+
+// sample is a package whose tests append their names to the file ran.
+const sample = `package p
+
+import (
+	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
 
-const run = `make: go test
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/a","Test":"TestGood","Output":"noise\n"}
-{"Action":"pass","Package":"github.com/ganglion-mesh/ganglion/a","Test":"TestGood"}
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/a","Test":"TestRoot","Output":"    a_test.go:3: needs root\n"}
-{"Action":"skip","Package":"github.com/ganglion-mesh/ganglion/a","Test":"TestRoot"}
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/a","Output":"PASS\n"}
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/a","Output":"ok  \ta\t0.1s\n"}
-{"Action":"pass","Package":"github.com/ganglion-mesh/ganglion/a"}
-{"Action":"skip","Package":"github.com/ganglion-mesh/ganglion/none"}
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/workload/systemd","Test":"TestUnit/x","Output":"    b_test.go:3: needs systemd\n"}
-{"Action":"skip","Package":"github.com/ganglion-mesh/ganglion/workload/systemd","Test":"TestUnit/x"}
-{"Action":"output","Package":"github.com/ganglion-mesh/ganglion/workload/systemd","Output":"ok  \tb\t0.1s\n"}
+var tiertest struct{ Timed func(*testing.T) }
+
+func ran(name string) {
+	dir, _ := os.Getwd()
+	f, _ := os.OpenFile("../ran", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	fmt.Fprintln(f, dir[strings.LastIndex(dir, "/")+1:]+"."+name)
+	f.Close()
+}
+
+func TestBuildIt(t *testing.T) { ran("build") }
+func TestFast(t *testing.T)    { tiertest.Timed = func(*testing.T) {}; tiertest.Timed(t); ran("timed") }
+func TestFastest(t *testing.T) {
+	ran("rest")
+	t.Run("it's (1)", func(t *testing.T) {
+		t.Log("a log\nof two lines")
+		if _, err := os.Stat("fail"); err == nil {
+			t.Errorf("seed %s:\n%s", os.Getenv("RAPID_SEED"), strings.Repeat("a long assertion\n", 200)+"its end")
+		}
+		t.Log("a later log")
+	})
+}
 `
 
-// What was skipped is told before Go's line of the package, which stays the end.
-func TestSkips(t *testing.T) {
-	const must, may = `{"Action":"skip","Package":"github.com/ganglion-mesh/ganglion/a","Test":"TestRoot"}`, "skipped, as it may: workload/systemd TestUnit/x: needs systemd\nok  \tb\t0.1s\n"
-	for _, c := range []struct {
-		name, run string
-		all, good bool
-		want      string
-	}{
-		{"skips are allowed", run, false, true, "make: go test\nskipped: a TestRoot: needs root\nok  \ta\t0.1s\n" + may},
-		{"one had to run", run, true, false, "make: go test\nFAIL: MUST RUN, BUT WAS SKIPPED: a TestRoot: needs root\nok  \ta\t0.1s\n" + may},
-		{"it did", strings.Replace(run, must, "", 1), true, true, "make: go test\n\nok  \ta\t0.1s\n" + may},
-	} {
-		var out strings.Builder
-		if good := read(strings.NewReader(c.run), &out, c.all); good != c.good || out.String() != c.want {
-			t.Errorf("%s: good %v, printed\n%s\nwant\n%s", c.name, good, out.String(), c.want)
-		}
+func TestStagesOfAModule(t *testing.T) {
+	tiertest.Slow(t, "compiles a module")
+	dir := t.TempDir()
+	err := os.CopyFS(dir, fstest.MapFS{
+		"go.mod":           {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},
+		"intent/p_test.go": {Data: []byte(sample)},
+		"intent/fail":      {},
+		"new/p_test.go":    {Data: []byte(sample)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	r := runner{dir: dir, seed: 7, report: &report{out: &out, sources: os.DirFS(dir)}}
+	if r.run([]string{"./..."}, []string{"prebuild", "pure", "realtime", "timed"}) {
+		t.Error("the run passed, but a test failed")
+	}
+
+	ran, _ := os.ReadFile(filepath.Join(dir, "ran"))
+	got := strings.Fields(string(ran))
+	slices.Sort(got[:min(2, len(got))]) // the builds run at the same time
+	if want := []string{"intent.build", "new.build", "intent.rest", "new.rest", "intent.timed", "new.timed"}; !slices.Equal(got, want) {
+		t.Errorf("ran %v, want %v", got, want)
+	}
+	before, end, _ := strings.Cut(out.String(), "slowest tests:")
+	if !strings.Contains(before, "ok  \t"+module+"new\t") || !strings.Contains(before, "a later log") {
+		t.Errorf("Go's summary or the failed test's log is missing:\n%s", before)
+	}
+	if strings.Count(end, "FAIL") != 1 || strings.Count(end, "a long assertion") != 200 || !strings.Contains(end, "its end") || strings.Contains(end, " log") {
+		t.Errorf("want one failure at the end, with its whole assertion and no log:\n%s", end)
+	}
+
+	_, repeat, _ := strings.Cut(end, "repeat: ")
+	again := exec.Command("sh", "-c", repeat)
+	again.Dir = dir
+	if text, err := again.CombinedOutput(); err == nil || !strings.Contains(string(text), "seed 7:") {
+		t.Errorf("%s does not repeat the failure: %v\n%s", repeat, err, text)
 	}
 }
 
-func TestFailures(t *testing.T) {
-	for _, c := range []struct{ in, want string }{
-		{`{"Action":"output","Package":"p","Test":"T","Output":"=== RUN T\n"}
-{"Action":"output","Package":"p","Test":"T","Output":"    x\n--- FAIL: T\n"}
-{"Action":"fail","Package":"p","Test":"T"}`, "    x\n--- FAIL: T\n"},
-		{`{"Action":"output","Package":"p","Test":"T","Output":"panic: x\n"}
-{"Action":"output","Package":"p","Output":"FAIL\tp\t1s\n"}
-{"Action":"fail","Package":"p"}`, "FAIL\tp\t1s\npanic: x\n"},
-		{`{"Action":"build-output","ImportPath":"p","Output":"x.go:1: no\n"}
-{"Action":"fail","Package":"p"}`, "x.go:1: no\n"},
-	} {
-		var out strings.Builder
-		if good := read(strings.NewReader(c.in), &out, false); good || out.String() != c.want {
-			t.Errorf("%s: good %v, printed %q", c.in, good, out.String())
-		}
+func TestFailedStepIsRepeatedAtTheEnd(t *testing.T) {
+	var out strings.Builder
+	r := runner{dir: ".", report: &report{out: &out}}
+	r.step("sh", "-c", "echo finding; exit 3")
+	if want := "\nFAIL: exit status 3\nfinding\nrepeat: sh -c 'echo finding; exit 3'\n"; r.report.end() || !strings.HasSuffix(out.String(), want) {
+		t.Errorf("printed\n%s\nwant a failure, and at the end\n%s", &out, want)
 	}
 }

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"strings"
+)
+
+// maySkip are the tests that no one machine can run all of, by package and the
+// beginning of their names.
+var maySkip = []struct{ pkg, test, why string }{
+	{"workload/systemd", "", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
+	{"workload/process", "TestLimitsV1", "needs cgroup v1 and no swap"},
+	{"workload/process", "TestThrottle", "needs the cpu controller of cgroups"},
+	{"workload/process", "TestNextAgentKeepsItsCgroups", "needs a controller of cgroup v2"},
+	{"workload/hook", "TestTimeout", "needs a cgroup v2 in which groups can be made"},
+	{"workload/hook", "TestSweep", "needs a cgroup v2 in which groups can be made"},
+	{"integration/nspawn", "TestReflexThrottlesAUnit", "needs the cpu controller of cgroup version 1"},
+	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
+	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
+	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
+	{"consensus/topology", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"workload/output", "TestRotateWithoutRoom", "needs an ordinary user"},
+	{"reflexes/senses", "TestUnits", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
+	{"reflexes/senses", "TestPressureOfTheCPU", "needs a kernel that knows pressure, and one that tells of it"},
+	{"reflexes/senses/procfs", "TestThisKernel", "needs a kernel that knows pressure"},
+	{"reflexes/senses", "TestKernelLog", "needs a kernel log that may be read: containers have none"},
+	{"reflexes/senses", "TestOOMByTheLog", "needs a kernel log that may be read: containers have none"},
+	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
+	{"integration", "TestBuildReleases", "needs the history of the repository: an archive of the source has none"},
+	{"integration", "TestHostsOfTwoReleasesMix", "needs the history of the repository: an archive of the source has none"},
+	{"integration", "TestPermitsOfTwoReleases", "needs the history of the repository: an archive of the source has none"},
+}
+
+// skipped is a test that did not run, with what it said.
+type skipped struct{ pkg, test, why string }
+
+func (s skipped) String() string { return s.pkg + " " + s.test + ": " + s.why }
+
+func (s skipped) may() bool {
+	for _, m := range maySkip {
+		if s.pkg == m.pkg && strings.HasPrefix(s.test, m.test) {
+			return true
+		}
+	}
+	return false
+}
+
+// reason is what a test said when it skipped, in one line.
+func reason(said string) string {
+	_, why, _ := strings.Cut(said, ".go:")
+	_, why, _ = strings.Cut(why, ": ")
+	why, _, _ = strings.Cut(why, "\n")
+	return why
+}

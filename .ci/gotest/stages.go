@@ -1,0 +1,134 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+type stage string
+
+const (
+	prebuild stage = "prebuild" // test binaries, and the tests named TestBuild…
+	pure     stage = "pure"     // the other tests of purePackages
+	realtime stage = "realtime" // the other tests of all other packages
+	timed    stage = "timed"    // the tests that call tiertest.Timed
+	race     stage = "race"     // pure and realtime again, as the quick tier under the race detector
+)
+
+// purePackages have no test with a deadline in real time, so their tests may fill all cores
+// and run compilers.
+var purePackages = []string{
+	"integration/virtual", "consensus/topology", "consensus/planner", "integration/repository", "examples", ".ci/gotest",
+	"intent", "intent/compose", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
+	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
+}
+
+// longPackages begin first in their stage, so that short ones fill its end.
+var longPackages = []string{"integration/virtual", "consensus/topology", "consensus/planner", "agent", "workload/process", "integration", "integration/nspawn", "integration/install"}
+
+// pkg is a package that has tests.
+type pkg struct {
+	dir   string // below the root of the module
+	tests map[stage][]string
+}
+
+func (p pkg) onHosts() bool { return strings.HasPrefix(p.dir, "integration") }
+
+// rest is the stage of the tests that do not ask for another one.
+func (p pkg) rest() stage {
+	if slices.Contains(purePackages, p.dir) {
+		return pure
+	}
+	return realtime
+}
+
+// selection is the flag of go test that selects the tests of stage s. The stage rest runs all
+// that the other two do not, so each test runs exactly once.
+func (p pkg) selection(s stage) string {
+	if s == p.rest() {
+		return "-skip=^(" + strings.Join(slices.Concat(p.tests[prebuild], p.tests[timed]), "|") + ")$"
+	}
+	return "-run=^(" + strings.Join(p.tests[s], "|") + ")$"
+}
+
+// in returns the packages that take part in stage s.
+func in(pkgs []pkg, s stage) []pkg {
+	return slices.DeleteFunc(slices.Clone(pkgs), func(p pkg) bool { return s != p.rest() && len(p.tests[s]) == 0 })
+}
+
+// list returns the packages with tests that match the patterns in the module at root.
+func list(root string, patterns []string) ([]pkg, error) {
+	var errs strings.Builder
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=Dir,Module,TestGoFiles,XTestGoFiles,Error"}, patterns...)...)
+	cmd.Dir, cmd.Stderr = root, &errs
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("list packages: %w: %s", err, &errs)
+	}
+	var pkgs []pkg
+	for listed := json.NewDecoder(strings.NewReader(string(out))); listed.More(); {
+		var l struct {
+			Dir                       string
+			Module                    struct{ Dir string }
+			TestGoFiles, XTestGoFiles []string
+			Error                     struct{ Err string }
+		}
+		if err := listed.Decode(&l); err != nil {
+			return nil, fmt.Errorf("list packages: %w", err)
+		}
+		if l.Error.Err != "" {
+			return nil, fmt.Errorf("list packages: %s", l.Error.Err)
+		}
+		p := pkg{dir: cmp.Or(strings.TrimPrefix(l.Dir[len(l.Module.Dir):], "/"), "."), tests: map[stage][]string{}}
+		files := slices.Concat(l.TestGoFiles, l.XTestGoFiles)
+		for _, name := range files {
+			if err := p.scan(filepath.Join(l.Dir, name)); err != nil {
+				return nil, err
+			}
+		}
+		if len(files) > 0 {
+			pkgs = append(pkgs, p)
+		}
+	}
+	rank := func(p pkg) uint { return uint(slices.Index(longPackages, p.dir)) } // -1 is last
+	slices.SortStableFunc(pkgs, func(a, b pkg) int { return cmp.Compare(rank(a), rank(b)) })
+	return pkgs, nil
+}
+
+// scan records the tests of a file that ask for the stage prebuild or timed.
+func (p pkg) scan(path string) error {
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+	if err != nil {
+		return err
+	}
+	for _, decl := range file.Decls {
+		f, ok := decl.(*ast.FuncDecl)
+		switch {
+		case !ok || f.Recv != nil || !strings.HasPrefix(f.Name.Name, "Test"):
+		case strings.HasPrefix(f.Name.Name, "TestBuild"):
+			p.tests[prebuild] = append(p.tests[prebuild], f.Name.Name)
+		case callsTimed(f):
+			p.tests[timed] = append(p.tests[timed], f.Name.Name)
+		}
+	}
+	return nil
+}
+
+func callsTimed(f *ast.FuncDecl) (found bool) {
+	ast.Inspect(f, func(n ast.Node) bool {
+		if call, ok := n.(*ast.CallExpr); ok && types.ExprString(call.Fun) == "tiertest.Timed" {
+			found = true
+		}
+		return !found
+	})
+	return found
+}
