@@ -62,11 +62,14 @@ type admission struct {
 	done     chan error         // receives the result of newMember; may be nil
 }
 
+// ErrConfig is wrapped by the error of New for an invalid Config.
+var ErrConfig = errors.New("configure agent")
+
 // New validates the configuration, takes the data directory and opens the local
 // socket and the http port. It starts nothing. On ErrNotMounted it can be called again.
 func New(cfg Config) (_ *Agent, err error) {
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("configure agent: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if err := checkMounted(cfg.DataDir, cfg.Seams.fstab()); err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ made=$DIST/share
 rm -rf "$made"
 trap 'rm -rf "$made"' EXIT
 mkdir -p "$made/man" "$made/completion"
-go test -trimpath -count=1 -run '^TestManPages$' ./cmd/ganglion -man "$made/man" >/dev/null
+go test -trimpath -count=1 -run '^TestManPages$' ./cmd/ganglion/internal/cli -man "$made/man" >/dev/null
 binary "$(go env GOHOSTARCH)" "$made/ganglion"
 for shell in bash zsh fish; do
 	"$made/ganglion" completion "$shell" >"$made/completion/$shell"

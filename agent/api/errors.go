@@ -82,3 +82,18 @@ func readError(resp *http.Response) error {
 	}
 	return e
 }
+
+// Invalid gives err the code CodeInvalid. It returns nil for nil.
+func Invalid(err error) error {
+	if err == nil {
+		return nil
+	}
+	return invalidError{err}
+}
+
+type invalidError struct{ error }
+
+func (e invalidError) Unwrap() []error { return []error{Errorf(CodeInvalid, "%s", e.error), e.error} }
+
+// Invalidf is Invalid of fmt.Errorf.
+func Invalidf(format string, args ...any) error { return Invalid(fmt.Errorf(format, args...)) }

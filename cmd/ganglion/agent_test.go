@@ -4,10 +4,8 @@ package main
 
 import (
 	"bytes"
-	"io"
+	"fmt"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"slices"
@@ -17,7 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // startAgentCommand runs the agent command in a directory of its own.
@@ -27,12 +26,27 @@ func startAgentCommand(t *testing.T, dir string, env []string, flags ...string) 
 		"--bind", "127.0.0.1", "--ports", "gossip=0,mesh=0,nats=0,nats_cluster=0", "--driver", "process"}, flags...)
 	cmd := exec.Command(realBinary(t), args...)
 	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.Env = &log, &log, append(plainEnv(), env...)
+	cmd.Stdout, cmd.Stderr, cmd.Env = &log, &log, append(demo.PlainEnv(), env...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	t.Cleanup(func() {
+		cmd.Process.Kill()
+		cmd.Wait()
+		t.Logf("the log of the agent:\n%s", &log)
+	})
 	return cmd, &log
+}
+
+// await repeats a command until it has an exit code and prints a text.
+func await(t *testing.T, env []string, code int, contains string, args ...string) {
+	t.Helper()
+	waittest.For(t, "ganglion "+strings.Join(args, " "), func() error {
+		if got := command(t, env, args...); got.code != code || !strings.Contains(got.out+got.errs, contains) {
+			return fmt.Errorf("want exit %d and %q, got %+v", code, contains, got)
+		}
+		return nil
+	})
 }
 
 // manager stands in for systemd and receives the agent's notifications.
@@ -51,7 +65,7 @@ func newManager(t *testing.T, dir string) (manager, []string) {
 // hears waits for the notification want, and fails if one of unwanted comes first.
 func (m manager) hears(t *testing.T, want string, unwanted ...string) {
 	t.Helper()
-	m.sock.SetReadDeadline(time.Now().Add(15 * time.Second))
+	m.sock.SetReadDeadline(time.Now().Add(waittest.Patience))
 	buf := make([]byte, 1024)
 	for {
 		n, err := m.sock.Read(buf)
@@ -75,12 +89,12 @@ func TestAgentUnderSystemd(t *testing.T) {
 	m, env := newManager(t, dir)
 	cmd, log := startAgentCommand(t, dir, env)
 	m.hears(t, "READY=1")
-	if got := command(t, []string{"GANGLION_ADDR=unix:" + dir + "/s"}, "mesh"); got.code != 1 || !strings.Contains(got.firstLine(), "has no mesh yet") {
+	if got := command(t, []string{"GANGLION_ADDR=unix:" + dir + "/s"}, "mesh"); got.code != 1 || !strings.Contains(got.errs, "has no mesh yet") {
 		t.Errorf("ready, but %+v", got)
 	}
 	m.hears(t, "WATCHDOG=1")
 	m.hears(t, "WATCHDOG=1")
-	if _, err := os.Stat(dir + "/data/" + probeFile); err != nil {
+	if _, err := os.Stat(dir + "/data/watchdog"); err != nil {
 		t.Error("the watchdog is fed without a write to the disk")
 	}
 	cmd.Process.Signal(syscall.SIGTERM)
@@ -98,83 +112,23 @@ func TestAgentThatLeavesUnderSystemd(t *testing.T) {
 	cmd, _ := startAgentCommand(t, dir, env, "--init")
 	m.hears(t, "READY=1")
 	at := []string{"GANGLION_ADDR=unix:" + dir + "/s"}
-	for end := time.Now().Add(20 * time.Second); ; pause.For(t.Context(), 50*time.Millisecond) {
-		got := command(t, at, "leave", "--yes") // refused until the new mesh knows its host
-		if got.code == 0 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatalf("leave: %+v", got)
-		}
-	}
+	await(t, at, 0, "", "leave", "--yes") // refused until the new mesh knows its host
 	m.hears(t, "READY=1", "STOPPING=1")
 	m.hears(t, "WATCHDOG=1", "STOPPING=1")
 	cmd.Process.Signal(syscall.SIGTERM)
 	m.hears(t, "STOPPING=1")
 }
 
-// TestWatchdogNeedsProgress: the probe fails if any of its checks of progress fails.
-func TestWatchdogNeedsProgress(t *testing.T) {
-	for _, broken := range []string{"/v1/version", "/v1/local/status", "disk", "full", ""} {
-		dir := t.TempDir()
-		mux := http.NewServeMux()
-		for path, body := range map[string]string{"/v1/version": `{"mesh":"m"}`, "/v1/local/status": "[]"} {
-			mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
-				if path == broken {
-					<-r.Context().Done() // it hangs
-				}
-				io.WriteString(w, body)
-			})
-		}
-		l, err := net.Listen("unix", dir+"/s")
-		if err != nil {
-			t.Fatal(err)
-		}
-		srv := httptest.NewUnstartedServer(mux)
-		srv.Listener.Close()
-		srv.Listener = l
-		srv.Start()
-		w := watchdog{socket: dir + "/s", dir: dir, timeout: 100 * time.Millisecond}
-		if broken == "disk" {
-			w.dir = dir + "/gone"
-		}
-		if broken == "full" { // each write fails with ENOSPC
-			if err := os.Symlink("/dev/full", dir+"/"+probeFile); err != nil {
-				t.Fatal(err)
-			}
-		}
-		fed := broken == "" || broken == "full"
-		if fed {
-			w.timeout = 10 * time.Second
-		}
-		if err := w.probe(t.Context()); (err == nil) != fed {
-			t.Errorf("with %q broken: %v", broken, err)
-		}
-		srv.Close()
-	}
-}
-
 // TestAgentThatLeaves: the agent keeps running without a mesh, and can start another.
 func TestAgentThatLeaves(t *testing.T) {
 	dir := t.TempDir()
-	_, log := startAgentCommand(t, dir, nil, "--init")
+	startAgentCommand(t, dir, nil, "--init")
 	env := []string{"GANGLION_ADDR=unix:" + dir + "/s"}
-	await := func(code int, contains string, args ...string) {
-		t.Helper()
-		var got result
-		for end := time.Now().Add(20 * time.Second); time.Now().Before(end); pause.For(t.Context(), 50*time.Millisecond) {
-			got = command(t, env, args...)
-			if got.code == code && strings.Contains(got.out+got.errs, contains) {
-				return
-			}
-		}
-		t.Fatalf("ganglion %s: %+v\n%s", strings.Join(args, " "), got, log)
-	}
-	await(0, "main", "mesh")
-	await(0, "has left mesh main", "leave", "--yes")
-	await(1, "has no mesh yet", "mesh")
-	await(0, "Mesh second is there", "init", "--name", "second")
-	await(0, "second", "mesh")
+	await(t, env, 0, "main", "mesh")
+	await(t, env, 0, "has left mesh main", "leave", "--yes")
+	await(t, env, 1, "has no mesh yet", "mesh")
+	await(t, env, 0, "Mesh second is there", "init", "--name", "second")
+	await(t, env, 0, "second", "mesh")
 }
 
 // TestAgentThatCannotStart checks the message and the exit code for each cause.

@@ -2,7 +2,14 @@
 
 package main
 
-import "github.com/ganglion-mesh/ganglion/agent"
+import (
+	"github.com/ganglion-mesh/ganglion/agent"
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+)
 
-// runHelper does not return if an agent has started this binary as a helper process.
-func runHelper() { agent.RunHelper() }
+// runHelper does not return if an agent has started this binary as a helper process, or as a copy
+// of the demo's app.
+func runHelper() {
+	agent.RunHelper()
+	demo.RunCopy()
+}

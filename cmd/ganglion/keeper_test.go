@@ -8,14 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
@@ -23,19 +23,14 @@ import (
 
 // A keeper runs beside each singleton, so it must use little memory and CPU.
 func TestKeeperIsSmallAndStill(t *testing.T) {
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("the race detector takes more memory than the keeper")
-	}
+	tiertest.Timed(t)
+	bin := realBinary(t)
 	path := filepath.Join(t.TempDir(), "orders")
 	l, err := keeper.Listen(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	bin, err := binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	cmd := exec.Command(bin, keeper.Command)
 	cmd.Stdin, cmd.SysProcAttr = l, &syscall.SysProcAttr{Setsid: true}
 	begun := time.Now()
@@ -61,14 +56,12 @@ func TestKeeperIsSmallAndStill(t *testing.T) {
 	}
 	var rss int
 	var cpu time.Duration
-	for tick := time.Tick(20 * time.Millisecond); ; <-tick { // it gives memory back once it has settled
-		if rss, cpu = footprint(t, cmd.Process.Pid); rss < 12<<10 {
-			break
+	waittest.For(t, "the keeper gives memory back", func() error {
+		if rss, cpu = footprint(t, cmd.Process.Pid); rss >= 12<<10 {
+			return fmt.Errorf("RSS is %d kB, want less than 12 MB", rss)
 		}
-		if ctx.Err() != nil {
-			t.Fatalf("RSS stays %d kB, want less than 12 MB", rss)
-		}
-	}
+		return nil
+	})
 	<-time.After(time.Second) // the measuring interval
 	after, total := footprint(t, cmd.Process.Pid)
 	t.Logf("its copy runs after %s; RSS %d kB, a second later %d; CPU of start and 20 renewals %s, of the second %s",

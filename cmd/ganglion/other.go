@@ -2,40 +2,5 @@
 
 package main
 
-import (
-	"io"
-	"runtime"
-
-	"github.com/spf13/cobra"
-)
-
-// workloadCommand does not exist here: no copies run on this system.
-const workloadCommand = "demo-copy"
-
-func runWorkload(io.Writer) int { return exitUsage }
-
 // runHelper returns at once: no agent runs on this system.
 func runHelper() {}
-
-func agentCommand(c *cli) *cobra.Command { return onLinux("agent", "Run this host's agent") }
-func releaseCommand(c *cli) *cobra.Command {
-	cmd := onLinux("release-units", "End the throttles of systemd's units")
-	cmd.Hidden = true
-	return cmd
-}
-func demoCommand(c *cli) *cobra.Command {
-	return onLinux("demo", "A 3-host mesh that is put to the test")
-}
-func devCommand(c *cli) *cobra.Command {
-	return onLinux("dev", "A mesh on this machine to play with")
-}
-
-// onLinux stands for a command that needs Linux; the client commands do not.
-func onLinux(name, short string) *cobra.Command {
-	return &cobra.Command{
-		Use: name, Short: short + " (Linux only)", DisableFlagParsing: true,
-		RunE: func(*cobra.Command, []string) error {
-			return usagef("%s runs on Linux, not on %s; the client commands work here with GANGLION_ADDR=https://HOST:7947", name, runtime.GOOS)
-		},
-	}
-}

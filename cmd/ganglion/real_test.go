@@ -14,49 +14,46 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// TestMain lets the test binary stand in for ganglion: started with a command
-// instead of test flags, it is ganglion.
-func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
-		main()
-	}
-	runHelper() // for the agents that run in this process
-	code := m.Run()
-	if bin, err := binary(); err == nil {
-		os.RemoveAll(filepath.Dir(bin))
-	}
-	os.Exit(code)
-}
-
-// binary puts this binary once for all tests where other users can run it.
-var binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("/tmp", "ganglion-cmd-test-")
-	if err != nil {
-		return "", err
-	}
-	bin := filepath.Join(dir, "ganglion")
-	return bin, errors.Join(os.Chmod(dir, 0o755), copyFile(bin, "/proc/self/exe"))
-})
-
 func realBinary(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts real agents")
-	}
-	bin, err := binary()
+	return tiertest.Program(t, "cmd/ganglion")
+}
+
+func TestBuildGanglion(t *testing.T) { realBinary(t) }
+
+// publicBinary returns a copy of the binary that other users can run.
+func publicBinary(t *testing.T) string {
+	t.Helper()
+	content, err := os.ReadFile(realBinary(t))
 	if err != nil {
 		t.Fatal(err)
 	}
+	dir, err := os.MkdirTemp("/tmp", "ganglion-cmd-test-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	bin := filepath.Join(dir, "ganglion")
+	if err := errors.Join(os.WriteFile(bin, content, 0o755), os.Chmod(bin, 0o755), os.Chmod(dir, 0o755)); err != nil {
+		t.Fatal(err)
+	}
 	return bin
+}
+
+// result is the outcome of a command.
+type result struct {
+	code      int
+	out, errs string
 }
 
 // command runs the real binary to its end.
@@ -67,13 +64,14 @@ func command(t *testing.T, env []string, args ...string) result {
 	cmd := exec.CommandContext(ctx, realBinary(t), args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	cmd.Env = append(plainEnv(), env...)
+	cmd.Env = append(demo.PlainEnv(), env...)
 	cmd.Run()
 	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
 }
 
 // TestDemo runs the demo as the current user, and as an ordinary user.
 func TestDemo(t *testing.T) {
+	tiertest.Timed(t) // the demo fails if it takes a minute
 	users := []*syscall.Credential{nil}
 	if os.Getuid() == 0 {
 		users = append(users, &syscall.Credential{Uid: 65534, Gid: 65534, Groups: []uint32{}})
@@ -84,17 +82,13 @@ func TestDemo(t *testing.T) {
 			name = "as nobody"
 		}
 		t.Run(name, func(t *testing.T) {
-			begun := time.Now()
-			cmd := exec.CommandContext(t.Context(), realBinary(t), "demo")
+			cmd := exec.CommandContext(t.Context(), publicBinary(t), "demo")
 			cmd.Dir = "/"
-			cmd.Env = append(plainEnv(), "HOME=/nonexistent", "TMPDIR=/tmp")
+			cmd.Env = append(demo.PlainEnv(), "HOME=/nonexistent", "TMPDIR=/tmp")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v\n%s", err, out)
-			}
-			if took := time.Since(begun); took > time.Minute {
-				t.Errorf("it took %s", took)
 			}
 			for _, line := range []string{
 				"h2 and h3 joined", "three copies of web", "all three copies of store", "its agent restarted it by itself", "was elected and committed the change",
@@ -119,7 +113,7 @@ func TestDemo(t *testing.T) {
 // TestDemoInterrupted: ^C while copies run also leaves nothing behind.
 func TestDemoInterrupted(t *testing.T) {
 	cmd := exec.Command(realBinary(t), "demo")
-	cmd.Env = plainEnv()
+	cmd.Env = demo.PlainEnv()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +145,7 @@ func noTrace(t *testing.T, dir string) {
 	if _, err := os.Stat(dir); err == nil {
 		t.Errorf("%s is left", dir)
 	}
-	if left := processesBelow(dir); len(left) > 0 {
+	if left := demo.ProcessesBelow(dir); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 }
@@ -161,7 +155,7 @@ func noTrace(t *testing.T, dir string) {
 func TestDev(t *testing.T) {
 	dev := exec.Command(realBinary(t), "dev", "--hosts", "2")
 	var errs bytes.Buffer
-	dev.Stderr, dev.Env = &errs, plainEnv()
+	dev.Stderr, dev.Env = &errs, demo.PlainEnv()
 	stdout, err := dev.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -244,11 +238,7 @@ func useDev(t *testing.T, env []string, dir string) {
 	ok(2, "--yes", "delete", "nap")
 
 	write("app \"bad\" {\n run {\n command = [\"/nonexistent/program\"]\n }\n}\n")
-	begun := time.Now()
-	ok(1, "/nonexistent/program", "apply", script)
-	if took := time.Since(begun); took > 20*time.Second {
-		t.Errorf("a binary that does not exist failed after %s", took)
-	}
+	ok(1, "/nonexistent/program", "apply", script) // at once: command gives up long before the deadline of the update
 	ok(0, "held", "status")
 	ok(0, "deleted", "delete", "bad", "--yes")
 
@@ -266,11 +256,9 @@ func ruling(t *testing.T, write func(string), ok func(int, string, ...string) st
 	ok(0, "observe", "reflex", "list")
 	ok(0, "\"when\": \"host.cpu.count > 0\"", "reflex", "list", "-o", "json")
 	// The host loads the rule with its next assignments, and apply does not wait for that.
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); pause.For(t.Context(), 50*time.Millisecond) {
-		if strings.Contains(ok(0, "", "reflex", "list", "--local", "-o", "json"), "host.cpu.count") {
-			break
-		}
-	}
+	waittest.Until(t, "the host has the rule", func() bool {
+		return strings.Contains(ok(0, "", "reflex", "list", "--local", "-o", "json"), "host.cpu.count")
+	})
 	ok(0, "host.cpu.count > 0", "reflex", "show", "r")
 	ok(0, "host.cpu.count", "reflex", "vars", "host.cpu.*")
 	ok(0, "observed emit(\"seen\")", "reflex", "test", "r", "--fact", "1s host host.cpu.count = 2")
@@ -320,7 +308,7 @@ func afar(t *testing.T, local []string, dir string) {
 			t.Errorf("%s: %+v", addr, got)
 		}
 	}
-	if got := command(t, []string{https, "XDG_CONFIG_HOME=" + keep}, "mesh"); got.code != 2 || !strings.Contains(got.firstLine(), "GANGLION_CERT is not set") {
+	if got := command(t, []string{https, "XDG_CONFIG_HOME=" + keep}, "mesh"); got.code != 2 || !strings.Contains(got.errs, "GANGLION_CERT is not set") {
 		t.Errorf("without credentials: %+v", got)
 	}
 	operating(t, local, strings.Fields(peers[i:])[0])

@@ -3,29 +3,27 @@ package top
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"sync"
 
 	tea "charm.land/bubbletea/v2"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 )
 
 // Run draws on the terminal until the user quits or ctx ends.
-func Run(ctx context.Context, client *api.Client, in io.Reader, out io.Writer) error {
+func Run(ctx context.Context, mesh *client.Client, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
-	a := &agent{ctx: ctx, client: client, endPager: func() {}}
+	a := &agent{ctx: ctx, client: mesh, endPager: func() {}}
 	defer a.calls.Wait()
 	defer cancel()
 	// The default of 60 frames a second costs CPU time while nothing changes.
 	a.program = tea.NewProgram(&model{agent: a}, tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out), tea.WithoutSignalHandler(), tea.WithFPS(20))
-	a.calls.Go(func() { watch.Run(ctx, client, func(o overview.Overview) { a.program.Send(o) }) })
+	a.calls.Go(func() { watch.Run(ctx, mesh, func(o overview.Overview) { a.program.Send(o) }) })
 	if _, err := a.program.Run(); err != nil && !errors.Is(err, context.Canceled) {
 		return fmt.Errorf("draw on the terminal: %w", err)
 	}
@@ -36,7 +34,7 @@ func Run(ctx context.Context, client *api.Client, in io.Reader, out io.Writer) e
 // model calls its methods.
 type agent struct {
 	ctx      context.Context
-	client   *api.Client
+	client   *client.Client
 	program  *tea.Program
 	calls    sync.WaitGroup
 	endPager context.CancelFunc
@@ -59,7 +57,7 @@ func (a *agent) closePager() { a.endPager() }
 
 func (a *agent) logs(p *pager, target string) {
 	a.fill(p, func(ctx context.Context, send func(...string)) error {
-		return watch.Output(ctx, a.client, target, url.Values{"follow": {"true"}, "tail": {"200"}}, func(lines []watch.OutputLine) bool {
+		return watch.Output(ctx, a.client, target, client.LogOptions{Follow: true, Tail: 200}, func(lines []watch.OutputLine) bool {
 			texts := make([]string, len(lines))
 			for i, l := range lines {
 				if texts[i] = l.Text; l.Copy != target {
@@ -86,7 +84,7 @@ func (a *agent) why(p *pager, target string) {
 func (a *agent) act(action overview.Action) {
 	a.calls.Go(func() {
 		result := outcome(action.Label + ": the mesh has accepted it.")
-		if err := a.client.PostOnce(a.ctx, action.Path, rand.Text(), action.Body, nil); err != nil {
+		if err := watch.Act(a.ctx, a.client, action.Path, action.Body, nil); err != nil {
 			result = outcome(action.Label + " failed: " + err.Error())
 		}
 		a.program.Send(result)

@@ -2,30 +2,28 @@ package watch
 
 import (
 	"context"
-	"encoding/json"
-	"maps"
-	"net/url"
+	"crypto/rand"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
 // WhatIf asks the leader what the loss of hosts would do. It changes nothing.
-func WhatIf(ctx context.Context, client *api.Client, hosts []string) (overview.WhatIf, error) {
-	var apps []topology.AppStatus
-	if err := client.Get(ctx, "/v1/status", nil, &apps); err != nil {
+func WhatIf(ctx context.Context, mesh *client.Client, hosts []string) (overview.WhatIf, error) {
+	apps, err := mesh.Apps(ctx)
+	if err != nil {
 		return overview.WhatIf{}, err
 	}
-	return plan(ctx, client, apps, hosts)
+	return plan(ctx, mesh, apps, hosts)
 }
 
-func plan(ctx context.Context, client *api.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
+func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, hosts []string) (overview.WhatIf, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	var p topology.Preview
-	if err := client.Post(ctx, "/v1/plan", nil, api.ApplyRequest{Lose: hosts}, &p); err != nil {
+	p, err := mesh.Plan(ctx, client.Declaration{}, client.WhatIf{Lose: hosts})
+	if err != nil {
 		return overview.WhatIf{}, err
 	}
 	return overview.Lose(apps, hosts, p), nil
@@ -33,10 +31,9 @@ func plan(ctx context.Context, client *api.Client, apps []topology.AppStatus, ho
 
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host.
 // Each cause stands before its effect.
-func Why(ctx context.Context, client *api.Client, target string) ([]overview.Line, error) {
-	name, query := splitTarget(target)
-	var why api.Why
-	if err := client.Get(ctx, "/v1/why/"+name, query, &why); err != nil {
+func Why(ctx context.Context, mesh *client.Client, target string) ([]overview.Line, error) {
+	why, err := mesh.Why(ctx, target)
+	if err != nil {
 		return nil, err
 	}
 	lines := make([]overview.Line, len(why.Events))
@@ -44,6 +41,15 @@ func Why(ctx context.Context, client *api.Client, target string) ([]overview.Lin
 		lines[i] = overview.NewLine(e)
 	}
 	return lines, nil
+}
+
+// Act sends the write of an overview.Action, and reads the answer into out unless that is nil.
+func Act(ctx context.Context, mesh *client.Client, path string, body, out any) error {
+	agent, err := mesh.API()
+	if err != nil {
+		return err
+	}
+	return agent.PostOnce(ctx, path, rand.Text(), body, out)
 }
 
 // maxOutputLine bounds the bytes of one OutputLine.
@@ -58,14 +64,12 @@ type OutputLine struct {
 	start int // of the copy, when it wrote the line
 }
 
-// Output calls yield with the output of an app or a copy, until that returns false. query is
-// that of /v1/logs.
-func Output(ctx context.Context, client *api.Client, target string, query url.Values, yield func([]OutputLine) bool) error {
-	name, all := splitTarget(target)
-	maps.Copy(all, query)
-	return client.Stream(ctx, "/v1/logs/"+name, all, func(raw []byte) bool {
-		var chunk api.LogChunk
-		_ = json.Unmarshal(raw, &chunk) // an invalid chunk has no lines
+// Output calls yield with the output of an app or a copy, until that returns false.
+func Output(ctx context.Context, mesh *client.Client, target string, query client.LogOptions, yield func([]OutputLine) bool) error {
+	for chunk, err := range mesh.Logs(ctx, target, query) {
+		if err != nil {
+			return err
+		}
 		var lines []OutputLine
 		for text := range strings.Lines(chunk.Data + chunk.Error) {
 			if len(text) > maxOutputLine {
@@ -73,15 +77,9 @@ func Output(ctx context.Context, client *api.Client, target string, query url.Va
 			}
 			lines = append(lines, OutputLine{chunk.Copy, overview.Printable(text), chunk.Error != "", chunk.Start})
 		}
-		return len(lines) == 0 || yield(lines)
-	})
-}
-
-// splitTarget returns the path element and the query for "web" or "web/2".
-func splitTarget(target string) (name string, query url.Values) {
-	name, n, one := strings.Cut(target, "/")
-	if query = (url.Values{}); one {
-		query.Set("copy", n)
+		if len(lines) > 0 && !yield(lines) {
+			break
+		}
 	}
-	return url.PathEscape(name), query
+	return nil
 }

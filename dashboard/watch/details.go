@@ -3,12 +3,11 @@ package watch
 import (
 	"cmp"
 	"context"
-	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -21,20 +20,20 @@ func (w *watcher) followEvents(ctx context.Context) {
 	last := map[string]events.Event{} // by host
 	var retry pause.Backoff
 	for {
-		query := url.Values{"follow": {"true"}, "since": {overview.Past.String()}}
-		_ = w.client.Stream(ctx, "/v1/events", query, func(line []byte) bool { // followState reports an agent that does not answer
-			retry.Reset()
-			e, err := events.Parse(line)
-			if had := last[e.Source]; err != nil || e.Seq <= had.Seq && !e.Time.After(had.Time) { // a host that joins again counts from 1
-				return true
+		for e, err := range w.client.Events(ctx, client.EventOptions{Follow: true, Since: overview.Past}) {
+			if err != nil { // followState reports an agent that does not answer
+				continue
 			}
-			last[e.Source] = e
-			w.update(func(in *overview.Input) { in.History.Add(e) })
+			retry.Reset()
+			if had := last[e.Source]; e.Seq <= had.Seq && !e.Time.After(had.Time) { // a host that joins again counts from 1
+				continue
+			}
+			last[e.Source] = e.Event
+			w.update(func(in *overview.Input) { in.History.Add(e.Event) })
 			if area, _, _ := strings.Cut(e.Kind(), "."); e.Kind() != "host.vitals" && (area == "host" || area == "leader" || area == "freeze") {
 				notify.Send(w.stale) // the cursor of the status does not cover these
 			}
-			return true
-		})
+		}
 		if !retry.Wait(ctx) {
 			return
 		}
@@ -47,10 +46,9 @@ func (w *watcher) followUsage(ctx context.Context) {
 	var before []api.HostUsage
 	var then time.Time
 	for wait := time.Second; ; wait = tick(w.input()) {
-		var now []api.HostUsage
 		reading, cancel := context.WithTimeout(ctx, readTimeout)
 		at := time.Now()
-		_ = w.client.Get(reading, "/v1/usage", nil, &now) // an agent of an earlier release has no usage
+		now, _ := w.client.Usage(reading) // an agent of an earlier release has no usage
 		cancel()
 		rates := overview.Rates(before, now, at.Sub(then))
 		w.update(func(in *overview.Input) { in.Usage = rates })
@@ -86,7 +84,7 @@ func (w *watcher) followOutputs(ctx context.Context) {
 func (w *watcher) lastOutput(ctx context.Context, f overview.Failure) (lines []string) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	query := url.Values{"version": {f.Version}, "tail": {strconv.Itoa(outputLines)}}
+	query := client.LogOptions{Version: f.Version, Tail: outputLines}
 	start := 0
 	_ = Output(ctx, w.client, cmp.Or(f.Copy, f.App), query, func(more []OutputLine) bool {
 		for _, l := range more {

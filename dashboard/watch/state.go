@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -35,20 +34,18 @@ func (w *watcher) followState(ctx context.Context) {
 	}
 }
 
-// status is an answer of /v1/status.
+// status is the status of all apps at one moment.
 type status struct {
 	apps   []topology.AppStatus
 	cursor string
 }
 
-func (w *watcher) getStatus(ctx context.Context, query url.Values) (*status, error) {
-	s := new(status)
-	head, err := w.client.GetWithHeader(ctx, "/v1/status", query, &s.apps)
+func (w *watcher) getStatus(ctx context.Context, after string) (*status, error) {
+	apps, cursor, err := w.client.StatusAfter(ctx, "", after)
 	if err != nil {
 		return nil, err
 	}
-	s.cursor = head.Get(api.HeaderCursor)
-	return s, nil
+	return &status{apps, cursor}, nil
 }
 
 // awaitStatus returns the next status after cursor. It returns nil after a tick, after an event
@@ -61,7 +58,7 @@ func (w *watcher) awaitStatus(ctx context.Context, cursor string) (next *status)
 	var asking sync.WaitGroup
 	asking.Go(func() {
 		defer cancel()
-		next, _ = w.getStatus(ctx, url.Values{"after": {cursor}}) // readState asks again
+		next, _ = w.getStatus(ctx, cursor) // readState asks again
 	})
 	select {
 	case <-ctx.Done():
@@ -83,18 +80,17 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 			w.readLocal(waiting)
 		}
 	})
-	var agent api.Version
 	var mesh api.Mesh
 	var hosts []api.Host
-	err := w.client.Get(reading, "/v1/version", nil, &agent)
+	agent, err := w.client.Version(reading)
 	if err == nil && s == nil {
-		s, err = w.getStatus(reading, nil)
+		s, err = w.getStatus(reading, "")
 	}
 	if err == nil {
-		err = w.client.Get(reading, "/v1/hosts", nil, &hosts)
+		hosts, err = w.client.Hosts(reading)
 	}
 	if err == nil {
-		err = w.client.Get(reading, "/v1/mesh", nil, &mesh)
+		mesh, err = w.client.Mesh(reading)
 	}
 	answered()
 	late.Wait()
@@ -113,11 +109,10 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 func (w *watcher) readLocal(ctx context.Context) {
 	reading, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	var agent api.Version
 	var hosts []api.Host
-	err := w.client.Get(reading, "/v1/version", nil, &agent)
+	agent, err := w.client.Version(reading)
 	if err == nil {
-		err = w.client.Get(reading, "/v1/local/hosts", nil, &hosts)
+		hosts, err = w.client.Local().Hosts(reading)
 	}
 	switch {
 	case ctx.Err() != nil: // the leader has answered after all

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -18,9 +18,9 @@ const buildEvery = 100 * time.Millisecond
 
 // Run calls show with each new overview until ctx ends. The first call follows the first read.
 // show runs on the calling goroutine; overviews that arise while it blocks are merged into one.
-func Run(ctx context.Context, client *api.Client, show func(overview.Overview)) {
+func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview)) {
 	w := &watcher{
-		client: client, in: overview.Input{History: overview.NewHistory()},
+		client: mesh, in: overview.Input{History: overview.NewHistory()},
 		changed: make(chan struct{}, 1), stale: make(chan struct{}, 1),
 		readRisks: make(chan struct{}, 1), readOutputs: make(chan struct{}, 1),
 	}
@@ -40,7 +40,7 @@ func Run(ctx context.Context, client *api.Client, show func(overview.Overview)) 
 
 // watcher is the state of one Run. Each follow method is a goroutine that owns some fields of in.
 type watcher struct {
-	client *api.Client
+	client *client.Client
 
 	mu sync.Mutex
 	in overview.Input // its slices and maps are replaced, never changed

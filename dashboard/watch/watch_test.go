@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -46,7 +47,7 @@ func watching(t *testing.T, hosts int, f func(a *agent)) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go Run(ctx, api.New("http://agent", a, "here"), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
+		go Run(ctx, client.New(client.Config{Agent: api.New("http://agent", a, "here")}), func(o overview.Overview) { a.mu.Lock(); a.shown = o; a.mu.Unlock() })
 		time.Sleep(time.Minute)
 		f(a)
 	})

@@ -2,12 +2,11 @@ package webui
 
 import (
 	"compress/gzip"
-	"crypto/rand"
 	"encoding/json"
 	"net/http"
-	"net/url"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 )
 
@@ -16,7 +15,7 @@ const maxBody = 4 << 10
 
 // agentCalls passes the page's questions and changes on to the agent.
 type agentCalls struct {
-	client *api.Client
+	client *client.Client
 	write  bool
 }
 
@@ -34,7 +33,7 @@ func (a *agentCalls) whatIf(w http.ResponseWriter, r *http.Request) {
 func (a *agentCalls) output(w http.ResponseWriter, r *http.Request) {
 	out := newStream(w)
 	defer out.Close()
-	err := watch.Output(r.Context(), a.client, r.FormValue("target"), url.Values{"follow": {"true"}, "tail": {"200"}},
+	err := watch.Output(r.Context(), a.client, r.FormValue("target"), client.LogOptions{Follow: true, Tail: 200},
 		func(lines []watch.OutputLine) bool { return out.send(lines) })
 	if err != nil {
 		out.send([]watch.OutputLine{{Text: err.Error(), Error: true}})
@@ -52,7 +51,7 @@ func (a *agentCalls) change(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "read request: %v", err))
 		return
 	}
-	err := a.client.PostOnce(r.Context(), r.URL.RequestURI(), rand.Text(), in, &out)
+	err := watch.Act(r.Context(), a.client, r.URL.RequestURI(), in, &out)
 	answer(w, out, err)
 }
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -18,7 +18,7 @@ const linger = 2 * time.Second
 
 // feed watches the mesh while a page is open. All pages share one watch.
 type feed struct {
-	client  *api.Client
+	client  *client.Client
 	write   bool
 	counted chan struct{} // viewers has changed
 
@@ -28,8 +28,8 @@ type feed struct {
 	changed chan struct{}      // closed when current is replaced
 }
 
-func newFeed(client *api.Client, write bool) *feed {
-	return &feed{client: client, write: write, counted: make(chan struct{}, 1), changed: make(chan struct{})}
+func newFeed(mesh *client.Client, write bool) *feed {
+	return &feed{client: mesh, write: write, counted: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
 func (f *feed) run(ctx context.Context) {
@@ -46,7 +46,7 @@ func (f *feed) run(ctx context.Context) {
 		stop()
 		done.Wait()
 		f.publish(nil)
-		f.client.CloseIdle()
+		f.client.Close()
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 )
 
 //go:embed assets
@@ -23,7 +23,7 @@ var assets embed.FS
 
 // Config configures a Server.
 type Config struct {
-	Client *api.Client
+	Client *client.Client
 	Port   uint16 // 0: any free one
 	Write  bool   // the page may restart, stop, start, roll back and thaw
 	// Used, if set, is called with a new URL when a browser has used the last one.

@@ -201,7 +201,7 @@ func (p program) checkLater(t *testing.T) {
 			t.Errorf("%s is called not yet, but it says %q (%v)", command, out, err)
 		}
 	}
-	m := regexp.MustCompile(`(?m)^var later = \[\]string\{(.*)\}$`).FindStringSubmatch(text(t, "cmd/ganglion/root.go"))
+	m := regexp.MustCompile(`(?m)^var later = \[\]string\{(.*)\}$`).FindStringSubmatch(text(t, "cmd/ganglion/internal/cli/root.go"))
 	if m == nil {
 		t.Fatal("cmd/ganglion: where are the later commands?")
 	}

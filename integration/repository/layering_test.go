@@ -44,6 +44,9 @@ var house = map[string]room{
 	"internal/pid1":                {why: "a connection to systemd, for whoever needs one; knows nobody"},
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
 	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
+	"internal/credentials":         {may: []string{"internal/textfile", "trust"}, why: "an operator's files, for login and the client; asks no agent"},
+	"internal/load":                {may: []string{"agent/api", "intent/", "internal/textfile", "workload/signature"}, why: "reads what users write; asks no agent"},
+	"internal/statustext":          {may: []string{"agent/api", "consensus/topology", "intent", "internal/textfile"}, pure: true, why: "one wording of a status, for the client and the commands"},
 	"internal/clip":                {why: "shortens text; imports nothing"},
 	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
 	"internal/notify":              {why: "signals a channel; imports nothing"},
@@ -105,12 +108,18 @@ var house = map[string]room{
 	"agent/leases":            {may: []string{"consensus/topology"}, pure: true, why: "leases are stepped in virtual time, on clocks that differ"},
 
 	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent", "internal/eventtext"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
-	"dashboard/watch":    {may: []string{"agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
-	"dashboard/webui":    {may: []string{"agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
-	"dashboard/top":      {may: []string{"agent/api", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
+	"dashboard/watch":    {may: []string{"client", "agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
+	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
+	"dashboard/top":      {may: []string{"client", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"cmd/ganglion": {may: []string{"intent/", "agent/", "dashboard/", "consensus/topology", "events", "trust", "reflexes", "workload/container", "workload/image/", "workload/keeper", "workload/output", "workload/artifact", "workload/program", "workload/secretfiles", "workload/signature", "internal/durable", "internal/idle", "internal/pause", "internal/priority", "internal/resident", "internal/textfile"}, why: "a client of the API and a shell around agent"},
-	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "integration/"}, why: "tests may see everything"},
+	"client": {may: []string{"agent/api", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
+
+	"cmd/ganglion":                   {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
+	"cmd/ganglion/internal/cli":      {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},
+	"cmd/ganglion/internal/agentcmd": {may: []string{"agent", "agent/api", "client", "consensus/topology", "intent", "internal/"}, why: "a shell around agent"},
+	"cmd/ganglion/internal/demo":     {may: []string{"agent/api", "client", "consensus/topology", "events", "intent", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
+
+	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "client", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }
 
@@ -224,6 +233,23 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 	for dir, files := range sources(t) {
 		if !slices.ContainsFunc(files, func(f *ast.File) bool { return f.Doc != nil }) {
 			t.Errorf("%s has no package comment", dir)
+		}
+	}
+}
+
+// Commands and the dashboard's reads go through package client, which alone spells their routes.
+func TestCommandsSpellNoRoute(t *testing.T) {
+	for dir, files := range sources(t) {
+		if !within(dir, "cmd/") && dir != "dashboard/watch" {
+			continue
+		}
+		for _, f := range files {
+			ast.Inspect(f, func(n ast.Node) bool {
+				if lit, ok := n.(*ast.BasicLit); ok && strings.HasPrefix(lit.Value, `"/v1/`) {
+					t.Errorf("%s spells the route %s: add a call to package client", dir, lit.Value)
+				}
+				return true
+			})
 		}
 	}
 }

@@ -112,3 +112,28 @@ func ScriptFault(head []byte) string {
 	}
 	return ""
 }
+
+// OneLine returns s with one space in place of each run of white space.
+func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
+
+// AsTyped shortens and quotes an argument for a one-line message.
+func AsTyped(w string) string {
+	if r := []rune(w); len(r) > 80 {
+		w = string(r[:80]) + "…"
+	}
+	if w == "" || strings.ContainsFunc(w, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"'\$`, r) }) {
+		return strconv.Quote(w)
+	}
+	return w
+}
+
+// SplitList splits at commas and drops empty parts.
+func SplitList(s string) []string {
+	var out []string
+	for part := range strings.SplitSeq(s, ",") {
+		if part = strings.TrimSpace(part); part != "" {
+			out = append(out, part)
+		}
+	}
+	return out
+}

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// CreateToken makes a token for hosts that join, or for an operator.
+func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Token, error) {
+	return postOnce[api.Token](ctx, c, "/v1/tokens", req)
+}
+
+// Tokens lists the tokens, without their secrets.
+func (c *Client) Tokens(ctx context.Context) ([]api.TokenInfo, error) {
+	list, err := get[[]api.TokenInfo](ctx, c, "/v1/tokens", nil)
+	return list, fromOlderAgent("list tokens", err)
+}
+
+// RevokeToken ends a token at once.
+func (c *Client) RevokeToken(ctx context.Context, id string) (api.TokenInfo, error) {
+	t, err := remove[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
+	return t, fromOlderAgent("revoke token", err)
+}
+
+// Operator returns the name and the rights of the operator whose token has this id.
+func (c *Client) Operator(ctx context.Context, id string) (api.Operator, error) {
+	return get[api.Operator](ctx, c, "/v1/operators/"+url.PathEscape(id), nil)
+}
+
+// Keys returns the state of the gossip key and of the certificates of all hosts.
+func (c *Client) Keys(ctx context.Context) (api.KeyStatus, error) {
+	st, err := get[api.KeyStatus](ctx, c, "/v1/keys", nil)
+	if isCode(err, api.CodeNotFound) {
+		err = api.Errorf(api.CodeRejected, "read the status of keys: this agent or the leader runs an earlier release; upgrade the agents first (ganglion hosts)")
+	}
+	return st, err
+}
+
+// RotateKey begins to replace the gossip key. Keys shows the progress.
+func (c *Client) RotateKey(ctx context.Context) (api.KeyStatus, error) {
+	return postOnce[api.KeyStatus](ctx, c, "/v1/keys/rotate", nil)
+}

@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+)
+
+// Apps returns the status of all apps.
+func (c *Client) Apps(ctx context.Context) ([]AppStatus, error) {
+	list, _, err := c.StatusAfter(ctx, "", "")
+	return list, err
+}
+
+// Status returns the status of an app. An app that is not declared has the code api.CodeNotFound.
+func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
+	if err := intent.CheckName(app); err != nil {
+		return AppStatus{}, api.Invalidf("status: %w", err)
+	}
+	list, _, err := c.StatusAfter(ctx, app, "")
+	if err != nil {
+		return AppStatus{}, err
+	}
+	return list[0], nil
+}
+
+// StatusAfter returns the status of an app as a list of one, or of all apps for "". With the
+// cursor of an earlier answer it first waits until something may have changed. Watch is the loop
+// around it.
+func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
+	query := queryOf("app", app, "after", after)
+	var head http.Header
+	if app == "" {
+		list, head, err = getWithHeader[[]AppStatus](ctx, c, "/v1/status", query)
+	} else {
+		list = make([]AppStatus, 1)
+		list[0], head, err = getWithHeader[AppStatus](ctx, c, "/v1/status", query)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	return list, head.Get(api.HeaderCursor), nil
+}
+
+// Endpoints lists the addresses of an app's ready copies. With try, another host connects to
+// each TCP port once.
+func (c *Client) Endpoints(ctx context.Context, app string, try bool) ([]api.Endpoint, error) {
+	return get[[]api.Endpoint](ctx, c, "/v1/endpoints/"+url.PathEscape(app), queryOf("try", flagText(try)))
+}
+
+// History lists the versions of an app, the newest first.
+func (c *Client) History(ctx context.Context, app string) ([]api.AppVersion, error) {
+	return get[[]api.AppVersion](ctx, c, appPath(app, "history"), nil)
+}
+
+// Selection chooses declarations. The zero value chooses all.
+type Selection struct {
+	Name    string // an app, reflex/NAME or sense/NAME
+	Version string // of the app Name; empty: the present one
+	Set     string
+}
+
+// Declared returns declarations of the mesh, in a form that Apply accepts.
+func (c *Client) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
+	in, err := get[intent.Intents](ctx, c, "/v1/intents", queryOf("name", which.Name, "version", which.Version, "set", which.Set))
+	return in, knownRoute(err)
+}
+
+// Scale changes the count of an app.
+func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.ApplyResponse], error) {
+	resp, err := postOnce[api.ApplyResponse](ctx, c, appPath(app, "scale"), api.ScaleRequest{Count: count})
+	return newChange(c, resp, knownRoute(err), rollout(resp.Versions, 2*time.Minute))
+}
+
+// Rollback takes an app back to a version of its History, or for "" to the last one that was
+// proved. Unplaced copies do not fail its Wait.
+func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
+	resp, err := postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: version})
+	g := rollout(resp.Versions, 2*time.Minute)
+	g.judge = func(_ context.Context, list []AppStatus) verdict {
+		v := applied(resp.Versions, list)
+		v.shortfall = nil
+		return v
+	}
+	return newChange(c, resp, err, g)
+}
+
+// Delete removes an app. Its hosts keep its data for 7 days. Wait ends when all its copies have
+// ended, except those on lost hosts.
+func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
+	resp, err := remove[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
+	judge := func(ctx context.Context, list []AppStatus) verdict {
+		if len(list) == 0 {
+			return verdict{done: true}
+		}
+		return c.withHosts(gone)(ctx, list)
+	}
+	return newChange(c, resp, err, goal{app: app, judge: judge, limit: limit{timeout: 5 * time.Minute}})
+}
+
+// gone judges whether all copies of a deleted app have ended, those on lost hosts aside.
+func gone(list []AppStatus, hosts []api.Host) verdict {
+	st, there := list[0], map[string]bool{}
+	for _, h := range hosts {
+		there[h.Name] = h.Status == "alive" || h.Status == "suspect"
+	}
+	for _, cp := range st.Copies {
+		if there[cp.Host] {
+			return verdict{wait: statustext.Copy(cp)}
+		}
+	}
+	return verdict{done: len(st.Copies) > 0, wait: st.App + " is still there", result: Result{Lost: st.Copies}}
+}
+
+// Reflexes lists the declared reflexes.
+func (c *Client) Reflexes(ctx context.Context) ([]api.Reflex, error) {
+	return get[[]api.Reflex](ctx, c, "/v1/reflexes", nil)
+}
+
+// DeleteReflex removes a reflex that is declared outside of apps.
+func (c *Client) DeleteReflex(ctx context.Context, name string) error {
+	return errOf(remove[ignored](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
+}
+
+// DeleteSense removes a sense.
+func (c *Client) DeleteSense(ctx context.Context, name string) error {
+	return errOf(remove[ignored](ctx, c, "/v1/senses/"+url.PathEscape(name)))
+}

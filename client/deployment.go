@@ -1,0 +1,121 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Apply packs and pushes the packages and images of a declaration, and commits it. Wait then
+// succeeds when every declared app runs and passes its checks.
+func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyResponse], error) {
+	dep, err := c.Prepare(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	defer dep.Close()
+	return dep.Apply(ctx)
+}
+
+// Deployment is a declaration whose packages and images are pinned by their digests. Its Apply
+// commits what its Plan has shown, even if a file or a tag changes in between.
+type Deployment struct {
+	client   *Client
+	decl     Declaration
+	packages *packageSet
+	images   *imageSet
+	pushed   bool
+}
+
+// Prepare packs the local packages of a declaration and resolves its images. It changes nothing in
+// the mesh. The caller must close the Deployment.
+func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error) {
+	dep, err := c.prepareOffline(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	if err = dep.packages.keepLegacy(ctx, &dep.decl.Intents); err == nil {
+		err = dep.images.resolveOnline(ctx, &dep.decl.Intents)
+	}
+	if err != nil {
+		dep.Close()
+		return nil, err
+	}
+	return dep, nil
+}
+
+// prepareOffline packs the local packages. The images are not resolved yet.
+func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment, error) {
+	if err := d.Intents.Validate(); err != nil {
+		return nil, api.Invalid(err)
+	}
+	d.Intents.Apps = slices.Clone(d.Intents.Apps) // digests must not reach the caller's apps
+	packages, err := c.pack(ctx, &d.Intents, d.Path)
+	if err != nil {
+		return nil, err
+	}
+	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path}}, nil
+}
+
+// Close removes the temporary files.
+func (dep *Deployment) Close() {
+	dep.packages.close()
+	dep.images.close()
+}
+
+// Push sends the packages, their signatures and the layers that the mesh lacks. Apply calls it
+// unless it has succeeded before.
+func (dep *Deployment) Push(ctx context.Context) error {
+	if err := dep.decl.checkDeclares("apply"); err != nil || dep.pushed {
+		return err
+	}
+	err := dep.packages.push(ctx)
+	if err == nil {
+		dep.images.reportMoved()
+		err = dep.images.push(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("apply: %w", err)
+	}
+	dep.pushed = true
+	return nil
+}
+
+// Apply pushes and commits the deployment.
+func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], error) {
+	if err := dep.Push(ctx); err != nil {
+		return nil, err
+	}
+	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", dep.request(WhatIf{}))
+	// A rollout of many copies takes many deadlines, as each copy has its own.
+	g := rollout(resp.Versions, longestDeadline(dep.decl.Intents))
+	g.renews, g.limit.renews = false, true
+	g.limit.pauses = func(st AppStatus) bool { return resp.Versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
+	return newChange(dep.client, resp, err, g)
+}
+
+// Intents returns the intents as Apply commits them: with digests, and with the defaults of images.
+func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
+
+func (dep *Deployment) request(what WhatIf) api.ApplyRequest {
+	return api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain}
+}
+
+// outcomeLate is how long the outcome of a deadline may take to arrive: one report, one
+// decision and one poll.
+const outcomeLate = 5 * time.Second
+
+// longestDeadline returns how long to wait for the outcome of the slowest app. A copy
+// fails at its deadline, or healthy_for after it.
+func longestDeadline(in intent.Intents) time.Duration {
+	var d time.Duration
+	for _, app := range in.Normalize().Apps {
+		d = max(d, app.Update.Deadline.Std()+app.Update.HealthyFor.Std())
+	}
+	return d + outcomeLate
+}

@@ -1,0 +1,34 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// Only this file reads the sentences of agents, and only those of earlier releases.
+
+// lacksRoute reports whether an agent of an earlier release does not know a request.
+func lacksRoute(err error) bool {
+	answer, ok := errors.AsType[*api.Error](err)
+	return ok && answer.Code == api.CodeNotFound &&
+		(strings.HasPrefix(answer.Message, "agent answered ") || strings.Contains(answer.Message, "no such action"))
+}
+
+// knownRoute explains the answer of an agent that does not know a request.
+func knownRoute(err error) error {
+	if lacksRoute(err) {
+		return api.Errorf(api.CodeNotFound, "the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)")
+	}
+	return err
+}
+
+// fromOlderAgent is knownRoute for a path that earlier agents know with another method.
+func fromOlderAgent(what string, err error) error {
+	if lacksRoute(err) || err != nil && strings.HasPrefix(err.Error(), "agent answered 405") {
+		return fmt.Errorf("%s: this agent or the leader is of an earlier release; upgrade it (ganglion hosts shows the versions)", what)
+	}
+	return err
+}

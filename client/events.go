@@ -1,0 +1,47 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"net/url"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/events"
+)
+
+// Event is a recorded event. Its Payload method returns the typed data, such as *events.AppRestarted.
+type Event struct {
+	events.Event
+	JSON []byte `json:"-"` // as the agent sent it, with the fields of later releases
+}
+
+// EventOptions selects events. The zero value selects all past events.
+type EventOptions struct {
+	Filter  string               // a subject pattern without ganglion.MESH., such as app.web.>
+	Follow  bool                 // go on with new events; past ones then need Since
+	Since   time.Duration        // how far back
+	Missing func(hosts []string) // gets the hosts whose recorders could not be asked
+}
+
+// Events yields the events from the recorders of all hosts, the oldest first. It needs no leader.
+func (c *Client) Events(ctx context.Context, o EventOptions) iter.Seq2[Event, error] {
+	return c.events(ctx, "/v1/events", o)
+}
+
+func (c *Client) events(ctx context.Context, path string, o EventOptions) iter.Seq2[Event, error] {
+	query := queryOf("filter", o.Filter, "follow", flagText(o.Follow), "since", positiveText(o.Since))
+	return stream(ctx, c, path, query, o.Missing, func(line []byte) (Event, error) {
+		line = bytes.Clone(line) // the stream reuses its buffer
+		e, err := events.Parse(line)
+		return Event{e, line}, err
+	})
+}
+
+// Why returns the events that led to the state of an app, a copy such as "web/2", or a host. Each
+// cause stands before its effect.
+func (c *Client) Why(ctx context.Context, target string) (api.Why, error) {
+	name, query := splitTarget(target)
+	return get[api.Why](ctx, c, "/v1/why/"+url.PathEscape(name), query)
+}

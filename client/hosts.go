@@ -1,0 +1,137 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Hosts lists the hosts of the mesh.
+func (c *Client) Hosts(ctx context.Context) ([]api.Host, error) {
+	return get[[]api.Host](ctx, c, "/v1/hosts", nil)
+}
+
+// HostsWithData is Hosts with the data that apps have on each host.
+func (c *Client) HostsWithData(ctx context.Context) ([]api.Host, error) {
+	return get[[]api.Host](ctx, c, "/v1/hosts", url.Values{"data": {"true"}})
+}
+
+func hostPath(host, verb string) string { return "/v1/hosts/" + url.PathEscape(host) + "/" + verb }
+
+// Drain moves everything off a host, and places nothing on it until Undrain. Without req.Stop,
+// Wait ends with OutcomeNoPlace if a copy has to stay.
+func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (*Change[struct{}], error) {
+	var body any // agents of earlier releases know no body
+	if req != (api.DrainRequest{}) {
+		body = req
+	}
+	_, err := postOnce[ignored](ctx, c, hostPath(host, "drain"), body)
+	// The moves of all apps empty the host, so the wait follows them all.
+	judge := c.withHosts(func(list []AppStatus, hosts []api.Host) verdict {
+		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
+		if i < 0 {
+			return failed(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
+		}
+		return drainVerdict(hosts[i], list, req.Stop)
+	})
+	return newChange(c, struct{}{}, err, goal{judge: judge, renews: req.MoveData, limit: limit{timeout: 10 * time.Minute}})
+}
+
+// withHosts returns a judge that also reads the hosts.
+func (c *Client) withHosts(judge func([]AppStatus, []api.Host) verdict) func(context.Context, []AppStatus) verdict {
+	return func(ctx context.Context, list []AppStatus) verdict {
+		hosts, err := c.Hosts(ctx)
+		if err != nil {
+			return verdict{wait: err.Error()}
+		}
+		return judge(list, hosts)
+	}
+}
+
+// drainVerdict judges how far a host is emptied. Unless mayStop is set, copies that no
+// other host takes end the wait once nothing else is left to move.
+func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
+	switch h.Drain {
+	case topology.DrainDrained:
+		return verdict{done: true}
+	case topology.DrainDraining:
+	default:
+		return failed(OutcomeSuperseded, AppStatus{}, "the drain was ended by somebody else (ganglion undrain)")
+	}
+	var stay []string
+	first, moving := "", false
+	data := map[string]topology.CopyData{}
+	for _, st := range list {
+		for _, d := range st.Data {
+			data[d.Copy] = d
+		}
+		for _, cp := range st.Copies {
+			if cp.Host != h.Name {
+				continue
+			}
+			line := statustext.Copy(cp)
+			if d := data[cp.ID]; d.Moving != nil {
+				line = statustext.Moving(d)
+			}
+			if cp.Stays != "" {
+				line = cp.ID + " stays: " + textfile.OneLine(cp.Stays)
+				stay = append(stay, line)
+			} else if st.Kind != intent.KindPerHost {
+				moving = true
+			}
+			if first == "" || cp.Stays == "" {
+				first = line
+			}
+		}
+	}
+	if len(stay) > 0 && !moving && !mayStop {
+		return verdict{done: true, shortfall: failed(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
+	}
+	wait := fmt.Sprintf("%d copies are still on it", h.Copies)
+	if first != "" {
+		wait += ": " + first
+	}
+	return verdict{wait: wait, mark: wait}
+}
+
+// Undrain allows copies on a drained host again.
+func (c *Client) Undrain(ctx context.Context, host string) error {
+	return errOf(postOnce[ignored](ctx, c, hostPath(host, "undrain"), nil))
+}
+
+// RemoveHost drains and decommissions a host, and returns the proof that nothing of it is left.
+// It repeats its request until the removal is done or timeout has passed, so the removal survives
+// restarts of agents and changes of the leader.
+func (c *Client) RemoveHost(ctx context.Context, host string, req api.RemoveRequest, timeout time.Duration) (api.Removal, error) {
+	limit, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	defer c.progress("")
+	answered, last := time.Now(), "nothing is known yet"
+	for {
+		now, err := postOnce[api.Removal](limit, c, hostPath(host, "remove"), req)
+		switch {
+		case err == nil && now.Done:
+			return now, nil
+		case err == nil:
+			answered, last = time.Now(), now.Waiting
+		case ctx.Err() != nil:
+			return now, fmt.Errorf("remove %s: interrupted; it stays drained: remove it again, or take it back (ganglion undrain %s)", host, host)
+		case limit.Err() == nil && (!Transient(err) || time.Since(answered) > readRetryLimit):
+			return now, err
+		}
+		c.progress(host + ": " + last)
+		if !pause.For(limit, retryPause) && ctx.Err() == nil {
+			return now, fmt.Errorf("remove %s: not done after %s: %s; remove it again, or take it back (ganglion undrain %s)", host, timeout, last, host)
+		}
+	}
+}

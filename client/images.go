@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/image/source"
+)
+
+// Images lists the pushed images and those of apps.
+func (c *Client) Images(ctx context.Context) (api.Images, error) {
+	out, err := get[api.Images](ctx, c, "/v1/images", nil)
+	if isCode(err, api.CodeNotFound) {
+		err = errors.New("images need a later release than this agent or the leader runs; upgrade the agents of all voters first")
+	}
+	return out, err
+}
+
+// PushImage reads the output of docker save or podman save from Config.Stdin, and sends the
+// layers that the mesh lacks. The mesh keeps the image under name, and Apply takes it for a
+// Run.Image of that name.
+func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageName, err error) {
+	if pushed.Name, err = imageName(name); err != nil {
+		return pushed, err
+	}
+	mesh, err := c.Images(ctx)
+	if err != nil {
+		return pushed, err
+	}
+	if len(mesh.Architectures) == 0 {
+		return pushed, errNoImageHosts
+	}
+	src, err := source.Stream(ctx, c.cfg.Stdin, name, mesh.Architectures)
+	if err != nil {
+		return pushed, api.Invalidf("read standard input: %w", escapedError{err})
+	}
+	defer src.Close()
+	c.warnOfArchs(name, src)
+	im, err := newResolvedImage(pushed.Name, src.Image, src)
+	if err != nil {
+		return pushed, err
+	}
+	if err := (&imagePush{client: c}).push(ctx, im); err != nil {
+		return pushed, err
+	}
+	pushed.Digest = im.digest
+	return postOnce[api.ImageName](ctx, c, "/v1/images", pushed)
+}
+
+// RemoveImage removes the name of a pushed image, and returns it in the form that the mesh kept.
+// Apps that run the image keep it.
+func (c *Client) RemoveImage(ctx context.Context, name string) (string, error) {
+	name, err := imageName(name)
+	if err != nil {
+		return "", fmt.Errorf("image remove: %w", err)
+	}
+	return name, errOf(remove[ignored](ctx, c, "/v1/images/"+url.PathEscape(name)))
+}
+
+// imageName returns the name under which the mesh keeps an image.
+func imageName(typed string) (string, error) {
+	name, err := source.Name(typed)
+	if err != nil || !intent.IsImageName(typed) {
+		return "", api.Invalidf("%q is not the name of an image, such as shop:1.2; the image itself comes through standard input", typed)
+	}
+	return name, nil
+}

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"maps"
+	"net/url"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// LogOptions selects output. The zero value selects all past output.
+type LogOptions struct {
+	Follow  bool          // go on with new output
+	Tail    int           // only the last lines
+	Since   time.Duration // only the output of this last time
+	Version string        // only the output of this version
+	Run     *api.Run      // only the output of this one of Runs
+}
+
+func (o LogOptions) query() url.Values {
+	query := queryOf("follow", flagText(o.Follow), "tail", positiveText(o.Tail), "since", positiveText(o.Since), "version", o.Version)
+	if o.Run != nil {
+		query.Set("from", o.Run.From)
+		query.Set("until", o.Run.Until)
+	}
+	return query
+}
+
+// Logs yields the output of an app or of a copy such as "web/2", in the order of writing. A chunk
+// with an Error stands for a copy whose output cannot be read at the moment.
+func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[api.LogChunk, error] {
+	query := o.query()
+	if o.Run != nil {
+		target = o.Run.Copy
+		query.Set("host", o.Run.Host)
+	}
+	app, copyQuery := splitTarget(target)
+	maps.Copy(query, copyQuery)
+	return stream(ctx, c, "/v1/logs/"+url.PathEscape(app), query, nil, parseChunk)
+}
+
+func parseChunk(line []byte) (chunk api.LogChunk, err error) {
+	if err = json.Unmarshal(line, &chunk); err != nil {
+		err = fmt.Errorf("read logs: %w", err)
+	}
+	return chunk, err
+}
+
+// Runs lists the last runs of a job, or the placements of another app's copies, the newest first.
+// A last of 0 means 20. missing names the hosts that gave no list.
+func (c *Client) Runs(ctx context.Context, target string, last int) (list []api.Run, missing []string, err error) {
+	return c.runs(ctx, "/v1/runs/", target, last)
+}
+
+func (c *Client) runs(ctx context.Context, route, target string, last int) ([]api.Run, []string, error) {
+	app, query := splitTarget(target)
+	maps.Copy(query, queryOf("last", positiveText(last)))
+	list, head, err := getWithHeader[[]api.Run](ctx, c, route+url.PathEscape(app), query)
+	if isCode(err, api.CodeNotFound) {
+		err = fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", target)
+	}
+	return list, head.Values(api.HeaderMissing), err
+}

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// Version returns the agent's release, host and mesh. It needs no mesh.
+func (c *Client) Version(ctx context.Context) (api.Version, error) {
+	return get[api.Version](ctx, c, "/v1/version", nil)
+}
+
+// Init creates a mesh with the agent's host as its first voter.
+func (c *Client) Init(ctx context.Context, req api.InitRequest) (api.InitResponse, error) {
+	return postOnce[api.InitResponse](ctx, c, "/v1/init", req)
+}
+
+// Join enrols the agent's host in a mesh.
+func (c *Client) Join(ctx context.Context, req api.JoinRequest) (api.JoinResponse, error) {
+	return postOnce[api.JoinResponse](ctx, c, "/v1/join", req)
+}
+
+// Leave drains the agent's host, which then leaves the mesh and forgets its identity.
+func (c *Client) Leave(ctx context.Context) error {
+	return errOf(postOnce[ignored](ctx, c, "/v1/leave", nil))
+}
+
+// Mesh returns the name, the leader, the voters and the settings of the mesh.
+func (c *Client) Mesh(ctx context.Context) (api.Mesh, error) {
+	return get[api.Mesh](ctx, c, "/v1/mesh", nil)
+}
+
+// SetMesh changes settings of the mesh.
+func (c *Client) SetMesh(ctx context.Context, req api.MeshSettings) (api.MeshSet, error) {
+	return postOnce[api.MeshSet](ctx, c, "/v1/mesh", req)
+}
+
+// Peers lists the Raft servers.
+func (c *Client) Peers(ctx context.Context) ([]api.Peer, error) {
+	return get[[]api.Peer](ctx, c, "/v1/peers", nil)
+}
+
+// NATS returns the URLs and the subjects of the events.
+func (c *Client) NATS(ctx context.Context) (api.NATS, error) {
+	return get[api.NATS](ctx, c, "/v1/nats", nil)
+}
+
+// Usage returns the CPU time and the memory of all copies, by host.
+func (c *Client) Usage(ctx context.Context) ([]api.HostUsage, error) {
+	return get[[]api.HostUsage](ctx, c, "/v1/usage", nil)
+}
+
+// Freeze stops automatic action. It needs no leader.
+func (c *Client) Freeze(ctx context.Context, req api.FreezeRequest) (api.FreezeState, error) {
+	return postOnce[api.FreezeState](ctx, c, "/v1/freeze", req)
+}
+
+// Thaw ends all freezes that the leader knows or req names. Local.Freeze returns such records.
+func (c *Client) Thaw(ctx context.Context, req api.ThawRequest) (api.FreezeState, error) {
+	return postOnce[api.FreezeState](ctx, c, "/v1/thaw", req)
+}
+
+// Snapshot returns the state of the mesh, without its keys.
+func (c *Client) Snapshot(ctx context.Context) (api.Snapshot, error) {
+	return get[api.Snapshot](ctx, c, "/v1/snapshot", nil)
+}
+
+// SnapshotKeys returns the keys of the mesh. Only a voter has them.
+func (c *Client) SnapshotKeys(ctx context.Context) (api.Keys, error) {
+	return get[api.Keys](ctx, c, "/v1/snapshot/keys", nil)
+}
+
+// Restore restores the declarations of a snapshot. With req.Check it only returns the changes.
+func (c *Client) Restore(ctx context.Context, req api.RestoreRequest) (api.ApplyResponse, error) {
+	if req.Check {
+		return post[api.ApplyResponse](ctx, c, "/v1/restore", nil, req)
+	}
+	return postOnce[api.ApplyResponse](ctx, c, "/v1/restore", req)
+}

@@ -1,0 +1,61 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+)
+
+// Move moves a copy such as "db/0", with its data, to another host. An app with one copy needs
+// no number.
+func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (*Change[api.MoveResponse], error) {
+	app, query := splitTarget(target)
+	resp, err := post[api.MoveResponse](ctx, c, appPath(app, "move"), query, req)
+	if lacksRoute(err) {
+		err = fmt.Errorf("move %s: the agents of this mesh are of an earlier release, which moves no single copies: upgrade them, or drain the host", target)
+	}
+	judge := func(_ context.Context, list []AppStatus) verdict { return judgeMove(resp, list) }
+	return newChange(c, resp, err, goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
+}
+
+// judgeMove checks the progress of a move. A copy without data may get a new name. Its move is
+// done when a ready copy is on the target host and the original is gone.
+func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
+	if len(list) == 0 {
+		return failed(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
+	}
+	var own, there *CopyStatus
+	for i, cp := range list[0].Copies {
+		if cp.ID == m.Copy {
+			own = &list[0].Copies[i]
+		}
+		if cp.Host == m.To && cp.Ready && cp.Role == "" {
+			there = &list[0].Copies[i]
+		}
+	}
+	for _, d := range list[0].Data {
+		if d.Copy != m.Copy {
+			continue
+		}
+		if d.Moving != nil {
+			return verdict{wait: statustext.Moving(d), mark: fmt.Sprint(d.Moving.Bytes, d.Moving.Stopped)}
+		}
+		if d.Host != m.To {
+			return failed(OutcomeFailed, list[0], "it stays on %s: %s", d.Host, cmp.Or(d.Stayed, "the move was ended by somebody else"))
+		}
+	}
+	switch {
+	case own != nil && own.Host == m.To:
+		return verdict{done: own.Ready || own.State == topology.CopyStopped, wait: statustext.Copy(*own), result: Result{Moved: m.Copy}}
+	case own == nil && there != nil:
+		return verdict{done: true, result: Result{Moved: there.ID}}
+	case own != nil:
+		return verdict{wait: statustext.Copy(*own)}
+	}
+	return verdict{wait: statustext.NotSteady(list[0])}
+}

@@ -1,0 +1,27 @@
+package client
+
+import "fmt"
+
+// Notice is one line for a person, about a call that is under way. Its wording may change in any
+// release.
+type Notice struct {
+	Kind NoticeKind
+	Text string
+}
+
+// NoticeKind says how to show a Notice.
+type NoticeKind string
+
+// The kinds of notices.
+const (
+	NoticeProgress NoticeKind = "progress" // replaces the last progress; an empty text ends it
+	NoticePushed   NoticeKind = "pushed"   // a package or an image, with its digest
+	NoticeWarning  NoticeKind = "warning"  // the call goes on, but the result may surprise
+	NoticeNote     NoticeKind = "note"     // input that is left out, or a rollback that has begun
+)
+
+func (c *Client) progress(text string) { c.cfg.Notify(Notice{NoticeProgress, text}) }
+
+func (c *Client) notifyf(kind NoticeKind, format string, args ...any) {
+	c.cfg.Notify(Notice{kind, fmt.Sprintf(format, args...)})
+}

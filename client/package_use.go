@@ -1,0 +1,54 @@
+package client
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// namesZip reports whether the command or the environment of an app names the file of its
+// package, as in java -jar shop.jar. A zip is then not unpacked. An app that runs the content,
+// as with java -cp ., keeps its digest.
+func namesZip(app intent.App, name string) bool {
+	if filepath.Ext(name) == "" {
+		return false
+	}
+	texts := slices.AppendSeq(slices.Clone(app.Run.Command), maps.Values(app.Run.Env))
+	return slices.ContainsFunc(texts, func(text string) bool {
+		words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\n\"':;=", r) })
+		return slices.ContainsFunc(append(words, text), func(word string) bool { return filepath.Clean(word) == name })
+	})
+}
+
+// checkContents refuses an app whose programs or working directory are not usable in its
+// package. The error begins with the path of the field.
+func checkContents(app intent.App, l *artifact.Local) error {
+	check := func(field string, command []string) error {
+		if len(command) == 0 || filepath.IsAbs(command[0]) || !strings.Contains(command[0], "/") || strings.Contains(command[0], "${") {
+			return nil
+		}
+		if err := l.CheckProgram(command[0]); err != nil {
+			return fmt.Errorf("%s.command: %w", field, err)
+		}
+		return nil
+	}
+	if err := check("run", app.Run.Command); err != nil {
+		return err
+	}
+	for i, c := range app.Checks {
+		if err := check(fmt.Sprintf("checks[%d]", i), c.Command); err != nil {
+			return err
+		}
+	}
+	if dir := app.Run.Dir; !filepath.IsAbs(dir) {
+		if err := l.CheckDir(dir); err != nil {
+			return fmt.Errorf("run.dir: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,68 @@
+package client
+
+import (
+	"context"
+	"net/url"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// Packages lists the packages of the mesh, with their hosts and apps.
+func (c *Client) Packages(ctx context.Context) ([]api.Artifact, error) {
+	return get[[]api.Artifact](ctx, c, "/v1/artifacts", nil)
+}
+
+// PushPackage sends an archive as it is, or packs and sends a directory or another file. It
+// submits the signatures beside path, and the given ones, which must be valid.
+func (c *Client) PushPackage(ctx context.Context, path string, signatures ...string) (api.Artifact, error) {
+	l, err := artifact.Prepare(ctx, path)
+	if err != nil {
+		return api.Artifact{}, api.Invalidf("push: %w", err)
+	}
+	defer l.Close() //nolint:errcheck // a temporary file at most
+	b := &packageSet{client: c}
+	out, err := b.send(ctx, l)
+	if err == nil {
+		err = b.submitBeside(ctx, out.Digest, path)
+	}
+	for _, text := range signatures {
+		if err == nil {
+			err = b.submit(ctx, out.Digest, text, "")
+		}
+	}
+	if err != nil {
+		return api.Artifact{}, err
+	}
+	return api.Artifact{Digest: out.Digest, Name: l.Name, Size: l.Size, Hosts: out.Hosts, Apps: []string{}, SignedBy: append([]string{}, b.signed...)}, nil
+}
+
+// RemovePackage removes a package that no app names from all hosts.
+func (c *Client) RemovePackage(ctx context.Context, digest string) error {
+	return errOf(remove[ignored](ctx, c, "/v1/artifacts/"+url.PathEscape(digest)))
+}
+
+// SignPackage submits a signature that minisign or ssh-keygen has made of a package or its digest.
+func (c *Client) SignPackage(ctx context.Context, digest, signature string) (api.SignatureResponse, error) {
+	return c.submitSignature(ctx, url.PathEscape(digest), signature, "")
+}
+
+// Signing returns the trusted signing keys, and whether packages must be signed.
+func (c *Client) Signing(ctx context.Context) (api.Signing, error) {
+	return get[api.Signing](ctx, c, "/v1/signing", nil)
+}
+
+// SetSigning sets whether packages must be signed.
+func (c *Client) SetSigning(ctx context.Context, req api.SigningRequest) error {
+	return errOf(postOnce[ignored](ctx, c, "/v1/signing", req))
+}
+
+// Trust adds a signing key.
+func (c *Client) Trust(ctx context.Context, req api.TrustRequest) (api.SigningKey, error) {
+	return postOnce[api.SigningKey](ctx, c, "/v1/signing/keys", req)
+}
+
+// Distrust removes a signing key. Packages that it has let in keep running.
+func (c *Client) Distrust(ctx context.Context, name string) (api.DistrustResponse, error) {
+	return remove[api.DistrustResponse](ctx, c, "/v1/signing/keys/"+url.PathEscape(name))
+}

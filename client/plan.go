@@ -1,0 +1,110 @@
+package client
+
+import (
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/signature"
+)
+
+// WhatIf names hosts that a plan takes away.
+type WhatIf struct {
+	Lose  []string
+	Drain []string
+}
+
+// Plan previews the Apply of a declaration, which may be empty, together with the loss or the
+// drain of hosts. It changes nothing. Preview.Refused lists the packages that Apply would be
+// refused for.
+func (c *Client) Plan(ctx context.Context, d Declaration, what WhatIf) (Preview, error) {
+	dep, err := c.Prepare(ctx, d)
+	if err != nil {
+		return Preview{}, err
+	}
+	defer dep.Close()
+	return dep.Plan(ctx, what)
+}
+
+// Plan is Client.Plan for a prepared declaration.
+func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
+	if err := dep.beginPlan(); err != nil {
+		return Preview{}, err
+	}
+	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.request(what))
+	if err == nil && len(p.Refused) > 0 {
+		var keys []signature.Key
+		if keys, err = dep.client.keysOfMesh(ctx); err == nil {
+			p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, keys, true)
+		}
+	}
+	return withAllLists(p), err
+}
+
+// PlanFrom is Plan for the mesh in a snapshot. It asks no agent.
+func (c *Client) PlanFrom(ctx context.Context, b topology.Backup, d Declaration, what WhatIf) (Preview, error) {
+	dep, err := c.prepareOffline(ctx, d)
+	if err != nil {
+		return Preview{}, err
+	}
+	defer dep.Close()
+	dep.images.mesh = api.ImagesOf(b.State, b.Seen)
+	if err := dep.images.resolve(ctx, &dep.decl.Intents, anyImage); err != nil {
+		return Preview{}, err
+	}
+	if err := dep.beginPlan(); err != nil {
+		return Preview{}, err
+	}
+	in, err := api.CheckIntents(dep.decl.Intents)
+	if err != nil {
+		return Preview{}, err
+	}
+	change, err := dep.request(what).WhatIf(b.State.ExplicitDays(in), b.Voters)
+	if err != nil {
+		return Preview{}, err
+	}
+	p := topology.Plan(b.State, b.Seen, change)
+	if p.Err != nil {
+		return p, p.Err
+	}
+	p.Warnings = api.UnknownLabels(in, b.Seen)
+	if len(p.Refused) > 0 {
+		var lines []string
+		for _, k := range b.State.Signing().Keys {
+			lines = append(lines, k.Key)
+		}
+		p.Refused, err = dep.packages.stillRefused(ctx, p.Refused, trustedKeys(lines), false)
+	}
+	return withAllLists(p), err
+}
+
+// beginPlan refuses a file that would prune its whole set by mistake, and reports the images
+// that have changed.
+func (dep *Deployment) beginPlan() error {
+	if dep.decl.Prune && dep.decl.Path != "" {
+		if err := dep.decl.checkDeclares("plan"); err != nil {
+			return err
+		}
+	}
+	dep.images.reportMoved()
+	return nil
+}
+
+// withAllLists adds the lists that an agent of another release may omit.
+func withAllLists(p Preview) Preview {
+	emptyIfNil(&p.Changes)
+	emptyIfNil(&p.Moves)
+	emptyIfNil(&p.Unplaced)
+	emptyIfNil(&p.Placed)
+	emptyIfNil(&p.Ended)
+	emptyIfNil(&p.Down)
+	emptyIfNil(&p.Capacity)
+	return p
+}
+
+// emptyIfNil replaces a nil list by an empty one, so that scripts never see null.
+func emptyIfNil[T any](list *[]T) {
+	if *list == nil {
+		*list = []T{}
+	}
+}

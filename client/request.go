@@ -1,0 +1,120 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// ignored is the type of an answer whose body is discarded.
+type ignored struct{}
+
+// request sends one request, and decodes the answer as a T.
+func request[T any](c *Client, send func(agent *api.Client, into any) error) (T, error) {
+	var answer T
+	agent, err := c.agent()
+	if err != nil {
+		return answer, err
+	}
+	var into any = &answer
+	if _, discard := into.(*ignored); discard {
+		into = nil
+	}
+	err = send(agent, into)
+	return answer, err
+}
+
+func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {
+	return request[T](c, func(agent *api.Client, into any) error { return agent.Get(ctx, path, query, into) })
+}
+
+func getWithHeader[T any](ctx context.Context, c *Client, path string, query url.Values) (T, http.Header, error) {
+	var head http.Header
+	answer, err := request[T](c, func(agent *api.Client, into any) (err error) {
+		head, err = agent.GetWithHeader(ctx, path, query, into)
+		return err
+	})
+	return answer, head, err
+}
+
+func post[T any](ctx context.Context, c *Client, path string, query url.Values, body any) (T, error) {
+	return request[T](c, func(agent *api.Client, into any) error { return agent.Post(ctx, path, query, body, into) })
+}
+
+// postOnce sends a write under a new idempotency key, so that agents can pass it on again.
+func postOnce[T any](ctx context.Context, c *Client, path string, body any) (T, error) {
+	return postKeyed[T](ctx, c, path, rand.Text(), body)
+}
+
+func postKeyed[T any](ctx context.Context, c *Client, path, key string, body any) (T, error) {
+	return request[T](c, func(agent *api.Client, into any) error { return agent.PostOnce(ctx, path, key, body, into) })
+}
+
+func remove[T any](ctx context.Context, c *Client, path string) (T, error) {
+	return request[T](c, func(agent *api.Client, into any) error { return agent.Delete(ctx, path, into) })
+}
+
+func errOf(_ ignored, err error) error { return err }
+
+func isCode(err error, code api.Code) bool { return err != nil && api.CodeOf(err) == code }
+
+// queryOf returns a query of the keys and values in pairs. It leaves out empty values.
+func queryOf(pairs ...string) url.Values {
+	query := url.Values{}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			query.Set(pair[0], pair[1])
+		}
+	}
+	return query
+}
+
+// splitTarget returns the app of "web" or "web/2", and the query that names the copy.
+func splitTarget(target string) (app string, query url.Values) {
+	app, n, _ := strings.Cut(target, "/")
+	return app, queryOf("copy", n)
+}
+
+func appPath(app, verb string) string { return "/v1/apps/" + url.PathEscape(app) + "/" + verb }
+
+// flagText and positiveText are values for queryOf, which leaves out false and 0.
+func flagText(on bool) string {
+	if !on {
+		return ""
+	}
+	return "true"
+}
+
+func positiveText[N int | time.Duration](n N) string {
+	if n <= 0 {
+		return ""
+	}
+	return fmt.Sprint(n)
+}
+
+// stream yields the parsed lines of an answer, and last the error that has ended it, if any.
+// missing, unless nil, gets the hosts whose part of the answer is missing.
+func stream[T any](ctx context.Context, c *Client, path string, query url.Values, missing func([]string), parse func([]byte) (T, error)) iter.Seq2[T, error] {
+	head := func(h http.Header) {
+		if hosts := h.Values(api.HeaderMissing); missing != nil && len(hosts) > 0 {
+			missing(hosts)
+		}
+	}
+	return func(yield func(T, error) bool) {
+		agent, err := c.agent()
+		if err == nil { // it returns nil once yield has returned false
+			err = agent.StreamWithHeader(ctx, path, query, head, func(line []byte) bool { return yield(parse(line)) })
+		}
+		if err != nil {
+			yield(*new(T), err)
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package client
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// applied judges whether all apps run at the versions that were committed. It fails at the
+// first app that can no longer reach its version.
+func applied(versions map[string]string, list []AppStatus) verdict {
+	byName := map[string]AppStatus{}
+	for _, st := range list {
+		byName[st.App] = st
+	}
+	var missing []string
+	var marks strings.Builder
+	var all verdict
+	for _, app := range slices.Sorted(maps.Keys(versions)) {
+		st, ok := byName[app]
+		if !ok {
+			return deleted(app)
+		}
+		v := appliedApp(versions[app], st)
+		if v.fail != nil {
+			return v
+		}
+		if !v.done {
+			missing = append(missing, v.wait)
+			marks.WriteString(app + v.mark)
+		}
+		all.stableFor = max(all.stableFor, v.stableFor)
+		if all.shortfall == nil {
+			all.shortfall = v.shortfall
+		}
+		if all.note == "" {
+			all.note = v.note
+		}
+	}
+	all.done, all.wait, all.mark = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
+	return all
+}
+
+func appliedApp(version string, st AppStatus) verdict {
+	switch {
+	case st.Version != version:
+		return notApplied(version, st)
+	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && scheduled(st):
+		return verdict{done: true}
+	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
+		return failed(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, textfile.OneLine(st.Why))
+	case st.State == topology.AppHeld:
+		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
+	case st.State == topology.AppStopped:
+		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s", st.App, st.App)
+	}
+	if v := allPlaced(version, st); v.done {
+		return v
+	}
+	if !st.Rollout.Trial() { // during a trial, the rollout judges a failing copy
+		for _, cp := range st.Copies {
+			if cp.State == topology.CopyFailed && cp.Version == version {
+				return failed(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
+			}
+		}
+	}
+	return verdict{wait: statustext.NotSteady(st), mark: progressOf(version, st)}
+}
+
+// notApplied judges an app that has another version than the one applied: it
+// was rolled back, or somebody else changed it.
+func notApplied(version string, st AppStatus) verdict {
+	r := st.Rollout
+	switch {
+	case r.Failed != version:
+		return failed(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
+	case r.Outcome == "":
+		back := fmt.Sprintf("%s is rolled back to version %s: %s", st.App, st.Version, textfile.OneLine(r.Reason))
+		return verdict{note: back, wait: back + "; " + statustext.NotSteady(st), mark: progressOf(st.Version, st)}
+	case r.Outcome == topology.OutcomeRolledBack:
+		runs := statustext.Steady(st.Kind)
+		if st.Ready < st.Want {
+			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
+		}
+		return failed(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s", st.App, st.Version, runs, textfile.OneLine(r.Reason))
+	}
+	return failed(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
+}
+
+// progressOf returns a string that changes whenever the rollout makes progress.
+func progressOf(version string, st AppStatus) string {
+	updated, ready := 0, 0
+	for _, cp := range st.Copies {
+		if cp.Version == version {
+			updated++
+			if cp.Ready {
+				ready++
+			}
+		}
+	}
+	return fmt.Sprint(st.Version, st.Rollout.Phase, len(st.Copies), updated, ready)
+}
+
+// scheduled reports whether a schedule is active. The outcomes of its runs do not matter.
+func scheduled(st AppStatus) bool {
+	return st.State != topology.AppPending && st.State != topology.AppStopped
+}
+
+// unplacedGrace is how long all copies of an app must be unplaced before a wait ends for
+// that reason. Hosts that have just started need a moment to report.
+const unplacedGrace = 3 * time.Second
+
+// allPlaced judges an app by its placed copies. It is done when all of them are ready at
+// the version and the rollout has ended. If no copy is placed, that must last for a
+// moment. The verdict has a shortfall if a copy never had a place and waits for no host.
+func allPlaced(version string, st AppStatus) (v verdict) {
+	without := statustext.Unplaced(st)
+	if len(without) == 0 {
+		return verdict{}
+	}
+	runs := false
+	for _, cp := range st.Copies {
+		if cp.NoPlace != "" || cp.State == topology.CopyStopped {
+			continue
+		}
+		if runs = true; !cp.Ready || cp.Version != version {
+			return verdict{}
+		}
+	}
+	switch {
+	case !runs:
+		v.stableFor = unplacedGrace
+	case st.Rollout.Outcome == "":
+		return verdict{}
+	}
+	for _, cp := range without {
+		if cp.WaitsFor == "" && !cp.HadPlace {
+			v.shortfall = failed(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
+			break
+		}
+	}
+	v.done = true
+	return v
+}

@@ -1,0 +1,306 @@
+//go:build linux
+
+// Package agentcmd runs an agent as a process: its settings, its log, and its notifications to
+// systemd.
+package agentcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent"
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/idle"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/priority"
+	"github.com/ganglion-mesh/ganglion/internal/resident"
+)
+
+// Process is the surroundings of the agent's commands.
+type Process struct {
+	Getenv  func(string) string
+	Log     io.Writer
+	Version string // of this binary
+}
+
+// Agent returns the command that runs an agent.
+func Agent(p Process) *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "agent [--config F]", Short: "Run this host's agent in the foreground (what systemd runs)",
+		Long: `Runs the agent of this host until it gets a signal to stop. Its copies outlive it.
+
+Every setting is a key of the configuration file (data_dir), a flag
+(--data-dir) and an environment variable (GANGLION_DATA_DIR). A flag overrides
+the environment, which overrides the file.`,
+	}
+	settingFlags(cmd, &file)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		cfg, err := agentConfig(p, cmd, file)
+		if err != nil {
+			return api.Invalid(err)
+		}
+		return runAgent(cmd.Context(), cfg)
+	}
+	return cmd
+}
+
+// settingFlags adds the flags by which an agent is configured.
+func settingFlags(cmd *cobra.Command, file *string) {
+	cmd.Flags().StringVar(file, "config", defaultConfig, "configuration file; the default one may be absent")
+	for _, s := range settings {
+		cmd.Flags().String(s.flag(), "", s.usage)
+		if s.kind == kindBool {
+			cmd.Flags().Lookup(s.flag()).NoOptDefVal = "true"
+		}
+	}
+}
+
+// Release returns the command that the removal script of the system package runs, after the
+// agent has ended.
+func Release(p Process) *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use: "release-units", Hidden: true, Short: "End the throttles of systemd's units, and remove service addresses",
+	}
+	settingFlags(cmd, &file)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		cfg, err := agentConfig(p, cmd, file)
+		if err != nil {
+			return api.Invalid(err)
+		}
+		return agent.ReleaseUnits(cmd.Context(), cfg)
+	}
+	return cmd
+}
+
+// agentConfig merges the file, the environment and the flags.
+func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, error) {
+	inFile, err := fromFile(file, cmd.Flags().Changed("config"))
+	if err != nil {
+		return agent.Config{}, err
+	}
+	inEnv, err := fromEnv(p.Getenv)
+	if err != nil {
+		return agent.Config{}, err
+	}
+	flags := values{}
+	for _, s := range settings {
+		f := cmd.Flags().Lookup(s.flag())
+		if !f.Changed {
+			continue
+		}
+		if flags[s.key], err = s.parseValue(f.Value.String(), "--"+s.flag()); err != nil {
+			return agent.Config{}, err
+		}
+	}
+	all := inFile.over(inEnv).over(flags)
+	if err := all.check(); err != nil {
+		return agent.Config{}, err
+	}
+	cfg, err := all.config()
+	if err == nil {
+		cfg.Lease, err = testLease(p.Getenv("GANGLION_TEST_LEASE"))
+	}
+	cfg.HostRoot = p.Getenv("GANGLION_HOST_ROOT") // set by the unit, in whose own view /etc is read-only
+	cfg.Version, cfg.Built = p.Version, builtAt(debug.ReadBuildInfo())
+	cfg.Logger = slog.New(logHandler(p))
+	return cfg, err
+}
+
+// testLease reads the lease timers of singletons that a test asks for: hold, kill and
+// grace, "1s,300ms,2s". They are not a setting: all hosts must agree on them, and short
+// ones end singletons needlessly on a busy host.
+func testLease(text string) (topology.Timers, error) {
+	var t topology.Timers
+	if text == "" {
+		return t, nil
+	}
+	parts := strings.Split(text, ",")
+	if len(parts) != 3 {
+		return t, fmt.Errorf("GANGLION_TEST_LEASE = %q: want three durations", text)
+	}
+	for i, d := range []*time.Duration{&t.Hold, &t.Kill, &t.Grace} {
+		var err error
+		if *d, err = time.ParseDuration(parts[i]); err != nil {
+			return t, fmt.Errorf("GANGLION_TEST_LEASE: %w", err)
+		}
+	}
+	return t, nil
+}
+
+// config converts settings to an agent.Config. Absent settings keep the agent's defaults.
+func (v values) config() (agent.Config, error) {
+	cfg := agent.Config{
+		Name: v["name"].text, DataDir: v["data_dir"].text, Socket: v["socket"].text,
+		Bind: v["bind"].text, Advertise: v["advertise"].text,
+		Init: v["init"].on, Seeds: v["seeds"].list, TokenFile: v["token_file"].text,
+		Labels: v["labels"].pairs, Voter: v["voter"].text, Driver: v["driver"].text,
+		Services: v["services"].text, DNS: v["dns"].text,
+		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list,
+		ReflexAddresses: v["reflex_addresses"].pairs,
+		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text,
+	}
+	if addr := v["http"].text; addr != "off" {
+		cfg.HTTP = addr
+	}
+	var err error
+	if cfg.Ports, err = parsePorts(v["ports"]); err != nil {
+		return cfg, err
+	}
+	if r, ok := v["port_range"]; ok {
+		if cfg.PortRange, err = parsePortRange(r); err != nil {
+			return cfg, err
+		}
+	}
+	if cfg.ArtifactCache, err = parseSize(v["artifact_cache"]); err != nil {
+		return cfg, err
+	}
+	if cfg.ArtifactRate, err = parseSize(v["artifact_rate"]); err != nil {
+		return cfg, err
+	}
+	cfg.NATS, err = parseNATS(v["nats"])
+	return cfg, err
+}
+
+// leastBareSize is the least size without a unit. A smaller number was not meant as bytes.
+const leastBareSize = 64 << 10
+
+// parseSize reads a size; 0 if there is none.
+func parseSize(v value) (int64, error) {
+	if v.text == "" {
+		return 0, nil
+	}
+	var b intent.Bytes
+	if err := b.UnmarshalText([]byte(v.text)); err != nil || b == 0 {
+		return 0, fmt.Errorf("%s: %q: want a size such as 500MiB or 10GiB", v.from, v.text)
+	}
+	if n, err := strconv.ParseFloat(strings.TrimSpace(v.text), 64); err == nil && n < leastBareSize {
+		return 0, fmt.Errorf("%s: %s is a number of bytes; write a unit, as in \"%[2]sMiB\"", v.from, v.text)
+	}
+	return int64(b), nil
+}
+
+func parsePorts(v value) (agent.Ports, error) {
+	p := agent.DefaultPorts()
+	field := map[string]*int{"gossip": &p.Gossip, "mesh": &p.Mesh, "nats": &p.NATS, "nats_cluster": &p.NATSCluster}
+	for _, name := range slices.Sorted(maps.Keys(v.pairs)) {
+		to, ok := field[name]
+		if !ok {
+			return p, fmt.Errorf("%s: ports: unknown port %q; known are gossip, mesh, nats and nats_cluster", v.from, name)
+		}
+		n, err := strconv.ParseUint(v.pairs[name], 10, 16)
+		if err != nil {
+			return p, fmt.Errorf("%s: ports: %s = %q: want 0 to 65535", v.from, name, v.pairs[name])
+		}
+		*to = int(n)
+	}
+	return p, nil
+}
+
+func parsePortRange(v value) ([2]int, error) {
+	first, last, _ := strings.Cut(v.text, "-")
+	lo, err1 := strconv.ParseUint(strings.TrimSpace(first), 10, 16)
+	hi, err2 := strconv.ParseUint(strings.TrimSpace(last), 10, 16)
+	if err1 != nil || err2 != nil || lo == 0 || lo > hi {
+		return [2]int{}, fmt.Errorf("%s: port_range %q: want FIRST-LAST, such as 20000-29999", v.from, v.text)
+	}
+	return [2]int{int(lo), int(hi)}, nil
+}
+
+func parseNATS(v value) ([]string, error) {
+	if len(v.list) == 1 && v.list[0] == "embedded" {
+		return nil, nil
+	}
+	for _, u := range v.list {
+		if !strings.HasPrefix(u, "nats://") && !strings.HasPrefix(u, "tls://") {
+			return nil, fmt.Errorf("%s: nats: %q: want embedded, or nats://HOST:PORT of existing servers", v.from, api.PublicURL(u))
+		}
+	}
+	return v.list, nil
+}
+
+// runAgent runs agents on one configuration until ctx ends or one cannot go on. A host
+// that left its mesh waits for another one: this process does not create or join a mesh by
+// itself again.
+func runAgent(ctx context.Context, cfg agent.Config) error {
+	if err := errors.Join(priority.Raise(), priority.RelaxTimers()); err != nil {
+		cfg.Logger.Debug("the agent runs at ordinary priority", "error", err)
+	}
+	defer time.AfterFunc(startedAfter, resident.UnmapProgram).Stop()
+	var beside sync.WaitGroup
+	defer beside.Wait() // or the process could exit before systemd is notified
+	ending, stop := context.WithCancel(ctx)
+	defer stop()
+	beside.Go(func() {
+		<-ending.Done()
+		notify(cfg.Logger, daemon.SdNotifyStopping)
+	})
+	beside.Go(func() {
+		if err := idle.LimitProcessors(ending); err != nil {
+			cfg.Logger.Debug("an idle agent keeps all processors", "error", err)
+		}
+	})
+	for {
+		err := runOnce(ctx, cfg)
+		if errors.Is(err, agent.ErrIdentity) && ctx.Err() == nil {
+			continue
+		}
+		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {
+			return err
+		}
+		cfg.Logger.Info("left the mesh; waiting for ganglion init or ganglion join")
+		cfg.Init, cfg.Seeds = false, nil
+	}
+}
+
+// startedAfter is how long an agent takes to start and join, as a rule.
+const startedAfter = 10 * time.Second
+
+// openAgent waits for the disk of data_dir, if it is not mounted yet.
+func openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
+	for logged := false; ; logged = true {
+		a, err := agent.New(cfg)
+		if !errors.Is(err, agent.ErrNotMounted) {
+			return a, err
+		}
+		if !logged {
+			cfg.Logger.Warn("waiting for the disk", "error", err)
+		}
+		notify(cfg.Logger, "EXTEND_TIMEOUT_USEC=10000000")
+		if !pause.For(ctx, time.Second) {
+			return nil, err
+		}
+	}
+}
+
+func runOnce(ctx context.Context, cfg agent.Config) error {
+	a, err := openAgent(ctx, cfg)
+	if err != nil {
+		if errors.Is(err, agent.ErrConfig) {
+			return api.Invalid(err)
+		}
+		return err
+	}
+	var notifying sync.WaitGroup
+	defer notifying.Wait()
+	notifyCtx, stop := context.WithCancel(ctx)
+	defer stop()
+	notifying.Go(func() { notifySystemd(notifyCtx, cfg, a.Ready()) })
+	return a.Run(ctx)
+}

@@ -1,0 +1,170 @@
+//go:build linux
+
+package agentcmd
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// kind is the form of a setting's value.
+type kind int
+
+const (
+	kindText kind = iota
+	kindBool
+	kindList
+	kindMap
+)
+
+// setting is one key of the agent's configuration: the same in the file
+// (data_dir), as a flag (--data-dir) and in the environment (GANGLION_DATA_DIR).
+type setting struct {
+	key   string
+	kind  kind
+	usage string
+}
+
+func (s setting) flag() string { return strings.ReplaceAll(s.key, "_", "-") }
+func (s setting) env() string  { return "GANGLION_" + strings.ToUpper(s.key) }
+
+var settings = []setting{
+	{"name", kindText, "name of this host, unique in the mesh (default: first label of the hostname)"},
+	{"data_dir", kindText, "where the agent keeps its state (default /var/lib/ganglion)"},
+	{"socket", kindText, "path of the local API (default /run/ganglion/agent.sock)"},
+	{"bind", kindText, "address to listen on (default 0.0.0.0)"},
+	{"advertise", kindText, "address by which others reach this host (default: first private address)"},
+	{"init", kindBool, "create a mesh if the data directory has none"},
+	{"seeds", kindList, "members to join through, with token_file: HOST[:PORT],…"},
+	{"token_file", kindText, "file with the token for joining by seeds"},
+	{"labels", kindMap, "labels of this host, for placement: zone=a,…"},
+	{"voter", kindText, "auto or never (default auto)"},
+	{"ports", kindMap, "gossip=7946,mesh=7947,nats=4222,nats_cluster=6222; 0 is any free one"},
+	{"port_range", kindText, "dynamic ports of copies (default 20000-29999)"},
+	{"nats", kindList, "embedded, or nats://… of existing servers (default embedded)"},
+	{"nats_ca", kindText, "PEM file with the authorities of the servers in nats (default: the system's)"},
+	{"nats_creds", kindText, "file with credentials for the servers in nats"},
+	{"nats_stream", kindBool, "keep events in embedded JetStream (not yet)"},
+	{"http", kindText, "IP:PORT at which to serve metrics and health, without authentication (default off)"},
+	{"artifact_cache", kindText, "disk space for packages, apart from those in use (default 10GiB)"},
+	{"artifact_rate", kindText, "limit on package downloads, per second: 20MiB (default unbounded)"},
+	{"driver", kindText, "auto, systemd or process (default auto)"},
+	{"services", kindText, "how this host provides service addresses: auto, kernel, forward or off (default auto)"},
+	{"dns", kindText, "names of service addresses in /etc/hosts and DNS: auto or off (default auto)"},
+	{"allow_run", kindBool, "let reflexes and senses run commands on this host (default false)"},
+	{"reflex_addresses", kindMap, "networks of which reflexes may take addresses over, with the interface: 10.0.0.0/24=eth0,… (default none)"},
+	{"reflex_units", kindList, "systemd units of this host that reflexes may restart, stop, signal and throttle (default none)"},
+}
+
+func findSetting(key string) (setting, bool) {
+	i := slices.IndexFunc(settings, func(s setting) bool { return s.key == key })
+	if i < 0 {
+		return setting{}, false
+	}
+	return settings[i], true
+}
+
+// value is one value of a setting, and where it came from, for messages.
+type value struct {
+	text  string
+	on    bool
+	list  []string
+	pairs map[string]string
+	from  string
+}
+
+// parseValue reads the form that flags and the environment use. A list or a map may also be
+// written as the file writes it.
+func (s setting) parseValue(text, from string) (value, error) {
+	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files leave both
+	if s.kind == kindMap && strings.HasPrefix(text, "{") || s.kind == kindList && strings.HasPrefix(text, "[") && strings.Contains(text, `"`) {
+		return s.parseHCL(text, from)
+	}
+	v := value{from: from}
+	switch s.kind {
+	case kindBool:
+		on, err := strconv.ParseBool(text)
+		if err != nil {
+			return v, fmt.Errorf("%s: %q: want true or false", from, text)
+		}
+		v.on = on
+	case kindList:
+		for _, part := range textfile.SplitList(text) {
+			v.list = append(v.list, unquoted(part))
+		}
+	case kindMap:
+		v.pairs = map[string]string{}
+		for _, part := range textfile.SplitList(text) {
+			key, val, ok := strings.Cut(part, "=")
+			key, val = unquoted(strings.TrimSpace(key)), unquoted(strings.TrimSpace(val))
+			if !ok || key == "" {
+				return v, fmt.Errorf("%s: %q: want key=value,…", from, part)
+			}
+			v.pairs[key] = val
+		}
+	default:
+		v.text = text
+	}
+	return v, nil
+}
+
+// unquoted removes one pair of quotes that encloses all of s.
+func unquoted(s string) string {
+	for _, q := range []string{`"`, `'`} {
+		if strings.HasPrefix(s, q) && strings.HasSuffix(s, q) && strings.Count(s, q) == 2 {
+			return s[1 : len(s)-1]
+		}
+	}
+	return s
+}
+
+// notYet reports whether a value asks for a feature that this version lacks.
+func (s setting) notYet(v value) bool {
+	return s.key == "nats_stream" && v.on
+}
+
+// values are settings by key.
+type values map[string]value
+
+// over returns v with everything that stronger sets put over it.
+func (v values) over(stronger values) values {
+	out := values{}
+	for _, m := range []values{v, stronger} {
+		for key, val := range m {
+			out[key] = val
+		}
+	}
+	return out
+}
+
+// check refuses settings that are known but not implemented yet.
+func (v values) check() error {
+	for _, s := range settings {
+		if val, ok := v[s.key]; ok && s.notYet(val) {
+			return fmt.Errorf("%s: %s is not in this version yet; remove it", val.from, s.key)
+		}
+	}
+	return nil
+}
+
+// fromEnv reads the settings that the environment has. An empty variable counts
+// as absent.
+func fromEnv(getenv func(string) string) (values, error) {
+	out := values{}
+	for _, s := range settings {
+		text := getenv(s.env())
+		if text == "" {
+			continue
+		}
+		v, err := s.parseValue(text, s.env())
+		if err != nil {
+			return nil, err
+		}
+		out[s.key] = v
+	}
+	return out, nil
+}

@@ -1,0 +1,230 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// applyCmd is one apply command.
+type applyCmd struct {
+	cli     *cli
+	set     string
+	prune   bool
+	yes     bool
+	detach  bool
+	timeout time.Duration
+	format  *format
+}
+
+func applyCommand(c *cli) *cobra.Command {
+	a := &applyCmd{cli: c}
+	cmd := &cobra.Command{
+		Use: "apply PATH", Short: "Declare intents and wait until they run",
+		Long: `Declares the intents in PATH: an HCL file, a directory of *.hcl, a directory with a
+Go program that calls intent.Main, a Compose file, or - for HCL, Compose, or the JSON
+that such a program prints.
+
+Apply is additive: it changes only the intents in PATH. With --prune --set NAME it
+also removes the intents of that set that PATH no longer has. It exits with 0 only
+when every declared app runs and passes its checks. Copies that wait for a host
+that is off or drained do not count.
+
+A run.artifact that is a local file or directory, relative to PATH, is packed and
+pushed first. The committed app names it by the digest of its content. Signatures
+beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
+
+A run.image is resolved here, with the logins of docker, and its layers are pushed
+like packages. Hosts never ask a registry.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().StringVar(&a.set, "set", "", "name of the set that this apply belongs to")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
+	cmd.Flags().BoolVar(&a.yes, "yes", false, "with --prune: do not ask before data is removed; scripts need it to remove apps with volumes")
+	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
+	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
+	a.format = formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args[0]) }
+	return cmd
+}
+
+func (a *applyCmd) run(ctx context.Context, path string) error {
+	if err := checkSet("apply", a.set, a.prune); err != nil {
+		return err
+	}
+	a.cli.pushed = a.cli.outUnlessJSON(a.format)
+	d, err := a.cli.mesh().Load(ctx, path)
+	if err != nil {
+		return err
+	}
+	d.Set, d.Prune = a.set, a.prune
+	dep, err := a.cli.mesh().Prepare(ctx, d)
+	if err != nil {
+		return err
+	}
+	defer dep.Close()
+	if err := dep.Push(ctx); err != nil { // first, so that no plan is refused for a signature that apply brings
+		return err
+	}
+	if err := a.confirmData(ctx, dep); err != nil {
+		return err
+	}
+	change, err := dep.Apply(ctx)
+	if err != nil {
+		return err
+	}
+	if err := a.printCommitted(dep.Intents(), change.Response); err != nil || a.detach || len(change.Response.Versions) == 0 {
+		return err
+	}
+	return a.settle(ctx, change, d.Intents)
+}
+
+func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) error {
+	if a.format.json() {
+		return a.cli.printJSON(resp)
+	}
+	for _, p := range in.Warnings() {
+		printWarnings(a.cli, fmt.Sprint(p))
+	}
+	for _, f := range resp.Warnings {
+		printWarnings(a.cli, api.WarningText(f))
+	}
+	printWarnings(a.cli, resp.UnknownLabels...)
+	printChanges(a.cli, resp.Changes)
+	printData(a.cli.out, resp.Data)
+	printNotes(a.cli, resp.Dangling)
+	printStaged(a.cli, resp.Staged, "is", resp.Stage)
+	return nil
+}
+
+// confirmData asks before apps with data are pruned. Without a terminal only apps with
+// volumes need --yes: scripts written for the first release prune the others without it.
+func (a *applyCmd) confirmData(ctx context.Context, dep *client.Deployment) error {
+	if !a.prune || a.yes {
+		return nil
+	}
+	preview, err := dep.Plan(ctx, client.WhatIf{})
+	if err != nil || len(preview.Data) == 0 {
+		return err
+	}
+	if !a.cli.asks && !slices.ContainsFunc(preview.Data, func(d topology.AppData) bool { return d.Volume }) {
+		return nil
+	}
+	printData(a.cli.errs, preview.Data)
+	return a.cli.confirm(false, "apply", "Remove these apps?")
+}
+
+// checkSet validates --set, which --prune requires.
+func checkSet(what, set string, prune bool) error {
+	if prune && set == "" {
+		return usagef("%s: --prune needs --set NAME: it removes intents that an earlier apply of that set declared", what)
+	}
+	if set != "" {
+		return checkName(what+": set", set)
+	}
+	return nil
+}
+
+// settle waits until every applied app is steady at its committed version.
+func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyResponse], in intent.Intents) error {
+	begun := time.Now()
+	result, err := change.Wait(ctx, a.timeout)
+	if err != nil {
+		return fmt.Errorf("apply: %w", err)
+	}
+	waiting := a.cli.waitingLines(ctx, result.Apps)
+	out := a.cli.out
+	if a.format.json() {
+		out = a.cli.errs
+	}
+	for _, line := range waiting {
+		fmt.Fprintln(out, line)
+	}
+	if len(waiting) == 0 && !a.format.json() {
+		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in), time.Since(begun).Round(10*time.Millisecond))
+	}
+	return nil
+}
+
+// applySummary returns the summary line of a successful apply.
+func applySummary(versions map[string]string, in intent.Intents) string {
+	jobs := 0
+	for _, app := range in.Apps {
+		if app.Kind() == intent.KindOnce || app.Kind() == intent.KindSchedule {
+			jobs++
+		}
+		if len(versions) == 1 {
+			return fmt.Sprintf("%s %s %s", app.Name, versions[app.Name], statustext.Steady(app.Kind()))
+		}
+	}
+	if jobs > 0 {
+		return fmt.Sprintf("all %d apps run and are ready, or are done or scheduled", len(versions))
+	}
+	return fmt.Sprintf("all %d apps run and are ready", len(versions))
+}
+
+// printChanges shows a diff for people.
+func printChanges(c *cli, changes []intent.Change) {
+	if len(changes) == 0 {
+		fmt.Fprintln(c.out, "nothing to change")
+		return
+	}
+	sign := map[string]struct{ mark, colour string }{intent.OpAdd: {"+", green}, intent.OpChange: {"~", yellow}, intent.OpRemove: {"-", red}}
+	for _, ch := range changes {
+		s := sign[ch.Op]
+		fmt.Fprintf(c.out, "%s %s %s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name))
+		width := 0
+		for _, f := range ch.Fields {
+			if _, ok := secretChange(f); !ok {
+				width = max(width, len(f.Path))
+			}
+		}
+		for _, f := range ch.Fields {
+			if line, ok := secretChange(f); ok {
+				fmt.Fprintf(c.out, "    %-*s  %s\n", width, "secret", line)
+				continue
+			}
+			if f.From == nil {
+				fmt.Fprintf(c.out, "    %-*s  %s\n", width, f.Path, valueText(f.To))
+				continue
+			}
+			fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, valueText(f.From), valueText(f.To))
+		}
+	}
+}
+
+// printStaged lists the reflexes that come into force in stages.
+func printStaged(c *cli, rules []string, verb, calm string) {
+	for _, rule := range rules {
+		after := ""
+		if calm != "" {
+			after = ", each after " + calm + " of calm"
+		}
+		fmt.Fprintf(c.out, "reflex %s %s staged: in force on one host first, then on its zone, then on all%s (ganglion reflex list)\n", rule, verb, after)
+	}
+}
+
+func valueText(v any) string {
+	if v == nil {
+		return "(none)"
+	}
+	var out strings.Builder
+	enc := json.NewEncoder(&out)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(v); err != nil {
+		return fmt.Sprint(v)
+	}
+	return textfile.Escaped(strings.TrimSuffix(out.String(), "\n")) // JSON escapes only the controls of ASCII
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+func artifactCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "artifact", Short: "Push, list, remove and sign packages",
+		RunE: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usagef("ganglion artifact: unknown command %q; there are push, list, remove, sign, trust, distrust and policy", args[0])
+			}
+			return usagef("ganglion artifact: want ganglion artifact push PATH, list, remove DIGEST, sign DIGEST, trust NAME KEY, distrust NAME or policy")
+		},
+		Args: cobra.ArbitraryArgs,
+	}
+	cmd.AddCommand(artifactPushCommand(c), artifactListCommand(c), artifactRemoveCommand(c), artifactSignCommand(c), artifactTrustCommand(c), artifactDistrustCommand(c), artifactPolicyCommand(c))
+	return cmd
+}
+
+func artifactPushCommand(c *cli) *cobra.Command {
+	var files []string
+	cmd := &cobra.Command{
+		Use: "push PATH", Short: "Push a file or directory, and print its digest",
+		Long: `Pushes a package and prints its digest, for use in run.artifact. An archive (tar,
+tar.gz, tar.zst, zip) is pushed as it is; a directory, jar or plain file is packed.
+It exits with 0 when two voters have the package, or all hosts if there are fewer.
+
+Signatures beside it, PATH.minisig and PATH.sig, go with it.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().StringArrayVar(&files, "signature", nil, "file with a signature that must be valid (repeatable)")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		texts, err := readSignatures("push", files)
+		if err != nil {
+			return err
+		}
+		pushed, err := c.mesh().PushPackage(ctx, args[0], texts...)
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(pushed)
+		}
+		fmt.Fprintln(c.out, pushed.Digest)
+		return nil
+	}
+	return cmd
+}
+
+func artifactListCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Short: "List the packages of the mesh, with their hosts and apps", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		list, err := c.mesh().Packages(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		t := newTable("DIGEST", "NAME", "SIZE", "HOSTS", "SIGNED BY", "APPS")
+		t.whole = f.wide()
+		for _, a := range list {
+			digest, hosts := artifact.Digest(a.Digest).Short(), fmt.Sprint(len(a.Hosts))
+			if f.wide() {
+				digest, hosts = a.Digest, orDash(strings.Join(a.Hosts, ","))
+			}
+			t.row(digest, orDash(a.Name), artifact.Bytes(a.Size).String(), hosts, signedBy(a), orDash(strings.Join(a.Apps, ",")))
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+func artifactRemoveCommand(c *cli) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{Use: "remove DIGEST", Short: "Remove a package that no app names from all hosts", Args: args(cobra.ExactArgs(1))}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx := cmd.Context()
+		digest, err := wholeDigest(ctx, c, "remove", args[0])
+		if err != nil {
+			return err
+		}
+		if err := c.confirm(yes, "remove "+args[0], fmt.Sprintf("Remove package %s from all hosts?", digest.Short())); err != nil {
+			return err
+		}
+		if err := c.mesh().RemovePackage(ctx, string(digest)); err != nil {
+			return err
+		}
+		fmt.Fprintf(c.out, "%s: removed\n", digest.Short())
+		return nil
+	}
+	return cmd
+}
+
+// wholeDigest parses a digest, and expands one that artifact list has shortened.
+func wholeDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest, error) {
+	d, err := artifact.ParseDigest(s)
+	if err == nil {
+		return d, nil
+	}
+	if !strings.HasPrefix(s, "sha256:") || len(s) < len("sha256:")+8 {
+		return "", usagef("%s: %w, or the first 8 of them", verb, err)
+	}
+	list, err := c.mesh().Packages(ctx)
+	if err != nil {
+		return "", err
+	}
+	found := ""
+	for _, a := range list {
+		if strings.HasPrefix(a.Digest, s) {
+			if found != "" {
+				return "", usagef("%s: several packages begin with %s; write more digits", verb, s)
+			}
+			found = a.Digest
+		}
+	}
+	if found == "" {
+		return "", errors.New(verb + " " + s + ": no host has such a package (ganglion artifact list)")
+	}
+	return artifact.Digest(found), nil
+}

@@ -1,0 +1,208 @@
+// Package cli has the commands of ganglion: their flags, prompts and tables. Package client makes
+// their requests and judges their outcomes.
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The exit codes. `plan` and `diff` differ: 1 is any error and 2 says that there are
+// changes.
+const (
+	exitFailed  = 1
+	exitUsage   = 2 // bad arguments or input files
+	exitUnknown = 3 // the outcome of a write is not known
+	exitChanges = 2 // plan and diff alone
+)
+
+// cli is given to every command: the streams, the environment and the terminal of one
+// invocation, and the client of its agent.
+type cli struct {
+	in        io.Reader
+	out, errs io.Writer
+	env       func(string) (string, bool)
+	outTerm   bool       // out is a terminal that takes colour
+	errTerm   bool       // errs is one: progress may be shown
+	asks      bool       // a user can answer prompts
+	columns   func() int // width of the terminal; nil or 0: there is none
+	typed     []string   // the command line
+	version   string     // of this binary
+
+	client        *client.Client // nil until mesh is called
+	pushed        io.Writer      // gets a line for each pushed package and image; nil: nobody
+	showsProgress bool           // the last line of errs is one of progress
+
+	agent    *api.Client   // of tests; nil: GANGLION_ADDR picks the agent
+	patience time.Duration // of tests; 0: a completion waits for completionWait
+}
+
+// exitError ends the invocation with a code of its own. A nil err prints
+// nothing.
+type exitError struct {
+	code int
+	err  error
+}
+
+func (e *exitError) Error() string {
+	if e.err == nil {
+		return ""
+	}
+	return e.err.Error()
+}
+
+func (e *exitError) Unwrap() error { return e.err }
+
+// usage marks err as a mistake in the arguments or input files.
+func usage(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &exitError{exitUsage, err}
+}
+
+func usagef(format string, args ...any) error { return usage(fmt.Errorf(format, args...)) }
+
+// Run executes a command line on the process's own streams and environment, and returns its exit
+// code.
+func Run(ctx context.Context, version string, args []string) int {
+	terminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
+	c := &cli{in: os.Stdin, out: os.Stdout, errs: os.Stderr, env: os.LookupEnv, version: version}
+	c.asks = terminal(os.Stdin) && terminal(os.Stderr)
+	if t, _ := c.env("TERM"); t != "dumb" {
+		c.outTerm, c.errTerm = terminal(os.Stdout), terminal(os.Stderr)
+		c.columns = func() int {
+			for _, f := range []*os.File{os.Stdout, os.Stderr} {
+				if width, _, err := term.GetSize(int(f.Fd())); err == nil {
+					return width
+				}
+			}
+			return 0
+		}
+	}
+	return c.run(ctx, args)
+}
+
+// run executes one command line and returns its exit code.
+func (c *cli) run(ctx context.Context, args []string) int {
+	c.typed = args
+	root := rootCommand(c)
+	root.SetArgs(args)
+	root.SetIn(c.in)
+	root.SetOut(c.out)
+	root.SetErr(c.errs)
+	cmd, err := root.ExecuteContextC(ctx)
+	if c.client != nil {
+		c.client.Close()
+	}
+	if err == nil {
+		return 0
+	}
+	if text := plainError(err); text != "" {
+		fmt.Fprintln(c.errs, strings.TrimRight(text, "\n"))
+	}
+	return exitCode(cmd, err)
+}
+
+// plainError returns the text of err for users. It explains the refusal of an older agent
+// that does not know a field, and says where to look up an unknown name.
+func plainError(err error) string {
+	text := err.Error()
+	if _, field, ok := strings.Cut(text, `read request: json: unknown field "`); ok && isCode(err, api.CodeInvalid) {
+		field, _, _ = strings.Cut(field, `"`)
+		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
+	}
+	switch { // the leader's state machine knows no commands
+	case strings.HasSuffix(text, "there is no such host"):
+		return text + " (ganglion hosts)"
+	case strings.HasSuffix(text, "there is no such app"):
+		return text + " (ganglion status)"
+	}
+	return text
+}
+
+// exitCode maps an error to an exit code.
+func exitCode(cmd *cobra.Command, err error) int {
+	code := exitFailed
+	var own *exitError
+	switch {
+	case errors.As(err, &own):
+		code = own.code
+	case isCode(err, api.CodeInvalid), isCode(err, api.CodeNotYet):
+		code = exitUsage
+	case isCode(err, api.CodeUnknown):
+		code = exitUnknown
+	}
+	if cmd != nil && (cmd.Name() == "plan" || cmd.Name() == "diff") && !errors.Is(err, errChanges) {
+		return exitFailed
+	}
+	return code
+}
+
+func isCode(err error, code api.Code) bool { return err != nil && api.CodeOf(err) == code }
+
+// outcomeOf returns how a change has ended that did not succeed, or "" for other errors.
+func outcomeOf(err error) client.Outcome {
+	if failed, ok := errors.AsType[*client.ChangeError](err); ok {
+		return failed.Outcome
+	}
+	return ""
+}
+
+// confirm asks before something is destroyed. Without a terminal it requires --yes.
+func (c *cli) confirm(yes bool, what, question string) error {
+	if yes {
+		return nil
+	}
+	if !c.asks {
+		return usagef("%s: this cannot be undone and there is no terminal to ask on; say --yes", what)
+	}
+	fmt.Fprintf(c.errs, "%s [y/N] ", question)
+	line, err := bufio.NewReader(c.in).ReadString('\n')
+	if err != nil && line == "" {
+		return fmt.Errorf("%s: no answer; nothing was done", what)
+	}
+	switch strings.ToLower(strings.TrimSpace(line)) {
+	case "y", "yes":
+		return nil
+	}
+	return fmt.Errorf("%s: not confirmed; nothing was done", what)
+}
+
+// args wraps an argument check so that it fails with a usage error that shows the usage
+// line.
+func args(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := check(cmd, args); err != nil {
+			if hint := argsHint(cmd, args); hint != "" {
+				return usagef("%s: wrong number of arguments: %s", cmd.CommandPath(), hint)
+			}
+			return usagef("%s: %w; want %s", cmd.CommandPath(), err, cmd.UseLine())
+		}
+		return nil
+	}
+}
+
+// checkName refuses a name that no app or host can have, before it is sent.
+func checkName(what, name string) error {
+	if err := intent.CheckName(name); err != nil {
+		if hint := nameHint(name); hint != "" {
+			return usagef("%s: %.80q is not a name; %s", what, name, hint)
+		}
+		return usagef("%s: %w", what, err)
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// completionWait bounds each request of a completion, during which the user's shell hangs.
+const completionWait = 400 * time.Millisecond
+
+// nameKinds is a set of the kinds of name that an argument takes.
+type nameKinds int
+
+const (
+	appNames nameKinds = 1 << iota
+	copyNames
+	hostNames
+)
+
+// completedArgs lists the kinds of name that each command takes, by position.
+var completedArgs = map[string][]nameKinds{
+	"status": {appNames}, "delete": {appNames}, "endpoints": {appNames}, "services": {appNames}, "scale": {appNames},
+	"history": {appNames}, "show": {appNames}, "diff": {appNames}, "rollback": {appNames},
+	"logs": {appNames | copyNames}, "exec": {appNames | copyNames},
+	"stop": {appNames | copyNames}, "start": {appNames | copyNames}, "restart": {appNames | copyNames},
+	"move":  {appNames | copyNames, hostNames},
+	"why":   {appNames | copyNames | hostNames},
+	"drain": {hostNames}, "undrain": {hostNames}, "remove": {hostNames},
+}
+
+// completedFlags is like completedArgs, for flags.
+var completedFlags = map[string]map[string]nameKinds{
+	"plan":   {"drain": hostNames, "lose": hostNames},
+	"freeze": {"app": appNames},
+}
+
+// addCompletions makes the shell complete the names of apps, copies and hosts.
+func addCompletions(c *cli, root *cobra.Command) {
+	for _, cmd := range root.Commands() {
+		if kinds := completedArgs[cmd.Name()]; kinds != nil {
+			cmd.ValidArgsFunction = func(cmd *cobra.Command, before []string, typed string) ([]string, cobra.ShellCompDirective) {
+				if len(before) >= len(kinds) {
+					return nil, cobra.ShellCompDirectiveNoFileComp
+				}
+				found := completeNames(cmd.Context(), c, kinds[len(before)], typed)
+				if cmd.Name() == "diff" { // also takes a path
+					return found, cobra.ShellCompDirectiveDefault
+				}
+				return found, cobra.ShellCompDirectiveNoFileComp
+			}
+		}
+		for flag, kinds := range completedFlags[cmd.Name()] {
+			// The error is for an unknown flag, which a test rules out.
+			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+				return completeNames(cmd.Context(), c, kinds, typed), cobra.ShellCompDirectiveNoFileComp
+			})
+		}
+	}
+}
+
+// completeNames returns the names that begin with typed. Without an agent it returns none, and
+// without a leader only the apps of this host. Copies are offered once the slash is typed.
+func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) []string {
+	var found []string
+	if kinds&appNames != 0 {
+		localApps := func(ctx context.Context) ([]client.AppStatus, error) { return c.mesh().Local().Apps(ctx, "") }
+		apps := firstAnswer(ctx, c, c.mesh().Apps, localApps)
+		for _, a := range apps {
+			found = append(found, a.App)
+			for _, one := range a.Copies {
+				if kinds&copyNames != 0 && strings.Contains(typed, "/") {
+					found = append(found, one.ID)
+				}
+			}
+		}
+	}
+	// Gossip forgets a host that has been off for long, and such a host is the one to remove.
+	if kinds&hostNames != 0 {
+		for _, h := range firstAnswer(ctx, c, c.mesh().Hosts, c.mesh().Local().Hosts) {
+			found = append(found, h.Name)
+		}
+	}
+	slices.Sort(found)
+	return slices.DeleteFunc(slices.Compact(found), func(name string) bool {
+		// Shells evaluate completions, so only names may reach them.
+		return !strings.HasPrefix(name, typed) || slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return intent.CheckName(part) != nil })
+	})
+}
+
+// firstAnswer returns the list of the first read that succeeds in time.
+func firstAnswer[T any](ctx context.Context, c *cli, reads ...func(context.Context) ([]T, error)) []T {
+	for _, read := range reads {
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, completionWait))
+		list, err := read(ctx)
+		cancel()
+		if err == nil {
+			return list
+		}
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// target is APP or APP/COPY, as typed.
+type target struct {
+	app  string
+	copy string // its number, empty: all copies
+}
+
+func parseTarget(what, s string) (target, error) {
+	app, n, one := strings.Cut(s, "/")
+	t := target{app: app, copy: n}
+	if err := checkName(what, app); err != nil {
+		return t, err
+	}
+	if one {
+		if v, err := strconv.ParseUint(n, 10, 31); err != nil || strconv.FormatUint(v, 10) != n {
+			return t, usagef("%s: copy %q: want a number, as in %s/0", what, n, app)
+		}
+	}
+	return t, nil
+}
+
+func (t target) String() string {
+	if t.copy == "" {
+		return t.app
+	}
+	return t.app + "/" + t.copy
+}
+
+// controlCmd is one stop, start or restart command.
+type controlCmd struct {
+	cli     *cli
+	verb    string
+	local   bool
+	detach  bool
+	timeout time.Duration
+}
+
+func controlCommand(c *cli, verb string) *cobra.Command {
+	a := &controlCmd{cli: c, verb: verb}
+	short := map[string]string{
+		"stop": "Stop an app or a copy; it stays declared", "start": "Start a stopped app or copy", "restart": "Restart an app by its update rule, or a copy",
+	}[verb]
+	cmd := &cobra.Command{Use: verb + " APP[/COPY]", Short: short, Args: args(cobra.ExactArgs(1))}
+	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
+	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
+	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := parseTarget(verb, args[0])
+		if err != nil {
+			return err
+		}
+		if !cmd.Flags().Changed("timeout") {
+			a.timeout = 0 // the same time, with its pauses
+		}
+		return a.run(cmd.Context(), t)
+	}
+	return cmd
+}
+
+func (a *controlCmd) run(ctx context.Context, t target) error {
+	if a.local {
+		host, err := a.cli.mesh().Local().Control(ctx, client.Verb(a.verb), t.String())
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(a.cli.out, "%s: %s on host %s\n", t, a.done(), host)
+		return nil
+	}
+	change, err := a.cli.mesh().Control(ctx, client.Verb(a.verb), t.String())
+	if err != nil {
+		return err
+	}
+	line := a.done()
+	if !a.detach {
+		result, err := change.Wait(ctx, a.timeout)
+		if err != nil {
+			return fmt.Errorf("%s %s: %w", a.verb, t, err)
+		}
+		a.printUnreachable(ctx, t, result.Apps[0])
+		switch {
+		case result.Run != nil:
+			line += "; its run is done: " + orDash(textfile.OneLine(result.Run.Why))
+		case a.verb != "stop" && statustext.NonePlaced(result.Apps[0]):
+			line = "nothing runs yet; it starts once a host can run it"
+		}
+	}
+	fmt.Fprintf(a.cli.out, "%s: %s\n", t, line)
+	return nil
+}
+
+// printUnreachable prints the copies that could not be reached because their hosts are missing.
+func (a *controlCmd) printUnreachable(ctx context.Context, t target, st topology.AppStatus) {
+	if a.verb != "stop" {
+		for _, line := range a.cli.waitingLines(ctx, []topology.AppStatus{st}) {
+			fmt.Fprintln(a.cli.errs, line)
+		}
+		return
+	}
+	for _, cp := range st.Copies {
+		if cp.State == topology.CopyLost && (t.copy == "" || cp.ID == t.String()) {
+			fmt.Fprintf(a.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)
+		}
+	}
+}
+
+func (a *controlCmd) done() string {
+	return map[string]string{"stop": "stopped", "start": "started", "restart": "restarted"}[a.verb]
+}
+
+func deleteCommand(c *cli) *cobra.Command {
+	var yes, detach bool
+	var timeout time.Duration
+	cmd := &cobra.Command{Use: "delete APP | reflex/NAME | sense/NAME", Short: "Remove an intent; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
+	durationFlag(cmd, &timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		app := args[0]
+		if name, ok := strings.CutPrefix(app, "reflex/"); ok {
+			return deleteRule(cmd.Context(), c, "reflex", c.mesh().DeleteReflex, name, yes)
+		}
+		if name, ok := strings.CutPrefix(app, "sense/"); ok {
+			return deleteRule(cmd.Context(), c, "sense", c.mesh().DeleteSense, name, yes)
+		}
+		if err := checkName("delete", app); err != nil {
+			return err
+		}
+		if !yes {
+			printData(c.errs, findData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
+		}
+		if err := c.confirm(yes, "delete "+app, fmt.Sprintf("Stop all copies of %s and remove it and its state?", app)); err != nil {
+			return err
+		}
+		return deleteApp(cmd.Context(), c, app, detach, timeout)
+	}
+	return cmd
+}
+
+func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout time.Duration) error {
+	change, err := c.mesh().Delete(ctx, app)
+	if err != nil {
+		return err
+	}
+	if !detach {
+		result, err := change.Wait(ctx, timeout)
+		if err != nil {
+			return fmt.Errorf("delete %s: %w", app, err)
+		}
+		for _, cp := range result.Lost {
+			fmt.Fprintf(c.errs, "%s was on %s, which is lost: it ends there if the host comes back\n", cp.ID, cp.Host)
+		}
+	}
+	fmt.Fprintf(c.out, "%s: deleted\n", app)
+	printData(c.out, change.Response.Data)
+	printNotes(c, change.Response.Dangling)
+	return nil
+}
+
+func hostPort(addr string, port int) string { return net.JoinHostPort(addr, strconv.Itoa(port)) }
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

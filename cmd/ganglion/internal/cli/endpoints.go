@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"context"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func endpointsCommand(c *cli) *cobra.Command {
+	var follow bool
+	cmd := &cobra.Command{
+		Use: "endpoints APP [-f]", Short: "List host:port of the ready copies, and whether they answer other hosts", Args: args(cobra.ExactArgs(1)),
+		Long: `Lists the address and the ports of each ready copy. Another host connects to each
+TCP port once, and the column ANSWERS gives the result. With -f no port is tried.`,
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing each change")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("endpoints", args[0]); err != nil {
+			return err
+		}
+		if follow {
+			return followEndpoints(cmd.Context(), c, args[0], f)
+		}
+		list, err := c.mesh().Endpoints(cmd.Context(), args[0], true)
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		printEndpoints(c, list)
+		return nil
+	}
+	return cmd
+}
+
+func printEndpoints(c *cli, list []api.Endpoint) {
+	t := newTable("COPY", "HOST", "PORT", "ENDPOINT")
+	tried := slices.ContainsFunc(list, func(e api.Endpoint) bool { return e.Reach != nil })
+	if tried {
+		t.head, t.whole = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
+	}
+	for _, e := range list {
+		for _, name := range sortedKeys(e.Ports) {
+			cells := []string{e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name])}
+			if tried {
+				cells = append(cells, reachWord(e.Reach[name]), textfile.OneLine(e.Reach[name].Why))
+			}
+			t.row(cells...)
+		}
+		if len(e.Ports) == 0 {
+			t.row(e.Copy, e.Host, "-", e.Addr)
+		}
+	}
+	c.printTable(t)
+}
+
+// reachWord says whether a port answers other hosts.
+func reachWord(r api.PortReach) string {
+	switch r.Outcome {
+	case api.ReachOpen:
+		return "yes"
+	case api.ReachUnknown, "":
+		return "-"
+	}
+	return "no"
+}
+
+// followEndpoints prints the endpoints again whenever they differ.
+func followEndpoints(ctx context.Context, c *cli, app string, f *format) error {
+	seen := changed{}
+	for _, err := range c.mesh().Watch(ctx, app) {
+		var list []api.Endpoint
+		if err == nil {
+			list, err = c.mesh().Endpoints(ctx, app, false)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && !client.Transient(err):
+			return err
+		case err != nil:
+			continue
+		}
+		if !seen.note(app, list) {
+			continue
+		}
+		if f.json() {
+			if err := c.printLine(list); err != nil {
+				return err
+			}
+			continue
+		}
+		printEndpoints(c, list)
+	}
+	return nil
+}

@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/events"
+)
+
+func eventsCommand(c *cli) *cobra.Command {
+	var follow bool
+	var since time.Duration
+	cmd := &cobra.Command{
+		Use: "events [-f] [--since D] [FILTER]", Short: "Print the events of the mesh, past or live",
+		Long: `Prints events from the recorders of all hosts, oldest first. FILTER is a
+subject pattern as on NATS, without ganglion.<mesh>.: app.web.> or host.*.failed.
+With -f it keeps printing new events, and prints past ones only with --since.`,
+		Args: args(cobra.MaximumNArgs(1)),
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
+	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		query, err := eventQuery(follow, since, args)
+		if err != nil {
+			return err
+		}
+		return streamEvents(cmd.Context(), c, query, f, "")
+	}
+	return cmd
+}
+
+func eventQuery(follow bool, since time.Duration, args []string) (client.EventOptions, error) {
+	query := client.EventOptions{Follow: follow, Since: since}
+	if len(args) == 1 {
+		if _, err := events.CompileFilter(args[0]); err != nil {
+			return query, usagef("events: %w", err)
+		}
+		query.Filter = args[0]
+	}
+	if since < 0 {
+		return query, usagef("events: --since %s: want how far back, such as 10m", since)
+	}
+	return query, nil
+}
+
+// streamEvents prints events. With app it prints only the events of that app's reflexes.
+func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *format, app string) error {
+	query.Missing = func(hosts []string) { printMissing(c, hosts) }
+	shown := newRepeats()
+	for e, err := range c.mesh().Events(ctx, query) {
+		if ctx.Err() != nil {
+			break // the user interrupted
+		}
+		if err == nil && (app == "" || appOfRule(e) == app) {
+			err = printEvent(c, e, f, shown)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if query.Follow && ctx.Err() == nil {
+		return errors.New("follow events: the agent ended the stream; run it again with --since to go on")
+	}
+	return nil
+}
+
+// printMissing names the hosts whose events are missing.
+func printMissing(c *cli, hosts []string) {
+	if len(hosts) > 0 {
+		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(hosts, ", "))
+	}
+}
+
+// appOfRule is the app that the reflex of an event is in, if it is in one.
+func appOfRule(e client.Event) string {
+	var data struct{ App string }
+	_ = json.Unmarshal(e.Data, &data) // invalid data has no app
+	return data.App
+}
+
+// printEvent prints one event: for people once, for scripts as often as it was
+// recorded, so that no seq is missing.
+func printEvent(c *cli, e client.Event, f *format, shown *repeats) (err error) {
+	if f.json() {
+		_, err = fmt.Fprintf(c.out, "%s\n", e.JSON)
+	} else if shown.first(e.Event) {
+		_, err = fmt.Fprintln(c.out, eventLine(c, e.Event, f.wide()))
+	}
+	return err
+}
+
+// eventLine formats an event for people: time, NATS subject, data and recording host.
+func eventLine(c *cli, e events.Event, wide bool) string {
+	_, what, _ := strings.Cut(e.Kind(), ".")
+	subject := strings.ReplaceAll(e.Subject, "/", ".") + "." + what
+	line := fmt.Sprintf("%s  %-28s  %s", c.colour(c.outTerm, dim, e.Time.Local().Format("2006-01-02 15:04:05.000")), subject, dataText(e.Data))
+	if host := "host." + e.Host() + "."; !strings.HasPrefix(subject, host) {
+		line += c.colour(c.outTerm, dim, "  @"+e.Host())
+	}
+	if wide {
+		line += fmt.Sprintf("  id=%s seq=%d revision=%d", e.ID, e.Seq, e.Revision)
+		if e.CauseID != "" {
+			line += " cause=" + e.CauseID
+		}
+		if e.Chain != "" {
+			line += " chain=" + e.Chain
+		}
+	}
+	return strings.TrimRight(line, " ")
+}
+
+// dataText is an event's data as key=value in the order it was written.
+func dataText(data json.RawMessage) string {
+	dec := json.NewDecoder(bytes.NewReader(data))
+	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
+		return string(data)
+	}
+	var out []string
+	for dec.More() {
+		key, err := dec.Token()
+		var value json.RawMessage
+		if err != nil || dec.Decode(&value) != nil {
+			return string(data)
+		}
+		text := string(value)
+		var s string
+		if json.Unmarshal(value, &s) == nil && text != "null" {
+			text = s
+			if strings.ContainsAny(s, " =\"") || s == "" || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
+				text = strconv.Quote(s)
+			}
+		}
+		out = append(out, fmt.Sprintf("%v=%s", key, text))
+	}
+	return strings.Join(out, " ")
+}

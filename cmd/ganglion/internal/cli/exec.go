@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// exitNotRun is the exit code of exec if the command did not run or its exit code is
+// unknown.
+const exitNotRun = 125
+
+// execCmd is one exec command.
+type execCmd struct {
+	cli      *cli
+	stdin    bool
+	terminal bool
+}
+
+func execCommand(c *cli) *cobra.Command {
+	e := &execCmd{cli: c}
+	cmd := &cobra.Command{
+		Use: "exec [-it] APP[/COPY] -- COMMAND…", Short: "Run a command beside a copy, wherever that runs",
+		Long: `Runs a command as the copy runs: as its user, with its environment, directory and
+STATE_DIR, and limits as large as its own. COMMAND is a program and its arguments;
+sh -c 'LINE' is a shell. Without COPY it is the first copy that runs.
+
+The command ends when ganglion exec or the copy ends. The exit code is the command's,
+128 plus the signal number after a signal, or 125 if it did not run. Only local root
+and operators may use exec. The event app.exec records the user and the command.`,
+		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n  ganglion exec -i db -- restore <dump",
+		Args:    args(cobra.MinimumNArgs(2)),
+	}
+	cmd.Flags().SetInterspersed(false) // arguments after the copy belong to the command
+	cmd.Flags().BoolVarP(&e.stdin, "stdin", "i", false, "pass standard input on")
+	cmd.Flags().BoolVarP(&e.terminal, "tty", "t", false, "give the command a terminal")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := parseTarget("exec", args[0])
+		if err != nil {
+			return err
+		}
+		command := args[1:]
+		if command[0] == "--" {
+			command = command[1:]
+		}
+		if len(command) == 0 || strings.HasPrefix(command[0], "-") {
+			return usagef("exec %s: name the command behind the copy, and flags before it: %s", t, cmd.UseLine())
+		}
+		return e.run(cmd.Context(), t, command)
+	}
+	return cmd
+}
+
+func (e *execCmd) run(ctx context.Context, t target, command []string) error {
+	if _, err := e.cli.mesh().API(); err != nil { // a wrong address is an error of usage
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r, w := io.Pipe()
+	defer w.Close()
+	start := api.ExecStart{Command: command, Terminal: e.terminal}
+	if e.terminal {
+		restore, err := e.rawTerminal(&start)
+		if err != nil {
+			return usagef("exec %s: %w", t, err)
+		}
+		defer restore()
+	}
+	go e.send(ctx, w, start) // ends with the pipe or the process: a terminal read cannot be cancelled
+	out, err := e.cli.mesh().Exec(ctx, t.String(), r)
+	if err != nil {
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: %w", t, err)}
+	}
+	defer out.Close()
+	end, err := e.receive(out)
+	switch {
+	case ctx.Err() != nil:
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: interrupted, and the command with it", t)}
+	case isCode(err, api.CodeDenied):
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: the command was ended: %w", t, err)}
+	case err != nil:
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: the connection broke, and the command ended with it: %w", t, err)}
+	case end.Error != "":
+		return &exitError{exitNotRun, fmt.Errorf("exec %s: %s", t, end.Error)}
+	case end.Signal != "":
+		return &exitError{end.Code, fmt.Errorf("exec %s: the command was ended by %s", t, end.Signal)}
+	case end.Code != 0:
+		return &exitError{end.Code, errors.New("")}
+	}
+	return nil
+}
+
+// rawTerminal puts the local terminal into raw mode, and returns a function that restores
+// it.
+func (e *execCmd) rawTerminal(start *api.ExecStart) (restore func(), err error) {
+	fd := int(os.Stdin.Fd())
+	if e.cli.in != io.Reader(os.Stdin) || !term.IsTerminal(fd) {
+		return nil, errors.New("-t needs a terminal here; leave it out")
+	}
+	e.stdin, start.Term = true, e.cli.getenv("TERM")
+	start.ExecSize = terminalSize()
+	state, err := term.MakeRaw(fd)
+	if err != nil {
+		return nil, err
+	}
+	return func() { _ = term.Restore(fd, state) }, nil
+}
+
+func terminalSize() api.ExecSize {
+	cols, rows, _ := term.GetSize(int(os.Stdin.Fd())) // zero: not known
+	return api.ExecSize{Rows: uint16(rows), Cols: uint16(cols)}
+}
+
+// send sends the command, the input, and each new size of the terminal.
+func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
+	if api.WriteJSONFrame(w, api.FrameStart, start) != nil {
+		return
+	}
+	if start.Terminal {
+		resized := make(chan os.Signal, 1)
+		signal.Notify(resized, syscall.SIGWINCH)
+		defer signal.Stop(resized)
+		go func() {
+			for {
+				select {
+				case <-resized:
+					_ = api.WriteJSONFrame(w, api.FrameSize, terminalSize())
+				case <-ctx.Done():
+					return
+				}
+			}
+		}()
+	}
+	buf := make([]byte, 32<<10)
+	for e.stdin {
+		n, err := e.cli.in.Read(buf)
+		if n > 0 && api.WriteFrame(w, api.FrameStdin, buf[:n]) != nil {
+			return
+		}
+		if err != nil {
+			break
+		}
+	}
+	_ = api.WriteFrame(w, api.FrameStdin, nil) // the stream stays open: its end would end the command
+	<-ctx.Done()
+}
+
+// receive prints output until the command's end.
+func (e *execCmd) receive(out io.Reader) (end api.ExecEnd, err error) {
+	for {
+		kind, data, err := api.ReadFrame(out)
+		if err != nil {
+			return end, err
+		}
+		switch kind {
+		case api.FrameStdout:
+			_, err = e.cli.out.Write(data)
+		case api.FrameStderr:
+			_, err = e.cli.errs.Write(data)
+		case api.FrameEnd:
+			return end, json.Unmarshal(data, &end)
+		}
+		if err != nil {
+			return end, err
+		}
+	}
+}

@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func TestWhatJobsSayOfThemselves(t *testing.T) {
+	in := intent.Intents{Apps: []intent.App{{Name: "job", Once: true}}}
+	if got := applySummary(map[string]string{"job": "v1"}, in); got != "job v1 is done" {
+		t.Errorf("%q", got)
+	}
+	in.Apps = append(in.Apps, intent.App{Name: "web"})
+	if got := applySummary(map[string]string{"job": "v1", "web": "v2"}, in); !strings.Contains(got, "or are done") {
+		t.Errorf("%q", got)
+	}
+	if got := appWhy(topology.AppStatus{State: topology.AppSteady, Why: "next due at noon"}); got != "next due at noon" {
+		t.Errorf("%q", got)
+	}
+}

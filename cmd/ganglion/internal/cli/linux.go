@@ -1,0 +1,36 @@
+//go:build linux
+
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/agentcmd"
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+)
+
+func agentCommand(c *cli) *cobra.Command   { return c.agentProcess(agentcmd.Agent) }
+func releaseCommand(c *cli) *cobra.Command { return c.agentProcess(agentcmd.Release) }
+
+func (c *cli) agentProcess(command func(agentcmd.Process) *cobra.Command) *cobra.Command {
+	cmd := command(agentcmd.Process{Getenv: c.getenv, Log: c.errs, Version: c.version})
+	cmd.Args = args(cobra.NoArgs)
+	return cmd
+}
+
+func demoCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "demo", Short: "Put a 3-host mesh on this machine to the test, with measured times",
+		Long: `Starts a mesh of three hosts on loopback, each its own process, declares two
+apps that talk to each other, kills a copy, the leader and a whole host, ships a
+bad version, and prints how the mesh reacted and how long it took. It exits with 0
+only if every step passed, and leaves nothing behind.`,
+		Args: args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			paint := func(code string) func(string) string {
+				return func(s string) string { return c.colour(c.outTerm, code, s) }
+			}
+			return demo.Run(cmd.Context(), demo.Output{Out: c.out, Errs: c.errs, Bold: paint(bold), Dim: paint(dim), Good: paint(green), Bad: paint(red)})
+		},
+	}
+}

@@ -1,0 +1,341 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func initCommand(c *cli) *cobra.Command {
+	var req api.InitRequest
+	cmd := &cobra.Command{Use: "init [--name MESH]", Short: "Create a mesh with this host as its first voter", Args: args(cobra.NoArgs)}
+	cmd.Flags().StringVar(&req.Name, "name", "", "name of the mesh (default main)")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if req.Name != "" {
+			if err := checkName("create mesh", req.Name); err != nil {
+				return err
+			}
+		}
+		resp, err := c.mesh().Init(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(resp)
+		}
+		fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, resp.Seed, resp.Token)
+		if resp.Expires != nil {
+			fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func joinCommand(c *cli) *cobra.Command {
+	var token, tokenFile, name string
+	cmd := &cobra.Command{Use: "join SEED[,SEED…] --token T", Short: "Enrol this host through any member of a mesh", Long: joinLong, Args: args(cobra.MaximumNArgs(1))}
+	cmd.Flags().StringVar(&name, "name", "", "give a copy of another machine an identity of its own, under this name")
+	cmd.Flags().StringVar(&token, "token", "", "token that ganglion init or token create printed")
+	cmd.Flags().StringVar(&tokenFile, "token-file", "", "file to read the token from")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if name != "" && len(args)+len(token)+len(tokenFile) == 0 {
+			return joinAs(cmd.Context(), c, name, f)
+		}
+		if name != "" || len(args) == 0 {
+			return usagef("join: want ganglion join SEED --token T, or ganglion join --name NAME on a copy of another machine")
+		}
+		token, err := tokenOf("join", token, tokenFile)
+		if err != nil {
+			return err
+		}
+		seeds := textfile.SplitList(args[0])
+		if len(seeds) == 0 {
+			return usagef("join: no seed; name a member as HOST or HOST:PORT")
+		}
+		resp, err := c.mesh().Join(cmd.Context(), api.JoinRequest{Seeds: seeds, Token: token})
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(resp)
+		}
+		fmt.Fprintf(c.out, "Host %s is in mesh %s.\n", resp.Host, resp.Name)
+		return nil
+	}
+	return cmd
+}
+
+const joinLong = `Enrol this host through any member of a mesh.
+
+A machine that was copied with its data_dir has the identity of the original. It
+runs nothing and says so. There, ganglion join --name NEW-NAME makes it a host of
+its own in the same mesh, and needs neither seed nor token.`
+
+// joinAs gives a copy of another machine an identity of its own.
+func joinAs(ctx context.Context, c *cli, name string, f *format) error {
+	if err := checkName("join", name); err != nil {
+		return err
+	}
+	resp, err := c.mesh().Join(ctx, api.JoinRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	if f.json() {
+		return c.printJSON(resp)
+	}
+	fmt.Fprintf(c.out, "This machine is host %s of mesh %s.\n", resp.Host, resp.Name)
+	return nil
+}
+
+func leaveCommand(c *cli) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{Use: "leave", Short: "Drain this host, leave the mesh and forget its identity", Args: args(cobra.NoArgs)}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		v, err := c.mesh().Version(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if v.Mesh == "" {
+			return fmt.Errorf("leave: host %s is in no mesh", v.Host)
+		}
+		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
+		if !yes {
+			printStays(c.errs, data)
+		}
+		stops, _ := drainStops(cmd.Context(), c, v.Host)
+		fmt.Fprint(c.errs, stopsText(stops, "from then on"))
+		if err := c.confirm(yes, "leave", fmt.Sprintf("Move the copies off host %s, leave mesh %s and forget its identity?", v.Host, v.Mesh)); err != nil {
+			return err
+		}
+		c.progress("leaving: copies move to other hosts first")
+		defer c.progress("")
+		if err := c.mesh().Leave(cmd.Context()); err != nil {
+			return err
+		}
+		awaitForgotten(cmd.Context(), c)
+		c.progress("")
+		fmt.Fprintf(c.out, "Host %s has left mesh %s.\n", v.Host, v.Mesh)
+		printStays(c.out, data)
+		return nil
+	}
+	return cmd
+}
+
+// awaitForgotten waits until the agent waits for a mesh again, so that a join that follows
+// finds it ready. It gives up after a while, because a program that embeds an agent might
+// not start another.
+func awaitForgotten(ctx context.Context, c *cli) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	for ctx.Err() == nil {
+		if v, err := c.mesh().Version(ctx); err == nil && v.Mesh == "" {
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+func meshCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh: id, name, revision, leader, voters; change its settings", Args: args(cobra.NoArgs)}
+	cmd.AddCommand(meshSetCommand(c))
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		m, err := c.mesh().Mesh(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(m)
+		}
+		t := newTable("MESH", "ID", "REVISION", "LEADER", "VOTERS", "FROZEN")
+		t.whole = f.wide()
+		frozen := "no"
+		if m.Frozen != nil {
+			frozen = fmt.Sprintf("epoch %d", m.Frozen.Epoch)
+		}
+		t.row(m.Name, m.ID, fmt.Sprint(m.Revision), orDash(m.Leader), orDash(strings.Join(m.Voters, ",")), frozen)
+		c.printTable(t)
+		if m.Signing != nil && m.Signing.Required {
+			fmt.Fprintln(c.out, "Packages must be signed by "+strings.Join(m.Signing.Keys, " or ")+".")
+		}
+		if m.Frozen != nil {
+			fmt.Fprintln(c.out, "Frozen: "+frozenText(m.Frozen)+"; ganglion thaw ends it.")
+		}
+		if m.Held != "" {
+			fmt.Fprintln(c.out, "Nothing is moved: "+textfile.OneLine(m.Held))
+		}
+		if m.Rebalance != "off" && m.Rebalance != "" {
+			fmt.Fprintln(c.out, rebalanceLine(m))
+		}
+		if m.ServiceRange != "" && m.ServiceRange != topology.DefaultServiceRange {
+			fmt.Fprintln(c.out, "Service addresses are in "+m.ServiceRange+" (service_range).")
+		}
+		if m.ImageRoot == "off" {
+			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")
+		}
+		if m.ReflexStage == "off" {
+			fmt.Fprintln(c.out, "Reflexes are in force on all hosts as soon as they are declared (reflex_stage=off).")
+		}
+		return nil
+	}
+	return cmd
+}
+
+func hostsCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "hosts", Aliases: []string{"nodes"}, Short: "List the hosts: role, health, vitals, copies", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		hosts, err := c.mesh().Hosts(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(hosts)
+		}
+		c.printTable(hostTable(hosts, f.wide()))
+		if hint := fewVoters(hosts); hint != "" {
+			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, hint))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func hostTable(hosts []api.Host, wide bool) *table {
+	t := newTable("HOST", "STATUS", "ROLE", "DRAIN", "COPIES", "CPU", "MEMORY", "DISK", "VERSION", "NOTE")
+	if wide {
+		t.whole = true
+		t.head = append(slices.Clone(t.head[:8]), "PRESSURE", "AGE", "ADDR", "ADDRESSES", "LABELS", "VERSION", "NOTE")
+	}
+	for _, h := range hosts {
+		v := h.Vitals
+		ratio := func(r float64) string {
+			if v.AgeMS < 0 {
+				return "-"
+			}
+			return fmt.Sprintf("%.0f%%", r*100)
+		}
+		cells := []string{h.Name, h.Status, h.Role, drainWord(h), fmt.Sprint(h.Copies), ratio(v.CPU), ratio(v.Memory), ratio(v.Disk)}
+		if wide {
+			age := "-"
+			if v.AgeMS >= 0 {
+				age = (time.Duration(v.AgeMS) * time.Millisecond).Round(100 * time.Millisecond).String()
+			}
+			cells = append(cells, ratio(v.Pressure), age, orDash(h.Addr), addressText(h.Addresses), labelText(h.Labels))
+		}
+		t.row(append(cells, textfile.AsTyped(orDash(h.Version)), h.Note)...)
+	}
+	return t
+}
+
+func drainWord(h api.Host) string {
+	if h.Drain == "" {
+		return "none"
+	}
+	return string(h.Drain)
+}
+
+// addressText lists the addresses that a host has taken over.
+func addressText(list []api.HostAddress) string {
+	var out []string
+	for _, a := range list {
+		out = append(out, a.Address)
+	}
+	return orDash(strings.Join(out, ","))
+}
+
+func labelText(labels map[string]string) string {
+	var out []string
+	for k, v := range labels {
+		out = append(out, textfile.Escaped(k+"="+v))
+	}
+	slices.Sort(out)
+	return orDash(strings.Join(out, ","))
+}
+
+// fewVoters returns a warning if the mesh has only one voter.
+func fewVoters(hosts []api.Host) string {
+	var voters []string
+	for _, h := range hosts {
+		if h.Role == "leader" || h.Role == "voter" {
+			voters = append(voters, h.Name)
+		}
+	}
+	if len(voters) != 1 {
+		return ""
+	}
+	return fmt.Sprintf("One voter: while %s is away nothing can be changed. With three hosts the mesh makes three voters by itself.", voters[0])
+}
+
+func peersCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "peers", Short: "List the Raft servers of the mesh", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		peers, err := c.mesh().Peers(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(peers)
+		}
+		yes := map[bool]string{true: "yes", false: "no"}
+		t := newTable("HOST", "ADDR", "VOTER", "LEADER", "HEALTHY")
+		for _, p := range peers {
+			t.row(p.Name, p.Addr, yes[p.Voter], yes[p.Leader], yes[p.Healthy])
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+func natsCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "nats", Short: "Print the NATS URLs and subjects of the events", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		n, err := c.mesh().NATS(cmd.Context())
+		if err != nil {
+			return err
+		}
+		for i, u := range n.URLs {
+			n.URLs[i] = api.PublicURL(u) // agents of the first release include passwords
+		}
+		seen := map[string]bool{}
+		n.URLs = slices.DeleteFunc(n.URLs, func(u string) bool {
+			again := seen[u]
+			seen[u] = true
+			return again
+		})
+		if f.json() {
+			return c.printJSON(n)
+		}
+		for _, u := range n.URLs {
+			fmt.Fprintln(c.out, u)
+		}
+		for _, note := range []string{"subscribe to " + n.Subjects, n.Note} {
+			if note != "" {
+				fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, note))
+			}
+		}
+		if len(n.URLs) == 0 {
+			return fmt.Errorf("list NATS servers: none is known to this agent at the moment; events stay on the hosts (ganglion events) and are published when one is")
+		}
+		return nil
+	}
+	return cmd
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func meshSetCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range, image_root", Args: args(cobra.ExactArgs(1)),
+		Long: `Change a setting of the mesh.
+
+rebalance=10/10m   after a host has joined or come back, move healthy copies
+                   onto it, to spread them evenly: one at a time, at most 10 in
+                   any 10 minutes, each begun on its new host before the old one
+                   stops. on stands for ` + topology.DefaultRebalance().String() + `; off is the default.
+
+reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its host
+                   is in force on one host first, then on those of its zone, then on
+                   all, each after this long without trouble.
+                   off puts it in force on all at once. on is the
+                   default, ` + topology.ReflexStage{}.String() + `.
+
+service_range=NET  the IPv4 network of the apps' service addresses, from /16 to /24.
+                   No host may use it otherwise. Stop the apps that refer to
+                   others before you change it. The default is ` + topology.DefaultServiceRange + `.
+
+image_root=off     no copy of an image runs as root, gains privileges by a setuid
+                   program, or gets capabilities or devices. on is the default.`,
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		req, err := meshSetting(args[0])
+		if err != nil {
+			return err
+		}
+		set, err := c.mesh().SetMesh(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(set)
+		}
+		if set.Rebalance != "" {
+			fmt.Fprintln(c.out, "rebalance="+set.Rebalance)
+		}
+		if set.ReflexStage != "" {
+			fmt.Fprintln(c.out, "reflex_stage="+set.ReflexStage)
+		}
+		if set.ServiceRange != "" {
+			fmt.Fprintln(c.out, "service_range="+set.ServiceRange)
+		}
+		if set.ImageRoot != "" {
+			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// meshSetting parses KEY=VALUE, so that a typing error is found before the agent is
+// called.
+func meshSetting(arg string) (req api.MeshSettings, err error) {
+	key, value, ok := strings.Cut(arg, "=")
+	if !ok {
+		return req, usagef("mesh set %s: want KEY=VALUE, such as rebalance=%s", arg, topology.DefaultRebalance())
+	}
+	switch key {
+	case "rebalance":
+		_, err = topology.ParseRebalance(value)
+		req.Rebalance = value
+	case "reflex_stage":
+		_, err = topology.ParseReflexStage(value)
+		req.ReflexStage = value
+	case "service_range":
+		_, err = topology.ParseServiceRange(value)
+		req.ServiceRange = value
+	case "image_root":
+		_, err = topology.ParseImageRoot(value)
+		req.ImageRoot = value
+	default:
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range and image_root", arg, key)
+	}
+	if err != nil {
+		return req, usagef("mesh %w", err)
+	}
+	return req, nil
+}
+
+// rebalanceLine describes the current effect of the rebalance setting.
+func rebalanceLine(m api.Mesh) string {
+	if m.Balance == "" {
+		return "Rebalance " + m.Rebalance + ": nothing to move"
+	}
+	return "Rebalance " + m.Rebalance + ": " + textfile.OneLine(m.Balance)
+}

@@ -1,0 +1,111 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+const moveLong = `Moves one copy of an app to another host. An app with one copy needs no number.
+
+The data of an app with volumes goes with the copy: it is copied while the copy
+runs, then the copy stops, its last writes are copied, and it starts on HOST. If
+anything fails before that, the copy starts again where it was. To end a move that is
+under way, move the copy back to its host.
+
+With --empty the copy starts on HOST without its data, which stays where it is.`
+
+// moveCmd is one move command.
+type moveCmd struct {
+	cli                *cli
+	empty, detach, yes bool
+	timeout            time.Duration
+	format             *format
+}
+
+func moveCommand(c *cli) *cobra.Command {
+	m := &moveCmd{cli: c}
+	cmd := &cobra.Command{Use: "move APP[/COPY] HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: args(cobra.ExactArgs(2))}
+	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
+	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the move has begun")
+	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
+	durationFlag(cmd, &m.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
+	m.format = formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := parseTarget("move", args[0])
+		if err != nil {
+			return err
+		}
+		if err := checkName("move", args[1]); err != nil {
+			return err
+		}
+		return m.run(cmd.Context(), t, args[1])
+	}
+	return cmd
+}
+
+func (m *moveCmd) run(ctx context.Context, t target, host string) error {
+	if m.empty {
+		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
+		if err := m.cli.confirm(m.yes, "move "+t.String(), question); err != nil {
+			return err
+		}
+	}
+	change, err := m.cli.mesh().Move(ctx, t.String(), api.MoveRequest{Host: host, Empty: m.empty})
+	if err != nil {
+		return err
+	}
+	begun := change.Response
+	printLeft(m.cli, begun.Left)
+	as := begun.Copy
+	if !m.detach {
+		result, err := change.Wait(ctx, m.timeout)
+		if err != nil {
+			return fmt.Errorf("move %s to %s: %w", begun.Copy, host, err)
+		}
+		as = result.Moved
+	}
+	switch {
+	case m.format.json():
+		return m.cli.printJSON(begun)
+	case m.detach:
+		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", begun.Copy, host)
+	case as != begun.Copy:
+		fmt.Fprintf(m.cli.out, "%s: runs on %s as %s and is ready\n", begun.Copy, host, as)
+	default:
+		fmt.Fprintf(m.cli.out, "%s: runs on %s and is ready\n", begun.Copy, host)
+	}
+	return nil
+}
+
+// copyDataLine says where the data of a copy is.
+func copyDataLine(d topology.CopyData, now time.Time) string {
+	if d.Moving != nil {
+		return statustext.Moving(d)
+	}
+	line := fmt.Sprintf("%s: its data is on %s", d.Copy, d.Host)
+	if d.Bytes > 0 {
+		line += " (" + topology.DataSize(d.Bytes)
+		if !d.Written.IsZero() {
+			line += ", written " + topology.Ago(now.Sub(d.Written))
+		}
+		line += ")"
+	}
+	if d.OlderHost != "" {
+		line += fmt.Sprintf("; it began empty at %s, and its older data is on %s", d.Emptied.Format(time.RFC3339), d.OlderHost)
+	}
+	if d.Loss != "" {
+		line += "; it may have lost writes: " + textfile.OneLine(d.Loss)
+	}
+	if d.Stayed != "" {
+		line += "; its last move failed, " + textfile.OneLine(d.Stayed)
+	}
+	return line
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// errChanges ends a plan that found changes. It prints nothing.
+var errChanges = errors.New("")
+
+func planCommand(c *cli) *cobra.Command {
+	var req api.ApplyRequest
+	var from string
+	cmd := &cobra.Command{
+		Use: "plan [PATH]", Short: "Show what apply, or the loss or drain of hosts, would change",
+		Long: `Shows the changes of apply PATH as a diff. With --lose and --drain it shows the
+effect of losing or draining hosts: the copies that would move, find no place or
+be down, and the capacity left on each host. PATH and these flags can be
+combined. Nothing is changed.
+
+The plan simulates the leader's decisions until the mesh is steady. It assumes
+that live hosts follow their assignments and that new copies are healthy. With
+--from FILE it plans for the mesh in a file of snapshot save, and needs no agent.
+
+Where signatures of packages are required, it looks for those that apply would
+bring, and says which packages would be refused.
+
+Exit code: 0 nothing would change, 2 something would, 1 error, or apply would be
+refused.`,
+		Args: args(cobra.MaximumNArgs(1)),
+	}
+	cmd.Flags().StringArrayVar(&req.Lose, "lose", nil, "as if this host were lost (repeatable)")
+	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
+	cmd.Flags().StringVar(&req.Set, "set", "", "as for apply")
+	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
+	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return showPlan(cmd.Context(), c, req, args, from, f) }
+	return cmd
+}
+
+// showPlan prints a preview, and ends with an exitError if something would change.
+func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) error {
+	preview, err := makePlan(ctx, c, req, args, from, f)
+	if err != nil {
+		return err
+	}
+	if f.json() {
+		err = c.printJSON(preview)
+	} else {
+		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.wide())
+	}
+	switch {
+	case err != nil:
+	case len(preview.Refused) > 0:
+		err = refusedError(preview.Refused)
+	case changes(preview, req):
+		err = &exitError{exitChanges, errChanges}
+	}
+	return err
+}
+
+// changes reports whether the request would change anything.
+func changes(p topology.Preview, req api.ApplyRequest) bool {
+	if len(p.Changes)+len(p.Moves) > 0 {
+		return true
+	}
+	hosts := len(req.Lose)+len(req.Drain) > 0
+	return hosts && (len(p.Unplaced)+len(p.Placed)+len(p.Ended)+len(p.Stops)+len(p.Down) > 0 || p.IfRemoved != nil || p.Held != "")
+}
+
+// makePlan asks the leader for a preview, or finds it itself in a snapshot.
+func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) (topology.Preview, error) {
+	preview := topology.Preview{}
+	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
+		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")
+	}
+	if err := checkSet("plan", req.Set, req.Prune); err != nil {
+		return preview, err
+	}
+	for _, host := range append(append([]string{}, req.Lose...), req.Drain...) {
+		if err := checkName("plan", host); err != nil {
+			return preview, err
+		}
+	}
+	var d client.Declaration
+	if len(args) == 1 {
+		var err error
+		if d, err = c.mesh().Load(ctx, args[0]); err != nil {
+			return preview, err
+		}
+	}
+	d.Set, d.Prune = req.Set, req.Prune
+	c.pushed = c.outUnlessJSON(f)
+	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
+	if from == "" {
+		return c.mesh().Plan(ctx, d, what)
+	}
+	b, err := readBackup(c, from)
+	if err != nil {
+		return preview, err
+	}
+	if preview, err = c.mesh().PlanFrom(ctx, b, d, what); preview.Err != nil {
+		return preview, fmt.Errorf("plan from %s: %w", from, err)
+	} else if err == nil {
+		fmt.Fprintf(c.errs, "as of %s\n", describeBackup(from, b))
+	}
+	return preview, err
+}
+
+// refusedError returns the error of a plan whose apply would be refused.
+func refusedError(list []topology.Refusal) error {
+	more := ""
+	if n := len(list) - 1; n > 0 {
+		more = fmt.Sprintf(" (and %d more)", n)
+	}
+	return fmt.Errorf("plan: apply would be refused and change nothing: app %s: %s%s", list[0].App, list[0].Reason, more)
+}

@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// printPreview prints a plan. With hosts it adds the free capacity of the affected hosts,
+// and with all that of every host.
+func printPreview(c *cli, p topology.Preview, hosts, all bool) {
+	printWarnings(c, p.Warnings...)
+	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
+		printChanges(c, p.Changes)
+	}
+	printData(c.out, p.Data)
+	printLeft(c, p.Left)
+	printStaged(c, p.Staged, "would be", "")
+	if len(p.Refused) > 0 {
+		t := newTable("REFUSED", "WHY")
+		for _, r := range p.Refused {
+			t.row(r.App, textfile.OneLine(r.Reason))
+		}
+		c.printTable(t)
+	}
+	printOutcome(c, p.Rest, hosts, all)
+	if t := singletonTable(p.Singletons); (hosts || all) && len(t.rows) > 0 {
+		c.printTable(t)
+	}
+	if p.Held != "" {
+		fmt.Fprintln(c.out, "held: "+textfile.OneLine(p.Held))
+	}
+	if p.IfRemoved == nil {
+		return
+	}
+	fmt.Fprintln(c.out, "nothing would move by itself; if those hosts were removed from the mesh:")
+	if !differs(*p.IfRemoved) {
+		fmt.Fprintln(c.out, "nothing would move")
+	}
+	printOutcome(c, *p.IfRemoved, hosts, all)
+}
+
+func printWarnings(c *cli, lines ...string) {
+	for _, line := range lines {
+		fmt.Fprintln(c.errs, "warning: "+line)
+	}
+}
+
+// singletonTable lists how long singletons may be down.
+func singletonTable(list []topology.Failover) *table {
+	t := newTable("SINGLETON", "DOWN IF ITS HOST IS LOST", "AND THE LEADER WITH IT")
+	for _, f := range list {
+		at := func(ms int64) string { return "at most " + (time.Duration(ms) * time.Millisecond).String() }
+		t.row(f.App, at(f.WindowMS), at(f.WindowMS+f.LeaderMS))
+	}
+	return t
+}
+
+// differs reports whether a plan differs from the present state.
+func differs(o topology.Rest) bool {
+	return len(o.Moves)+len(o.Unplaced)+len(o.Placed)+len(o.Ended)+len(o.Stops)+len(o.Down) > 0
+}
+
+func printOutcome(c *cli, o topology.Rest, hosts, all bool) {
+	moves, stops, stopped := movesTable(o.Moves), newTable("DOWN IN THE DRAIN", "ON", "WHY"), map[topology.CopyKey]bool{}
+	for _, d := range o.Stops {
+		stops.row(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
+		stopped[d.Copy] = true
+	}
+	placed := newTable("NEW", "ON")
+	for _, x := range o.Placed {
+		placed.row(x.Copy.String(), x.Host)
+	}
+	ended := newTable("ENDS", "ON")
+	for _, x := range o.Ended {
+		if !stopped[x.Copy] {
+			ended.row(x.Copy.String(), x.Host)
+		}
+	}
+	unplaced := newTable("NO PLACE FOR", "WHY")
+	for _, u := range o.Unplaced {
+		if !stopped[u.Copy] {
+			unplaced.row(u.Copy.String(), textfile.OneLine(u.Reason))
+		}
+	}
+	down := newTable("DOWN", "ON", "WHY")
+	for _, d := range o.Down {
+		down.row(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
+	}
+	tables := []*table{moves, placed, ended, unplaced, stops, down}
+	if hosts || all {
+		tables = append(tables, capacityTable(o.Capacity, all))
+	}
+	for _, t := range tables {
+		if len(t.rows) > 0 {
+			c.printTable(t)
+		}
+	}
+	if o.Steps > 0 && !o.Converged {
+		fmt.Fprintf(c.out, "the mesh did not come to rest within %d decisions: the plan is incomplete\n", o.Steps)
+	} else if o.Steps > 0 && !o.Paced {
+		fmt.Fprintln(c.out, "this large change was simulated all at once: copies that compete for capacity may be placed differently")
+	}
+}
+
+// movesTable lists the moves. A replacement that starts before the old copy ends has
+// another name, which gets its own column.
+func movesTable(list []topology.Move) *table {
+	if !slices.ContainsFunc(list, func(m topology.Move) bool { return m.As != nil }) {
+		t := newTable("MOVES", "FROM", "TO", "WHY")
+		for _, m := range list {
+			t.row(m.Copy.String(), m.From, m.To, textfile.OneLine(m.Reason))
+		}
+		return t
+	}
+	t := newTable("MOVES", "FROM", "TO", "AS", "WHY")
+	for _, m := range list {
+		as := m.Copy
+		if m.As != nil {
+			as = *m.As
+		}
+		t.row(m.Copy.String(), m.From, m.To, as.String(), textfile.OneLine(m.Reason))
+	}
+	return t
+}
+
+// capacityTable lists the capacity that would be free on each host.
+func capacityTable(list []topology.Capacity, all bool) *table {
+	t := newTable("HOST", "STATE", "COPIES", "FREE CPU", "FREE MEMORY", "FREE PORTS")
+	for _, x := range list {
+		if !all && x.State == topology.CapacityUp && x.Copies == x.Before {
+			continue
+		}
+		copies := strconv.Itoa(x.Copies)
+		if x.Copies != x.Before {
+			copies = fmt.Sprintf("%d → %d", x.Before, x.Copies)
+		}
+		t.row(x.Host, x.State, copies,
+			fmt.Sprintf("%.4g of %.4g", x.CPUFree, x.CPU), fmt.Sprintf("%s of %s", gib(x.MemoryFree), gib(x.Memory)),
+			fmt.Sprintf("%d of %d", x.PortsFree, x.Ports))
+	}
+	return t
+}
+
+// gib formats bytes as GiB.
+func gib(n int64) string { return fmt.Sprintf("%.1fGiB", float64(n)/(1<<30)) }

@@ -1,0 +1,286 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func reflexCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "reflex", Short: "Rules that hosts run by themselves: list, show, vars, history, test, mute, reset",
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return cmd.Help()
+			}
+			return usagef("%s", unknownCommand(cmd, args[0]))
+		},
+	}
+	cmd.AddCommand(reflexListCommand(c), reflexShowCommand(c), reflexVarsCommand(c), reflexHistoryCommand(c), reflexTestCommand(c),
+		reflexMuteCommand(c), reflexUnmuteCommand(c), reflexResetCommand(c))
+	return cmd
+}
+
+func reflexListCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the declared reflexes",
+		Long: `Lists the reflexes of the mesh, including those of apps. With --local it lists
+the reflexes on this host and their state, and needs no leader.`,
+		Args: args(cobra.NoArgs),
+	}
+	var local bool
+	cmd.Flags().BoolVar(&local, "local", false, "only the reflexes on this host, with no leader")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if local {
+			return listLocalReflexes(cmd.Context(), c, f)
+		}
+		list, err := c.mesh().Reflexes(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		t := newTable("NAME", "APP", "MODE", "SCOPE", "WHEN", "ACT", "LIMIT", "STAGE")
+		t.whole = f.wide()
+		for _, r := range list {
+			t.row(r.Name, orDash(r.App), r.Mode, r.Scope, cutTo(r.When, 60, f.wide()), cutTo(strings.Join(r.Act, ", "), 40, f.wide()), orDash(r.Limit), cutTo(orDash(textfile.OneLine(r.Stage)), 50, f.wide()))
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+func listLocalReflexes(ctx context.Context, c *cli, f *format) error {
+	list, err := c.mesh().Local().Reflexes(ctx, "")
+	if err != nil {
+		return err
+	}
+	if f.json() {
+		return c.printJSON(list)
+	}
+	t := newTable("NAME", "APP", "MODE", "TARGET", "STATE", "CONDITION", "NEXT", "WHY")
+	for _, r := range list {
+		if len(r.Targets) == 0 {
+			t.row(r.Name, orDash(r.App), r.Mode, "-", "-", "-", "-", orElse(textfile.OneLine(r.Error), "nothing of "+r.Scope+" is here"))
+		}
+		for _, x := range r.Targets {
+			t.row(r.Name, orDash(r.App), r.Mode, orDash(x.Target), x.State, x.Truth, x.Next, cutTo(textfile.OneLine(x.Why), 60, f.wide()))
+		}
+	}
+	c.printTable(t)
+	return nil
+}
+
+func orElse(s, otherwise string) string {
+	if s == "" {
+		return otherwise
+	}
+	return s
+}
+
+// cutTo cuts a cell that is too long, unless everything is to be shown.
+func cutTo(s string, most int, whole bool) string {
+	if r := []rune(s); !whole && len(r) > most {
+		return string(r[:most-1]) + "…"
+	}
+	return s
+}
+
+func reflexShowCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "show NAME", Short: "Show a reflex and its state for each target on this host",
+		Long: `Shows the declaration, and for each target on this host the state of the
+rule, the values that it reads and why it does not act. NAME is that of a reflex
+or APP/NAME. No leader is needed.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		list, err := c.mesh().Local().Reflexes(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		for i, r := range list {
+			if i > 0 {
+				fmt.Fprintln(c.out)
+			}
+			showReflex(c, r)
+		}
+		return nil
+	}
+	return cmd
+}
+
+func showReflex(c *cli, r api.LocalReflex) {
+	d := r.Declared
+	fmt.Fprintln(c.out, c.colour(c.outTerm, bold, api.RuleName(r.Name, r.App)))
+	for _, line := range [][2]string{
+		{"when", d.When}, {"for", spanText(d.For)}, {"clear", d.Clear}, {"clear_for", spanText(d.ClearFor)}, {"max_age", spanText(d.MaxAge)},
+		{"act", strings.Join(r.Act, ", ")}, {"cooldown", spanText(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"class", r.Class},
+		{"stage", textfile.OneLine(r.Stage)}, {"error", textfile.OneLine(r.Error)},
+	} {
+		if line[1] != "" {
+			fmt.Fprintf(c.out, "  %-9s  %s\n", line[0], line[1])
+		}
+	}
+	for _, x := range r.Targets {
+		fmt.Fprintf(c.out, "  %s: %s for %s; the condition is %s", x.Target, x.State, millis(x.ForMS), x.Truth)
+		if x.Why != "" {
+			fmt.Fprintf(c.out, "; %s", textfile.OneLine(x.Why))
+		}
+		if x.RetryMS > 0 {
+			fmt.Fprintf(c.out, "; tried again in %s", millis(x.RetryMS))
+		}
+		fmt.Fprintln(c.out)
+		for _, line := range x.Holds {
+			fmt.Fprintf(c.out, "    %s\n", line)
+		}
+		for _, v := range x.Facts {
+			fmt.Fprintf(c.out, "    %s = %s, %s ago\n", v.Var, v.Value, millis(v.AgeMS))
+		}
+	}
+	if len(r.Targets) == 0 && r.Error == "" {
+		fmt.Fprintf(c.out, "  nothing of %s is on this host\n", r.Scope)
+	}
+}
+
+func spanText(d intent.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return d.String()
+}
+
+func millis(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
+
+func reflexVarsCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "vars [PATTERN]", Short: "List the variables of conditions, with their values on this host now",
+		Long: `Lists the variables that conditions can read, with their values on this host.
+PATTERN is a name in which * matches anything: host.memory.*. No leader is needed.
+Variables that no rule reads are measured on demand, which takes a second.`,
+		Args: args(cobra.MaximumNArgs(1)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		pattern := "*"
+		if len(args) == 1 {
+			pattern = args[0]
+		}
+		if _, err := path.Match(pattern, ""); err != nil {
+			return usagef("reflex vars %s: want a name in which * stands for anything", pattern)
+		}
+		var shown []api.ReflexVar
+		list, err := c.mesh().Local().ReflexVars(cmd.Context())
+		if err != nil {
+			return err
+		}
+		for _, v := range list {
+			if ok, _ := path.Match(pattern, v.Name); ok {
+				shown = append(shown, v)
+			}
+		}
+		if len(shown) == 0 {
+			return fmt.Errorf("reflex vars %s: no variable has such a name; see ganglion reflex vars", pattern)
+		}
+		if f.json() {
+			return c.printJSON(shown)
+		}
+		printVars(c, shown, f.wide())
+		return nil
+	}
+	return cmd
+}
+
+func printVars(c *cli, list []api.ReflexVar, wide bool) {
+	head := []string{"VARIABLE", "TYPE", "KIND", "TARGET", "VALUE", "AGE"}
+	if wide {
+		head = append(head, "FROM", "MEANING")
+	}
+	t := newTable(head...)
+	t.whole = wide
+	for _, v := range list {
+		values := v.Values
+		if len(values) == 0 {
+			values = []api.ReflexFact{{Target: v.Scope + ":-", AgeMS: -1}}
+		}
+		for _, x := range values {
+			value, age := "-", "-"
+			if x.AgeMS >= 0 {
+				value, age = x.Value.String(), millis(x.AgeMS)
+			}
+			row := []string{v.Name, v.Type, v.Kind, x.Target, value, age}
+			if wide {
+				row = append(row, v.Source, v.Doc)
+			}
+			t.row(row...)
+		}
+	}
+	c.printTable(t)
+}
+
+func reflexHistoryCommand(c *cli) *cobra.Command {
+	var follow bool
+	var since time.Duration
+	cmd := &cobra.Command{
+		Use: "history [NAME]", Short: "Show the taken and suppressed actions of reflexes on all hosts, with reasons",
+		Long: `Prints the events of a reflex, or of all, from the recorders of the hosts:
+actions and their outcomes, actions that a rule in observe mode would have taken,
+suppressed actions with their reasons, and incidents that have ended.`,
+		Args: args(cobra.MaximumNArgs(1)),
+	}
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing new events")
+	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		filter, app := "reflex.>", ""
+		if len(args) == 1 {
+			var name string
+			name, app = api.SplitRule(args[0])
+			if err := checkName("reflex history", name); err != nil {
+				return err
+			}
+			filter = "reflex." + name + ".>"
+		}
+		if _, err := events.CompileFilter(filter); err != nil {
+			return usagef("reflex history: %w", err)
+		}
+		query, err := eventQuery(follow, since, []string{filter})
+		if err != nil {
+			return err
+		}
+		return streamEvents(cmd.Context(), c, query, f, app)
+	}
+	return cmd
+}
+
+// deleteRule removes a reflex that is declared outside of apps, or a sense.
+func deleteRule(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
+	if err := checkName("delete "+kind, name); err != nil {
+		return err
+	}
+	if err := c.confirm(yes, "delete "+kind+"/"+name, fmt.Sprintf("Remove the %s %s from all hosts?", kind, name)); err != nil {
+		return err
+	}
+	if err := remove(ctx, name); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.out, "%s/%s: deleted\n", kind, name)
+	return nil
+}

@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// scaleCmd is one scale command.
+type scaleCmd struct {
+	cli     *cli
+	detach  bool
+	timeout time.Duration
+}
+
+func scaleCommand(c *cli) *cobra.Command {
+	s := &scaleCmd{cli: c}
+	cmd := &cobra.Command{
+		Use: "scale APP N", Short: "Change how many copies an app has",
+		Long: `Changes count, and nothing else, of an app that is declared with one. The file that
+declared the app does not change: its next apply shows that it changes count back.`,
+		Args: args(cobra.ExactArgs(2)),
+	}
+	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
+	durationFlag(cmd, &s.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("scale", args[0]); err != nil {
+			return err
+		}
+		n, err := strconv.Atoi(args[1])
+		if err != nil || n < 0 || n > intent.MaxCopies {
+			return usagef("scale %s: %s is not a number of copies from 0 to %d", args[0], strconv.Quote(args[1]), intent.MaxCopies)
+		}
+		return s.run(cmd.Context(), args[0], n)
+	}
+	return cmd
+}
+
+func (s *scaleCmd) run(ctx context.Context, app string, n int) error {
+	change, err := s.cli.mesh().Scale(ctx, app, n)
+	if err != nil {
+		return err
+	}
+	printChanges(s.cli, change.Response.Changes)
+	if s.detach {
+		return nil
+	}
+	result, err := change.Wait(ctx, s.timeout)
+	if err != nil {
+		return fmt.Errorf("scale %s: %w", app, err)
+	}
+	line := fmt.Sprintf("%s: %d of %d ready", app, n, n)
+	if waiting := s.cli.waitingLines(ctx, result.Apps); len(waiting) > 0 {
+		line = waiting[0]
+	}
+	fmt.Fprintln(s.cli.out, line)
+	return nil
+}

@@ -1,0 +1,249 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func secretCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "secret", Short: "Set, list and delete the secrets of apps", Args: cobra.ArbitraryArgs,
+		Long: `The mesh stores secrets encrypted, and gives each to the copies of the apps that
+declare it. No command prints a value.`,
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) == 0:
+			return usagef("secret: say what to do: ganglion secret set NAME, generate NAME, list, rollback NAME or delete NAME")
+		case slices.Contains([]string{"get", "show", "cat", "read", "inspect"}, args[0]):
+			return usagef("secret %s: no command prints a value; only the copies of an app that declares the secret can read it", args[0])
+		}
+		return usagef("%s", unknownCommand(cmd, args[0]))
+	}
+	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
+	return cmd
+}
+
+// secretCmd is one command that changes the value of a secret.
+type secretCmd struct {
+	cli     *cli
+	req     api.SetSecretRequest
+	detach  bool
+	timeout time.Duration
+	format  *format
+}
+
+// command adds the flags that these commands share. prepare completes the request.
+func (s *secretCmd) command(cmd *cobra.Command, prepare func(ctx context.Context, name string) error) *cobra.Command {
+	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
+	durationFlag(cmd, &s.timeout, "timeout", 10*time.Minute, "how long to wait for the rollout without progress")
+	s.format = formatFlag(cmd)
+	cmd.Args = func(cmd *cobra.Command, words []string) error {
+		if len(words) > 1 || len(words) == 1 && strings.Contains(words[0], "=") { // never quote them
+			return usagef("%s: want only the name; a value in the command line would stay in the shell's history, so ganglion secret set reads it from standard input", cmd.CommandPath())
+		}
+		return args(cobra.ExactArgs(1))(cmd, words)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("secret "+cmd.Name(), args[0]); err != nil {
+			return err
+		}
+		if err := prepare(cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		return s.run(cmd.Context(), args[0])
+	}
+	return cmd
+}
+
+// newValueFlags adds the flags of set and generate.
+func (s *secretCmd) newValueFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.req.IfMissing, "if-missing", false, "keep the value if the secret exists")
+	cmd.Flags().BoolVar(&s.req.NoRollout, "no-rollout", false, "only store the value; each app gets it with its next apply")
+}
+
+func setSecretCommand(c *cli) *cobra.Command {
+	s, raw := &secretCmd{cli: c}, false
+	cmd := &cobra.Command{
+		Use: "set NAME", Short: "Set the value of a secret, and roll it out",
+		Long: `Asks for the value without echo, or reads standard input. Text loses a byte-order
+mark and gets LF line ends, and a single line loses its line end; --raw keeps all bytes.
+
+Each app that declares the secret gets a new version, which rolls out by the app's
+update rules. If it fails, the app goes back to the old value.`,
+	}
+	cmd.Flags().BoolVar(&raw, "raw", false, "store standard input byte for byte")
+	s.newValueFlags(cmd)
+	return s.command(cmd, func(ctx context.Context, name string) (err error) {
+		s.req.Value, err = readSecret(ctx, c, name, raw)
+		return err
+	})
+}
+
+func generateSecretCommand(c *cli) *cobra.Command {
+	s := &secretCmd{cli: c, req: api.SetSecretRequest{Generate: true}}
+	cmd := &cobra.Command{
+		Use: "generate NAME", Short: "Set a secret to a random value, and roll it out",
+		Long: `The leader makes 32 random letters and digits. They are never shown. A secret that
+exists gets a new value, unless you give --if-missing.`,
+	}
+	s.newValueFlags(cmd)
+	return s.command(cmd, func(context.Context, string) error { return nil })
+}
+
+func rollbackSecretCommand(c *cli) *cobra.Command {
+	s := &secretCmd{cli: c, req: api.SetSecretRequest{Rollback: true}}
+	return s.command(&cobra.Command{
+		Use: "rollback NAME", Short: "Take a secret back to the value that apps still have",
+		Long: `Makes the previous value the current one again, so that the next apply does not
+retry a value that failed. The mesh keeps a previous value only while an app needs it.`,
+	}, func(context.Context, string) error { return nil })
+}
+
+func (s *secretCmd) run(ctx context.Context, name string) error {
+	change, err := s.cli.mesh().SetSecret(ctx, name, s.req)
+	if err != nil {
+		return err
+	}
+	resp := change.Response
+	if s.format.json() {
+		err = s.cli.printJSON(resp)
+	} else {
+		s.print(name, resp)
+	}
+	if err != nil || s.detach || len(resp.Versions) == 0 {
+		return err
+	}
+	_, err = change.Wait(ctx, s.timeout)
+	failed := err != nil && outcomeOf(err) != client.OutcomeTimedOut && outcomeOf(err) != client.OutcomeUnknown
+	switch {
+	case failed && !s.req.Rollback:
+		return fmt.Errorf("roll out secret %s v%d: %w; the next apply tries v%d again: set another value, or run ganglion secret rollback %s", name, resp.Version, err, resp.Version, name)
+	case err != nil:
+		return fmt.Errorf("roll out secret %s v%d: %w", name, resp.Version, err)
+	case !s.format.json():
+		fmt.Fprintf(s.cli.out, "%s v%d is rolled out to %s\n", name, resp.Version, strings.Join(sortedKeys(resp.Versions), ", "))
+	}
+	return nil
+}
+
+func (s *secretCmd) print(name string, resp api.SetSecretResponse) {
+	switch {
+	case resp.Kept:
+		fmt.Fprintf(s.cli.out, "%s exists and stays at v%d\n", name, resp.Version)
+	case s.req.Rollback:
+		fmt.Fprintf(s.cli.out, "%s is back at v%d\n", name, resp.Version)
+	case s.req.NoRollout:
+		fmt.Fprintf(s.cli.out, "%s v%d is stored; each app gets it with its next apply\n", name, resp.Version)
+	default:
+		fmt.Fprintf(s.cli.out, "%s v%d is stored\n", name, resp.Version)
+	}
+	if len(resp.Changes) > 0 {
+		printChanges(s.cli, resp.Changes)
+	}
+}
+
+func listSecretsCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the secrets and the apps that use them", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		list, err := c.mesh().Secrets(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		if len(list) == 0 {
+			fmt.Fprintln(c.errs, "no secrets; ganglion secret set NAME makes one")
+			return nil
+		}
+		t := newTable("NAME", "VERSION", "AGE", "USED BY")
+		for _, x := range list {
+			version := fmt.Sprintf("v%d", x.Version)
+			if x.Lost {
+				version += " (lost)"
+			}
+			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)))
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+// usersOf lists the apps of a secret, with the version of each that does not have only the current one.
+func usersOf(x api.Secret) string {
+	versions := map[string][]string{}
+	for _, use := range x.UsedBy {
+		versions[use.App] = append(versions[use.App], fmt.Sprintf("v%d", use.Version))
+	}
+	var users []string
+	for _, app := range sortedKeys(versions) {
+		if has := strings.Join(versions[app], ", "); has != fmt.Sprintf("v%d", x.Version) {
+			app += " (" + has + ")"
+		}
+		users = append(users, app)
+	}
+	return strings.Join(users, ", ")
+}
+
+func deleteSecretCommand(c *cli) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{Use: "delete NAME", Aliases: []string{"rm"}, Short: "Delete a secret that no app uses", Args: args(cobra.ExactArgs(1))}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name := args[0]
+		if err := checkName("secret delete", name); err != nil {
+			return err
+		}
+		if err := c.confirm(yes, "delete secret "+name, "Delete secret "+name+"? Only a snapshot can bring its value back."); err != nil {
+			return err
+		}
+		if err := c.mesh().DeleteSecret(cmd.Context(), name); err != nil {
+			return err
+		}
+		fmt.Fprintf(c.out, "secret %s: deleted\n", name)
+		return nil
+	}
+	return cmd
+}
+
+// secretChange describes a change of the version of a secret: "db-password v3 → v4".
+func secretChange(f intent.FieldChange) (line string, ok bool) {
+	name, isSecret := strings.CutPrefix(f.Path, "secrets.")
+	name, isVersion := strings.CutSuffix(name, ".version")
+	switch {
+	case !isSecret || !isVersion:
+		return "", false
+	case f.From == nil:
+		return fmt.Sprintf("%s v%v", name, f.To), true
+	case f.To == nil:
+		return fmt.Sprintf("%s v%v → (none)", name, f.From), true
+	}
+	return fmt.Sprintf("%s v%v → v%v", name, f.From, f.To), true
+}
+
+// printSeenSecrets lists the secrets that a removed host could read, with the commands that renew them.
+func printSeenSecrets(c *cli, r api.Removal) {
+	if len(r.Secrets) == 0 {
+		return
+	}
+	fmt.Fprintf(c.out, "host %s could read these secrets; renew them if you do not trust its disk:\n", r.Host)
+	for _, x := range r.Secrets {
+		verb := "set"
+		if x.Generated {
+			verb = "generate"
+		}
+		fmt.Fprintf(c.out, "  ganglion secret %s %s\n", verb, x.Name)
+	}
+}

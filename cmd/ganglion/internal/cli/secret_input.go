@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unicode/utf8"
+
+	"golang.org/x/term"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// errInterrupted ends a command that received a signal.
+var errInterrupted = errors.New("interrupted")
+
+// readSecret asks for the value of a secret on a terminal, and otherwise reads standard input.
+func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
+	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		value, err = askSecret(ctx, c, f, name)
+	} else if value, err = io.ReadAll(io.LimitReader(c.in, topology.MaxSecretBytes+1)); !raw && len(value) <= topology.MaxSecretBytes {
+		value = cleanSecret(value)
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("set secret %s: %w; nothing was changed", name, err)
+	case len(value) == 0:
+		return nil, usagef("set secret %s: the value is empty; type it, or give it on standard input", name)
+	case len(value) > topology.MaxSecretBytes:
+		return nil, usagef("set secret %s: the value has more than %d bytes; put large files into a package", name, topology.MaxSecretBytes)
+	}
+	return value, nil
+}
+
+// cleanSecret removes what editors and shells add to text: a byte-order mark, carriage returns,
+// and the line end of a single line. Binary data stays as it is.
+func cleanSecret(value []byte) []byte {
+	text := textfile.Decode(value)
+	binary := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' }
+	// A key of 16 or 32 random bytes can pass for UTF-16, but not for a line of it.
+	utf16 := !utf8.Valid(value) && !bytes.HasSuffix(text, []byte("\n"))
+	if !utf8.Valid(text) || bytes.ContainsFunc(text, binary) || utf16 {
+		return value
+	}
+	if line := bytes.TrimRight(text, "\n"); !bytes.Contains(line, []byte("\n")) {
+		return line
+	}
+	return text
+}
+
+// askSecret reads the value twice without echo. The second reading catches a typing error, and the
+// second line of a pasted file.
+func askSecret(ctx context.Context, c *cli, tty *os.File, name string) ([]byte, error) {
+	before, err := term.MakeRaw(int(tty.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	defer term.Restore(int(tty.Fd()), before) //nolint:errcheck // the terminal is gone
+	var value []byte
+	done := make(chan error, 1)
+	go func() { // not joined after a signal, which ends the process
+		var err error
+		value, err = askTwice(term.NewTerminal(struct {
+			io.Reader
+			io.Writer
+		}{tty, c.errs}, ""), name)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		return nil, errInterrupted
+	}
+}
+
+func askTwice(t *term.Terminal, name string) ([]byte, error) {
+	var typed [2]string
+	for i, prompt := range []string{"Value of " + name + ": ", "The same again: "} {
+		var err error
+		if typed[i], err = t.ReadPassword(prompt); errors.Is(err, io.EOF) {
+			err = errInterrupted
+		}
+		if err != nil || typed[0] == "" {
+			return nil, err
+		}
+	}
+	if typed[0] != typed[1] || len(typed[0]) >= maxTyped {
+		return nil, fmt.Errorf("the two values differ, or are too long for a terminal; for a file, use ganglion secret set %s < FILE", name)
+	}
+	return []byte(typed[0]), nil
+}
+
+// maxTyped is the length at which a terminal cuts a line.
+const maxTyped = 4096

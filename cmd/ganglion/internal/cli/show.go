@@ -1,0 +1,177 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/hcl"
+)
+
+// showCmd is one show command.
+type showCmd struct {
+	cli     *cli
+	version string
+	set     string
+	format  *format
+}
+
+func showCommand(c *cli) *cobra.Command {
+	s := &showCmd{cli: c}
+	cmd := &cobra.Command{
+		Use: "show [APP | reflex/NAME | sense/NAME]", Short: "Print declarations as a file that apply accepts",
+		Long: `Prints the present declaration of an app, a sense, or a reflex outside of apps.
+Without a name it prints all declarations. The output is HCL, or JSON with -o json,
+and apply accepts it unchanged. Fields with default values and comments are left out.
+
+The values of run.env are printed as they were declared; those of secrets never are.`,
+		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",
+		Args:    args(cobra.MaximumNArgs(1)),
+	}
+	cmd.Flags().StringVar(&s.version, "version", "", "a version of ganglion history APP")
+	cmd.Flags().StringVar(&s.set, "set", "", "only the intents applied with this --set")
+	s.format = formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return s.run(cmd.Context(), strings.Join(args, "")) }
+	return cmd
+}
+
+func (s *showCmd) run(ctx context.Context, name string) error {
+	switch {
+	case name == "" && s.version != "":
+		return usagef("show --version %s: name the app whose version it is", s.version)
+	case name != "" && s.set != "":
+		return usagef("show %s --set %s: name one or the other", name, s.set)
+	case name != "":
+		if err := checkDeclared("show", name); err != nil {
+			return err
+		}
+	case s.set != "":
+		if err := checkName("show: set", s.set); err != nil {
+			return err
+		}
+	}
+	in, err := s.cli.mesh().Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
+	if err != nil {
+		return err
+	}
+	if s.format.json() {
+		return s.cli.printJSON(in.WithoutDefaults())
+	}
+	if len(in.Apps)+len(in.Reflexes)+len(in.Senses) == 0 {
+		fmt.Fprintln(s.cli.errs, "nothing is declared")
+		return nil
+	}
+	text, err := hcl.Print(in)
+	if err != nil {
+		return fmt.Errorf("show: %w (ganglion show -o json)", err)
+	}
+	_, err = s.cli.out.Write(text)
+	return err
+}
+
+// checkDeclared refuses a name that is not APP, reflex/NAME or sense/NAME.
+func checkDeclared(what, name string) error {
+	for _, kind := range []string{"reflex/", "sense/"} {
+		if rest, ok := strings.CutPrefix(name, kind); ok {
+			name = rest
+			break
+		}
+	}
+	return checkName(what, name)
+}
+
+func diffCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "diff APP [VERSION [VERSION]] | PATH", Short: "Show the differences between two versions of an app",
+		Long: `Compares two versions of an app, in the format of apply. One VERSION is compared
+with the present version. With none, the previous version is compared with the
+present one. ganglion history APP lists the versions; the latest declaration of
+each is used.
+
+A PATH, recognised by a dot or a slash in it, is compared with the mesh: the same as
+ganglion plan PATH.
+
+Exit code: 0 they are the same, 2 they differ, 1 error.`,
+		Args: args(cobra.RangeArgs(1, 3)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if strings.ContainsAny(args[0], "./") || args[0] == "-" {
+			if len(args) > 1 {
+				return usagef("diff: %s is a file, and is compared with the mesh alone: ganglion diff %s", args[0], args[0])
+			}
+			return showPlan(cmd.Context(), c, api.ApplyRequest{}, args, "", f)
+		}
+		if err := checkName("diff", args[0]); err != nil {
+			return err
+		}
+		changes, err := diffVersions(cmd.Context(), c, args[0], args[1:])
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			err = c.printJSON(changes)
+		} else {
+			printDifference(c, changes)
+		}
+		if err == nil && len(changes) > 0 {
+			err = &exitError{exitChanges, errChanges}
+		}
+		return err
+	}
+	return cmd
+}
+
+func printDifference(c *cli, changes []intent.Change) {
+	if len(changes) == 0 {
+		fmt.Fprintln(c.out, "no difference")
+		return
+	}
+	printChanges(c, changes)
+}
+
+// diffVersions compares two versions of an app. The second defaults to the present
+// version, and the first to the last different one before it.
+func diffVersions(ctx context.Context, c *cli, app string, versions []string) ([]intent.Change, error) {
+	if len(versions) == 0 {
+		earlier, err := versionBefore(ctx, c, app)
+		if err != nil {
+			return nil, err
+		}
+		versions = []string{earlier}
+	}
+	if len(versions) == 1 {
+		versions = append(versions, "")
+	}
+	var sides [2]intent.Intents
+	for i, v := range versions {
+		var err error
+		if sides[i], err = c.mesh().Declared(ctx, client.Selection{Name: app, Version: v}); err != nil {
+			return nil, err
+		}
+	}
+	return intent.Diff(sides[0], sides[1]), nil
+}
+
+// versionBefore is the version that was declared last before the present one.
+func versionBefore(ctx context.Context, c *cli, app string) (string, error) {
+	list, err := c.mesh().History(ctx, app)
+	if err != nil {
+		return "", err
+	}
+	passed := ""
+	for _, v := range list {
+		if passed != "" && v.Version != passed {
+			return v.Version, nil
+		}
+		if v.Current {
+			passed = v.Version
+		}
+	}
+	return "", fmt.Errorf("diff %s: no version before the present one is on record (ganglion history %s)", app, app)
+}

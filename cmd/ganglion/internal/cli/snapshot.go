@@ -1,0 +1,300 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+func snapshotCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "snapshot", Short: "Save, inspect and restore the state of the mesh", Args: cobra.ArbitraryArgs}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return usagef("snapshot: say what to do: ganglion snapshot save FILE, restore FILE or inspect FILE")
+		}
+		return usagef("%s", unknownCommand(cmd, args[0]))
+	}
+	cmd.AddCommand(saveCommand(c), restoreCommand(c), inspectCommand(c))
+	return cmd
+}
+
+// snapshotLine summarises a snapshot file.
+type snapshotLine struct {
+	File     string    `json:"file"`
+	Mesh     string    `json:"mesh"`
+	MeshID   string    `json:"mesh_id"`
+	Era      uint64    `json:"era"`
+	Revision uint64    `json:"revision"`
+	Saved    time.Time `json:"saved"`
+	By       string    `json:"by"` // version of the agent that saved it
+	Apps     int       `json:"apps"`
+	Copies   int       `json:"copies"`
+	Hosts    int       `json:"hosts"`
+	Secrets  int       `json:"secrets,omitempty"`
+	Keys     bool      `json:"keys"` // whether it holds the mesh's keys
+}
+
+func describeBackup(file string, b topology.Backup) snapshotLine {
+	s := b.State
+	return snapshotLine{
+		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
+		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: topology.SecretsOf(s).Len(), Keys: len(s.Trust().CAKey) > 0,
+	}
+}
+
+func (l snapshotLine) String() string {
+	keys := "without the mesh's keys"
+	if l.Keys {
+		keys = "with the mesh's keys"
+	}
+	if l.Secrets > 0 {
+		keys = fmt.Sprintf("%d secrets, %s", l.Secrets, keys)
+	}
+	return fmt.Sprintf("mesh %s (%s), era %d, revision %d, saved %s: %d apps, %d copies, %d hosts, %s",
+		l.Mesh, l.MeshID, l.Era, l.Revision, l.Saved.UTC().Format(time.RFC3339), l.Apps, l.Copies, l.Hosts, keys)
+}
+
+func saveCommand(c *cli) *cobra.Command {
+	var bare bool
+	cmd := &cobra.Command{
+		Use: "save FILE", Short: "Write intents, placements, roster and keys to a file",
+		Long: `Writes the state of the mesh to FILE (mode 0600, replaced as a whole; - is
+standard output, never a terminal), with the leader's observations, so that
+plan --from FILE works with no agent.
+
+On a voter the file also holds the key of the mesh's authority, the gossip key
+and the key of the secrets. Anyone who reads it can add hosts to the mesh and read
+all secrets: keep it like a root password. Join tokens are not in it.
+
+If the mesh has secrets, a file without keys needs --without-keys.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().BoolVar(&bare, "without-keys", false, "leave out the mesh's keys")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return saveSnapshot(cmd.Context(), c, args[0], bare, f.json())
+	}
+	return cmd
+}
+
+func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) error {
+	if err := checkSnapshotTarget(c, path); err != nil {
+		return err
+	}
+	b, err := fetchBackup(ctx, c)
+	if err != nil {
+		return err
+	}
+	if !bare {
+		if err := addKeys(ctx, c, &b); err != nil {
+			return err
+		}
+	}
+	var file bytes.Buffer
+	if err := b.Write(&file); err != nil {
+		return err
+	}
+	line := describeBackup(path, b)
+	if path == "-" {
+		_, err := c.out.Write(file.Bytes())
+		return err
+	}
+	if err := writeWhole(path, file.Bytes()); err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	if line.Keys {
+		can := "add hosts to the mesh"
+		if line.Secrets > 0 {
+			can += " and read its secrets"
+		}
+		fmt.Fprintf(c.errs, "%s holds the keys of mesh %s: anyone who reads it can %s; keep it like a root password\n", path, line.Mesh, can)
+	}
+	if asJSON {
+		return c.printJSON(line)
+	}
+	fmt.Fprintf(c.out, "%s: %s\n", path, line)
+	return nil
+}
+
+// checkSnapshotTarget refuses terminals and irregular files as targets of a snapshot.
+func checkSnapshotTarget(c *cli, path string) error {
+	if path == "-" {
+		if f, ok := c.out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+			return usagef("save snapshot: it holds keys and is not for terminals; name a file, or send it on to another program")
+		}
+		return nil
+	}
+	info, err := os.Stat(path)
+	switch {
+	case err == nil && !info.Mode().IsRegular():
+		return usagef("save snapshot: %s is not a regular file; name one, or - for the standard output", path)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	return nil
+}
+
+// fetchBackup asks the mesh for a snapshot, and reads it as a restore would.
+func fetchBackup(ctx context.Context, c *cli) (topology.Backup, error) {
+	snap, err := c.mesh().Snapshot(ctx)
+	if err != nil {
+		return topology.Backup{}, err
+	}
+	return topology.ReadBackup(bytes.NewReader(snap.Data))
+}
+
+// addKeys adds the mesh's keys where this agent has them and may give them out.
+func addKeys(ctx context.Context, c *cli, b *topology.Backup) error {
+	keys, err := c.mesh().SnapshotKeys(ctx)
+	hasSecrets := topology.SecretsOf(b.State).Len() > 0
+	if isCode(err, api.CodeRejected) || isCode(err, api.CodeDenied) {
+		if hasSecrets {
+			return fmt.Errorf("save snapshot: %w; without the keys a new mesh cannot read the secrets in the file, so that needs --without-keys", err)
+		}
+		fmt.Fprintf(c.errs, "saved without the keys of the mesh (%v): the file restores a running mesh, not one that lost all its voters\n", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if !hasSecrets {
+		keys.Keys.SecretKeys = nil // an earlier release can read a file without them
+	}
+	b.State, err = b.State.WithKeys(keys.Keys)
+	return err
+}
+
+// writeWhole writes a private file atomically and durably.
+func writeWhole(path string, data []byte) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// readBackup reads a file of snapshot save; - is the standard input.
+func readBackup(c *cli, path string) (topology.Backup, error) {
+	in := c.in
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return topology.Backup{}, usagef("read snapshot: %w", err)
+		}
+		defer f.Close()
+		in = f
+	}
+	b, err := topology.ReadBackup(in)
+	if err != nil {
+		return b, usagef("%s: %w", path, err)
+	}
+	return b, nil
+}
+
+func restoreCommand(c *cli) *cobra.Command {
+	var yes, newMesh bool
+	cmd := &cobra.Command{
+		Use: "restore FILE", Short: "Restore the declarations in a snapshot",
+		Long: `Restores the declarations in FILE to the mesh that it was saved from, in a new era.
+This works like an apply of all of them, and removes intents declared since. Apps
+go back by their own update rules. Copies that already match FILE are not touched.
+Deleted apps return to the hosts they were on.
+
+The roster, drains, join tokens, keys and existing secrets stay as they are now.
+Deleted secrets return. With --new-mesh, FILE may be of another mesh: its apps and
+secrets are declared here, without their data and packages.
+
+Restore shows the changes and asks first; without a terminal it needs --yes. It
+returns when the change is committed, and ganglion status shows the progress.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&newMesh, "new-mesh", false, "allow a snapshot of another mesh")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return restoreSnapshot(cmd.Context(), c, args[0], api.RestoreRequest{NewMesh: newMesh}, yes, f.json())
+	}
+	return cmd
+}
+
+func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRequest, yes, asJSON bool) error {
+	what := "restore " + path
+	if !yes && (!c.asks || path == "-") {
+		c.asks = false // standard input is the snapshot, or is not a terminal
+		return c.confirm(yes, what, "")
+	}
+	b, err := readBackup(c, path)
+	if err != nil {
+		return err
+	}
+	req.Restore, req.SecretKeys, req.Check = b.State.Restoration(), b.State.Trust().SecretKeys, true
+	resp, err := c.mesh().Restore(ctx, req)
+	if err != nil {
+		return err
+	}
+	line := describeBackup(path, b)
+	if !asJSON {
+		fmt.Fprintln(c.out, line)
+		printChanges(c, resp.Changes)
+		printData(c.out, resp.Data)
+	}
+	for _, name := range resp.LostSecrets {
+		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
+	}
+	if err := c.confirm(yes, what, fmt.Sprintf("Take mesh %s back to that?", line.Mesh)); err != nil {
+		return err
+	}
+	req.Check = false
+	if resp, err = c.mesh().Restore(ctx, req); err != nil {
+		return err
+	}
+	if asJSON {
+		return c.printJSON(resp)
+	}
+	fmt.Fprintf(c.out, "mesh %s: restored, at revision %d\n", line.Mesh, resp.Revision)
+	return nil
+}
+
+func inspectCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "inspect FILE", Short: "Check a snapshot and list its content", Args: args(cobra.ExactArgs(1))}
+	f := formatFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		b, err := readBackup(c, args[0])
+		if err != nil {
+			return err
+		}
+		line := describeBackup(args[0], b)
+		if f.json() {
+			return c.printJSON(line)
+		}
+		fmt.Fprintf(c.out, "%s: %s\n", args[0], line)
+		for _, a := range b.State.Apps() {
+			fmt.Fprintf(c.out, "  %s  %s  version %s  %d copies\n", a.Spec.Name, a.Spec.Kind(), a.Version, len(b.State.PlacementsOf(a.Spec.Name)))
+		}
+		return nil
+	}
+	return cmd
+}

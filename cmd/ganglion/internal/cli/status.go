@@ -1,0 +1,329 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// statusCmd is one status command.
+type statusCmd struct {
+	cli    *cli
+	app    string
+	follow bool
+	local  bool
+	format *format
+}
+
+func statusCommand(c *cli) *cobra.Command {
+	v := &statusCmd{cli: c}
+	cmd := &cobra.Command{Use: "status [APP] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps and their copies: host, state, and the reason if not ready", Args: args(cobra.MaximumNArgs(1))}
+	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
+	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
+	v.format = formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 {
+			if err := checkName("status", args[0]); err != nil {
+				return err
+			}
+			v.app = args[0]
+		}
+		if v.follow {
+			return v.run(cmd.Context())
+		}
+		list, err := c.readStatus(cmd.Context(), v.app, v.local)
+		if err != nil {
+			return err
+		}
+		return v.show(list)
+	}
+	return cmd
+}
+
+// readStatus reads the status of an app as a list of one, or of all apps for "". With local it
+// asks this host alone.
+func (c *cli) readStatus(ctx context.Context, app string, local bool) ([]topology.AppStatus, error) {
+	if !local {
+		list, _, err := c.mesh().StatusAfter(ctx, app, "")
+		return list, err
+	}
+	list, err := c.mesh().Local().Apps(ctx, app)
+	if err == nil && app != "" && len(list) == 0 {
+		err = api.Errorf(api.CodeNotFound, "status %s: no copy of it is on this host", app)
+	}
+	return list, err
+}
+
+// show prints one answer.
+func (v *statusCmd) show(list []topology.AppStatus) error {
+	for i := range list {
+		list[i] = complete(list[i])
+	}
+	switch {
+	case v.format.json() && v.app != "":
+		return v.cli.printJSON(list[0])
+	case v.format.json():
+		return v.cli.printJSON(list)
+	case v.app != "":
+		v.printApp(list[0])
+	case len(list) == 0:
+		fmt.Fprintln(v.cli.errs, "No app is declared; try ganglion apply.")
+	default:
+		v.printApps(list)
+	}
+	return nil
+}
+
+// complete makes absent lists empty ones, as scripts rely on.
+func complete(st topology.AppStatus) topology.AppStatus {
+	st.Copies = slices.Clone(st.Copies)
+	if st.Copies == nil {
+		st.Copies = []topology.CopyStatus{}
+	}
+	for i := range st.Copies {
+		if st.Copies[i].Ports == nil {
+			st.Copies[i].Ports = map[string]int{}
+		}
+	}
+	return st
+}
+
+func (v *statusCmd) printApps(list []topology.AppStatus) {
+	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
+	t.whole = v.format.wide()
+	for _, st := range list {
+		t.row(st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want), appWhy(st))
+	}
+	v.cli.printTable(t)
+	for _, note := range hostNotes(list) {
+		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
+	}
+	if frozen := frozenApps(list); frozen != "" {
+		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, frozen))
+	}
+	for _, st := range list {
+		printNotes(v.cli, st.Notes)
+		printLeft(v.cli, st.Undeclared)
+	}
+	if v.format.wide() {
+		for _, st := range list {
+			fmt.Fprintln(v.cli.out)
+			v.cli.printTable(copyTable(st, true))
+		}
+	}
+}
+
+// hostNotes returns the problems of the hosts that have copies, each once.
+func hostNotes(list []topology.AppStatus) (notes []string) {
+	for _, st := range list {
+		for _, cp := range st.Copies {
+			if cp.HostNote != "" {
+				notes = append(notes, textfile.OneLine("Host "+cp.Host+": "+cp.HostNote))
+			}
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
+}
+
+// frozenApps returns a note about frozen apps, or "" if there are none.
+func frozenApps(list []topology.AppStatus) string {
+	var apps []string
+	for _, st := range list {
+		if st.Frozen {
+			apps = append(apps, st.App)
+		}
+	}
+	switch len(apps) {
+	case 0:
+		return ""
+	case len(list):
+		return "Frozen: no automatic action is taken; ganglion thaw ends it (see ganglion mesh)."
+	}
+	return "Frozen: no automatic action is taken on " + strings.Join(apps, ", ") + "; ganglion thaw ends it (see ganglion mesh)."
+}
+
+// appWhy returns why an app is not steady: the reason of a halted rollout, or else that of
+// the first unready copy.
+func appWhy(st topology.AppStatus) string {
+	switch st.State {
+	case topology.AppSteady: // of a job: how its last run ended, and when the next is due
+		return textfile.OneLine(st.Why)
+	case topology.AppStopped:
+		return ""
+	case topology.AppHeld:
+		return textfile.OneLine(st.Why)
+	}
+	for _, cp := range st.Copies {
+		if !cp.Ready && cp.Why != "" {
+			return textfile.OneLine(topology.CopyReason(cp.ID, cp.Host, cp.Why))
+		}
+	}
+	return textfile.OneLine(st.Why)
+}
+
+func (v *statusCmd) printApp(st topology.AppStatus) {
+	paint := v.cli.painter(v.cli.outTerm)
+	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outTerm, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
+	if st.Frozen {
+		line += "  frozen"
+	}
+	if st.Why != "" && !reasonOfCopy(st) {
+		line += "  " + textfile.OneLine(st.Why)
+	}
+	fmt.Fprintln(v.cli.out, line)
+	if len(st.Copies) > 0 {
+		v.cli.printTable(copyTable(st, v.format.wide()))
+	}
+	if st.Service != nil {
+		fmt.Fprintln(v.cli.out, serviceLine(st))
+	}
+	for _, d := range st.Data {
+		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
+	}
+	for _, note := range hostNotes([]topology.AppStatus{st}) {
+		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
+	}
+	printNotes(v.cli, st.Notes)
+	printLeft(v.cli, st.Undeclared)
+}
+
+// reasonOfCopy reports whether the reason of an app is that of one of its copies, which
+// stands beside that copy.
+func reasonOfCopy(st topology.AppStatus) bool {
+	return slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool {
+		cause, _, _ := strings.Cut(cp.Why, " (") // the retry count may have changed since
+		return cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause))
+	})
+}
+
+func copyTable(st topology.AppStatus, wide bool) *table {
+	t := newTable("COPY", "HOST", "STATE", "READY", "SINCE", "PID", "RESTARTS", "PORTS", "WHY")
+	if wide {
+		t.whole = true
+		t.head = append(slices.Clone(t.head[:8]), "ADDR", "VERSION", "WHY")
+	}
+	now := time.Now()
+	for _, cp := range st.Copies {
+		ready, pid := "no", "-"
+		if cp.Ready {
+			ready = "yes"
+		}
+		if cp.Pid > 0 {
+			pid = fmt.Sprint(cp.Pid)
+		}
+		state := string(cp.State)
+		if cp.Role != "" {
+			state += " (" + string(cp.Role) + ")"
+		}
+		cells := []string{cp.ID, orDash(cp.Host), state, ready, ago(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
+		if wide {
+			cells = append(cells, orDash(cp.Addr), orDash(cp.Version))
+		}
+		t.row(append(cells, textfile.OneLine(cp.Why))...)
+	}
+	return t
+}
+
+func portText(ports map[string]int) string {
+	var out []string
+	for name, port := range ports {
+		out = append(out, fmt.Sprintf("%s=%d", name, port))
+	}
+	slices.Sort(out)
+	return orDash(strings.Join(out, ","))
+}
+
+// run follows until it is interrupted: on a terminal the screen is redrawn, elsewhere each
+// app that changed is printed again.
+func (v *statusCmd) run(ctx context.Context) error {
+	answers := v.cli.mesh().Watch(ctx, v.app)
+	if v.local {
+		answers = func(yield func([]topology.AppStatus, error) bool) {
+			for yield(v.cli.readStatus(ctx, v.app, true)) && pause.For(ctx, time.Second) {
+			}
+		}
+	}
+	seen := changed{}
+	for list, err := range answers {
+		if err == nil {
+			err = v.step(list, seen)
+		}
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *statusCmd) step(list []topology.AppStatus, seen changed) error {
+	var news []topology.AppStatus
+	gone := map[string]bool{}
+	for app := range seen {
+		gone[app] = true
+	}
+	for _, st := range list {
+		delete(gone, st.App)
+		if st = complete(st); seen.note(st.App, st) {
+			news = append(news, st)
+		}
+	}
+	ended := seen.forget(gone)
+	switch {
+	case v.format.json():
+		for _, st := range append(news, ended...) {
+			if err := v.cli.printLine(st); err != nil {
+				return err
+			}
+		}
+	case v.cli.outTerm && (len(news) > 0 || len(gone) > 0):
+		fmt.Fprint(v.cli.out, "\x1b[H\x1b[2J")
+		return v.show(list)
+	case len(news) > 0 && v.app != "":
+		v.printApp(news[0])
+	default:
+		for _, st := range news {
+			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, appWhy(st))))
+		}
+		for _, st := range ended {
+			fmt.Fprintln(v.cli.out, st.App+"  deleted")
+		}
+	}
+	return nil
+}
+
+// forget drops deleted apps, and returns the last status of each as stopped and without
+// copies.
+func (seen changed) forget(gone map[string]bool) (ended []topology.AppStatus) {
+	for _, app := range sortedKeys(gone) {
+		var st topology.AppStatus
+		if json.Unmarshal([]byte(seen[app]), &st) == nil {
+			st.State, st.Want, st.Ready, st.Why, st.Copies = topology.AppStopped, 0, 0, "", []topology.CopyStatus{}
+			ended = append(ended, st)
+		}
+		delete(seen, app)
+	}
+	return ended
+}
+
+// changed holds the last status seen under each key, to detect changes.
+type changed map[string]string
+
+func (seen changed) note(key string, v any) bool {
+	b, err := json.Marshal(v)
+	if err != nil || seen[key] == string(b) {
+		return false
+	}
+	seen[key] = string(b)
+	return true
+}

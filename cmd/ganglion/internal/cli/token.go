@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+func tokenCommand(c *cli) *cobra.Command {
+	token := &cobra.Command{Use: "token", Short: "Make, list and revoke the tokens of hosts and operators", Args: cobra.ArbitraryArgs}
+	token.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return usagef("token: say what to do: ganglion token create, list or revoke")
+		}
+		return usagef("%s", unknownCommand(cmd, args[0]))
+	}
+	token.AddCommand(tokenCreateCommand(c), tokenListCommand(c), tokenRevokeCommand(c))
+	return token
+}
+
+const tokenCreateLong = `Prints a new token, and nothing else on the standard output.
+
+A join token admits any number of hosts for a day, unless --uses, --host or --ttl
+say otherwise. Hosts stay in the mesh when their token ends.
+
+With --role operator the token is for a person or a script, who runs ganglion login
+with it once. The rights last until the token is revoked, or for 90 days.`
+
+func tokenCreateCommand(c *cli) *cobra.Command {
+	var req api.TokenRequest
+	cmd := &cobra.Command{Use: "create", Short: "Print a new token", Long: tokenCreateLong, Args: args(cobra.NoArgs)}
+	cmd.Flags().StringVar(&req.Role, "role", trust.RoleAgent, "role that the token grants: agent or operator")
+	cmd.Flags().StringVar(&req.TTL, "ttl", "", "how long the token is valid, or never (default 1d, for an operator 90d)")
+	cmd.Flags().IntVar(&req.Uses, "uses", 0, "how many joins or logins it allows (default any number of joins, one login)")
+	cmd.Flags().StringVar(&req.Host, "host", "", "the only name under which a host may join")
+	cmd.Flags().StringVar((*string)(&req.Can), "can", "", "the operator's rights: read or write")
+	cmd.Flags().StringArrayVar(&req.Apps, "app", nil, "limit the operator to this app; may be repeated")
+	cmd.Flags().StringVar(&req.Name, "name", "", "the operator's name in history and events (default the token's id)")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := checkTokenFlags(cmd, req); err != nil {
+			return err
+		}
+		t, err := c.mesh().CreateToken(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(t)
+		}
+		fmt.Fprintln(c.out, t.Token)
+		fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, tokenNote(req, t)))
+		return nil
+	}
+	return cmd
+}
+
+// checkTokenFlags refuses flags that do not fit the role. It also refuses empty values: an unset
+// variable of a script must not make a token wider.
+func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
+	for _, name := range []string{"ttl", "host", "name"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
+			return usagef("create token: --%s is empty; give a value, or leave the flag out", name)
+		}
+	}
+	switch operator := req.Role == trust.RoleOperator; {
+	case cmd.Flags().Changed("uses") && req.Uses < 1:
+		return usagef("create token: --uses %d: want 1 to %d", req.Uses, topology.MaxTokenUses)
+	case operator && req.Can == "":
+		return usagef("create token: an operator needs rights; say --can read or --can write")
+	case operator && req.Host != "":
+		return usagef("create token: --host is for join tokens; --name names an operator")
+	case req.Role == trust.RoleAgent && (req.Can != "" || len(req.Apps) > 0 || req.Name != ""):
+		return usagef("create token: --can, --app and --name are for operators; add --role operator")
+	}
+	return nil
+}
+
+// tokenNote says when a new token ends and how it is used.
+func tokenNote(req api.TokenRequest, t api.Token) string {
+	note := "The token never expires."
+	switch {
+	case t.Expires != nil:
+		note = "The token expires at " + clockText(*t.Expires) + "."
+	case req.TTL == "":
+		note = "The token never expires, because the mesh still allows voters of an earlier release. Once all voters are upgraded, --ttl sets an end."
+	}
+	if t.Role == trust.RoleOperator {
+		note += " Its holder runs: ganglion login HOST --token TOKEN"
+	}
+	return note
+}
+
+// clockText formats a time in the user's zone.
+func clockText(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }
+
+func tokenListCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the tokens, without their secrets", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		list, err := c.mesh().Tokens(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(list)
+		}
+		t := newTable("ID", "ROLE", "FOR", "CAN", "USED", "EXPIRES", "STATE", "BY")
+		t.whole = f.wide()
+		endless := 0
+		for _, x := range list {
+			t.row(tokenRow(x)...)
+			if x.Expires == nil && x.State == api.TokenValid {
+				endless++
+			}
+		}
+		c.printTable(t)
+		if endless > 0 {
+			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, fmt.Sprintf("Tokens that never expire: %d. ganglion token revoke ID ends one.", endless)))
+		}
+		return nil
+	}
+	return cmd
+}
+
+func tokenRow(t api.TokenInfo) []string {
+	holder, can, used, expires := "any host", "join", "-", "never"
+	switch {
+	case t.Name != "":
+		holder, can = t.Name, topology.Rights{Can: t.Can, Apps: t.Apps}.String()
+	case t.Host != "":
+		holder = t.Host
+	}
+	if t.Uses > 0 {
+		used = fmt.Sprintf("%d/%d", t.Used, t.Uses)
+	}
+	if t.Expires != nil {
+		expires = t.Expires.Local().Format(time.DateTime)
+	}
+	return []string{t.ID, t.Role, holder, can, used, expires, t.State, orDash(textfile.OneLine(t.By))}
+}
+
+func tokenRevokeCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "revoke ID", Short: "End a token at once",
+		Long: `Ends a token at once. ID is from ganglion token list; the whole token works too.
+
+Hosts that have joined with the token stay in the mesh. An operator loses all
+rights, and their running events -f, logs -f and exec end.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := revokeToken(cmd.Context(), c, args[0])
+		switch {
+		case err != nil:
+			return err
+		case f.json():
+			return c.printJSON(t)
+		case t.Name != "":
+			fmt.Fprintf(c.out, "Token %s is revoked. Operator %s has lost its rights.\n", t.ID, t.Name)
+		default:
+			fmt.Fprintf(c.out, "Token %s is revoked. Hosts that have joined with it stay in the mesh.\n", t.ID)
+		}
+		return nil
+	}
+	return cmd
+}
+
+func revokeToken(ctx context.Context, c *cli, id string) (t api.TokenInfo, err error) {
+	if whole, err := trust.ParseToken(id); err == nil {
+		id = whole.ID
+	}
+	if intent.CheckName(id) != nil { // the error must not repeat a damaged token
+		return t, usagef("revoke token: the argument is neither a token nor the id of one; ganglion token list shows the ids")
+	}
+	return c.mesh().RevokeToken(ctx, id)
+}
+
+// tokenOf returns the token that a command got by --token or --token-file.
+func tokenOf(command, token, file string) (string, error) {
+	if token != "" && file != "" {
+		return "", usagef("%s: --token and --token-file exclude each other", command)
+	}
+	if file != "" {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			return "", usagef("%s: read token: %w", command, err)
+		}
+		token = strings.TrimSpace(string(textfile.Decode(b)))
+	}
+	if token == "" {
+		return "", usagef("%s: no token; say --token T (a member prints one with ganglion token create)", command)
+	}
+	return token, nil
+}

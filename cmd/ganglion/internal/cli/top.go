@@ -1,0 +1,26 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/dashboard/top"
+)
+
+func topCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "top", Short: "Show the mesh live in this terminal: troubles, apps, hosts, events",
+		Long: `Shows the troubles of the mesh, its apps, its hosts and its events, until q.
+Select a row with the arrow keys; l follows its output, w shows why it is so,
+and r restarts it after a question. ? lists all keys.`,
+		Args: args(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !c.asks || !c.outTerm {
+				return usagef("top: it needs a terminal; over ssh say ssh -t, and in scripts use ganglion status -f")
+			}
+			if err := checkMember(cmd.Context(), c.mesh()); err != nil {
+				return err
+			}
+			return top.Run(cmd.Context(), c.mesh(), c.in, c.out)
+		},
+	}
+}

@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/dashboard/webui"
+)
+
+// uiCmd is one ui command.
+type uiCmd struct {
+	cli       *cli
+	page      webui.Config
+	tunnel    sshTunnel
+	noBrowser bool
+}
+
+func uiCommand(c *cli) *cobra.Command {
+	u := &uiCmd{cli: c}
+	cmd := &cobra.Command{
+		Use: "ui [--host HOST] [--write]", Aliases: []string{"dashboard"}, Short: "Show the mesh in a browser: troubles, apps, hosts, events",
+		Long: `Serves the page of the mesh on 127.0.0.1 and opens it, until it is interrupted.
+The page has the rights that you have at the agent's socket. Its address holds a
+code that opens it once; the next address is printed when that one is used.`,
+		Args: args(cobra.NoArgs),
+	}
+	cmd.Flags().StringVar(&u.tunnel.host, "host", "", "reach the agent of this host through ssh: h1, root@h1")
+	cmd.Flags().StringVar(&u.tunnel.socket, "socket", client.DefaultSocket, "with --host: the agent's socket there")
+	cmd.Flags().BoolVar(&u.page.Write, "write", false, "let the page restart, stop, start, roll back and thaw")
+	cmd.Flags().Uint16Var(&u.page.Port, "port", 0, "the port of the page (default: any free one)")
+	cmd.Flags().BoolVar(&u.noBrowser, "no-browser", false, "only print the address")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if cmd.Flags().Changed("host") {
+			return u.tunnel.run(cmd.Context(), c, u.serve)
+		}
+		if cmd.Flags().Changed("socket") {
+			return usagef("ui: --socket needs --host; GANGLION_ADDR picks an agent on this machine")
+		}
+		if err := checkMember(cmd.Context(), c.mesh()); err != nil {
+			return err
+		}
+		return u.serve(cmd.Context(), c.mesh())
+	}
+	return cmd
+}
+
+// memberTimeout is how long an agent may take to answer at all.
+const memberTimeout = 20 * time.Second
+
+// checkMember checks that an agent answers and has a mesh.
+func checkMember(ctx context.Context, mesh *client.Client) error {
+	defer mesh.Close()
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	_, err := mesh.Local().Freeze(ctx) // a small answer that needs a mesh and no leader
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("ask the agent: no answer within %s; it hangs, or its host is overloaded", memberTimeout)
+	}
+	return err
+}
+
+func (u *uiCmd) serve(ctx context.Context, mesh *client.Client) error {
+	u.page.Client = mesh
+	page, err := u.cli.newPage(u.page)
+	if err != nil {
+		return fmt.Errorf("ui: %w; choose another --port", err)
+	}
+	fmt.Fprintln(u.cli.out, page.URL())
+	if u.page.Write {
+		fmt.Fprintln(u.cli.errs, "The address opens the page once. The page may change the mesh. ^C ends it.")
+	} else {
+		fmt.Fprintln(u.cli.errs, "The address opens the page once. The page is read-only; --write allows changes. ^C ends it.")
+	}
+	if !u.noBrowser {
+		u.cli.openBrowser(page.URL())
+	}
+	return page.Run(ctx)
+}
+
+// newPage returns the server of a page that prints each further address.
+func (c *cli) newPage(cfg webui.Config) (*webui.Server, error) {
+	cfg.Used = func(next string) { fmt.Fprintln(c.errs, "A browser has opened the page. For another one:", next) }
+	return webui.New(cfg)
+}
+
+// openBrowser starts the user's browser, where there is a desktop. The address is already
+// printed, so a failure needs no message.
+func (c *cli) openBrowser(url string) {
+	program := c.getenv("BROWSER")
+	switch {
+	case program != "":
+	case runtime.GOOS == "darwin":
+		program = "open"
+	case c.getenv("DISPLAY") != "" || c.getenv("WAYLAND_DISPLAY") != "":
+		program = "xdg-open"
+	default:
+		return
+	}
+	cmd := exec.Command(program, url)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // ^C must not end the browser
+	if cmd.Start() == nil {
+		go cmd.Wait() //nolint:errcheck // it only reaps; the browser may outlive this command
+	}
+}

@@ -1,0 +1,100 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// sshTunnel reaches the socket of another host's agent through the user's own ssh, with the
+// user's configuration, keys and prompts. It runs no program on that host.
+type sshTunnel struct {
+	host   string
+	socket string
+}
+
+// run calls use with a client of the agent. It ends the context of use when ssh ends.
+func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *client.Client) error) error {
+	if t.host == "" || strings.HasPrefix(t.host, "-") {
+		return usagef("ui: --host %q: want a destination of ssh, such as h1 or root@h1", t.host)
+	}
+	if !filepath.IsAbs(t.socket) || strings.Contains(t.socket, ":") {
+		return usagef("ui: --socket %q: want an absolute path without a colon", t.socket)
+	}
+	dir, err := os.MkdirTemp("/tmp", "ganglion-ui-") // only this user may enter; TMPDIR may be too long for a socket
+	if err != nil {
+		return fmt.Errorf("ui: %w", err)
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // it holds only the socket
+	local := filepath.Join(dir, "agent.sock")
+
+	tunnel, end := context.WithCancel(ctx)
+	ssh := t.command(tunnel, local)
+	ssh.Stderr = c.errs
+	if err := ssh.Start(); err != nil {
+		end()
+		return fmt.Errorf("ui: --host needs the ssh command: %w", err)
+	}
+	exit := make(chan error, 1)
+	go func() {
+		err := ssh.Wait()
+		end()
+		exit <- err
+	}()
+	err = t.useWhenOpen(tunnel, local, use)
+	broke := tunnel.Err() != nil
+	end()
+	switch why := <-exit; {
+	case ctx.Err() != nil:
+		return nil
+	case broke:
+		return fmt.Errorf("ui: ssh to %s has ended (%w); see that ssh %s works, and run this again", t.host, cmp.Or(why, errors.New("exit status 0")), t.host)
+	}
+	return err
+}
+
+// command overrides the options of a user's configuration that would hand the forwarding to
+// another process, or drop it.
+func (t sshTunnel) command(ctx context.Context, local string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "ssh", "-N", "-o", "ControlPath=none", "-o", "ClearAllForwardings=no", "-o", "ServerAliveInterval=10",
+		"-L", local+":"+t.socket, "--", t.host)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
+	cmd.WaitDelay = time.Second
+	return cmd
+}
+
+// useWhenOpen waits without a limit for ssh to listen, because ssh may be asking for a password.
+func (t sshTunnel) useWhenOpen(ctx context.Context, local string, use func(context.Context, *client.Client) error) error {
+	for !listens(local) {
+		if !pause.For(ctx, 20*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
+	mesh := client.New(client.Config{Addr: "unix:" + local})
+	if err := checkMember(ctx, mesh); isCode(err, api.CodeNoMesh) {
+		return err
+	} else if err != nil {
+		return fmt.Errorf("ui: ssh reaches %s, but not its agent at %s: the agent must run, your user there must be root or in the group ganglion, and sshd must allow forwarding", t.host, t.socket)
+	}
+	return use(ctx, mesh)
+}
+
+func listens(socket string) bool {
+	conn, err := net.Dial("unix", socket)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
+}

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func validateCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "validate PATH", Short: "Check the intents in PATH, without a mesh",
+		Long: `Checks the intents in PATH as apply does before it asks the mesh: syntax, names,
+values, conditions, schedules, and whether local packages and images are there. No
+agent and no registry is asked. Use ganglion plan to check whether hosts have room.`,
+		Args: args(cobra.ExactArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error { return validate(cmd.Context(), c, args[0]) },
+	}
+}
+
+func validate(ctx context.Context, c *cli, path string) error {
+	d, err := c.mesh().Load(ctx, path)
+	if err == nil {
+		err = c.mesh().Validate(ctx, d)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.out, "%s is valid: it declares %s\n", path, countOf(d.Intents))
+	return nil
+}
+
+// countOf says how much is declared.
+func countOf(in intent.Intents) string {
+	var parts []string
+	add := func(n int, one, many string) {
+		switch {
+		case n == 1:
+			parts = append(parts, "1 "+one)
+		case n > 1:
+			parts = append(parts, fmt.Sprintf("%d %s", n, many))
+		}
+	}
+	add(len(in.Apps), "app", "apps")
+	add(len(in.Reflexes), "reflex", "reflexes")
+	add(len(in.Senses), "sense", "senses")
+	return orElse(strings.Join(parts, ", "), "nothing")
+}

@@ -1,0 +1,77 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func whyCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "why APP[/COPY] | HOST", Short: "Show the events that led to the present state",
+		Long: `Prints the events behind the present state of an app, a copy or a host, each
+cause before its effect, from the recorders of all hosts. It needs no leader.
+For a whole app it covers the last change and the copies: unhealthy ones first,
+and among those the most recent first.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := parseTarget("why", args[0])
+		if err != nil {
+			return err
+		}
+		return printWhy(cmd.Context(), c, t, f)
+	}
+	return cmd
+}
+
+func printWhy(ctx context.Context, c *cli, t target, f *format) error {
+	answer, err := c.mesh().Why(ctx, t.String())
+	if err != nil {
+		return err
+	}
+	printMissing(c, answer.Missing)
+	if len(answer.Events) == 0 {
+		return api.Errorf(api.CodeNotFound, "why %s: no event of an app, a copy or a host of this name is on record (ganglion status, ganglion hosts)", t)
+	}
+	if f.json() {
+		return c.printJSON(answer.Events)
+	}
+	for i, e := range answer.Events {
+		if i > 0 && t.copy == "" && e.Time.Before(answer.Events[i-1].Time) {
+			fmt.Fprintln(c.out) // another chain of causes, which began earlier
+		}
+		if _, err := fmt.Fprintln(c.out, whyLine(c, e, f.wide())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// whyLine formats an event to fit the terminal. If it is too long, a second line has its
+// reason, or else its data, cut to the width.
+func whyLine(c *cli, e events.Event, wide bool) string {
+	plain := *c
+	plain.outTerm = false // colour codes have no width
+	if wide || !c.outTerm || c.width() <= 0 || utf8.RuneCountInString(eventLine(&plain, e, false)) <= c.width() {
+		return eventLine(c, e, wide)
+	}
+	var cause struct{ Reason, Error string }
+	_ = json.Unmarshal(e.Data, &cause) // invalid data has no reason
+	text := dataText(e.Data)
+	if reason := cmp.Or(cause.Reason, cause.Error); reason != "" {
+		text = strconv.Quote(textfile.OneLine(reason)) // it may hold output of the copy
+	}
+	e.Data = nil
+	return shortTo(eventLine(&plain, e, false), c.width()) + "\n  " + shortTo(text, c.width()-2)
+}

@@ -1,0 +1,319 @@
+//go:build linux
+
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
+)
+
+// Mesh is a mesh on this machine: every host is an agent in its own
+// process, with its own directory, ports and copies. All of it lives below one
+// directory, and Close leaves nothing of it.
+type Mesh struct {
+	name  string
+	dir   string
+	bin   string // this binary, where every user may execute it
+	hosts []*localHost
+}
+
+// localHost is one host of a Mesh.
+type localHost struct {
+	name  string
+	dir   string
+	ports hostPorts
+
+	mesh   *Mesh
+	client *client.Client
+	cmd    *exec.Cmd
+	exited chan struct{} // closed when the agent has ended
+	reaped sync.WaitGroup
+}
+
+// NewMesh makes the directory and chooses the ports of n hosts. It starts
+// nothing.
+func NewMesh(name string, n int) (*Mesh, error) {
+	dir, bin, err := makeHome(name)
+	if err != nil {
+		return nil, err
+	}
+	m := &Mesh{name: name, dir: dir, bin: bin}
+	ports, err := choosePorts(n)
+	for i := range n {
+		if err != nil {
+			break
+		}
+		h := &localHost{name: fmt.Sprintf("h%d", i+1), ports: ports[i], mesh: m}
+		h.dir = filepath.Join(dir, h.name)
+		h.client = client.New(client.Config{Addr: "unix:" + h.socket()})
+		err = os.Mkdir(h.dir, 0o711)
+		m.hosts = append(m.hosts, h)
+	}
+	if err != nil {
+		return nil, errors.Join(err, os.RemoveAll(dir))
+	}
+	return m, nil
+}
+
+// makeHome makes the directory of a mesh where the copies' users can reach and
+// execute things, and puts this binary there: go run's own is in a private
+// place.
+func makeHome(name string) (dir, bin string, err error) {
+	var why []error
+	for _, base := range []string{os.TempDir(), "/var/tmp", "/dev/shm"} {
+		dir, err := os.MkdirTemp(base, "ganglion-"+name+"-")
+		if err == nil {
+			if bin, err = installBinary(dir); err == nil {
+				return dir, bin, nil
+			}
+			os.RemoveAll(dir) //nolint:errcheck // it was just made, by us
+		}
+		why = append(why, fmt.Errorf("%s: %w", base, err))
+	}
+	return "", "", fmt.Errorf("make a directory for the mesh: %w; set TMPDIR to one that programs can be run from", errors.Join(why...))
+}
+
+// maxHome keeps the paths of the sockets within the kernel's limit.
+const maxHome = 90
+
+// installBinary puts this binary into dir and proves that it runs there.
+func installBinary(dir string) (bin string, err error) {
+	if len(dir) > maxHome {
+		return "", errors.New("its path is too long for a socket")
+	}
+	if err := os.Chmod(dir, 0o711); err != nil { //nolint:gosec // copies of other users reach the binary through it
+		return "", err
+	}
+	if os.Getuid() == 0 {
+		if err := openToAll(filepath.Dir(dir)); err != nil {
+			return "", err
+		}
+	}
+	bin = filepath.Join(dir, "ganglion")
+	if err := copyFile(bin, "/proc/self/exe"); err != nil {
+		return "", err
+	}
+	if err := exec.Command(bin, "version").Run(); err != nil {
+		return "", fmt.Errorf("run a program there: %w", err)
+	}
+	return bin, nil
+}
+
+// openToAll checks that every user can pass through a directory: copies run as
+// users of their own where the agent is root.
+func openToAll(dir string) error {
+	for ; ; dir = filepath.Dir(dir) {
+		info, err := os.Stat(dir)
+		if err != nil {
+			return err
+		}
+		if info.Mode().Perm()&0o001 == 0 {
+			return fmt.Errorf("other users cannot pass through %s", dir)
+		}
+		if dir == filepath.Dir(dir) {
+			return nil
+		}
+	}
+}
+
+func copyFile(to, from string) (err error) {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o755)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	// The umask may have taken bits that other users need.
+	return errors.Join(err, out.Chmod(0o755), out.Close())
+}
+
+// form makes one mesh of all hosts: agents first, then init on the first, then
+// the others join.
+func (m *Mesh) form(ctx context.Context) error {
+	for _, h := range m.hosts {
+		if err := h.startAgent(); err != nil {
+			return err
+		}
+	}
+	for _, h := range m.hosts {
+		if err := h.awaitAgent(ctx); err != nil {
+			return err
+		}
+	}
+	made, err := m.hosts[0].client.Init(ctx, api.InitRequest{Name: m.name})
+	if err != nil {
+		return m.hosts[0].blame(fmt.Errorf("init: %w", err))
+	}
+	for _, h := range m.hosts[1:] {
+		req := api.JoinRequest{Seeds: []string{made.Seed}, Token: made.Token}
+		if _, err := h.client.Join(ctx, req); err != nil {
+			return h.blame(fmt.Errorf("join: %w", err))
+		}
+	}
+	return nil
+}
+
+// Dir returns the directory that holds all files of the mesh.
+func (m *Mesh) Dir() string { return m.dir }
+
+// Host is how users reach one host of a Mesh.
+type Host struct {
+	Name, Socket   string
+	MeshPort, NATS int // on 127.0.0.1
+	Client         *client.Client
+}
+
+// Hosts lists the hosts.
+func (m *Mesh) Hosts() (list []Host) {
+	for _, h := range m.hosts {
+		list = append(list, Host{Name: h.name, Socket: h.socket(), MeshPort: h.ports.mesh, NATS: h.ports.nats, Client: h.client})
+	}
+	return list
+}
+
+func (h *localHost) socket() string  { return filepath.Join(h.dir, "agent.sock") }
+func (h *localHost) dataDir() string { return filepath.Join(h.dir, "data") }
+func (h *localHost) logPath() string { return filepath.Join(h.dir, "agent.log") }
+
+// startAgent starts the host's agent as a process of its own, which ends with
+// ours at the latest.
+func (h *localHost) startAgent() error {
+	log, err := os.OpenFile(h.logPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return fmt.Errorf("start agent of %s: %w", h.name, err)
+	}
+	defer log.Close()
+	p := h.ports
+	cmd := exec.Command(h.mesh.bin, "agent", "--config", os.DevNull,
+		"--name", h.name, "--data-dir", h.dataDir(), "--socket", h.socket(),
+		"--bind", "127.0.0.1", "--advertise", "127.0.0.1", "--driver", "process",
+		"--ports", fmt.Sprintf("gossip=%d,mesh=%d,nats=%d,nats_cluster=%d", p.gossip, p.mesh, p.nats, p.cluster),
+		"--port-range", fmt.Sprintf("%d-%d", p.first, p.last))
+	cmd.Env = PlainEnv()
+	cmd.Dir = h.dir
+	cmd.Stdout, cmd.Stderr = log, log
+	// A separate process group keeps ^C from the agents, so that Close ends them in order.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start agent of %s: %w", h.name, err)
+	}
+	exited := make(chan struct{})
+	h.cmd, h.exited = cmd, exited
+	h.reaped.Go(func() {
+		cmd.Wait() //nolint:errcheck // how it ended is in its log
+		close(exited)
+	})
+	return nil
+}
+
+// PlainEnv returns the environment without the variables that configure an agent.
+func PlainEnv() []string {
+	var out []string
+	for _, kv := range os.Environ() {
+		if !strings.HasPrefix(kv, "GANGLION_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") && !strings.HasPrefix(kv, "WATCHDOG_") && !strings.HasPrefix(kv, "JOURNAL_STREAM=") {
+			out = append(out, kv)
+		}
+	}
+	return out
+}
+
+// awaitAgent waits until the agent answers.
+func (h *localHost) awaitAgent(ctx context.Context) error {
+	for {
+		if _, err := h.client.Version(ctx); err == nil {
+			return nil
+		}
+		select {
+		case <-h.exited:
+			return h.blame(errors.New("the agent ended by itself"))
+		default:
+		}
+		if !pause.For(ctx, 10*time.Millisecond) {
+			return h.blame(errors.New("the agent does not answer"))
+		}
+	}
+}
+
+// alive reports whether the host's agent runs.
+func (h *localHost) alive() bool {
+	if h.cmd == nil {
+		return false
+	}
+	select {
+	case <-h.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// kill ends the agent with SIGKILL, as a crash would; its copies live on.
+func (h *localHost) kill() error {
+	if err := h.cmd.Process.Kill(); err != nil {
+		return h.blame(err)
+	}
+	<-h.exited
+	return nil
+}
+
+// stop ends the agent as systemd does, with force if it takes too long.
+func (h *localHost) stop() error {
+	if !h.alive() {
+		return nil
+	}
+	h.cmd.Process.Signal(syscall.SIGTERM) //nolint:errcheck // it may just have ended
+	select {
+	case <-h.exited:
+		return nil
+	case <-time.After(10 * time.Second):
+	}
+	return errors.Join(h.blame(errors.New("the agent did not end 10s after SIGTERM")), h.kill())
+}
+
+// hostError is a failure that the log of a host may explain.
+type hostError struct {
+	host *localHost
+	err  error
+}
+
+func (e *hostError) Error() string { return e.host.name + ": " + e.err.Error() }
+func (e *hostError) Unwrap() error { return e.err }
+
+func (h *localHost) blame(err error) error { return &hostError{h, err} }
+
+// Close ends every agent and every process of the mesh, and removes its files.
+func (m *Mesh) Close() error {
+	var errs []error
+	var ending sync.WaitGroup
+	failed := make([]error, len(m.hosts))
+	for i, h := range m.hosts {
+		ending.Go(func() { failed[i] = h.stop() })
+	}
+	ending.Wait()
+	errs = append(errs, failed...)
+	errs = append(errs, killProcesses(m.dir))
+	for _, h := range m.hosts {
+		h.client.Close()
+		h.reaped.Wait()
+		errs = append(errs, secretfiles.RemoveAll(h.dataDir()))
+	}
+	return errors.Join(append(errs, os.RemoveAll(m.dir))...)
+}

@@ -1,0 +1,78 @@
+//go:build linux
+
+package demo
+
+import (
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// narrator prints a demo's steps: a numbered title, then a line for each observation, with
+// the time it took.
+type narrator struct {
+	Output
+	n int
+}
+
+// textWidth is the width of the text before a time.
+const textWidth = 68
+
+// title begins a step.
+func (t *narrator) title(text string) {
+	t.n++
+	fmt.Fprintf(t.Out, "\n%s  %s\n", t.Bold(fmt.Sprint(t.n)), t.Bold(text))
+}
+
+// say prints an action that was not measured.
+func (t *narrator) say(format string, args ...any) {
+	fmt.Fprintf(t.Out, "   %s\n", fmt.Sprintf(format, args...))
+}
+
+// seen prints an observation and how long it took; 0 is not printed.
+func (t *narrator) seen(took time.Duration, format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	line := "   " + t.Good("✓") + " " + text
+	if took > 0 {
+		line += strings.Repeat(" ", max(textWidth-utf8.RuneCountInString(text), 2)) + t.Bold(span(took))
+	}
+	fmt.Fprintln(t.Out, line)
+}
+
+// detail prints details of the last observation, wrapped between items.
+func (t *narrator) detail(items []string) {
+	line := ""
+	for i, item := range items {
+		if line != "" && utf8.RuneCountInString(line+item) > textWidth {
+			fmt.Fprintln(t.Out, "     "+t.Dim(line))
+			line = ""
+		}
+		line += item
+		if i < len(items)-1 {
+			line += ", "
+		}
+	}
+	fmt.Fprintln(t.Out, "     "+t.Dim(strings.TrimRight(line, " ")))
+}
+
+// wrong prints a failure.
+func (t *narrator) wrong(err error) {
+	fmt.Fprintf(t.Out, "   %s %s\n", t.Bad("✗"), strings.ReplaceAll(err.Error(), "\n", "\n     "))
+}
+
+// span formats a duration with about three significant digits, right-aligned.
+func span(d time.Duration) string {
+	text := ""
+	switch {
+	case d < time.Millisecond:
+		text = fmt.Sprintf("%.0f µs", float64(d)/float64(time.Microsecond))
+	case d < 100*time.Millisecond:
+		text = fmt.Sprintf("%.1f ms", float64(d)/float64(time.Millisecond))
+	case d < time.Second:
+		text = fmt.Sprintf("%.0f ms", float64(d)/float64(time.Millisecond))
+	default:
+		text = fmt.Sprintf("%.2f s", d.Seconds())
+	}
+	return strings.Repeat(" ", max(8-utf8.RuneCountInString(text), 0)) + text
+}

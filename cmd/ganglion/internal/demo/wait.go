@@ -1,0 +1,64 @@
+//go:build linux
+
+package demo
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// Start starts the mesh. It waits until every host sees all others, the leader hears from all,
+// and as many vote as a mesh of this size should have.
+func (m *Mesh) Start(ctx context.Context) error {
+	if err := m.form(ctx); err != nil {
+		return err
+	}
+	for _, h := range m.hosts {
+		if err := h.awaitHosts(ctx, len(m.hosts)); err != nil {
+			return err
+		}
+	}
+	voters := 1
+	switch n := len(m.hosts); {
+	case n >= 7:
+		voters = 5
+	case n >= 3:
+		voters = 3
+	}
+	_, err := awaitMesh(ctx, m.hosts[0], func(x api.Mesh) bool { return x.Leader != "" && len(x.Voters) >= voters })
+	return err
+}
+
+// awaitHosts waits until both this host and the leader see n hosts alive.
+func (h *localHost) awaitHosts(ctx context.Context, n int) error {
+	for _, read := range []func(context.Context) ([]api.Host, error){h.client.Local().Hosts, h.client.Hosts} {
+		for {
+			hosts, err := read(ctx)
+			alive := api.Alive(hosts)
+			if err == nil && alive == n {
+				break
+			}
+			if !pause.For(ctx, 20*time.Millisecond) {
+				return h.blame(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, err))
+			}
+		}
+	}
+	return nil
+}
+
+// awaitMesh waits until the mesh, asked through h, satisfies ok.
+func awaitMesh(ctx context.Context, h *localHost, ok func(api.Mesh) bool) (api.Mesh, error) {
+	for {
+		m, err := h.client.Mesh(ctx)
+		if err == nil && ok(m) {
+			return m, nil
+		}
+		if !pause.For(ctx, 20*time.Millisecond) {
+			return m, h.blame(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, err))
+		}
+	}
+}

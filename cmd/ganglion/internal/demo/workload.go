@@ -1,0 +1,76 @@
+//go:build linux
+
+package demo
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+// workloadCommand makes this binary a copy of the demo's app. It is not a
+// command that users see.
+const workloadCommand = "demo-copy"
+
+// copyReply is the answer by which a copy of the demo's app identifies itself.
+type copyReply struct {
+	Copy string `json:"copy"`
+	Host string `json:"host"`
+	Pid  int    `json:"pid"`
+}
+
+// storePath makes a copy of web pass on the answer of the app store.
+const storePath = "/store"
+
+// RunCopy does not return if this process was started as a copy of the demo's app.
+func RunCopy() {
+	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
+		fmt.Fprintln(os.Stderr, runWorkload())
+		os.Exit(1)
+	}
+}
+
+// runWorkload serves /healthz and storePath on the port that the copy was given, until it
+// gets SIGTERM or SIGINT.
+func runWorkload() error {
+	if why := os.Getenv(breakVariable); why != "" {
+		return errors.New(why)
+	}
+	reply, err := json.Marshal(copyReply{os.Getenv("GANGLION_COPY"), os.Getenv("GANGLION_HOST"), os.Getpid()})
+	if err != nil {
+		return err
+	}
+	port := os.Getenv("PORT_HTTP")
+	l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", port))
+	if err != nil {
+		return fmt.Errorf("listen on PORT_HTTP=%s: %w", port, err)
+	}
+	end := make(chan os.Signal, 1)
+	signal.Notify(end, syscall.SIGTERM, syscall.SIGINT)
+	go func() {
+		<-end
+		os.Exit(0)
+	}()
+	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == storePath {
+			relayStore(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.Write(reply) //nolint:errcheck // the caller has gone
+	}))
+}
+
+func relayStore(w http.ResponseWriter, r *http.Request) {
+	reply, err := askURL(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+		return
+	}
+	json.NewEncoder(w).Encode(reply) //nolint:errcheck // the caller has gone
+}

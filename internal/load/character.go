@@ -1,0 +1,20 @@
+package load
+
+import (
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// NameCharacter replaces the diagnostics of src by one that names the invalid character, if
+// such a character is the first fault. HCL's own message points at nothing visible.
+func NameCharacter(src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
+	if d := diags[0]; d.Subject != nil && strings.HasPrefix(d.Summary, "Invalid character") {
+		if why := textfile.Unexpected(d.Subject.SliceBytes(src)); why != "" {
+			return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "invalid character", Detail: why, Subject: d.Subject}}
+		}
+	}
+	return diags
+}

@@ -1,0 +1,194 @@
+// Package load reads intents in each form that users write: HCL, a Go program, a Compose file
+// and JSON. Invalid input has the code api.CodeInvalid.
+package load
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Loader reads intents.
+type Loader struct {
+	Stdin     io.Reader                   // the content of the path "-"
+	LookupEnv func(string) (string, bool) // the variables of Compose files
+	Note      func(string)                // gets a line for each part of a Compose file that is left out
+}
+
+// Intents reads the intents in path: an HCL file or a directory of them, a directory
+// with a Go main package, a Compose file or its directory, or "-" for HCL, Compose or the
+// JSON that the Go form prints.
+func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error) {
+	if path == "-" {
+		b, err := io.ReadAll(io.LimitReader(l.Stdin, intent.MaxIntents+1))
+		if err != nil {
+			return intent.Intents{}, fmt.Errorf("read intents from standard input: %w", err)
+		}
+		if len(b) > intent.MaxIntents {
+			return intent.Intents{}, api.Invalidf("read intents from standard input: it has more than %d bytes; split it", intent.MaxIntents)
+		}
+		b = textfile.Decode(b)
+		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
+			return parseIntents("standard input", b)
+		}
+		in, err := judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParseJudged("standard input", b, judge) })
+		if err != nil && isCompose(b) {
+			return l.composeIntents("-", b)
+		}
+		return in, err
+	}
+	kind, err := kindOf(path)
+	if err != nil {
+		return intent.Intents{}, api.Invalid(err)
+	}
+	if kind == sourceGo {
+		return runGo(ctx, path)
+	}
+	if kind == sourceYAML {
+		return l.readYAML(path)
+	}
+	return judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParsePathJudged(path, judge) })
+}
+
+// readYAML reads a Compose file or the one in a directory, and explains other YAML.
+func (l Loader) readYAML(path string) (intent.Intents, error) {
+	if IsDir(path) {
+		path = ComposeFileIn(path)
+	}
+	src, err := readSome(path)
+	if err != nil {
+		return intent.Intents{}, api.Invalidf("read intents: %w", err)
+	}
+	if isCompose(src) || NamedCompose(path) && len(fromYAML(src)) == 0 {
+		return l.composeIntents(path, src)
+	}
+	return intent.Intents{}, foreignFile(path, src)
+}
+
+// judged reads HCL with a judge that validates reflexes.
+func judged(read func(hcl.Judge) (intent.Intents, error)) (intent.Intents, error) {
+	judge, err := api.NewJudge()
+	if err != nil {
+		return intent.Intents{}, err
+	}
+	in, err := read(judge.Reflex)
+	return in, api.Invalid(err)
+}
+
+// The kinds of PATH.
+const (
+	sourceHCL  = "hcl"
+	sourceGo   = "go"
+	sourceYAML = "yaml"
+)
+
+// kindOf returns the form that PATH is written in.
+func kindOf(path string) (string, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		if _, other := os.Stat(path + ".hcl"); other == nil {
+			return "", fmt.Errorf("read intents: %w; did you mean %s?", err, textfile.AsTyped(path+".hcl"))
+		}
+		return "", fmt.Errorf("read intents: %w; name an HCL or Compose file, or a directory that has one", err)
+	}
+	if !info.IsDir() {
+		switch filepath.Ext(path) {
+		case ".go":
+			return "", fmt.Errorf("read intents %s: name the directory of the Go program, not a file of it: %s", path, filepath.Dir(path))
+		case ".json":
+			return "", fmt.Errorf("read intents %s: JSON comes through standard input: - < %s", path, path)
+		case ".yaml", ".yml":
+			return sourceYAML, nil
+		}
+		return sourceHCL, nil
+	}
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return "", fmt.Errorf("read intents: %w", err)
+	}
+	var inHCL, inGo bool
+	for _, e := range entries {
+		name := e.Name()
+		if textfile.Hidden(name) {
+			continue
+		}
+		inHCL = inHCL || !e.IsDir() && strings.HasSuffix(name, ".hcl")
+		inGo = inGo || !e.IsDir() && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+	}
+	switch {
+	case inHCL && inGo:
+		return "", fmt.Errorf("read intents %s: it holds both *.hcl and *.go files; keep one form in a directory", path)
+	case inGo:
+		return sourceGo, nil
+	case inHCL:
+		return sourceHCL, nil
+	case ComposeFileIn(path) != "":
+		return sourceYAML, nil
+	}
+	return "", fmt.Errorf("read intents %s: no *.hcl and no *.go file in it, and no compose.yaml", path)
+}
+
+// runGo runs the Go program in dir, which prints its intents as JSON.
+func runGo(ctx context.Context, dir string) (intent.Intents, error) {
+	if _, err := exec.LookPath("go"); err != nil {
+		return intent.Intents{}, fmt.Errorf("read intents %s: it is a Go program and there is no go command here; install Go, or write HCL, or run the program elsewhere and pipe its output to ganglion apply -", dir)
+	}
+	var out, errs bytes.Buffer
+	cmd := exec.CommandContext(ctx, "go", "run", ".")
+	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &errs
+	err := cmd.Run()
+	var exit *exec.ExitError
+	switch {
+	case ctx.Err() != nil:
+		return intent.Intents{}, fmt.Errorf("read intents %s: interrupted", dir)
+	case errors.As(err, &exit):
+		return intent.Intents{}, api.Invalidf("read intents %s: %s", dir, programErrors(errs.String()))
+	case err != nil:
+		return intent.Intents{}, fmt.Errorf("read intents %s: %w", dir, err)
+	}
+	return parseIntents(dir, out.Bytes())
+}
+
+// programErrors returns the error output of go run without the go command's own notes.
+func programErrors(text string) string {
+	var lines []string
+	for line := range strings.Lines(text) {
+		line = strings.TrimRight(line, "\n")
+		if line == "" || strings.HasPrefix(line, "# ") || strings.HasPrefix(line, "exit status ") {
+			continue
+		}
+		lines = append(lines, line)
+	}
+	if len(lines) == 0 {
+		return "the program failed without a message"
+	}
+	return strings.Join(lines, "\n")
+}
+
+func parseIntents(from string, b []byte) (intent.Intents, error) {
+	in, err := intent.ParseJSON(b)
+	if err == nil {
+		err = in.Validate()
+	}
+	if err != nil {
+		return in, api.Invalidf("%s: %w", from, err)
+	}
+	return in, nil
+}
+
+// IsDir reports whether path is a directory.
+func IsDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}

@@ -1,0 +1,93 @@
+// Package statustext describes the status of apps and copies in one line each, for the errors
+// of package client and the output of commands.
+package statustext
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// NotSteady describes an app that is not steady: its ready count, and the state of its
+// rollout or of its first unready copy.
+func NotSteady(st topology.AppStatus) string {
+	parts := []string{fmt.Sprintf("%s is %s, %d of %d ready", st.App, st.State, st.Ready, st.Want)}
+	if st.State == topology.AppRolling && st.Why != "" {
+		return parts[0] + ": " + textfile.OneLine(st.Why) + unreadyNewCopy(st)
+	}
+	for _, cp := range st.Copies {
+		if !cp.Ready || cp.Version != st.Version {
+			parts = append(parts, Copy(cp))
+			break
+		}
+	}
+	if len(parts) == 1 && st.Why != "" {
+		parts = append(parts, textfile.OneLine(st.Why))
+	}
+	return strings.Join(parts, ": ")
+}
+
+// unreadyNewCopy returns a suffix with the reason why a running copy of the declared version is
+// not ready, or "".
+func unreadyNewCopy(st topology.AppStatus) string {
+	for _, cp := range st.Copies {
+		if cp.Version == st.Version && cp.State == topology.CopyRunning && !cp.Ready && cp.Why != "" {
+			return "; " + Copy(cp)
+		}
+	}
+	return ""
+}
+
+// Copy describes the state of a copy, with its host and its reason.
+func Copy(cp topology.CopyStatus) string {
+	if cp.Why != "" && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff) {
+		return textfile.OneLine(topology.CopyReason(cp.ID, cp.Host, cp.Why))
+	}
+	line := cp.ID
+	if cp.Host != "" {
+		line += " on " + cp.Host
+	}
+	line += " is " + string(cp.State)
+	if cp.Why != "" {
+		line += ": " + textfile.OneLine(cp.Why)
+	}
+	return line
+}
+
+// Held returns why a rollout was halted.
+func Held(st topology.AppStatus) string {
+	if st.Why != "" {
+		return textfile.OneLine(st.Why)
+	}
+	return NotSteady(st)
+}
+
+// Steady describes an app of a kind that has reached its declared state.
+func Steady(kind string) string {
+	switch kind {
+	case intent.KindOnce:
+		return "is done"
+	case intent.KindSchedule:
+		return "is scheduled"
+	}
+	return "runs and is ready"
+}
+
+// Moving describes the progress of a data transfer.
+func Moving(d topology.CopyData) string {
+	m := d.Moving
+	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, topology.DataSize(m.Bytes), topology.DataSize(max(m.Total, m.Bytes)), m.To)
+	if m.Bytes+m.Total == 0 {
+		line = fmt.Sprintf("%s: moves with its data to %s", d.Copy, m.To)
+	}
+	if m.Stopped {
+		line += "; it has stopped on " + d.Host + ", and what it wrote last is copied"
+	}
+	if m.Why != "" {
+		line += "; " + textfile.OneLine(m.Why)
+	}
+	return line
+}

@@ -1,0 +1,93 @@
+package statustext
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Unplaced returns the copies of an app that the leader reports as unplaced. Agents of
+// earlier releases report none.
+func Unplaced(st topology.AppStatus) (list []topology.CopyStatus) {
+	for _, cp := range st.Copies {
+		if cp.NoPlace != "" {
+			list = append(list, cp)
+		}
+	}
+	return list
+}
+
+// NonePlaced reports whether all copies of an app that should run are unplaced.
+func NonePlaced(st topology.AppStatus) bool {
+	return len(Unplaced(st)) > 0 && !slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool {
+		return cp.NoPlace == "" && cp.State != topology.CopyStopped
+	})
+}
+
+// Placement describes how many copies of an app are as declared, and why the others wait.
+func Placement(st topology.AppStatus, hosts []api.Host) string {
+	without := Unplaced(st)
+	ready := 0
+	for _, cp := range st.Copies {
+		if cp.NoPlace == "" && cp.Ready && cp.Role == "" && cp.Version == st.Version {
+			ready++
+		}
+	}
+	line := fmt.Sprintf("%s: %d of %d updated and ready", st.App, ready, max(st.Want, ready+len(without)))
+	const most = 3
+	for i, cp := range without {
+		if i == most {
+			return line + fmt.Sprintf("; and %d more (ganglion status %s)", len(without)-most, st.App)
+		}
+		line += "; " + Waits(cp, hosts)
+	}
+	return line
+}
+
+// Waits describes why an unplaced copy waits.
+func Waits(cp topology.CopyStatus, hosts []api.Host) string {
+	if _, why, ok := strings.Cut(cp.Why, "waits for "); ok && strings.Contains(why, "which has its data") {
+		return cp.ID + " waits for " + textfile.OneLine(why)
+	}
+	if cp.WaitsFor == "" {
+		return cp.ID + " has no place: " + textfile.OneLine(cp.NoPlace)
+	}
+	for _, h := range hosts {
+		if h.Name == cp.WaitsFor {
+			return cp.ID + " waits for " + cp.WaitsFor + " (" + awayText(h) + ")"
+		}
+	}
+	return cp.ID + " waits for " + cp.WaitsFor
+}
+
+// awayText says why a host runs nothing.
+func awayText(h api.Host) string {
+	switch {
+	case h.Status != "alive" && h.Status != "suspect":
+		if h.Vitals.AgeMS <= 0 {
+			return "off"
+		}
+		return "off for " + offText(time.Duration(h.Vitals.AgeMS)*time.Millisecond)
+	case h.Drain == topology.DrainDrained || h.Drain == topology.DrainDraining:
+		return string(h.Drain)
+	}
+	return "does not report"
+}
+
+// offText formats a duration in its largest unit.
+func offText(d time.Duration) string {
+	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%dm", int(d.Minutes()))
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh", int(d.Hours()))
+	}
+	return fmt.Sprintf("%dd", int(d.Hours())/24)
+}
