@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -24,7 +25,7 @@ func startAgentCommand(t *testing.T, dir string, env []string, flags ...string) 
 	t.Helper()
 	args := append([]string{"agent", "--config", os.DevNull, "--name", "solo", "--data-dir", dir + "/data", "--socket", dir + "/s",
 		"--bind", "127.0.0.1", "--ports", "gossip=0,mesh=0,nats=0,nats_cluster=0", "--driver", "process"}, flags...)
-	cmd := exec.Command(realBinary(t), args...)
+	cmd := exec.Command(rig.Binary(t), args...)
 	var log bytes.Buffer
 	cmd.Stdout, cmd.Stderr, cmd.Env = &log, &log, append(demo.PlainEnv(), env...)
 	if err := cmd.Start(); err != nil {

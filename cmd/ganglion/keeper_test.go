@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -24,7 +25,7 @@ import (
 // A keeper runs beside each singleton, so it must use little memory and CPU.
 func TestKeeperIsSmallAndStill(t *testing.T) {
 	tiertest.Timed(t)
-	bin := realBinary(t)
+	bin := rig.Binary(t)
 	path := filepath.Join(t.TempDir(), "orders")
 	l, err := keeper.Listen(path)
 	if err != nil {

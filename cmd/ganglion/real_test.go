@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"net/http"
 	"os"
 	"os/exec"
@@ -19,36 +18,18 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func realBinary(t *testing.T) string {
-	t.Helper()
-	return tiertest.Program(t, "cmd/ganglion")
+func TestMain(m *testing.M) {
+	m.Run()
+	rig.RemoveBinary()
 }
 
-func TestBuildGanglion(t *testing.T) { realBinary(t) }
-
-// publicBinary returns a copy of the binary that other users can run.
-func publicBinary(t *testing.T) string {
-	t.Helper()
-	content, err := os.ReadFile(realBinary(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir, err := os.MkdirTemp("/tmp", "ganglion-cmd-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	bin := filepath.Join(dir, "ganglion")
-	if err := errors.Join(os.WriteFile(bin, content, 0o755), os.Chmod(bin, 0o755), os.Chmod(dir, 0o755)); err != nil {
-		t.Fatal(err)
-	}
-	return bin
-}
+func TestBuildGanglion(t *testing.T) { rig.Binary(t) }
 
 // result is the outcome of a command.
 type result struct {
@@ -61,7 +42,7 @@ func command(t *testing.T, env []string, args ...string) result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, realBinary(t), args...)
+	cmd := exec.CommandContext(ctx, rig.Binary(t), args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	cmd.Env = append(demo.PlainEnv(), env...)
@@ -82,7 +63,7 @@ func TestDemo(t *testing.T) {
 			name = "as nobody"
 		}
 		t.Run(name, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), publicBinary(t), "demo")
+			cmd := exec.CommandContext(t.Context(), rig.Binary(t), "demo")
 			cmd.Dir = "/"
 			cmd.Env = append(demo.PlainEnv(), "HOME=/nonexistent", "TMPDIR=/tmp")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
@@ -112,7 +93,7 @@ func TestDemo(t *testing.T) {
 
 // TestDemoInterrupted: ^C while copies run also leaves nothing behind.
 func TestDemoInterrupted(t *testing.T) {
-	cmd := exec.Command(realBinary(t), "demo")
+	cmd := exec.Command(rig.Binary(t), "demo")
 	cmd.Env = demo.PlainEnv()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -153,7 +134,7 @@ func noTrace(t *testing.T, dir string) {
 // TestDev runs a mesh as dev does, uses it by the real commands and interrupts
 // it with copies running.
 func TestDev(t *testing.T) {
-	dev := exec.Command(realBinary(t), "dev", "--hosts", "2")
+	dev := exec.Command(rig.Binary(t), "dev", "--hosts", "2")
 	var errs bytes.Buffer
 	dev.Stderr, dev.Env = &errs, demo.PlainEnv()
 	stdout, err := dev.StdoutPipe()

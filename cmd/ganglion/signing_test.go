@@ -13,15 +13,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-import (
-	"os"
-	"path/filepath"
-	"strings"
-	"testing"
-
-	"github.com/ganglion-mesh/ganglion/workload/artifact"
-)
-
 // signing goes through the policy of a real mesh. ok runs a command.
 func signing(t *testing.T, ok func(code int, contains string, args ...string) string) {
 	t.Helper()
