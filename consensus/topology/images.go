@@ -150,7 +150,9 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	case c.Digest == was:
 		return nil
 	case c.Digest == "":
-		named = slices.Delete(named, i, i+1)
+		if named = slices.Delete(named, i, i+1); len(named) == 0 {
+			named = nil // omitzero stores a struct that holds an empty list, and Read returns nil
+		}
 	case found:
 		named[i] = c
 	case len(named) >= MaxNamedImages:

@@ -22,8 +22,9 @@ type storedField struct {
 	wire  string
 }
 
-// storedFields returns the fields of log entries and snapshots, by "package.Type.Field".
-func storedFields(t *testing.T) map[string]storedField {
+// storedFields returns the fields of log entries and snapshots, by "package.Type.Field". It
+// also passes each field to the functions in visit.
+func storedFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
 	own, fields := ThisRelease().above(0), map[string]storedField{}
 	var walk func(typ reflect.Type, outer uint)
 	walk = func(typ reflect.Type, outer uint) {
@@ -47,6 +48,9 @@ func storedFields(t *testing.T) map[string]storedField {
 					t.Errorf("%s is stored even when unset, which halts a voter below level %d: tag it omitzero", name, level)
 				}
 				fields[name] = storedField{level, orText(wireName(f), f.Name)}
+				for _, v := range visit {
+					v(name, f)
+				}
 				walk(f.Type, level)
 			}
 		}

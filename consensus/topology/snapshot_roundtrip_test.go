@@ -1,0 +1,93 @@
+package topology
+
+import (
+	"bytes"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The tag omitzero omits a struct that holds a nil list, and stores one that holds an empty list
+// as {}, which is read as nil. Apply must therefore leave such a list nil when it removes the last
+// element. emptiedLists holds, for each such field, commands that leave its lists empty.
+func emptiedLists() map[string][]Command {
+	digest := "sha256:" + strings.Repeat("1", 64)
+	web := intent.App{Name: "web", Run: intent.Run{Command: []string{"/bin/web"}}}.WithDefaults()
+	web.Place = intent.Place{Require: []string{}, Prefer: []string{}}
+	return map[string][]Command{
+		"topology.image.Images": {
+			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
+			{NameImage: &NamedImage{Name: "web"}},
+		},
+		"topology.image.Signing": {
+			{SetSigning: &SetSigning{Trust: &SigningKey{Name: "a", Key: "key"}}},
+			{SetSigning: &SetSigning{Distrust: "a"}},
+		},
+		"topology.Trust.Rotation": {
+			{RotateGossip: &RotateGossip{Key: make([]byte, GossipKeyBytes)}},
+			{RotateGossip: &RotateGossip{After: 1}},
+			{RotateGossip: &RotateGossip{After: 2}},
+		},
+		"topology.TokenTerms.Rights": {
+			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
+		},
+		"intent.App.Place": {{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}},
+	}
+}
+
+func TestEmptiedListsSurviveASnapshot(t *testing.T) {
+	for field, commands := range emptiedLists() {
+		t.Run(field, func(t *testing.T) {
+			w := newWorld(t)
+			for i, c := range commands {
+				w.must(c)
+				data := snapshot(t, w.state)
+				back, err := Read(bytes.NewReader(data))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if !bytes.Equal(data, snapshot(t, back)) {
+					t.Errorf("after command %d, the snapshot differs when read and written again", i)
+				}
+			}
+		})
+	}
+}
+
+// Each stored omitzero struct that holds a list or map has a case in emptiedLists.
+func TestEmptiedListsAreComplete(t *testing.T) {
+	var holdsList func(reflect.Type) bool
+	holdsList = func(typ reflect.Type) bool {
+		if typ.Kind() != reflect.Struct {
+			return typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map
+		}
+		return slices.ContainsFunc(slices.Collect(typ.Fields()), func(f reflect.StructField) bool { return holdsList(f.Type) })
+	}
+	cases := emptiedLists()
+	storedFields(t, func(name string, f reflect.StructField) {
+		if strings.Contains(f.Tag.Get("json"), ",omitzero") && holdsList(f.Type) && cases[name] == nil {
+			t.Errorf("%s is omitzero and holds a list: add commands that empty the list to emptiedLists", name)
+		}
+	})
+}
+
+// A voter of release eba3b67 writes "images": {} after the last named image is removed.
+func TestSnapshotWithEmptyImagesOpens(t *testing.T) {
+	s := newWorld(t).state
+	im := s.image()
+	im.Images.Named = []NamedImage{}
+	var old bytes.Buffer
+	if err := stateFrame.write(&old, im); err != nil {
+		t.Fatal(err)
+	}
+	back, err := Read(&old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(snapshot(t, back), snapshot(t, s)) {
+		t.Error("the state differs from one that never had images")
+	}
+}
