@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // faultyFile is a segment with injected disk faults.
@@ -175,6 +177,7 @@ func writeForEver(dir string) int {
 func TestKillNine(t *testing.T) {
 	dir := t.TempDir()
 	var acked uint64
+	rnd := rand.New(rand.NewPCG(tiertest.Seeds(t, 1)[0], 1))
 	for round := range 12 {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), "EVENTS_TEST_WRITER="+dir)
@@ -187,7 +190,7 @@ func TestKillNine(t *testing.T) {
 			t.Fatal(err)
 		}
 		lines := bufio.NewScanner(out)
-		for n, stop := 0, 1+rand.IntN(600); n < stop && lines.Scan(); n++ {
+		for n, stop := 0, 1+rnd.IntN(600); n < stop && lines.Scan(); n++ {
 			acked = checkNext(t, lines.Text(), acked)
 		}
 		if err := cmd.Process.Kill(); err != nil {

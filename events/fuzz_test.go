@@ -15,6 +15,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/oklog/ulid/v2"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // The scanner finds whole records amid anything, in order, and ends.
@@ -70,7 +72,7 @@ func FuzzOpen(f *testing.F) {
 		}
 		got := all(t, r, a.Seq)
 		wantSeqs(t, got, a.Seq, b.Seq)
-		if _, err := r.Since(time.Unix(0, rand.Int64())); err != nil {
+		if _, err := r.Since(time.Unix(0, rand.New(rand.NewPCG(a.Seq, tiertest.Seeds(t, 1)[0])).Int64())); err != nil {
 			t.Fatal(err)
 		}
 	})

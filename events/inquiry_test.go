@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // tale parses one event per line: id, cause, host, revision, subject, type and optional data.
@@ -82,8 +84,8 @@ func TestInquiry(t *testing.T) {
 		"app/we":                   "",
 		"app/web/2 host/h3 app/x/": "fewer dropped",
 	} {
-		for range 20 {
-			rand.Shuffle(len(told), func(i, j int) { told[i], told[j] = told[j], told[i] })
+		for _, seed := range tiertest.Seeds(t, 20) {
+			rand.New(rand.NewPCG(seed, 1)).Shuffle(len(told), func(i, j int) { told[i], told[j] = told[j], told[i] })
 			if got := ask(told, strings.Fields(about)...); got != want {
 				t.Fatalf("why %s: %q, want %q", about, got, want)
 			}

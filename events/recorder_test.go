@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func TestConfigIsChecked(t *testing.T) {
@@ -92,6 +94,7 @@ func TestIDsRiseWhateverTheClockDoes(t *testing.T) {
 
 // A write cut anywhere leaves everything before it, and the counter goes on.
 func TestTornTail(t *testing.T) {
+	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
 	for i := range 5 {
@@ -131,6 +134,7 @@ func TestTornTail(t *testing.T) {
 
 // A byte flipped anywhere costs at most the one record it is in.
 func TestBitRot(t *testing.T) {
+	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
 	for i := range 40 {

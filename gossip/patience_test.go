@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/serf/serf"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // lateTransport counts packets. While late is set, its packets and streams take that long.
@@ -123,6 +125,7 @@ func (c lateConn) Read(b []byte) (int, error) {
 }
 
 func TestLargeMeshWaitsForALateHost(t *testing.T) {
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		const n = SmallMesh + 1
 		var late atomic.Int64
@@ -164,6 +167,7 @@ func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
 
 // Refreshes of gauges reach all of forty hosts in the packets of probes and their answers.
 func TestRefreshesCauseNoPacket(t *testing.T) {
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		p := m.paced(40)
 		refresh := func(times int) {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // fiveOnDisk is like five, but the hosts that join save their peers for a restart.
@@ -315,6 +317,7 @@ func TestTagsSetWhileStartingAreTold(t *testing.T) {
 // A restarted host refutes the record that the others have of it. memberlist drops an update of
 // the host's own tags that such a refutation overtakes.
 func TestTagsSetDuringARefutationAreKept(t *testing.T) {
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		m.start(m.config(1))
 		for round := range 200 {

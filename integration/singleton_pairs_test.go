@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -67,6 +68,7 @@ func (c *campaign) next() (pair [2]fault, number int) {
 // singleton is back within the window of its timers. make soak sets a duration instead of a
 // count, and uses the default timers. No other test runs beside its twenty agents.
 func TestSingletonsUnderFaults(t *testing.T) {
+	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
 		timers: shortLease, least: pairsLeast, most: pairsLeast, end: time.Now().Add(patience),
 		rnd: rand.New(rand.NewPCG(4, 4)), worst: map[string]time.Duration{},

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // crowded returns an engine with a rule on exits and the given number of other rules,
@@ -65,6 +67,7 @@ func (c *crash) answer() time.Duration {
 
 // Among a thousand rules nothing is allocated either, from an exit to its permit.
 func TestExitAmongAThousandRulesAllocatesNothing(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	c := crash{e: crowded(t, 1000), now: time.Second}
 	for range 300 { // the history is full by then
 		c.answer()

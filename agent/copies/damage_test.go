@@ -14,11 +14,13 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestDamagedFilesOfRealCopies damages each of the agent's files about real processes, in each
 // way, while no agent runs. Running copies are adopted, and a finished job does not run again.
 func TestDamagedFilesOfRealCopies(t *testing.T) {
+	tiertest.Slow(t, "runs real processes")
 	r, open := realRig(t)
 	d := open()
 	r.boot()

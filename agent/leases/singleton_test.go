@@ -73,6 +73,7 @@ func TestOneCopyAtAnyInstant(t *testing.T) {
 
 // Every part of the mechanism is needed: without it the same checks fail.
 func TestMutantsAreCaught(t *testing.T) {
+	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	t.Parallel()
 	for _, bug := range []mutant{noKeeper, noWait, fromReceipt} {
 		t.Run(string(bug), func(t *testing.T) {
@@ -103,7 +104,7 @@ func TestFailoverIsWithinItsWindow(t *testing.T) {
 		{"default", topology.DefaultTimers(), false}, {"default, with the leader", topology.DefaultTimers(), true},
 	} {
 		var worst time.Duration
-		for seed := range uint64(100) {
+		for _, seed := range tiertest.Seeds(t, 100) {
 			s := newSim(seed, sound, c.timers)
 			s.calm = true
 			for _, h := range s.hosts {

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -36,6 +37,7 @@ app "frail" {
 
 // TestPrometheusWatchesAMesh gives Prometheus nothing but the target list of one agent.
 func TestPrometheusWatchesAMesh(t *testing.T) {
+	tiertest.Slow(t, "runs Prometheus")
 	t.Parallel()
 	program, flag := need(t, "prometheus"), filepath.Join(openDir(t), "fail")
 	h1, h2, h3 := startHost(t, "h1", "127.0.0.1:0"), startHost(t, "h2", ":0"), startHost(t, "h3", loopback6()+":0")
@@ -122,6 +124,7 @@ func checkDashboard(t *testing.T, p prometheus) {
 }
 
 func TestPromtoolAcceptsMetricsAndRules(t *testing.T) {
+	tiertest.Slow(t, "runs Prometheus")
 	t.Parallel()
 	promtool(t, metrics.FullScrape(), "check", "metrics")
 	promtool(t, "", "check", "config", shipped+"prometheus.yml")

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // world is a model of hosts with firewalls, in a time of its own.
@@ -157,6 +159,7 @@ func TestTriers(t *testing.T) {
 
 // TestCostDoesNotGrow bounds the tries of a host and minute, in meshes of any size.
 func TestCostDoesNotGrow(t *testing.T) {
+	tiertest.Slow(t, "simulates large meshes")
 	for _, n := range []int{3, 10, 300} {
 		w := newWorld(n, 5)
 		w.pass(time.Minute)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestHost boots a host, inspects it and checks that nothing is left behind.
@@ -99,6 +101,7 @@ func TestTwoHosts(t *testing.T) {
 
 // TestSweep checks that the leftovers of a dead test process are removed.
 func TestSweep(t *testing.T) {
+	tiertest.Slow(t, "needs root")
 	t.Setenv("GANGLION_TEST_CACHE", t.TempDir())
 	dead := filepath.Join(runDir(), "999999999-gt999999999-1")
 	ours := filepath.Join(runDir(), "1-other")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -127,6 +128,7 @@ func readNumberFile(t testing.TB, path string) int64 {
 
 // TestUsageAllocatesNothing in the steady state of one copy.
 func TestUsageAllocatesNothing(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	u, err := openUsage("/proc", Copy{ID: "web/1", PID: os.Getpid()}, groupDirs{})
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
@@ -85,6 +86,7 @@ func TestHostSenseWithoutItsFile(t *testing.T) {
 }
 
 func TestHostSensesAllocateNothing(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	cfg := HostConfig{Now: bootNow}
 	for _, s := range []Sense{must[Sense](t)(NewMemory(cfg)), must[Sense](t)(NewCPU(cfg)), must[Sense](t)(NewLoad(cfg)), must[Sense](t)(NewLimits(cfg))} {
 		r, done := reader(t, s.(*fileSense))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -446,6 +447,7 @@ func TestMailboxIsBounded(t *testing.T) {
 }
 
 func TestMailboxAllocatesNothing(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	m := newMailbox(1, 10)
 	facts := []reflexes.Fact{hostFact(reflexes.HostLoad, reflexes.Float(1), 0), hostFact(reflexes.HostOOMCount, reflexes.Int(1), 0)}
 	var out []reflexes.Fact

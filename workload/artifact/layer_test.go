@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -122,6 +123,7 @@ func (r *repeated) Read(p []byte) (int, error) {
 }
 
 func TestLayerOfEndlessFiles(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	r := &repeated{header: makeTar(t, member{name: "some/empty/file"})[:512]}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
@@ -66,6 +67,7 @@ type rig struct {
 
 func launch(t *testing.T, change ...func(*exec.Cmd)) *rig {
 	t.Helper()
+	tiertest.Slow(t, "runs a real keeper")
 	dir, err := os.MkdirTemp("", "keeper-test-")
 	if err != nil {
 		t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 )
@@ -135,6 +136,7 @@ func runAgent(t *testing.T, role string, cfg agentConfig) map[string]int {
 // ends.
 func startAgent(t *testing.T, role string, cfg agentConfig) (*exec.Cmd, map[string]int) {
 	t.Helper()
+	tiertest.Slow(t, "runs real copies")
 	b, err := json.Marshal(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
@@ -76,6 +77,7 @@ func ownKeeper(t testing.TB) []string {
 
 func open(t testing.TB, cfg Config) *Driver {
 	t.Helper()
+	tiertest.Slow(t, "runs real copies")
 	if cfg.Host == "" {
 		cfg.Host = "h1"
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 const insideVariable = "GANGLION_TEST_OWN_NETWORK"
@@ -59,6 +60,7 @@ func (h *host) sh(script string) string {
 }
 
 func newHost(t testing.TB, self, prefix string) *host {
+	tiertest.Slow(t, "changes the rules of a real kernel")
 	if _, err := exec.LookPath("nft"); err != nil || os.Getenv(insideVariable) == "" {
 		t.Skip("needs root, network namespaces and the nft command")
 	}

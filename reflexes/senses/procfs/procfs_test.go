@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func TestPressure(t *testing.T) {
@@ -269,6 +271,7 @@ var reads = []struct {
 }
 
 func TestReadingAllocatesNothing(t *testing.T) {
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	for _, r := range reads {
 		f, err := Open(r.path, 4<<10)
 		if err != nil {
