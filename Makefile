@@ -106,7 +106,7 @@ images: deps
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.
 mutants:
-	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 60m ./consensus/topology ./agent/addresses ./reflexes ./integration/virtual -mutants
+	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 60m ./consensus/planner ./agent/addresses ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -96,7 +97,7 @@ func meshMetrics(state *topology.State, obs topology.Observations, peers []conse
 	if !obs.Settled {
 		return nil
 	}
-	out := &metrics.Mesh{Apps: topology.Status(state, obs), Hosts: map[string]bool{}, GateClosed: obs.GateShut}
+	out := &metrics.Mesh{Apps: planner.Status(state, obs), Hosts: map[string]bool{}, GateClosed: obs.GateShut}
 	for name, h := range obs.Hosts {
 		out.Hosts[name] = h.Alive
 	}

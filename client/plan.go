@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
@@ -63,7 +64,7 @@ func (c *Client) PlanFrom(ctx context.Context, b topology.Backup, d Declaration,
 	if err != nil {
 		return Preview{}, err
 	}
-	p := topology.Plan(b.State, b.Seen, change)
+	p := planner.Plan(b.State, b.Seen, change)
 	if p.Err != nil {
 		return p, p.Err
 	}

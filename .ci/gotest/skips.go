@@ -17,7 +17,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
 	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
 	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
-	{"consensus/topology", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"workload/output", "TestRotateWithoutRoom", "needs an ordinary user"},

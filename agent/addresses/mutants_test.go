@@ -25,9 +25,9 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "it is kept when nobody wants it", File: "agent/addresses/claim.go", Old: "		case len(left) == 0:\n			k.drop(h)\n			continue\n", New: "		case len(left) == 0:\n			continue\n"},
 	{Name: "no allowance for the lateness of the kernel", File: "workload/vip/vip.go", Old: "max((left - Late).Truncate(time.Second), 0)", New: "max((left + Late).Truncate(time.Second), 0)"},
 	{Name: "a lease is renewed for longer than it is good", File: "agent/leases/leases.go", Old: "return s.at + hold, s.life == h.life", New: "return s.at + hold + hold/2, s.life == h.life"},
-	{Name: "it is granted while another has it", File: "consensus/topology/address.go", Old: "		case l.live:\n			p.draft.wake(l.left)\n			continue\n", New: ""},
-	{Name: "it lapses before its grace is over", File: "consensus/topology/lease_plan.go", Old: "o.Age >= l.Timers.Grace:", New: "o.Age >= l.Timers.Grace/2:"},
-	{Name: "it is granted in a freeze", File: "consensus/topology/address.go", Old: "case p.view.obs.Freeze.All, p.gate.shut,", New: "case p.gate.shut,"},
+	{Name: "it is granted while another has it", File: "consensus/planner/address.go", Old: "		case l.live:\n			p.draft.wake(l.left)\n			continue\n", New: ""},
+	{Name: "it lapses before its grace is over", File: "consensus/planner/lease.go", Old: "o.Age >= l.Timers.Grace:", New: "o.Age >= l.Timers.Grace/2:"},
+	{Name: "it is granted in a freeze", File: "consensus/planner/address.go", Old: "case p.view.obs.Freeze.All, p.gate.shut,", New: "case p.gate.shut,"},
 	{Name: "the book counts from before the office", File: "agent/leases/leases.go", Old: "func (b *Book) TakeOffice() { b.seen = nil }", New: "func (b *Book) TakeOffice() {}"},
 }
 

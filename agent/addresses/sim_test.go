@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/leases"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -277,7 +278,7 @@ func (s *sim) decide() {
 		return
 	}
 	frozen := s.leader.frozen
-	d := topology.Decide(s.state, s.observe())
+	d := planner.Decide(s.state, s.observe())
 	if !s.majority() {
 		return
 	}

@@ -1,5 +1,5 @@
 // Package leader is the work of a host while it leads the mesh. It collects the reports of
-// the hosts, gives them to topology.Decide, commits the decisions and publishes them as
+// the hosts, gives them to planner.Decide, commits the decisions and publishes them as
 // events. It also renews leases, permits mesh-wide actions and maintains the voters.
 package leader
 
@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -57,7 +58,7 @@ type Events interface {
 }
 
 // Leader observes, decides and proposes whenever this host's Raft server leads. The
-// decisions themselves are topology.Decide's. Exported methods are safe for concurrent use.
+// decisions themselves are planner.Decide's. Exported methods are safe for concurrent use.
 type Leader struct {
 	cfg Config
 	log *slog.Logger
@@ -68,8 +69,8 @@ type Leader struct {
 	lessor  *lessor
 	lender  *lender
 	ages    ageTracker
-	last    atomic.Pointer[topology.Decision] // of the present term
-	current atomic.Uint64                     // term in which this host leads and has passed its barrier; 0: none
+	last    atomic.Pointer[planner.Decision] // of the present term
+	current atomic.Uint64                    // term in which this host leads and has passed its barrier; 0: none
 
 	gateMu sync.Mutex
 	gate   mesh.FailureGate
@@ -152,7 +153,7 @@ func (l *Leader) watch(state *topology.State, members []gossip.Member, now time.
 	l.ages.watch(state, now)
 	obs, again := l.reports.watch(state.Hosts(), members, now)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
-	shut, calm := topology.Gate(state, obs)
+	shut, calm := planner.Gate(state, obs)
 	l.updateGate(shut, calm, now)
 	return again
 }
@@ -242,7 +243,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
 	l.publisher.suspects(obs, l.reports, state.Revision())
-	d := topology.Decide(state, obs)
+	d := planner.Decide(state, obs)
 	l.updateGate(d.GateShut, d.Calm, now)
 	// Every new leader holds until the hosts have reported, which needs no warning.
 	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
@@ -296,7 +297,7 @@ var errFreezeChanged = errors.New("the freeze has changed")
 func (l *Leader) Leading() bool { return l.current.Load() != 0 }
 
 // Decision returns the last decision of this term, nil before the first.
-func (l *Leader) Decision() *topology.Decision { return l.last.Load() }
+func (l *Leader) Decision() *planner.Decision { return l.last.Load() }
 
 // Retire takes a leaving host out of the quorum. Call it until the host is out.
 func (l *Leader) Retire(hostID string) { l.voters.retire(hostID, time.Now()) }

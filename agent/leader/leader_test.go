@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -50,7 +51,7 @@ func TestGateIsKeptByThoseWhoDoNotLead(t *testing.T) {
 	l.reports.takeOffice(now)
 	obs := l.reports.observe(state.Hosts(), members, now)
 	obs.GateShut, obs.CalmFor = l.gate.Shut, l.gate.CalmFor(now)
-	if d := topology.Decide(state, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {
+	if d := planner.Decide(state, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {
 		t.Errorf("in office: shut %v, %+v", d.GateShut, obs.Hosts["h4"])
 	}
 	pass(time.Minute + leaderTick)

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Observations returns the input of topology.Decide, as of now.
+// Observations returns the input of planner.Decide, as of now.
 func (l *Leader) Observations(state *topology.State) topology.Observations {
 	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.View(), time.Now())
 }

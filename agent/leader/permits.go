@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
@@ -23,7 +24,7 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 		return api.Permit{}, err
 	}
 	hosts := len(state.Hosts())
-	if shut, _ := topology.HostGate(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
+	if shut, _ := planner.HostGate(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
 		denied = "too many hosts look unhealthy to host " + clip.Text(req.Action.Host)
 	}
 	if denied != "" {
@@ -109,7 +110,7 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	// A copy that no other host takes now would move much later, when the reason is gone.
 	obs := l.Observations(state)
 	for _, key := range state.Evictable(a.App, a.N, a.Host) {
-		if why := topology.Elsewhere(state, obs, key); why != "" {
+		if why := planner.Elsewhere(state, obs, key); why != "" {
 			return api.Errorf(api.CodeRejected, "evict %s from host %s: no other host takes it: %s", key, a.Host, why)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -127,7 +128,7 @@ func (t *publisher) suspects(obs topology.Observations, reports *HostReports, re
 }
 
 // decision emits why copies are unplaced or stay on lost hosts, each reason once.
-func (t *publisher) decision(d topology.Decision, state *topology.State) {
+func (t *publisher) decision(d planner.Decision, state *topology.State) {
 	said := map[topology.CopyKey]bool{}
 	for _, u := range slices.Concat(d.Unplaced, d.Withheld) {
 		if said[u.Copy] {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -168,7 +169,7 @@ func TestWhatIsHeldBackIsTold(t *testing.T) {
 	about := func(n int, why string) topology.Unplaced {
 		return topology.Unplaced{Copy: topology.CopyKey{App: "web", N: n}, Reason: why}
 	}
-	d := topology.Decision{Unplaced: []topology.Unplaced{about(0, "no room")}, Withheld: []topology.Unplaced{about(0, "frozen"), about(1, "frozen")}}
+	d := planner.Decision{Unplaced: []topology.Unplaced{about(0, "no room")}, Withheld: []topology.Unplaced{about(0, "frozen"), about(1, "frozen")}}
 	tell.decision(d, topology.New())
 	tell.decision(d, topology.New())
 	e.take(t, "app.unplaced", "app.unplaced")

@@ -310,7 +310,7 @@ func (o *HostReports) alive(h topology.Host, m gossip.Member, now time.Time) boo
 	return m.Status == gossip.StatusAlive
 }
 
-// observe puts reports and gossip together for topology.Decide.
+// observe puts reports and gossip together for planner.Decide.
 func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, now time.Time) topology.Observations {
 	o.members(members, now)
 	all := mesh.ByName(members)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -267,7 +268,7 @@ func (s *sim) decide() {
 		return
 	}
 	obs := s.observe()
-	d := topology.Decide(s.state, obs)
+	d := planner.Decide(s.state, obs)
 	if !s.majority() {
 		return
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -63,7 +63,7 @@ func (c *failureGate) judge(alive, hosts int, now time.Time) bool {
 	if now.Sub(c.rosterAt) < rosterFor {
 		hosts = max(hosts, c.roster)
 	}
-	shut, calm := topology.HostGate(hosts, hosts-alive, c.gate.Shut, c.gate.CalmFor(now))
+	shut, calm := planner.HostGate(hosts, hosts-alive, c.gate.Shut, c.gate.CalmFor(now))
 	c.gate.Update(shut, calm, now)
 	return shut
 }

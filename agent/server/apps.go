@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -211,7 +212,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	preview := topology.Plan(state, obs, what)
+	preview := planner.Plan(state, obs, what)
 	if preview.Err != nil {
 		return nil, api.Errorf(mesh.RejectionCode(preview.Err), "%v", preview.Err)
 	}

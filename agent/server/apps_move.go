@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -31,7 +32,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if _, ok := state.Host(req.Host); !ok {
 		return nil, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
 	}
-	if why := topology.MoveTo(state, obs, key, req.Host); why != "" {
+	if why := planner.MoveTo(state, obs, key, req.Host); why != "" {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
 	from, _ := state.Placement(key)

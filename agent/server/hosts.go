@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -147,7 +148,7 @@ func (s *hostsAPI) moveData(r *http.Request, host string) error {
 	if err != nil {
 		return err
 	}
-	moves, stay := topology.Evacuation(state, obs, host)
+	moves, stay := planner.Evacuation(state, obs, host)
 	if len(stay) > 0 {
 		var why []string
 		for _, u := range stay {

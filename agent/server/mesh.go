@@ -8,6 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -66,7 +67,7 @@ func (s *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
 }
 
 // heldWhy says why the copies of lost hosts stay where they are, or would.
-func heldWhy(d topology.Decision) string {
+func heldWhy(d planner.Decision) string {
 	switch {
 	case d.Held != "":
 		return d.Held

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -48,7 +49,7 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 }
 
 // stageWait says what a staged reflex waits for.
-func stageWait(d *topology.Decision, rule string) string {
+func stageWait(d *planner.Decision, rule string) string {
 	if d != nil {
 		for _, w := range d.Stages {
 			if w.Rule == rule {

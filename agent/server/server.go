@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -83,7 +84,7 @@ type Leader interface {
 	Leading() bool
 	Observations(*topology.State) topology.Observations
 	// Decision returns the last decision of this term, nil before the first.
-	Decision() *topology.Decision
+	Decision() *planner.Decision
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
 	// Retire takes a host out of the quorum.
 	Retire(hostID string)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -96,7 +97,7 @@ func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) 
 		return nil, err
 	}
 	obs := s.leader.Observations(state)
-	all := topology.Status(state, obs)
+	all := planner.Status(state, obs)
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)

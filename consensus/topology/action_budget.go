@@ -104,10 +104,10 @@ func (ls *ledger) use(what string, id uint64, host string, index uint64) *Reject
 	return nil
 }
 
-// gaveUpOn reports whether the leader recently spent a token to move failing copies off a
+// GaveUpOn reports whether the leader recently spent a token to move failing copies off a
 // host.
-func (ls ledger) gaveUpOn(host string, repaid []uint64) bool {
-	return slices.ContainsFunc(ls, func(l Loan) bool { return l.Boot == "" && l.Host == host && !slices.Contains(repaid, l.ID) })
+func (s *State) GaveUpOn(host string, repaid []uint64) bool {
+	return slices.ContainsFunc(s.loans, func(l Loan) bool { return l.Boot == "" && l.Host == host && !slices.Contains(repaid, l.ID) })
 }
 
 // Free returns the number of tokens available to a Lend once the given loans are returned.
@@ -134,9 +134,9 @@ type actionEditor struct {
 
 func (ed *actionEditor) lend(c Lend) *Rejected {
 	if _, ok := ed.state.hosts.Get([]byte(c.Host)); !ok {
-		return reject(RejectUnknown, "lend to host %q: it is not in the mesh", clip(c.Host))
+		return reject(RejectUnknown, "lend to host %q: it is not in the mesh", Clip(c.Host))
 	}
-	if c.Tokens < 1 || c.Tokens > MaxHosts || c.Time <= 0 || c.Time > maxLoanTime || c.Boot == "" || len(c.Boot) > maxID {
+	if c.Tokens < 1 || c.Tokens > MaxHosts || c.Time <= 0 || c.Time > maxLoanTime || c.Boot == "" || len(c.Boot) > MaxID {
 		return reject(RejectInvalid, "lend %d tokens to host %s for %s: out of bounds", c.Tokens, c.Host, c.Time)
 	}
 	left := ed.state.loans.without(c.Returned)
@@ -157,7 +157,7 @@ func (ed *actionEditor) charge(what string, rule RuleRef, host string, loan uint
 }
 
 func (ed *actionEditor) noteAction(c NoteAct) *Rejected {
-	return ed.charge(clip(c.What), c.For, c.Host, c.Loan)
+	return ed.charge(Clip(c.What), c.For, c.Host, c.Loan)
 }
 
 // payGivenUp charges one token when a Place moves failing copies off a host. It enforces the
@@ -167,7 +167,7 @@ func (ed *actionEditor) payGivenUp(c Place) *Rejected {
 	for _, p := range c.Put {
 		old, ok := ed.state.copies.Get(copyKey(p.Key()))
 		switch {
-		case !ok || old.Leaving != "" || old.Evicted != "" || !p.givenUp() || p.Host == host || ed.state.loans.gaveUpOn(p.Host, c.Repaid):
+		case !ok || old.Leaving != "" || old.Evicted != "" || !p.GivenUp() || p.Host == host || ed.state.GaveUpOn(p.Host, c.Repaid):
 		case host != "":
 			return reject(RejectConflict, "place: copies would be taken off %s and %s at once, because they keep failing there", host, p.Host)
 		default:

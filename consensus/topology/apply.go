@@ -1,6 +1,8 @@
 package topology
 
-import "fmt"
+import (
+	"fmt"
+)
 
 // Limits of the state. They bound what one command can make every voter hold.
 const (
@@ -8,10 +10,10 @@ const (
 	MaxHosts    = 10_000
 	MaxTokens   = 10_000
 	MaxRequests = 4096 // remembered request ids
+	MaxID       = 128  // bytes of an id
 
 	maxRequestID = 128
 	maxUnproved  = 16
-	maxID        = 128
 	maxKeyBytes  = 64 << 10
 )
 

@@ -108,8 +108,8 @@ func checkPut(c PutIntents) *Rejected {
 	if c.Prune && c.Set == "" {
 		return reject(RejectInvalid, "apply: prune needs the name of a set; an empty name matches nothing")
 	}
-	if len(c.Set) > maxID {
-		return reject(RejectInvalid, "apply: the name of the set has %d bytes, the limit is %d", len(c.Set), maxID)
+	if len(c.Set) > MaxID {
+		return reject(RejectInvalid, "apply: the name of the set has %d bytes, the limit is %d", len(c.Set), MaxID)
 	}
 	if r := checkReflexes(c.Intents.Reflexes); r != nil {
 		return r
@@ -125,8 +125,8 @@ func checkPut(c PutIntents) *Rejected {
 		if seen[spec.Name] {
 			return reject(RejectInvalid, "apply app %s: it is declared twice", spec.Name)
 		}
-		if v := c.Versions[spec.Name]; len(v) > maxID {
-			return reject(RejectInvalid, "apply app %s: the name of its version has %d bytes, the limit is %d", spec.Name, len(v), maxID)
+		if v := c.Versions[spec.Name]; len(v) > MaxID {
+			return reject(RejectInvalid, "apply app %s: the name of its version has %d bytes, the limit is %d", spec.Name, len(v), MaxID)
 		}
 		if n := spec.Count; n != nil && (*n < 0 || *n > intent.MaxCopies) {
 			return reject(RejectInvalid, "apply app %s: count %d is not within 0 and %d", spec.Name, *n, intent.MaxCopies)
@@ -171,13 +171,13 @@ func (ed *appEditor) put(spec intent.App, c PutIntents) {
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index}
 		next.History = withEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy()})
 	case e.Rollout.Outcome != "" || e.Spec.Update.Strategy != spec.Update.Strategy || e.Spec.Update.Canary != spec.Update.Canary:
-		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.onTrial()}
+		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.OnTrial()}
 		next.History = withOutcome(e.History, version, "", "")
 	}
 	next.rebase(e.App)
 	ed.homes.followSpec(&next, e.App)
 	ed.tx.setApp(next)
-	if next.job() || e.job() {
+	if next.IsJob() || e.IsJob() {
 		ed.tx.syncStopped(next)
 	}
 	if !sameStored(e.assigned(e.Version), next.assigned(e.Version)) {
@@ -218,7 +218,7 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 		return unknownApp("stop or start", c.App)
 	}
 	next := e.App
-	if c.N == nil || e.job() && *c.N == 0 {
+	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
 		next.haltJob()
 	} else {
@@ -245,8 +245,8 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 	if !ok {
 		return unknownApp("restart", c.App)
 	}
-	if c.N == nil || e.job() && *c.N == 0 {
-		if e.Rollout.Outcome == OutcomeHeld && e.onTrial() {
+	if c.N == nil || e.IsJob() && *c.N == 0 {
+		if e.Rollout.Outcome == OutcomeHeld && e.OnTrial() {
 			return reject(RejectConflict, "restart app %s: its change to version %s is held (%s); apply again, roll back, or restart single copies", c.App, e.Version, e.Rollout.Reason)
 		}
 		next := e.App

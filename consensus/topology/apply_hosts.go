@@ -1,6 +1,8 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // hostEditor changes the roster and drains.
 type hostEditor struct {
@@ -15,8 +17,8 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 	if err := intent.CheckName(c.Name); err != nil {
 		return reject(RejectInvalid, "enrol host: %v", err)
 	}
-	if c.ID == "" || len(c.ID) > maxID {
-		return reject(RejectInvalid, "enrol host %s: host id must have 1 to %d bytes", c.Name, maxID)
+	if c.ID == "" || len(c.ID) > MaxID {
+		return reject(RejectInvalid, "enrol host %s: host id must have 1 to %d bytes", c.Name, MaxID)
 	}
 	if e, ok := ed.state.hosts.Get([]byte(c.Name)); ok {
 		if e.ID != c.ID {
@@ -87,8 +89,8 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 		return reject(RejectInvalid, "drain host %s: %q cannot be combined with removing the host or stopping its copies", c.Host, c.Drain)
 	case (c.Drain == e.Drain || c.Drain == DrainDraining && e.Drain == DrainDrained) && (!c.Removing || e.Removing) && (!c.MayStop || e.MayStop):
 		return nil
-	case len(c.Chain) > maxReason || len(c.Cause) > maxID:
-		return reject(RejectInvalid, "drain host %s: the chain of rules that led to it has %d bytes, the limit is %d", c.Host, len(c.Chain), maxReason)
+	case len(c.Chain) > MaxReason || len(c.Cause) > MaxID:
+		return reject(RejectInvalid, "drain host %s: the chain of rules that led to it has %d bytes, the limit is %d", c.Host, len(c.Chain), MaxReason)
 	case c.Drain == DrainDrained && e.Drain != DrainDraining:
 		return reject(RejectConflict, "drain host %s: it is not draining", c.Host)
 	case c.Loan != 0 && (c.Drain != DrainDraining || c.Removing):

@@ -4,8 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // placementEditor checks and applies Place commands.
@@ -95,14 +96,14 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 	if len(p.Leaving) > 1024 {
 		return reject(RejectInvalid, "place copy %s: reason to leave is longer than 1024 bytes", p.Key())
 	}
-	if len(p.Evicted) > 1024 || len(p.EvictedChain) > maxReason || len(p.EvictedBy) > maxID {
+	if len(p.Evicted) > 1024 || len(p.EvictedChain) > MaxReason || len(p.EvictedBy) > MaxID {
 		return reject(RejectInvalid, "place copy %s: reason to be evicted is longer than 1024 bytes", p.Key())
 	}
-	if len(p.Goal) > maxID {
-		return reject(RejectInvalid, "place copy %s: the name of the target host has %d bytes, the limit is %d", p.Key(), len(p.Goal), maxID)
+	if len(p.Goal) > MaxID {
+		return reject(RejectInvalid, "place copy %s: the name of the target host has %d bytes, the limit is %d", p.Key(), len(p.Goal), MaxID)
 	}
-	if len(p.Tried) > maxTried || p.Surge && p.Leaving != "" {
-		return reject(RejectInvalid, "place copy %s: a surge copy cannot move, and a copy is tried on at most %d hosts", p.Key(), maxTried)
+	if len(p.Tried) > MaxTried || p.Surge && p.Leaving != "" {
+		return reject(RejectInvalid, "place copy %s: a surge copy cannot move, and a copy is tried on at most %d hosts", p.Key(), MaxTried)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Ports)) {
 		if port := p.Ports[name]; port < 1 || port > 65535 {
@@ -147,7 +148,7 @@ func (ed *placementEditor) checkCount(before *iradix.Tree[*Placement], name stri
 	if have > limit && have > had {
 		return reject(RejectConflict, "place app %s: it would have %d copies, it asks for %d", name, have, limit)
 	}
-	if most := app.surgeLimit(limit); surge > most && surge > surgeBefore {
+	if most := app.SurgeLimit(limit); surge > most && surge > surgeBefore {
 		return reject(RejectConflict, "place app %s: it would have %d surge copies, its update allows %d", name, surge, most)
 	}
 	return nil
@@ -179,16 +180,16 @@ func (ed *placementEditor) checkPorts(host string) *Rejected {
 	return nil
 }
 
-// runsAs reports whether two placements of a copy are equal for its host.
-func (p Placement) runsAs(o Placement) bool {
+// RunsAs reports whether two placements of a copy are equal for its host.
+func (p Placement) RunsAs(o Placement) bool {
 	return p.Host == o.Host && p.Version == o.Version && p.Leaving == "" && o.Leaving == "" && maps.Equal(p.Ports, o.Ports)
 }
 
-// stops reports whether a host keeps the copy stopped: because a user said so,
+// Stops reports whether a host keeps the copy stopped: because a user said so,
 // because it is on its way to another host, or because its run is over.
-func (a App) stops(p Placement) bool {
+func (a App) Stops(p Placement) bool {
 	_, one := slices.BinarySearch(a.StoppedCopies, p.N)
-	return a.Stopped || one || p.Leaving != "" || a.spent(p)
+	return a.Stopped || one || p.Leaving != "" || a.Spent(p)
 }
 
 // forgetStop clears the stopped mark of a copy number, so that a later copy with that number
@@ -237,8 +238,8 @@ func (ed *placementEditor) markUnfit(list []UnfitHost) {
 			continue
 		}
 		next := e.App
-		next.Unfit = append(next.unfit(), Unfit{Host: u.Host, Version: next.Version, Index: ed.tx.index})
-		next.Unfit = next.Unfit[max(0, len(next.Unfit)-maxTried):]
+		next.Unfit = append(next.StillUnfit(), Unfit{Host: u.Host, Version: next.Version, Index: ed.tx.index})
+		next.Unfit = next.Unfit[max(0, len(next.Unfit)-MaxTried):]
 		ed.tx.setApp(next)
 	}
 }

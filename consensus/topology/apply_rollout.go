@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-const maxReason = 1024 // bytes of a reason that is stored
+// MaxReason is the most bytes of a stored reason.
+const MaxReason = 1024
 
 // rolloutEditor records the progress of rollouts and applies rollbacks.
 type rolloutEditor struct {
@@ -24,9 +25,9 @@ func (ed *rolloutEditor) set(c SetRollout) *Rejected {
 		return reject(RejectConflict, "record rollout of app %s: its version is %s, not %s", c.App, e.Version, c.Rollout.Version)
 	case c.Rollout.Started != e.Rollout.Started:
 		return reject(RejectConflict, "record rollout of app %s: the rollout of index %d is over, another began at %d", c.App, c.Rollout.Started, e.Rollout.Started)
-	case len(c.Rollout.Reason) > maxReason:
-		return reject(RejectInvalid, "record rollout of app %s: its reason is longer than %d bytes", c.App, maxReason)
-	case c.Revert && !e.onTrial():
+	case len(c.Rollout.Reason) > MaxReason:
+		return reject(RejectInvalid, "record rollout of app %s: its reason is longer than %d bytes", c.App, MaxReason)
+	case c.Revert && !e.OnTrial():
 		return reject(RejectConflict, "revert app %s: it has no other version that was proved", c.App)
 	case c.Rollout == e.Rollout && !c.Flip && !c.Revert && !c.Wait && (c.Rollout.Outcome != OutcomeDone || e.Stable == e.Version):
 		return nil
@@ -118,11 +119,11 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		return r
 	}
 	// Abandoning a trial needs no signature, because the old version still runs.
-	if r := mayRun(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to].Run); r != nil && !(e.onTrial() && to == e.Stable) {
+	if r := mayRun(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to].Run); r != nil && !(e.OnTrial() && to == e.Stable) {
 		return r
 	}
 	next.Signed = ed.state.keyring.signedVersions(next, to)
-	if e.onTrial() && to == e.Stable {
+	if e.OnTrial() && to == e.Stable {
 		const reason = "a user asked for it"
 		next = next.reverted(ed.tx.index, reason)
 		next.History = withOutcome(e.History, e.Version, OutcomeRolledBack, reason)
@@ -139,7 +140,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 // Earlier returns the default target of a rollback: the stable version during a trial,
 // otherwise the last other version that was proved. It is empty if there is none.
 func (a App) Earlier() string {
-	if a.onTrial() {
+	if a.OnTrial() {
 		return a.Stable
 	}
 	for _, h := range slices.Backward(a.History) {
@@ -192,12 +193,12 @@ func withOutcome(history []Applied, version string, outcome Outcome, reason stri
 	return list
 }
 
-// surgeLimit returns the most surge copies that an app may have.
-func (a App) surgeLimit(asked int) int {
+// SurgeLimit returns the most surge copies that an app may have.
+func (a App) SurgeLimit(asked int) int {
 	switch {
-	case !a.surges():
+	case !a.Surges():
 		return 0
-	case a.blueGreen():
+	case a.BlueGreen():
 		return asked
 	}
 	return max(1, a.Spec.Update.Parallel, a.Spec.Update.Canary)

@@ -1,6 +1,8 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // settingsEditor applies the commands that found the mesh or change its settings.
 type settingsEditor struct {
@@ -12,8 +14,8 @@ func (ed *settingsEditor) found(f Found) *Rejected {
 	switch {
 	case ed.state.meshID != "":
 		return reject(RejectConflict, "found mesh %q: this is already mesh %q (%s)", f.Name, ed.state.meshName, ed.state.meshID)
-	case f.MeshID == "" || len(f.MeshID) > maxID:
-		return reject(RejectInvalid, "found mesh %q: mesh id must have 1 to %d bytes", f.Name, maxID)
+	case f.MeshID == "" || len(f.MeshID) > MaxID:
+		return reject(RejectInvalid, "found mesh %q: mesh id must have 1 to %d bytes", f.Name, MaxID)
 	case len(f.CACert) > maxKeyBytes || len(f.CAKey) > maxKeyBytes || len(f.GossipKey) > maxKeyBytes:
 		return reject(RejectLimit, "found mesh %q: a key has more than %d bytes", f.Name, maxKeyBytes)
 	}

@@ -1,44 +1,46 @@
-package topology
+package topology_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 func place(w *world, a string, n int, host string) Command {
-	return Command{Place: &Place{Put: []Placement{{App: a, N: n, Host: host, Version: w.app(a).Version}}}}
+	return Command{Place: &Place{Put: []Placement{{App: a, N: n, Host: host, Version: w.App(a).Version}}}}
 }
 
 func TestFoundOnlyOnce(t *testing.T) {
 	w := newWorld(t)
-	if w.state.Era() != 1 || w.state.MeshID() != "mesh-id" || w.state.MeshName() != "main" || string(w.state.Trust().CAKey) != "key" {
-		t.Fatalf("founded state is %+v", w.state)
+	if w.State.Era() != 1 || w.State.MeshID() != "mesh-id" || w.State.MeshName() != "main" || string(w.State.Trust().CAKey) != "key" {
+		t.Fatalf("founded state is %+v", w.State)
 	}
-	w.refuse(RejectConflict, Command{Found: &Found{MeshID: "other", Name: "main"}})
-	if w.state.MeshID() != "mesh-id" {
+	w.Refuse(RejectConflict, Command{Found: &Found{MeshID: "other", Name: "main"}})
+	if w.State.MeshID() != "mesh-id" {
 		t.Fatal("a second Found changed the mesh")
 	}
 }
 
 func TestRevisionMovesOnlyWithChanges(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.put(app("web", 1))
+	w.Enrol("h1")
+	w.Put(NewApp("web", 1))
 	still := []Command{
 		{Heartbeat: &Heartbeat{}},
 		{EnrolHost: &EnrolHost{Name: "h1", ID: "id-h1"}},
-		{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 1)}}}},
+		{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1)}}}},
 		{SetRunning: &SetRunning{App: "web"}},
 		{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}},
 		{Place: &Place{Remove: []CopyKey{{"web", 7}}}},
 	}
 	for _, c := range still {
-		before := w.state
-		if r := w.apply(c); r.Err != nil || r.Changed || w.state.Revision() != before.Revision() {
-			t.Errorf("%+v: result %+v, revision %d → %d", c, r, before.Revision(), w.state.Revision())
+		before := w.State
+		if r := w.Apply(c); r.Err != nil || r.Changed || w.State.Revision() != before.Revision() {
+			t.Errorf("%+v: result %+v, revision %d → %d", c, r, before.Revision(), w.State.Revision())
 		}
 	}
 	moves := []Command{
@@ -49,49 +51,49 @@ func TestRevisionMovesOnlyWithChanges(t *testing.T) {
 		{SetRunning: &SetRunning{App: "web", Stopped: true}},
 	}
 	for _, c := range moves {
-		if r := w.apply(c); r.Err != nil || !r.Changed || w.state.Revision() != w.index || r.Revision != w.index {
-			t.Errorf("%+v: result %+v, revision %d at index %d", c, r, w.state.Revision(), w.index)
+		if r := w.Apply(c); r.Err != nil || !r.Changed || w.State.Revision() != w.Index || r.Revision != w.Index {
+			t.Errorf("%+v: result %+v, revision %d at index %d", c, r, w.State.Revision(), w.Index)
 		}
 	}
 }
 
 func TestCompareAndSetNamesAppAndIndexes(t *testing.T) {
 	w := newWorld(t)
-	w.put(app("web", 1))
-	seen := w.app("web").Modified
-	w.put(app("web", 2))
-	now := w.app("web").Modified
-	put := &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 3), app("db", 1)}}, Expect: map[string]uint64{"web": seen}}
-	why := w.refuse(RejectConflict, Command{PutIntents: put})
+	w.Put(NewApp("web", 1))
+	seen := w.App("web").Modified
+	w.Put(NewApp("web", 2))
+	now := w.App("web").Modified
+	put := &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 3), NewApp("db", 1)}}, Expect: map[string]uint64{"web": seen}}
+	why := w.Refuse(RejectConflict, Command{PutIntents: put})
 	if !strings.Contains(why, "app web") || !strings.Contains(why, "index 3") || !strings.Contains(why, "index 2") {
 		t.Errorf("why: %s", why)
 	}
-	if _, ok := w.state.App("db"); ok {
+	if _, ok := w.State.App("db"); ok {
 		t.Error("a rejected command stored one of its apps")
 	}
 	put.Expect = map[string]uint64{"web": now, "db": 0}
-	w.must(Command{PutIntents: put})
+	w.Must(Command{PutIntents: put})
 	put.Expect = map[string]uint64{"db": 0}
-	w.refuse(RejectConflict, Command{PutIntents: put})
+	w.Refuse(RejectConflict, Command{PutIntents: put})
 }
 
 func TestPruneTakesOnlyItsSet(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
+	w.Enrol("h1")
 	for _, set := range []string{"a", "b", ""} {
-		w.must(Command{PutIntents: &PutIntents{Set: set, Intents: intent.Intents{Apps: []intent.App{app("x"+set, 1), app("y"+set, 1)}}}})
+		w.Must(Command{PutIntents: &PutIntents{Set: set, Intents: intent.Intents{Apps: []intent.App{NewApp("x"+set, 1), NewApp("y"+set, 1)}}}})
 	}
-	w.must(place(w, "ya", 0, "h1"))
-	w.refuse(RejectInvalid, Command{PutIntents: &PutIntents{Prune: true}})
-	w.must(Command{PutIntents: &PutIntents{Set: "a", Prune: true, Intents: intent.Intents{Apps: []intent.App{app("xa", 1)}}}})
+	w.Must(place(w, "ya", 0, "h1"))
+	w.Refuse(RejectInvalid, Command{PutIntents: &PutIntents{Prune: true}})
+	w.Must(Command{PutIntents: &PutIntents{Set: "a", Prune: true, Intents: intent.Intents{Apps: []intent.App{NewApp("xa", 1)}}}})
 	var names []string
-	for _, a := range w.state.Apps() {
+	for _, a := range w.State.Apps() {
 		names = append(names, a.Spec.Name)
 	}
 	if got := strings.Join(names, " "); got != "x xa xb y yb" {
 		t.Errorf("apps left: %s", got)
 	}
-	if len(w.state.Placements()) != 0 || len(w.state.AssignmentsOf("h1").Assignments) != 0 {
+	if len(w.State.Placements()) != 0 || len(w.State.AssignmentsOf("h1").Assignments) != 0 {
 		t.Error("a pruned app left its placement behind")
 	}
 }
@@ -99,39 +101,39 @@ func TestPruneTakesOnlyItsSet(t *testing.T) {
 func TestRequestIDIsRememberedAndForgotten(t *testing.T) {
 	w := newWorld(t)
 	c := Command{PutToken: &PutToken{ID: "t", Role: "host"}, RequestID: "req"}
-	first := w.apply(c)
-	w.must(Command{DropToken: &DropToken{ID: "t"}})
-	again := w.apply(c)
+	first := w.Apply(c)
+	w.Must(Command{DropToken: &DropToken{ID: "t"}})
+	again := w.Apply(c)
 	if !again.Repeated || again.Changed || again.Revision != first.Revision {
 		t.Errorf("repeated: %+v, first: %+v", again, first)
 	}
-	if _, ok := w.state.Token("t"); ok {
+	if _, ok := w.State.Token("t"); ok {
 		t.Error("the repeated request acted again")
 	}
-	w.refuse(RejectConflict, Command{Heartbeat: &Heartbeat{}, RequestID: "req"})
-	w.refuse(RejectInvalid, Command{Heartbeat: &Heartbeat{}, RequestID: strings.Repeat("x", 129)})
+	w.Refuse(RejectConflict, Command{Heartbeat: &Heartbeat{}, RequestID: "req"})
+	w.Refuse(RejectInvalid, Command{Heartbeat: &Heartbeat{}, RequestID: strings.Repeat("x", 129)})
 	for i := range MaxRequests {
-		w.must(Command{Heartbeat: &Heartbeat{}, RequestID: "r" + CopyKey{"x", i}.String()})
+		w.Must(Command{Heartbeat: &Heartbeat{}, RequestID: "r" + CopyKey{"x", i}.String()})
 	}
-	if w.state.requests.Len() != MaxRequests || w.state.replay.Len() != MaxRequests {
-		t.Errorf("remembered %d, %d", w.state.requests.Len(), w.state.replay.Len())
+	if byID, byIndex := w.State.Remembered(); byID != MaxRequests || byIndex != MaxRequests {
+		t.Errorf("remembered %d, %d", byID, byIndex)
 	}
-	if r := w.apply(c); r.Repeated {
+	if r := w.Apply(c); r.Repeated {
 		t.Error("the window does not slide")
 	}
 	rejected := Command{DropToken: &DropToken{ID: "none"}, RequestID: "rejected"}
-	w.refuse(RejectUnknown, rejected)
-	w.must(Command{PutToken: &PutToken{ID: "none"}})
-	w.must(rejected)
+	w.Refuse(RejectUnknown, rejected)
+	w.Must(Command{PutToken: &PutToken{ID: "none"}})
+	w.Must(rejected)
 }
 
 func TestRejections(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1", "h2")
-	w.put(app("web", 2))
-	w.must(place(w, "web", 0, "h1"))
+	w.Enrol("h1", "h2")
+	w.Put(NewApp("web", 2))
+	w.Must(place(w, "web", 0, "h1"))
 	minus, one, big := -1, 1, 100_000
-	version := w.app("web").Version
+	version := w.App("web").Version
 	put := func(p ...Placement) Command { return Command{Place: &Place{Put: p}} }
 	for _, tc := range []struct {
 		kind RejectKind
@@ -155,9 +157,9 @@ func TestRejections(t *testing.T) {
 		{RejectUnknown, Command{SetRollout: &SetRollout{App: "db"}}},
 		{RejectConflict, Command{SetRollout: &SetRollout{App: "web", Rollout: Rollout{Version: "old"}}}},
 		{RejectInvalid, Command{PutToken: &PutToken{}}},
-		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("a/b", 1)}}}}},
-		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("a", 1), app("a", 1)}}}}},
-		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("a", big)}}}}},
+		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("a/b", 1)}}}}},
+		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("a", 1), NewApp("a", 1)}}}}},
+		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("a", big)}}}}},
 		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Reflexes: []intent.Reflex{{Name: "a/b"}}}}}},
 		{RejectInvalid, Command{PutIntents: &PutIntents{Intents: intent.Intents{Reflexes: []intent.Reflex{{Name: "r"}, {Name: "r"}}}}}},
 		{RejectUnknown, Command{DeleteReflex: &DeleteReflex{Name: "r"}}},
@@ -171,14 +173,14 @@ func TestRejections(t *testing.T) {
 		{RejectConflict, put(Placement{App: "web", N: 1, Host: "h1", Version: version}, Placement{App: "web", N: 2, Host: "h1", Version: version})},
 		{RejectConflict, Command{Place: &Place{Expect: 1}}},
 	} {
-		w.refuse(tc.kind, tc.c)
+		w.Refuse(tc.kind, tc.c)
 	}
 	for _, c := range []Command{{}, {Heartbeat: &Heartbeat{}, DeleteApp: &DeleteApp{}}} {
-		if next, r := w.state.Apply(w.index+1, c); r.Err == nil || next != w.state {
+		if next, r := w.State.Apply(w.Index+1, c); r.Err == nil || next != w.State {
 			t.Errorf("%+v: %+v", c, r)
 		}
 	}
-	if _, r := w.state.Apply(w.state.Revision(), Command{DeleteApp: &DeleteApp{Name: "web"}}); r.Err == nil {
+	if _, r := w.State.Apply(w.State.Revision(), Command{DeleteApp: &DeleteApp{Name: "web"}}); r.Err == nil {
 		t.Error("an index that is not after the revision was accepted")
 	}
 }
@@ -186,39 +188,39 @@ func TestRejections(t *testing.T) {
 // A host's index changes exactly when its assignments change.
 func TestSliceIndexMovesOnlyWithTheSlice(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1", "h2", "h3")
-	w.put(app("web", 2), app("db", 1))
-	w.must(place(w, "web", 0, "h1"))
-	w.must(place(w, "web", 1, "h2"))
-	w.must(place(w, "db", 0, "h3"))
+	w.Enrol("h1", "h2", "h3")
+	w.Put(NewApp("web", 2), NewApp("db", 1))
+	w.Must(place(w, "web", 0, "h1"))
+	w.Must(place(w, "web", 1, "h2"))
+	w.Must(place(w, "db", 0, "h3"))
 	zero := 0
 	for _, tc := range []struct {
 		name  string
 		c     Command
 		moves string
 	}{
-		{"count", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 5)}}}}, ""},
-		{"stop rule", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 5, func(a *intent.App) { a.Stop.Grace = intent.Minute })}}}}, "h1 h2"},
-		{"new version, not placed yet", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, func(a *intent.App) { a.Run.Dir = "/x" })}}}}, ""},
+		{"count", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 5)}}}}, ""},
+		{"stop rule", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 5, func(a *intent.App) { a.Stop.Grace = intent.Minute })}}}}, "h1 h2"},
+		{"new version, not placed yet", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, func(a *intent.App) { a.Run.Dir = "/x" })}}}}, ""},
 		{"stop one copy", Command{SetRunning: &SetRunning{App: "web", N: &zero, Stopped: true}}, "h1"},
 		{"stop the app", Command{SetRunning: &SetRunning{App: "web", Stopped: true}}, "h2"},
 		{"start the app", Command{SetRunning: &SetRunning{App: "web"}}, "h1 h2"},
 		{"restart one copy", Command{RestartApp: &RestartApp{App: "web", N: &zero}}, "h1"},
 		{"restart the app", Command{RestartApp: &RestartApp{App: "web"}}, ""},
 		{"drain", Command{SetDrain: &SetDrain{Host: "h3", Drain: DrainDraining}}, "h3"},
-		{"move", Command{Place: &Place{Put: []Placement{{App: "web", N: 0, Host: "h3", Version: w.app("web").Version}}}}, "h1 h3"},
+		{"move", Command{Place: &Place{Put: []Placement{{App: "web", N: 0, Host: "h3", Version: w.App("web").Version}}}}, "h1 h3"},
 		{"token", Command{PutToken: &PutToken{ID: "t"}}, ""},
 		{"delete", Command{DeleteApp: &DeleteApp{Name: "web"}}, "h2 h3"},
 	} {
-		before := w.state
-		w.must(tc.c)
+		before := w.State
+		w.Must(tc.c)
 		var moved []string
 		for _, h := range []string{"h1", "h2", "h3"} {
-			a, b := before.AssignmentsOf(h), w.state.AssignmentsOf(h)
+			a, b := before.AssignmentsOf(h), w.State.AssignmentsOf(h)
 			if a.Index != b.Index {
 				moved = append(moved, h)
-				if b.Index != w.index {
-					t.Errorf("%s: index of %s is %d, want %d", tc.name, h, b.Index, w.index)
+				if b.Index != w.Index {
+					t.Errorf("%s: index of %s is %d, want %d", tc.name, h, b.Index, w.Index)
 				}
 			}
 			if same := snapshotOf(t, a) == snapshotOf(t, b); same != (a.Index == b.Index) {
@@ -234,7 +236,7 @@ func TestSliceIndexMovesOnlyWithTheSlice(t *testing.T) {
 func snapshotOf(t *testing.T, s Slice) string {
 	t.Helper()
 	s.Index = 0
-	data, err := commandCodec.enc.Marshal(s)
+	data, err := EncodeStored(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,20 +245,20 @@ func snapshotOf(t *testing.T, s Slice) string {
 
 func TestVersionsAreKeptWhileNamed(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	v := func(dir string) intent.App { return app("web", 2, func(a *intent.App) { a.Run.Dir = dir }) }
-	w.put(v("/1"))
-	one := w.app("web").Version
-	w.must(place(w, "web", 0, "h1"))
-	w.must(w.ends("web", OutcomeDone))
-	w.put(v("/2"))
-	two := w.app("web").Version
-	w.must(place(w, "web", 0, "h1"))
-	w.put(v("/3"))
-	three := w.app("web").Version
+	w.Enrol("h1")
+	v := func(dir string) intent.App { return NewApp("web", 2, func(a *intent.App) { a.Run.Dir = dir }) }
+	w.Put(v("/1"))
+	one := w.App("web").Version
+	w.Must(place(w, "web", 0, "h1"))
+	w.Must(w.ends("web", OutcomeDone))
+	w.Put(v("/2"))
+	two := w.App("web").Version
+	w.Must(place(w, "web", 0, "h1"))
+	w.Put(v("/3"))
+	three := w.App("web").Version
 	has := func(want ...string) {
 		t.Helper()
-		versions := w.app("web").Versions
+		versions := w.App("web").Versions
 		if len(versions) != len(want) {
 			t.Errorf("%d versions, want %d", len(versions), len(want))
 		}
@@ -267,31 +269,31 @@ func TestVersionsAreKeptWhileNamed(t *testing.T) {
 		}
 	}
 	has(one, two, three) // stable, placed, current
-	if dir := w.state.AssignmentsOf("h1").Assignments[0].Spec.Run.Dir; dir != "/2" {
+	if dir := w.State.AssignmentsOf("h1").Assignments[0].Spec.Run.Dir; dir != "/2" {
 		t.Errorf("the host is told to run %s", dir)
 	}
-	w.must(place(w, "web", 0, "h1"))
+	w.Must(place(w, "web", 0, "h1"))
 	has(one, two, three) // two is in the history
-	w.must(w.ends("web", OutcomeDone))
+	w.Must(w.ends("web", OutcomeDone))
 	has(one, two, three)
 	for i := range MaxHistory {
-		w.put(v(fmt.Sprint("/more/", i)))
+		w.Put(v(fmt.Sprint("/more/", i)))
 	}
-	if n := len(w.app("web").Versions); n != MaxHistory+1 {
+	if n := len(w.App("web").Versions); n != MaxHistory+1 {
 		t.Errorf("%d versions are kept: those of the history, and the one that is placed and stable, should be", n)
 	}
 }
 
 func TestStoppedCopies(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1", "h2")
-	w.put(app("web", 2))
-	w.must(place(w, "web", 0, "h1"))
-	w.must(place(w, "web", 1, "h1"))
+	w.Enrol("h1", "h2")
+	w.Put(NewApp("web", 2))
+	w.Must(place(w, "web", 0, "h1"))
+	w.Must(place(w, "web", 1, "h1"))
 	one := 1
-	w.must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
+	w.Must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
 	stopped := func() (list []bool) {
-		for _, p := range w.state.PlacementsOf("web") {
+		for _, p := range w.State.PlacementsOf("web") {
 			list = append(list, p.Stopped)
 		}
 		return list
@@ -299,22 +301,22 @@ func TestStoppedCopies(t *testing.T) {
 	if got := stopped(); got[0] || !got[1] {
 		t.Errorf("stopped one: %v", got)
 	}
-	w.must(place(w, "web", 1, "h2"))
+	w.Must(place(w, "web", 1, "h2"))
 	if got := stopped(); !got[1] {
 		t.Errorf("a stopped copy was started by a move: %v", got)
 	}
-	w.must(Command{SetRunning: &SetRunning{App: "web", Stopped: true}})
-	w.refuse(RejectConflict, Command{SetRunning: &SetRunning{App: "web", N: &one}})
-	w.must(Command{SetRunning: &SetRunning{App: "web"}})
+	w.Must(Command{SetRunning: &SetRunning{App: "web", Stopped: true}})
+	w.Refuse(RejectConflict, Command{SetRunning: &SetRunning{App: "web", N: &one}})
+	w.Must(Command{SetRunning: &SetRunning{App: "web"}})
 	if got := stopped(); got[0] || got[1] {
 		t.Errorf("started: %v", got)
 	}
-	if g := w.state.PlacementsOf("web")[0].Generation; g != w.index {
-		t.Errorf("start is not a new generation: %d at %d", g, w.index)
+	if g := w.State.PlacementsOf("web")[0].Generation; g != w.Index {
+		t.Errorf("start is not a new generation: %d at %d", g, w.Index)
 	}
-	w.must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
-	w.must(Command{Place: &Place{Remove: []CopyKey{{"web", 1}}}})
-	w.must(place(w, "web", 1, "h2"))
+	w.Must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
+	w.Must(Command{Place: &Place{Remove: []CopyKey{{"web", 1}}}})
+	w.Must(place(w, "web", 1, "h2"))
 	if got := stopped(); got[1] {
 		t.Errorf("a number that was removed and placed anew is stopped: %v", got)
 	}
@@ -322,33 +324,79 @@ func TestStoppedCopies(t *testing.T) {
 
 func TestRemoveHostUnplaces(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.put(app("web", 1))
-	w.must(place(w, "web", 0, "h1"))
-	w.must(Command{RemoveHost: &RemoveHost{Name: "h1", ID: "id-h1"}})
-	if len(w.state.Placements()) != 0 || len(w.state.PlacementsOn("h1")) != 0 || len(w.state.Hosts()) != 0 {
-		t.Errorf("left: %+v", w.state.Placements())
+	w.Enrol("h1")
+	w.Put(NewApp("web", 1))
+	w.Must(place(w, "web", 0, "h1"))
+	w.Must(Command{RemoveHost: &RemoveHost{Name: "h1", ID: "id-h1"}})
+	if len(w.State.Placements()) != 0 || len(w.State.PlacementsOn("h1")) != 0 || len(w.State.Hosts()) != 0 {
+		t.Errorf("left: %+v", w.State.Placements())
 	}
-	if s := w.state.AssignmentsOf("h1"); s.Index != 0 || s.MeshID != "mesh-id" || len(s.Assignments) != 0 {
+	if s := w.State.AssignmentsOf("h1"); s.Index != 0 || s.MeshID != "mesh-id" || len(s.Assignments) != 0 {
 		t.Errorf("slice of a removed host: %+v", s)
 	}
 }
 
 func TestApplySameAgainRetriesWhatHalted(t *testing.T) {
 	w := newWorld(t)
-	w.put(app("web", 1))
-	v, modified := w.app("web").Version, w.app("web").Modified
+	w.Put(NewApp("web", 1))
+	v, modified := w.App("web").Version, w.App("web").Modified
 	halted := w.ends("web", OutcomeHeld)
 	halted.SetRollout.Rollout.Reason = "bad"
-	w.must(halted)
-	if got := w.app("web"); got.Rollout != halted.SetRollout.Rollout || got.Modified != modified {
+	w.Must(halted)
+	if got := w.App("web"); got.Rollout != halted.SetRollout.Rollout || got.Modified != modified {
 		t.Errorf("held: %+v", got)
 	}
-	if got := w.app("web").History; len(got) != 1 || got[0].Outcome != OutcomeHeld || got[0].Reason != "bad" {
+	if got := w.App("web").History; len(got) != 1 || got[0].Outcome != OutcomeHeld || got[0].Reason != "bad" {
 		t.Errorf("its history: %+v", got)
 	}
-	w.put(app("web", 1))
-	if got := w.app("web"); got.Rollout != (Rollout{Version: v, Started: w.index}) || got.Modified != w.index || got.History[0].Outcome != "" {
+	w.Put(NewApp("web", 1))
+	if got := w.App("web"); got.Rollout != (Rollout{Version: v, Started: w.Index}) || got.Modified != w.Index || got.History[0].Outcome != "" {
 		t.Errorf("applied again: %+v", got)
+	}
+}
+
+// TestGivenUp: a rollback has nothing left to undo where the mesh was faster, or another
+// rollback is under way, and only there.
+func TestGivenUp(t *testing.T) {
+	w := newWorld(t)
+	var versions []string
+	put := func(n string) {
+		w.Put(NewApp("web", 1, func(a *intent.App) { a.Run.Command = []string{"/bin/web", n} }))
+		versions = append(versions, w.App("web").Version)
+	}
+	expect := func(when, version string) {
+		t.Helper()
+		if got, _ := w.App("web").GivenUp(); got != version {
+			t.Errorf("%s: %q was given up, want %q of %v", when, got, version, versions)
+		}
+	}
+	fail := func() {
+		r := w.App("web").Rollout
+		r.Reason = "it fails"
+		w.Must(Command{SetRollout: &SetRollout{App: "web", Rollout: r, Revert: true}})
+	}
+	put("1")
+	w.Must(w.ends("web", OutcomeDone))
+	put("2")
+	w.Must(w.ends("web", OutcomeDone))
+	expect("a version that works", "")
+	put("3")
+	expect("a version on trial", "")
+	fail()
+	expect("on its way back", versions[2])
+	w.Must(w.ends("web", OutcomeHeld))
+	expect("neither works", "")
+	w.Must(w.ends("web", OutcomeRolledBack))
+	expect("back", versions[2])
+	w.Must(Command{RestartApp: &RestartApp{App: "web"}})
+	expect("restarted", versions[2])
+	put("4")
+	expect("the next version on trial", "")
+	w.Must(Command{Rollback: &Rollback{App: "web"}})
+	expect("a user's rollback under way", versions[3])
+	w.Must(w.ends("web", OutcomeRolledBack))
+	expect("a user's rollback that is over", "")
+	if now := w.App("web").Version; now != versions[1] {
+		t.Errorf("it is at version %s, want %s", now, versions[1])
 	}
 }

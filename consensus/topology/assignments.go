@@ -172,7 +172,7 @@ func (a App) assignment(p Placement) Assignment {
 	if h, ok := a.Home(p.N); ok {
 		as.Data, as.Checkpoint = h.Data, h.Checkpoint
 	}
-	if a.Rollout.runsSmoke(p.N) {
+	if a.Rollout.RunsSmoke(p.N) {
 		as.Smoke = a.Rollout.SmokeID
 	}
 	return as

@@ -1,6 +1,8 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // Ref identifies a fact permanently. The id of the fact's event is derived from it.
 type Ref struct {

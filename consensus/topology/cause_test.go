@@ -1,18 +1,19 @@
-package topology
+package topology_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // chain returns a fact and its causes, newest first, in short form.
-func (st *hearer) chain(at Ref) string {
+func (w *world) chain(at Ref) string {
 	var words []string
 	for at != (Ref{}) {
-		f := st.facts[at]
+		f := w.Heard.Facts[at]
 		switch {
 		case f.Intent != nil:
 			words = append(words, f.Intent.Op+" "+f.Intent.Name)
@@ -36,41 +37,41 @@ func (st *hearer) chain(at Ref) string {
 // Every fact names its cause, back to a user's request or an event of a host.
 func TestFactsNameWhatTheyComeFrom(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1", "h2", "h3")
+	w.Enrol("h1", "h2", "h3")
 	want := func(chain string) {
 		t.Helper()
-		list := w.state.Outbox(w.index)
+		list := w.State.Outbox(w.Index)
 		if len(list) == 0 {
 			t.Fatalf("nothing is told, want %s", chain)
 		}
-		if got := w.heard.chain(list[len(list)-1].Ref); got != chain {
+		if got := w.chain(list[len(list)-1].Ref); got != chain {
 			t.Errorf("told: %s\n want: %s", got, chain)
 		}
 	}
 	begun := func(chain string) {
 		t.Helper()
-		p, _ := w.state.Placement(CopyKey{App: "web"})
-		if got := w.heard.chain(p.Cause.Fact); got != chain {
+		p, _ := w.State.Placement(CopyKey{App: "web"})
+		if got := w.chain(p.Cause.Fact); got != chain {
 			t.Errorf("the copy begins by: %s\n              want: %s", got, chain)
 		}
 	}
 	place := func(host, version string, moves ...Move) {
-		w.must(Command{Place: &Place{Put: []Placement{{App: "web", Host: host, Version: version}}, Moves: moves}})
+		w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: host, Version: version}}, Moves: moves}})
 	}
 	web := intent.App{Name: "web", Run: intent.Run{Command: []string{"/bin/web"}}}
-	w.put(web)
-	v1 := w.app("web").Version
+	w.Put(web)
+	v1 := w.App("web").Version
 	place("h1", v1)
 	want("web/0 >h1 < add web")
 	begun("web/0 >h1 < add web")
 
-	w.must(w.ends("web", OutcomeDone))
+	w.Must(w.ends("web", OutcomeDone))
 	web.Run.Command = []string{"/bin/web2"}
-	w.put(web)
-	v2 := w.app("web").Version
-	roll := w.app("web").Rollout
+	w.Put(web)
+	v2 := w.App("web").Version
+	roll := w.App("web").Rollout
 	roll.Phase, roll.From = PhaseRolling, v1
-	w.must(Command{SetRollout: &SetRollout{App: "web", Rollout: roll}})
+	w.Must(Command{SetRollout: &SetRollout{App: "web", Rollout: roll}})
 	want("started " + v2 + " < change web")
 	place("h1", v2)
 	want("progressed " + v2 + " < started " + v2 + " < change web")
@@ -79,21 +80,21 @@ func TestFactsNameWhatTheyComeFrom(t *testing.T) {
 	place("h2", v2, Move{Copy: CopyKey{App: "web"}, From: "h1", To: "h2", Reason: "host h1 is lost", Cause: "01EVENT"})
 	begun("web/0 h1>h2 < event 01EVENT")
 
-	w.must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining}})
-	w.must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h2", Version: v2, Leaving: "host h2 is drained"}}}})
+	w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining}})
+	w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h2", Version: v2, Leaving: "host h2 is drained"}}}})
 	begun("draining h2")
 	place("h3", v2)
 	begun("web/0 h2>h3 < draining h2")
-	w.must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDrained}})
+	w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDrained}})
 	want("drained h2 < draining h2")
 
-	w.must(Command{RestartApp: &RestartApp{App: "web", N: new(0)}})
+	w.Must(Command{RestartApp: &RestartApp{App: "web", N: new(0)}})
 	begun("restart web")
-	w.must(Command{SetRunning: &SetRunning{App: "web", Stopped: true}})
+	w.Must(Command{SetRunning: &SetRunning{App: "web", Stopped: true}})
 	begun("stop web")
-	w.must(Command{RemoveHost: &RemoveHost{Name: "h3", ID: "id-h3"}})
+	w.Must(Command{RemoveHost: &RemoveHost{Name: "h3", ID: "id-h3"}})
 	want("web/0 h3> < removed h3")
 	place("h1", v2)
-	w.must(Command{DeleteApp: &DeleteApp{Name: "web"}})
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "web"}})
 	want("web/0 h1> < remove web")
 }

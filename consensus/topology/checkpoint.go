@@ -51,8 +51,8 @@ type RecordData struct {
 // maxCheckpointText bounds the strings of a checkpoint together, in bytes.
 const maxCheckpointText = 4 << 10
 
-// advances returns the home of c's copy, and reports whether c is to replace its checkpoint.
-func (c CopyCheckpoint) advances(s *State) (Home, bool) {
+// Advances returns the home of c's copy, and reports whether c is to replace its checkpoint.
+func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 	app, ok := s.apps.Get([]byte(c.Copy.App))
 	if cp := c.Checkpoint; !ok || len(cp.Filled)+len(cp.Missing)+len(cp.Loss.Why) > maxCheckpointText {
 		return Home{}, false
@@ -61,21 +61,9 @@ func (c CopyCheckpoint) advances(s *State) (Home, bool) {
 	return h, ok && h.Data.ID == c.Data && h.Checkpoint.Serial < c.Checkpoint.Serial
 }
 
-// newCheckpoints returns the reported checkpoints that the state lacks.
-func newCheckpoints(s *State, hosts []*hostPlan) (list []CopyCheckpoint) {
-	for _, host := range hosts {
-		for _, c := range host.obs.Checkpoints {
-			if h, ok := c.advances(s); ok && h.at(host.Host) && len(list) < maxOps {
-				list = append(list, c)
-			}
-		}
-	}
-	return list
-}
-
 func (ed *homeEditor) recordData(c RecordData) {
 	for _, one := range c.Checkpoints {
-		h, ok := one.advances(ed.state)
+		h, ok := one.Advances(ed.state)
 		if !ok {
 			continue
 		}

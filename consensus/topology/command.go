@@ -1,6 +1,8 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // Command is one change of the topology: exactly one pointer is set. The leader proposes it
 // and every voter applies it.

@@ -1,7 +1,5 @@
 package topology
 
-import "slices"
-
 // Evict moves one copy, or all copies of an app, off a host. A reflex on that host requests it
 // and pays one token of the host's loan. The copies leave as in a drain. They stay if no other
 // host takes them.
@@ -27,13 +25,13 @@ func (ed *actionEditor) evict(c Evict) *Rejected {
 	if c.Why == "" || len(c.Why) > 1024 {
 		return reject(RejectInvalid, "evict app %s: a reason must have 1 to 1024 bytes", c.App)
 	}
-	if len(c.Chain) > maxReason || len(c.Cause) > maxID {
-		return reject(RejectInvalid, "evict app %s: the chain of rules that led to it has %d bytes, the limit is %d", c.App, len(c.Chain), maxReason)
+	if len(c.Chain) > MaxReason || len(c.Cause) > MaxID {
+		return reject(RejectInvalid, "evict app %s: the chain of rules that led to it has %d bytes, the limit is %d", c.App, len(c.Chain), MaxReason)
 	}
-	if e.Spec.PerHost || e.job() {
+	if e.Spec.PerHost || e.IsJob() {
 		return reject(RejectInvalid, "evict app %s: a job or per-host copy cannot leave host %s; restart the app instead", c.App, c.Host)
 	}
-	if e.keepsData() {
+	if e.KeepsData() {
 		return reject(RejectInvalid, "evict app %s: its copies stay with their data on host %s; restart it instead", c.App, c.Host)
 	}
 	var leave []Placement
@@ -68,35 +66,4 @@ func (s *State) Evictable(app string, n *int, host string) (out []CopyKey) {
 		}
 	}
 	return out
-}
-
-// Elsewhere returns why no other host would take a copy now; empty if one would.
-func Elsewhere(s *State, obs Observations, key CopyKey) string {
-	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
-	for _, a := range view.apps {
-		i, ok := findCopy(a.copies, key.N)
-		if a.Spec.Name != key.App || !ok {
-			continue
-		}
-		c := a.copies[i]
-		n := a.need(key, c.Version, nil)
-		n.moving, n.tried = true, c.hostsToAvoid()
-		if sc.choose(n) == nil {
-			return sc.refusal(n)
-		}
-		return ""
-	}
-	return "there is no copy " + key.String()
-}
-
-// hostsToAvoid returns the hosts that an evicted copy must avoid for a while.
-func (c *copyPlan) hostsToAvoid() []string {
-	tried := append(slices.Clone(c.failedHosts()), c.Host)
-	return tried[max(len(tried)-maxTried, 0):]
-}
-
-// leavesHere reports whether a copy is drained, evicted or moved by a user.
-func (c *copyPlan) leavesHere() bool {
-	return c.host.Drain != DrainNone || c.Evicted != "" || c.Goal != ""
 }

@@ -24,14 +24,14 @@ type rule struct {
 }
 
 // newAppEntry shares the compiled rules of an earlier entry of the same text.
-func newAppEntry(a App, old *appEntry) *appEntry {
+func newAppEntry(a App, old *AppEntry) *AppEntry {
 	if old != nil && slices.Equal(old.Spec.Place.Require, a.Spec.Place.Require) && slices.Equal(old.Spec.Place.Prefer, a.Spec.Place.Prefer) && old.Spec.Schedule == a.Spec.Schedule {
-		return &appEntry{App: a, rules: old.rules}
+		return &AppEntry{App: a, rules: old.rules}
 	}
-	return &appEntry{App: a, rules: &rules{}}
+	return &AppEntry{App: a, rules: &rules{}}
 }
 
-func (e *appEntry) compile() *rules {
+func (e *AppEntry) compile() *rules {
 	e.rules.once.Do(func() {
 		e.rules.require = compileAll(e.Spec.Place.Require)
 		e.rules.prefer = compileAll(e.Spec.Place.Prefer)
@@ -62,9 +62,9 @@ func (r rule) matches(labels map[string]string) bool {
 	return err == nil && ok
 }
 
-// refusedBy returns the first required expression that labels do not satisfy,
+// RefusedBy returns the first required expression that labels do not satisfy,
 // or "".
-func (e *appEntry) refusedBy(labels map[string]string) string {
+func (e *AppEntry) RefusedBy(labels map[string]string) string {
 	for _, r := range e.compile().require {
 		if !r.matches(labels) {
 			return r.source
@@ -73,8 +73,8 @@ func (e *appEntry) refusedBy(labels map[string]string) string {
 	return ""
 }
 
-// preferred is the share of the preferred expressions that labels satisfy.
-func (e *appEntry) preferred(labels map[string]string) float64 {
+// Preferred is the share of the preferred expressions that labels satisfy.
+func (e *AppEntry) Preferred(labels map[string]string) float64 {
 	prefer := e.compile().prefer
 	if len(prefer) == 0 {
 		return 0
@@ -87,3 +87,6 @@ func (e *appEntry) preferred(labels map[string]string) float64 {
 	}
 	return float64(n) / float64(len(prefer))
 }
+
+// Schedule returns the app's schedule. It is never due if the app has none.
+func (e *AppEntry) Schedule() cron.Schedule { return e.compile().schedule }

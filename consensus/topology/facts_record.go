@@ -242,7 +242,7 @@ func (fb *factBuilder) recordCopies(c Command) {
 		hint[c.Place.Moves[i].Copy] = &c.Place.Moves[i]
 	}
 	rolled := map[string]bool{}
-	for _, key := range slices.SortedFunc(maps.Keys(fb.tx.shifted), compareKeys) {
+	for _, key := range slices.SortedFunc(maps.Keys(fb.tx.shifted), CompareKeys) {
 		if fact, ok := fb.copyFact(key, hint[key]); ok {
 			fb.tx.note(fact)
 		}
@@ -275,7 +275,7 @@ func (fb *factBuilder) copyFact(key CopyKey, move *Move) (Fact, bool) {
 		}
 		app, _ := fb.state.App(key.App)
 		if h, ok := app.Home(key.N); ok && h.Older != nil && h.Older.Index == fb.tx.index {
-			fact.Why = emptyReason(h.Older.Host)
+			fact.Why = EmptyReason(h.Older.Host)
 		}
 		fact.Run, fact.Due = app.Job.Run.Index != 0, app.Job.Run.Due
 	case has && old.Host != now.Host:
@@ -312,7 +312,8 @@ func (fb *factBuilder) describeGone(fact *CopyFact, old Placement, move *Move) {
 	}
 }
 
-func compareKeys(a, b CopyKey) int { return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N)) }
+// CompareKeys orders copies by app, then by number.
+func CompareKeys(a, b CopyKey) int { return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.N, b.N)) }
 
 // moves returns the moves of a Place, or nil for other commands.
 func (c Command) moves() []Move {

@@ -51,8 +51,8 @@ type Older struct {
 	At    int64  `json:"at,omitempty"` // Unix milliseconds by the proposer's clock
 }
 
-// keepsData reports whether the copies of an app stay where their data is.
-func (a App) keepsData() bool { return len(a.Spec.Volumes) > 0 }
+// KeepsData reports whether the copies of an app stay where their data is.
+func (a App) KeepsData() bool { return len(a.Spec.Volumes) > 0 }
 
 // Home returns the host that has the data of a copy.
 func (a App) Home(n int) (Home, bool) {
@@ -98,7 +98,7 @@ type homeEditor struct {
 // the host that has or has received its data, unless users allow an empty start.
 func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	if !app.keepsData() {
+	if !app.KeepsData() {
 		return nil
 	}
 	if p.Surge {
@@ -107,7 +107,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	h, ok := app.Home(p.N)
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	switch {
-	case !ok || h.at(host.Host):
+	case !ok || h.IsOn(host.Host):
 		return nil
 	case r == nil:
 		return reject(RejectConflict, "place copy %s: its data is on host %s; decide again", p.Key(), h.Host)
@@ -132,18 +132,18 @@ func (c Place) rehomed(key CopyKey) *Rehomed {
 	return nil
 }
 
-// at reports whether h is that host, and not one that got its name later.
-func (h Home) at(host Host) bool { return h.Host == host.Name && h.HostID == host.ID }
+// IsOn reports whether h is that host, and not one that got its name later.
+func (h Home) IsOn(host Host) bool { return h.Host == host.Name && h.HostID == host.ID }
 
 // record sets the home of a copy that was just placed.
 func (ed *homeEditor) record(p Placement, r *Rehomed) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	if !app.keepsData() || p.Surge {
+	if !app.KeepsData() || p.Surge {
 		return
 	}
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	old, had := app.Home(p.N)
-	if had && old.at(host.Host) {
+	if had && old.IsOn(host.Host) {
 		return
 	}
 	h := Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Older: old.Older}
@@ -160,7 +160,7 @@ func (ed *homeEditor) record(p Placement, r *Rehomed) {
 	ed.set(app, app.withHome(h))
 }
 
-func (ed *homeEditor) set(e *appEntry, homes []Home) {
+func (ed *homeEditor) set(e *AppEntry, homes []Home) {
 	next := e.App
 	next.Homes = homes
 	ed.state.apps = insert(ed.state.apps, e.Spec.Name, newAppEntry(next, e))
@@ -195,9 +195,9 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 // volume, each copy's current host becomes its home.
 func (ed *homeEditor) followSpec(next *App, before App) {
 	switch {
-	case !next.keepsData():
+	case !next.KeepsData():
 		next.Homes = nil
-	case !before.keepsData():
+	case !before.KeepsData():
 		next.Homes = nil
 		for p := range prefixed(ed.state.copies, next.Spec.Name) {
 			if host, _ := ed.state.hosts.Get([]byte(p.Host)); !p.Surge {
@@ -217,4 +217,9 @@ func (ed *homeEditor) forgetHost(host string) {
 		e, _ := ed.state.apps.Get([]byte(a.Spec.Name))
 		ed.set(e, slices.DeleteFunc(slices.Clone(a.Homes), func(h Home) bool { return h.Host == host }))
 	}
+}
+
+// EmptyReason returns why a copy begins without its data, and where that is.
+func EmptyReason(host string) string {
+	return "host " + host + " is lost; the copy begins empty, and its older data is on " + host
 }

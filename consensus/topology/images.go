@@ -80,8 +80,8 @@ func layerPackages(layers map[string][]string) (list []Package) {
 	return list
 }
 
-// forbidden returns why the policy does not admit run, or "".
-func (im Images) forbidden(run intent.Run) string {
+// Forbidden returns why the policy does not admit run, or "".
+func (im Images) Forbidden(run intent.Run) string {
 	switch field := run.RootField(); {
 	case !im.RootOff || field == "":
 		return ""
@@ -95,7 +95,7 @@ func (im Images) forbidden(run intent.Run) string {
 // mayRun rejects a version that the signing policy or the policy on images does not admit. what
 // names the operation in the rejection.
 func mayRun(s *State, what string, run intent.Run) *Rejected {
-	if why := cmp.Or(s.images.forbidden(run), s.keyring.unsigned(run)); why != "" {
+	if why := cmp.Or(s.images.Forbidden(run), s.keyring.unsigned(run)); why != "" {
 		return reject(RejectConflict, "%s: %s; nothing was changed", what, why)
 	}
 	return nil
@@ -103,7 +103,7 @@ func mayRun(s *State, what string, run intent.Run) *Rejected {
 
 // mayRestore rejects the restore of an app with a version that the policy does not admit.
 func (im Images) mayRestore(app string, run intent.Run) *Rejected {
-	if why := im.forbidden(run); why != "" {
+	if why := im.Forbidden(run); why != "" {
 		return reject(RejectConflict, "restore app %s: %s; or run ganglion mesh set image_root=on; nothing was changed", app, why)
 	}
 	return nil
@@ -122,7 +122,7 @@ func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 		for p := range prefixed(ed.state.copies, a.Spec.Name) {
 			versions = append(versions, p.Version)
 		}
-		if slices.ContainsFunc(versions, func(v string) bool { return next.forbidden(a.Versions[v].Run) != "" }) {
+		if slices.ContainsFunc(versions, func(v string) bool { return next.Forbidden(a.Versions[v].Run) != "" }) {
 			apps = append(apps, a.Spec.Name)
 		}
 	}
@@ -163,16 +163,4 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	ed.tx.noteSetting(SettingImage, c.Name+" "+cmp.Or(was, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
 	ed.state.images.Named, ed.tx.changed = named, true
 	return nil
-}
-
-// imageRefuses returns why a host cannot run the image of run, or "".
-func imageRefuses(run intent.Run, h HostObs) string {
-	switch _, has := run.Layers[h.ImageArch]; {
-	case run.Image == "":
-	case h.NoImages:
-		return "unable to run images (its agent is not root, may not mount, or is of an earlier release)"
-	case h.ImageArch != "" && !has:
-		return "of the architecture " + h.ImageArch + ", for which the mesh has no image (apply again to get it)"
-	}
-	return ""
 }

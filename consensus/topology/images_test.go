@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -31,8 +34,8 @@ func imageRoot(on bool) Command { return Command{ImageRoot: &SetImageRoot{Off: !
 
 // placeOn places copy 0 of an app's declared version.
 func (w *world) placeOn(name, host string) {
-	w.t.Helper()
-	w.must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.app(name).Version}}}})
+	w.T.Helper()
+	w.Must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
 }
 
 func mustSay(t *testing.T, text string, parts ...string) {
@@ -47,31 +50,31 @@ func mustSay(t *testing.T, text string, parts ...string) {
 func TestNamedImages(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []Command{naming("shop:1", "1"), naming("db:1", "2"), naming("web:1", "3")} {
-		w.must(c)
+		w.Must(c)
 	}
-	before := w.state
-	if r := w.apply(naming("shop:1", "1")); r.Err != nil || r.Changed {
+	before := w.State
+	if r := w.Apply(naming("shop:1", "1")); r.Err != nil || r.Changed {
 		t.Errorf("the same image again: %+v", r)
 	}
-	w.put(app("shop", 1, imaged("1", "app")))
-	w.must(naming("shop:1", "4"))
-	if want := []NamedImage{*naming("db:1", "2").NameImage, *naming("shop:1", "4").NameImage, *naming("web:1", "3").NameImage}; !reflect.DeepEqual(ImagesOf(w.state).Named, want) {
-		t.Errorf("%+v", ImagesOf(w.state))
+	w.Put(NewApp("shop", 1, imaged("1", "app")))
+	w.Must(naming("shop:1", "4"))
+	if want := []NamedImage{*naming("db:1", "2").NameImage, *naming("shop:1", "4").NameImage, *naming("web:1", "3").NameImage}; !reflect.DeepEqual(ImagesOf(w.State).Named, want) {
+		t.Errorf("%+v", ImagesOf(w.State))
 	}
 	remove := Command{NameImage: &NamedImage{Name: "shop:1"}}
-	w.must(remove)
-	mustSay(t, w.refuse(RejectUnknown, remove), "shop:1", "ganglion image list")
-	if p := w.app("shop").Packages(); len(p) != 3 || p[0].Artifact != digestOf("1") {
+	w.Must(remove)
+	mustSay(t, w.Refuse(RejectUnknown, remove), "shop:1", "ganglion image list")
+	if p := w.App("shop").Packages(); len(p) != 3 || p[0].Artifact != digestOf("1") {
 		t.Errorf("the app keeps %+v", p)
 	}
 	if n := ImagesOf(before).Named; len(n) != 3 || n[1].Digest != digestOf("1") {
 		t.Errorf("an earlier state has changed: %+v", n)
 	}
-	for i := len(ImagesOf(w.state).Named); i < MaxNamedImages; i++ {
-		w.must(naming(fmt.Sprint("more:", i), "1"))
+	for i := len(ImagesOf(w.State).Named); i < MaxNamedImages; i++ {
+		w.Must(naming(fmt.Sprint("more:", i), "1"))
 	}
-	mustSay(t, w.refuse(RejectLimit, naming("last:1", "1")), "256", "ganglion image remove")
-	w.must(naming("db:1", "5")) // a replacement needs no room
+	mustSay(t, w.Refuse(RejectLimit, naming("last:1", "1")), "256", "ganglion image remove")
+	w.Must(naming("db:1", "5")) // a replacement needs no room
 }
 
 func TestInvalidNamedImages(t *testing.T) {
@@ -86,11 +89,11 @@ func TestInvalidNamedImages(t *testing.T) {
 		{good, *naming("db:1", "1").NameImage},
 	} {
 		if len(bad) == 1 {
-			w.refuse(RejectInvalid, Command{NameImage: &bad[0]})
+			w.Refuse(RejectInvalid, Command{NameImage: &bad[0]})
 		}
-		s := *w.state
-		s.images.Named = bad
-		if _, err := Read(bytes.NewReader(snapshot(t, &s))); err == nil {
+		s := *w.State
+		s.SetNamedImages(bad)
+		if _, err := Read(bytes.NewReader(SnapshotOf(t, &s))); err == nil {
 			t.Errorf("read a snapshot with %+v", bad)
 		}
 	}
@@ -99,31 +102,31 @@ func TestInvalidNamedImages(t *testing.T) {
 // A voter's snapshot holds the names and the policy. A restore leaves both as they are.
 func TestImagesOutliveSnapshots(t *testing.T) {
 	w := newWorld(t)
-	if bytes.Contains(snapshot(t, w.state), []byte("images")) {
+	if bytes.Contains(SnapshotOf(t, w.State), []byte("images")) {
 		t.Error("an earlier release cannot read the snapshot of a mesh without images")
 	}
-	w.must(naming("old:1", "1"))
-	w.put(app("shop", 1, imaged("1", "app")))
-	saved, packages := w.state.Restoration(), w.app("shop").Packages()
+	w.Must(naming("old:1", "1"))
+	w.Put(NewApp("shop", 1, imaged("1", "app")))
+	saved, packages := w.State.Restoration(), w.App("shop").Packages()
 	for _, c := range []Command{{DeleteApp: &DeleteApp{Name: "shop"}}, {NameImage: &NamedImage{Name: "old:1"}}, naming("new:1", "2"), imageRoot(false)} {
-		w.must(c)
+		w.Must(c)
 	}
-	want := ImagesOf(w.state)
+	want := ImagesOf(w.State)
 	var err error
-	if w.state, err = Read(bytes.NewReader(snapshot(t, w.state))); err != nil {
+	if w.State, err = Read(bytes.NewReader(SnapshotOf(t, w.State))); err != nil {
 		t.Fatal(err)
 	}
-	w.must(Command{Restore: &saved})
-	if got := ImagesOf(w.state); !reflect.DeepEqual(got, want) || !slices.Equal(w.app("shop").Packages(), packages) {
-		t.Errorf("%+v, %+v", got, w.app("shop").Packages())
+	w.Must(Command{Restore: &saved})
+	if got := ImagesOf(w.State); !reflect.DeepEqual(got, want) || !slices.Equal(w.App("shop").Packages(), packages) {
+		t.Errorf("%+v, %+v", got, w.App("shop").Packages())
 	}
 }
 
 func TestImagesNeedTheirLevel(t *testing.T) {
-	w, shop := newWorld(t), app("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
-	w.put(shop)
-	w.put(app("shop", 1)) // only its history has the image
-	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.state.Restoration())}} {
+	w, shop := newWorld(t), NewApp("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
+	w.Put(shop)
+	w.Put(NewApp("shop", 1)) // only its history has the image
+	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.State.Restoration())}} {
 		if err := ThisRelease().Fits(c, ImageLevel); err != nil {
 			t.Error(err)
 		}
@@ -133,10 +136,10 @@ func TestImagesNeedTheirLevel(t *testing.T) {
 
 func TestImageRootOff(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	before := w.state.AssignmentsOf("h1")
-	w.must(imageRoot(false))
-	if now := w.state.AssignmentsOf("h1"); before.ImageRootOff || !now.ImageRootOff || now.Index == before.Index {
+	w.Enrol("h1")
+	before := w.State.AssignmentsOf("h1")
+	w.Must(imageRoot(false))
+	if now := w.State.AssignmentsOf("h1"); before.ImageRootOff || !now.ImageRootOff || now.Index == before.Index {
 		t.Errorf("the host is not told: %+v", now)
 	}
 	for field, changes := range map[string][]func(*intent.App){
@@ -146,63 +149,63 @@ func TestImageRootOff(t *testing.T) {
 		"run.devices":      {func(a *intent.App) { a.Run.Devices = []string{"/dev/net/tun"} }},
 	} {
 		for _, change := range changes {
-			put := putting(app("shop", 1, imaged("1", "app"), change))
-			mustSay(t, w.refuse(RejectConflict, put), "apply app shop", field, "image_root=off")
-			if p := Plan(w.state, Observations{}, WhatIf{Put: put.PutIntents}); p.Err != nil || len(p.Changes) != 1 || !strings.Contains(fmt.Sprint(p.Refused), field) {
+			put := putting(NewApp("shop", 1, imaged("1", "app"), change))
+			mustSay(t, w.Refuse(RejectConflict, put), "apply app shop", field, "image_root=off")
+			if p := planner.Plan(w.State, Observations{}, WhatIf{Put: put.PutIntents}); p.Err != nil || len(p.Changes) != 1 || !strings.Contains(fmt.Sprint(p.Refused), field) {
 				t.Errorf("plan: %+v", p)
 			}
 		}
 	}
-	w.put(app("a", 1, imaged("1", "app")), app("b", 1, imaged("1", "1000:0")), app("plain", 1, func(a *intent.App) { a.Run.User = "root" }))
-	w.must(imageRoot(true))
-	w.put(app("shop", 1, imaged("1", "")))
+	w.Put(NewApp("a", 1, imaged("1", "app")), NewApp("b", 1, imaged("1", "1000:0")), NewApp("plain", 1, func(a *intent.App) { a.Run.User = "root" }))
+	w.Must(imageRoot(true))
+	w.Put(NewApp("shop", 1, imaged("1", "")))
 }
 
 // image_root=off waits until no version with root runs or can return by itself, and then no user
 // can bring one back.
 func TestImageRootOffAndEarlierVersions(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.put(app("shop", 1, imaged("1", "root")))
-	root := w.app("shop").Version
-	mustSay(t, w.refuse(RejectConflict, imageRoot(false)), "shop")
+	w.Enrol("h1")
+	w.Put(NewApp("shop", 1, imaged("1", "root")))
+	root := w.App("shop").Version
+	mustSay(t, w.Refuse(RejectConflict, imageRoot(false)), "shop")
 	w.placeOn("shop", "h1")
-	w.must(w.ends("shop", OutcomeDone))
-	declared := w.state.Restoration()
-	w.put(app("shop", 1, imaged("1", "app")))
-	stable := w.state.Restoration()
+	w.Must(w.ends("shop", OutcomeDone))
+	declared := w.State.Restoration()
+	w.Put(NewApp("shop", 1, imaged("1", "app")))
+	stable := w.State.Restoration()
 	w.placeOn("shop", "h1")
-	w.refuse(RejectConflict, imageRoot(false)) // a failed trial would return to root
-	w.must(w.ends("shop", OutcomeDone))
-	w.must(imageRoot(false))
+	w.Refuse(RejectConflict, imageRoot(false)) // a failed trial would return to root
+	w.Must(w.ends("shop", OutcomeDone))
+	w.Must(imageRoot(false))
 
-	mustSay(t, w.refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "roll back app shop to version "+root, "image_root=off")
-	mustSay(t, w.refuse(RejectConflict, Command{Restore: &declared}), "restore app shop", "image_root=off")
-	w.must(Command{Restore: &stable}) // the app keeps its present stable version
-	w.must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
-	w.refuse(RejectConflict, Command{Restore: &declared})
-	w.refuse(RejectConflict, Command{Restore: &stable})
+	mustSay(t, w.Refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "roll back app shop to version "+root, "image_root=off")
+	mustSay(t, w.Refuse(RejectConflict, Command{Restore: &declared}), "restore app shop", "image_root=off")
+	w.Must(Command{Restore: &stable}) // the app keeps its present stable version
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
+	w.Refuse(RejectConflict, Command{Restore: &declared})
+	w.Refuse(RejectConflict, Command{Restore: &stable})
 }
 
 func TestImageRootOffAndCopiesOfAnAbandonedVersion(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.put(app("shop", 1, imaged("1", "root")))
+	w.Enrol("h1")
+	w.Put(NewApp("shop", 1, imaged("1", "root")))
 	w.placeOn("shop", "h1")
-	w.put(app("shop", 1, imaged("1", "app")))
-	saved := w.state.Restoration()
-	mustSay(t, w.refuse(RejectConflict, imageRoot(false)), "shop")
-	w.must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
-	w.must(imageRoot(false))
-	w.must(Command{Restore: &saved})
-	if p := w.state.PlacementsOf("shop"); len(p) != 0 {
+	w.Put(NewApp("shop", 1, imaged("1", "app")))
+	saved := w.State.Restoration()
+	mustSay(t, w.Refuse(RejectConflict, imageRoot(false)), "shop")
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
+	w.Must(imageRoot(false))
+	w.Must(Command{Restore: &saved})
+	if p := w.State.PlacementsOf("shop"); len(p) != 0 {
 		t.Errorf("a copy with root is back: %+v", p)
 	}
 }
 
 func imageHosts() Observations {
 	host := func(arch string) HostObs {
-		return HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, CanUser: true, ImageArch: arch, NoImages: arch == ""}
+		return HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 1, Memory: 1 << 30, CanUser: true, ImageArch: arch, NoImages: arch == ""}
 	}
 	return Observations{Settled: true, Now: noon, Hosts: map[string]HostObs{"arm": host("arm64"), "old": host(""), "x86": host("amd64")}}
 }
@@ -214,21 +217,21 @@ func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
 		"job":        func(a *intent.App) { a.Count, a.Once = nil, true },
 	} {
 		w, obs := newWorld(t), imageHosts()
-		w.enrol("arm", "old", "x86")
-		w.put(app("shop", 3, imaged("1", ""), change))
+		w.Enrol("arm", "old", "x86")
+		w.Put(NewApp("shop", 3, imaged("1", ""), change))
 		for range 3 {
-			for _, c := range Decide(w.state, obs).Commands {
-				w.must(c)
+			for _, c := range planner.Decide(w.State, obs).Commands {
+				w.Must(c)
 			}
 		}
-		if p := w.state.PlacementsOf("shop"); len(p) == 0 || len(w.state.PlacementsOn("x86")) != len(p) {
+		if p := w.State.PlacementsOf("shop"); len(p) == 0 || len(w.State.PlacementsOn("x86")) != len(p) {
 			t.Errorf("%s: %+v", kind, p)
 		}
 	}
 	w, obs := newWorld(t), imageHosts()
-	w.enrol("arm", "old")
-	w.put(app("shop", 1, imaged("1", "")))
-	for _, why := range []any{Explain(w.state, obs, CopyKey{"shop", 0}), Decide(w.state, obs).Unplaced} {
+	w.Enrol("arm", "old")
+	w.Put(NewApp("shop", 1, imaged("1", "")))
+	for _, why := range []any{planner.Explain(w.State, obs, CopyKey{"shop", 0}), planner.Decide(w.State, obs).Unplaced} {
 		mustSay(t, fmt.Sprint(why), "of the architecture arm64", "earlier release")
 	}
 }
@@ -237,22 +240,22 @@ func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
 func TestUpdateToAnImageLeavesOtherHosts(t *testing.T) {
 	for _, host := range []string{"arm", "old"} {
 		w, obs := newWorld(t), imageHosts()
-		w.enrol("arm", "old", "x86")
-		w.put(app("shop", 1))
+		w.Enrol("arm", "old", "x86")
+		w.Put(NewApp("shop", 1))
 		w.placeOn("shop", host)
-		w.put(app("shop", 1, imaged("1", "")))
+		w.Put(NewApp("shop", 1, imaged("1", "")))
 		for range 3 {
-			for _, c := range Decide(w.state, obs).Commands {
-				w.must(c)
+			for _, c := range planner.Decide(w.State, obs).Commands {
+				w.Must(c)
 			}
-			for _, a := range w.state.AssignmentsOf(host).Assignments {
+			for _, a := range w.State.AssignmentsOf(host).Assignments {
 				if a.Spec.Run.Image != "" {
 					t.Fatalf("%s is given %+v", host, a)
 				}
 			}
 		}
-		if len(w.state.PlacementsOn("x86")) != 1 {
-			t.Errorf("from %s: %+v", host, w.state.Placements())
+		if len(w.State.PlacementsOn("x86")) != 1 {
+			t.Errorf("from %s: %+v", host, w.State.Placements())
 		}
 	}
 }
@@ -262,13 +265,13 @@ func TestUpdateToAnImageLeavesOtherHosts(t *testing.T) {
 func TestPackagesOfImages(t *testing.T) {
 	w := signingWorld(t)
 	for _, id := range []string{"1", "2"} {
-		mustSay(t, w.refuse(RejectConflict, putting(app("shop", 1, imaged(id, "")))), "artifact sign "+digestOf(id))
+		mustSay(t, w.Refuse(RejectConflict, putting(NewApp("shop", 1, imaged(id, "")))), "artifact sign "+digestOf(id))
 		w.sign(digestOf(id), "key r")
-		w.put(app("shop", 1, imaged(id, "")))
+		w.Put(NewApp("shop", 1, imaged(id, "")))
 		w.placeOn("shop", "h1")
-		w.must(w.ends("shop", OutcomeDone))
+		w.Must(w.ends("shop", OutcomeDone))
 	}
-	got, want := w.state.AssignmentsOf("h1"), []Package{
+	got, want := w.State.AssignmentsOf("h1"), []Package{
 		{Artifact: digestOf("1"), Kind: PackageImage, Key: "key r"}, {Artifact: digestOf("2"), Kind: PackageImage, Key: "key r", Next: true},
 		{Artifact: digestOf("a1"), Kind: PackageLayer}, {Artifact: digestOf("a2"), Kind: PackageLayer}, {Artifact: digestOf("ba5e"), Kind: PackageLayer},
 	}
@@ -279,6 +282,6 @@ func TestPackagesOfImages(t *testing.T) {
 		t.Errorf("%+v, %v", sig, err)
 	}
 	w.trust("second", "key s")
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	mustSay(t, w.refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "not signed")
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	mustSay(t, w.Refuse(RejectConflict, Command{Rollback: &Rollback{App: "shop"}}), "not signed")
 }

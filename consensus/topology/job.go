@@ -1,8 +1,6 @@
 package topology
 
 import (
-	"time"
-
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -70,29 +68,29 @@ type RunRecord struct {
 // maxWhy bounds the reasons that are stored, in bytes.
 const maxWhy = 1024
 
-// job reports whether the app's copy runs to completion.
-func (a App) job() bool {
+// IsJob reports whether the app's copy runs to completion.
+func (a App) IsJob() bool {
 	kind := a.Spec.Kind()
 	return kind == intent.KindOnce || kind == intent.KindSchedule
 }
 
-// active reports whether a run is under way.
-func (j Job) active() bool { return j.Run.Index != 0 && j.Run.Outcome == "" }
+// Active reports whether a run is under way.
+func (j Job) Active() bool { return j.Run.Index != 0 && j.Run.Outcome == "" }
 
-// of reports whether a placement belongs to the latest run. Generation 0 marks a placement
+// InRun reports whether a placement belongs to the latest run. Generation 0 marks a placement
 // that is not stored yet.
-func (j Job) of(p Placement) bool { return p.Generation == 0 || p.Generation > j.Run.Index }
+func (j Job) InRun(p Placement) bool { return p.Generation == 0 || p.Generation > j.Run.Index }
 
-// spent reports whether a placement is of a run that is over: it is kept to say
+// Spent reports whether a placement is of a run that is over: it is kept to say
 // where the output is, takes no room, and is never started again.
-func (a App) spent(p Placement) bool {
-	return a.job() && a.Job.Run.Index != 0 && (!a.Job.active() || !a.Job.of(p))
+func (a App) Spent(p Placement) bool {
+	return a.IsJob() && a.Job.Run.Index != 0 && (!a.Job.Active() || !a.Job.InRun(p))
 }
 
 // Spent reports whether a placement belongs to a run that is over.
 func (s *State) Spent(p Placement) bool {
 	e, ok := s.apps.Get([]byte(p.App))
-	return ok && e.spent(p)
+	return ok && e.Spent(p)
 }
 
 // TriesAgain reports whether applying the unchanged app would retry a failed rollout or run.
@@ -102,7 +100,7 @@ func (a App) TriesAgain() bool {
 
 // most returns the most regular copies that an app may have, unless it is per-host.
 func (a App) most() int {
-	if a.job() {
+	if a.IsJob() {
 		return 1
 	}
 	return a.Spec.Copies()
@@ -135,7 +133,7 @@ func (ed *jobEditor) recordRuns(c RecordRuns) *Rejected {
 
 func (r RunRecord) check(a App) *Rejected {
 	switch job := a.Job; {
-	case !a.job():
+	case !a.IsJob():
 		return reject(RejectConflict, "record run of app %s: it is of kind %s", r.App, a.Spec.Kind())
 	case r.Of != job.Run.Index:
 		return reject(RejectConflict, "record run of app %s: its last run began at index %d, not %d", r.App, job.Run.Index, r.Of)
@@ -143,13 +141,13 @@ func (r RunRecord) check(a App) *Rejected {
 		return reject(RejectConflict, "record run of app %s: its schedule is %q, not %q", r.App, a.Spec.Schedule, r.Schedule)
 	case r.Begin && (r.Ver != a.Version || a.Stopped):
 		return reject(RejectConflict, "record run of app %s: its version is %s, not %s, or it is stopped", r.App, a.Version, r.Ver)
-	case r.Outcome != "" && !job.active():
+	case r.Outcome != "" && !job.Active():
 		return reject(RejectConflict, "record run of app %s: no run is under way", r.App)
-	case r.Begin && r.Outcome == "" && job.active():
+	case r.Begin && r.Outcome == "" && job.Active():
 		return reject(RejectConflict, "record run of app %s: a run is under way", r.App)
 	case r.Outcome != "" && r.Outcome != RunDone && r.Outcome != RunFailed && r.Outcome != RunReplaced:
 		return reject(RejectInvalid, "record run of app %s: %q is not a valid outcome", r.App, r.Outcome)
-	case len(r.Why) > maxWhy || len(r.Passed) > maxWhy || len(r.Host) > maxID:
+	case len(r.Why) > maxWhy || len(r.Passed) > maxWhy || len(r.Host) > MaxID:
 		return reject(RejectInvalid, "record run of app %s: a text has more than %d bytes", r.App, maxWhy)
 	}
 	return nil
@@ -186,7 +184,7 @@ func (a *App) rebase(before App) {
 		if before.TriesAgain() && a.Spec.Once {
 			a.RestartAt = a.Modified
 		}
-	case a.job() || before.job():
+	case a.IsJob() || before.IsJob():
 		a.Job, a.RestartAt = Job{}, 0
 	}
 }
@@ -194,19 +192,12 @@ func (a *App) rebase(before App) {
 // haltJob updates a job that a user has stopped. Due times are skipped while it is stopped. A
 // scheduled run is not resumed later; a one-shot is.
 func (a *App) haltJob() {
-	if !a.Stopped || !a.job() {
+	if !a.Stopped || !a.IsJob() {
 		return
 	}
 	a.Job.Schedule = ""
-	if a.Spec.Kind() == intent.KindSchedule && a.Job.active() {
+	if a.Spec.Kind() == intent.KindSchedule && a.Job.Active() {
 		a.Job.Run.Outcome, a.Job.Run.Why = RunStopped, "the app was stopped"
 		a.Job.Last = a.Job.Run
 	}
-}
-
-func unix(sec int64) time.Time {
-	if sec == 0 {
-		return time.Time{}
-	}
-	return time.Unix(sec, 0).UTC()
 }

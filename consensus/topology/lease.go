@@ -92,8 +92,8 @@ func (t Timers) Window() time.Duration { return t.Grace + 2*time.Second }
 // the grace of all leases when it takes office.
 const LeaderWindow = 5 * time.Second
 
-// orDefault fills in the defaults for timers that are not set.
-func (t Timers) orDefault() Timers {
+// OrDefault fills in the defaults for timers that are not set.
+func (t Timers) OrDefault() Timers {
 	if t == (Timers{}) {
 		return DefaultTimers()
 	}
@@ -173,13 +173,13 @@ func (ed *leaseEditor) grant(g Grant, put []Placement) *Rejected {
 // checkGrant rejects a stale or unsafe grant, of a singleton or of an address.
 func (ed *leaseEditor) checkGrant(g Grant) *Rejected {
 	if _, ok := ed.state.hosts.Get([]byte(g.Host)); !ok {
-		return reject(RejectUnknown, "grant lease of %s: there is no host %q", g.App, clip(g.Host))
+		return reject(RejectUnknown, "grant lease of %s: there is no host %q", g.App, Clip(g.Host))
 	}
 	if err := g.Timers.Check(); err != nil {
 		return reject(RejectInvalid, "grant lease of %s: %v", g.App, err)
 	}
-	if g.Boot == "" || len(g.Boot) > maxID {
-		return reject(RejectInvalid, "grant lease of %s: boot id of host %s must have 1 to %d bytes", g.App, g.Host, maxID)
+	if g.Boot == "" || len(g.Boot) > MaxID {
+		return reject(RejectInvalid, "grant lease of %s: boot id of host %s must have 1 to %d bytes", g.App, g.Host, MaxID)
 	}
 	var now Lease
 	if old, ok := ed.state.leases.Get([]byte(g.App)); ok {
@@ -207,7 +207,7 @@ func (ed *leaseEditor) store(g Grant) {
 // runs only on the lease holder.
 func (ed *leaseEditor) checkPlacement(p Placement) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	if !app.Spec.Singleton || app.stops(p) {
+	if !app.Spec.Singleton || app.Stops(p) {
 		return nil
 	}
 	if l, ok := ed.state.leases.Get([]byte(p.App)); !ok || l.Over || l.Host != p.Host {
@@ -254,7 +254,7 @@ func (ed *leaseEditor) end(c EndLease) *Rejected {
 // grantAddress gives a host the lease of an address.
 func (ed *leaseEditor) grantAddress(g Grant) *Rejected {
 	if a, err := netip.ParseAddr(g.App); err != nil || a.String() != g.App || a.Zone() != "" {
-		return reject(RejectInvalid, "grant lease of %s: not a valid IP address", clip(g.App))
+		return reject(RejectInvalid, "grant lease of %s: not a valid IP address", Clip(g.App))
 	}
 	_, known := ed.state.leases.Get([]byte(g.App))
 	if n := len(ed.state.HeldAddresses()); !known && n >= MaxAddresses {

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -22,9 +23,9 @@ type storedField struct {
 	wire  string
 }
 
-// storedFields returns the fields of log entries and snapshots, by "package.Type.Field". It
+// StoredFields returns the fields of log entries and snapshots, by "package.Type.Field". It
 // also passes each field to the functions in visit.
-func storedFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
+func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
 	own, fields := ThisRelease().above(0), map[string]storedField{}
 	var walk func(typ reflect.Type, outer uint)
 	walk = func(typ reflect.Type, outer uint) {
@@ -47,7 +48,7 @@ func storedFields(t *testing.T, visit ...func(name string, f reflect.StructField
 				if level > outer && !omitted {
 					t.Errorf("%s is stored even when unset, which halts a voter below level %d: tag it omitzero", name, level)
 				}
-				fields[name] = storedField{level, orText(wireName(f), f.Name)}
+				fields[name] = storedField{level, cmp.Or(wireName(f), f.Name)}
 				for _, v := range visit {
 					v(name, f)
 				}
@@ -68,7 +69,7 @@ func TestStoredFieldsHaveLevels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fields := storedFields(t)
+	fields := StoredFields(t)
 	added, released := maps.Clone(fields), uint(0)
 	for line := range strings.Lines(string(data)) {
 		var name string
@@ -104,7 +105,7 @@ func TestStoredFieldsHaveLevels(t *testing.T) {
 
 // The table lists only stored fields, each once, and none above the level of this release.
 func TestFeaturesNameStoredFields(t *testing.T) {
-	fields := storedFields(t)
+	fields := StoredFields(t)
 	for _, f := range features {
 		if f.Level == 0 || f.Level > Level || f.usedBy != nil && f.Name == "" {
 			t.Errorf("%+v needs a level from 1 to %d, and a name if hosts must know it", f, Level)

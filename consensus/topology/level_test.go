@@ -1,10 +1,12 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
 	"errors"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -12,26 +14,26 @@ import (
 // defaults keeps the version, and restarts nothing when only the count changes.
 func TestVersionsAreNamedByTheProposer(t *testing.T) {
 	w := newWorld(t)
-	spec := app("web", 1)
-	w.must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}, Versions: map[string]string{"web": "by-another"}}})
-	if v := w.app("web").Version; v != "by-another" {
+	spec := NewApp("web", 1)
+	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}, Versions: map[string]string{"web": "by-another"}}})
+	if v := w.App("web").Version; v != "by-another" {
 		t.Fatalf("a voter named it %q", v)
 	}
-	more := app("web", 3)
+	more := NewApp("web", 3)
 	propose := func(spec intent.App) {
-		w.must(w.state.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}}}))
+		w.Must(w.State.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}}}))
 	}
 	propose(more)
-	if a := w.app("web"); a.Version != "by-another" || a.Spec.Copies() != 3 || len(a.Versions) != 1 {
+	if a := w.App("web"); a.Version != "by-another" || a.Spec.Copies() != 3 || len(a.Versions) != 1 {
 		t.Errorf("another count made version %q of %v", a.Version, a.Versions)
 	}
-	other := app("web", 3, func(a *intent.App) { a.Run.Env = map[string]string{"A": "b"} })
+	other := NewApp("web", 3, func(a *intent.App) { a.Run.Env = map[string]string{"A": "b"} })
 	propose(other)
-	if v := w.app("web").Version; v != other.Version() {
+	if v := w.App("web").Version; v != other.Version() {
 		t.Errorf("what is new is named %q", v)
 	}
 	propose(more) // as it was before
-	if v := w.app("web").Version; v != "by-another" {
+	if v := w.App("web").Version; v != "by-another" {
 		t.Errorf("a version that is known is named %q", v)
 	}
 }
@@ -39,11 +41,11 @@ func TestVersionsAreNamedByTheProposer(t *testing.T) {
 func TestLevelRisesAndStays(t *testing.T) {
 	w := newWorld(t)
 	for _, level := range []uint{2, 1, 2} {
-		w.must(Command{SetLevel: &SetLevel{Level: level}})
+		w.Must(Command{SetLevel: &SetLevel{Level: level}})
 	}
-	back, err := Read(bytes.NewReader(snapshot(t, w.state)))
-	if err != nil || w.state.Level() != 2 || back.Level() != 2 {
-		t.Errorf("level %d, after a snapshot %d, %v", w.state.Level(), back.Level(), err)
+	back, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
+	if err != nil || w.State.Level() != 2 || back.Level() != 2 {
+		t.Errorf("level %d, after a snapshot %d, %v", w.State.Level(), back.Level(), err)
 	}
 }
 
@@ -76,7 +78,7 @@ func TestWhatIsAboveTheLevel(t *testing.T) {
 }
 
 func TestScrapeNeedsLevel3(t *testing.T) {
-	web := app("web", 1, declaring(map[string]intent.Port{"metrics": {Scrape: "/metrics"}}))
+	web := NewApp("web", 1, Declaring(map[string]intent.Port{"metrics": {Scrape: "/metrics"}}))
 	put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}
 	if before, now := ThisRelease().Fits(put, 2), ThisRelease().Fits(put, 3); !errors.As(before, new(*AboveLevelError)) || now != nil {
 		t.Errorf("at level 2: %v; at level 3: %v", before, now)
@@ -99,10 +101,31 @@ func TestNoSurgeIntoARuntimeDir(t *testing.T) {
 		dir          string
 		static, most int
 	}{{"", 0, 1}, {"web", 0, 0}, {"web", 80, 1}, {"web-${copy.n}", 0, 1}} {
-		web := app("web", 1, declaring(map[string]intent.Port{"http": {Static: c.static}}))
+		web := NewApp("web", 1, Declaring(map[string]intent.Port{"http": {Static: c.static}}))
 		web.Run.RuntimeDir = c.dir
-		if got := (App{Spec: web}).surgeLimit(1); got != c.most {
+		if got := (App{Spec: web}).SurgeLimit(1); got != c.most {
 			t.Errorf("%+v: %d surge copies", c, got)
+		}
+	}
+}
+
+// A host knows a feature from the feature's own level on.
+func TestUnknownFeature(t *testing.T) {
+	for _, c := range []struct {
+		spec  intent.App
+		level uint
+		name  string
+	}{
+		{intent.App{Volumes: map[string]intent.Volume{"data": {}}}, 1, "volumes"},
+		{intent.App{Run: intent.Run{Timeout: intent.Hour}}, 4, "run.timeout"},
+		{intent.App{Checks: []intent.Check{{}, {Status: []int{401}}}}, 4, "scheme, headers or status of a check"},
+		{intent.App{Restart: intent.Restart{Never: true}}, 4, "restart.limit = 0"},
+		{intent.App{Run: intent.Run{Command: []string{intent.Literal("${HOME}")}}}, 4, "literal ${"},
+		{intent.App{Secrets: map[string]intent.Secret{"pw": {}}}, 5, "secrets"},
+	} {
+		at, below := HostObs{LevelsBehind: Level - c.level}, HostObs{LevelsBehind: Level - c.level + 1}
+		if at, below := at.UnknownFeature(c.spec), below.UnknownFeature(c.spec); at != "" || below != c.name {
+			t.Errorf("%s: unknown at level %d: %q; below it: %q", c.name, c.level, at, below)
 		}
 	}
 }

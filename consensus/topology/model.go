@@ -1,6 +1,5 @@
-// Package topology is the pure core of the mesh's decisions: the replicated State, the
-// Commands that change it, and Decide, which turns a state and observations into the next
-// commands, with reasons. DESIGN.md lists the file for each decision.
+// Package topology is the replicated State of the mesh, the Commands that change it, and the
+// types that agents and clients exchange about it. Package planner proposes the commands.
 //
 // Nothing here reads a clock, a random source, a file or a network, and no map order reaches a
 // result: every voter computes the same.
@@ -8,9 +7,9 @@ package topology
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -169,23 +168,6 @@ type Trust struct {
 	SecretKeys [][]byte `json:"secret_keys,omitempty"`
 }
 
-// Decision is the result of Decide: commands to propose in order, and reasons to report.
-// Decide is level-triggered, so the proposer may drop any command and decide again. It must
-// decide again after a Place, because a large change takes several decisions.
-type Decision struct {
-	Commands []Command
-	Moves    []Move
-	Unplaced []Unplaced
-	Stays    []Unplaced    // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
-	Withheld []Unplaced    // copies that stay on lost hosts because of Held; the reasons have no changing numbers
-	Held     string        // why nothing is moved although something seems lost; empty if not held
-	Stages   []StageWait   // why staged reflexes wait
-	Balance  string        // the current rebalancing move, or why it waits; empty: none
-	GateShut bool          // the failure gate is shut; pass it back in Observations
-	Calm     bool          // few enough hosts are unhealthy for the gate to open in time
-	Wake     time.Duration // decide again after this delay even if nothing changes; 0: no need
-}
-
 // Move is a copy that goes from one host to another.
 type Move struct {
 	Copy   CopyKey `json:"copy"`
@@ -204,3 +186,9 @@ type Unplaced struct {
 	Copy   CopyKey `json:"copy"`
 	Reason string  `json:"reason"`
 }
+
+// MaxTried is the most hosts that a copy leaves because it keeps failing.
+const MaxTried = 2
+
+// GivenUp reports whether a copy was taken off its host because it kept failing.
+func (p Placement) GivenUp() bool { return p.Leaving != "" && slices.Contains(p.Tried, p.Host) }

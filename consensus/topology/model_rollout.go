@@ -1,5 +1,9 @@
 package topology
 
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
 // MaxHistory is the number of versions of an app that are kept for rollbacks.
 const MaxHistory = 10
 
@@ -65,13 +69,35 @@ type Applied struct {
 // prove itself against an earlier one.
 func (r Rollout) Trial() bool { return r.Outcome == "" && r.Phase != "" && r.Failed == "" }
 
-// onTrial reports whether the app's version has yet to prove itself against an
+// OnTrial reports whether the app's version has yet to prove itself against an
 // earlier one that did.
-func (a App) onTrial() bool {
+func (a App) OnTrial() bool {
 	return a.Stable != "" && a.Stable != a.Version
 }
 
-// runsSmoke reports whether the host of copy n is to run the smoke checks.
-func (r Rollout) runsSmoke(n int) bool {
+// RunsSmoke reports whether the host of copy n is to run the smoke checks.
+func (r Rollout) RunsSmoke(n int) bool {
 	return r.Phase == PhaseSmoke && r.Outcome == "" && r.SmokeID != 0 && r.SmokeN == n
+}
+
+// BlueGreen reports whether the app proves new versions in a second set of copies. A singleton
+// never does.
+func (a App) BlueGreen() bool {
+	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && a.Surges()
+}
+
+// Surges reports whether the app may have surge copies. An app with volumes may not, because a
+// surge copy would lack the data. Nor may an app whose copies would share a runtime directory.
+func (a App) Surges() bool {
+	return !a.Spec.Singleton && !a.IsJob() && !a.KeepsData() && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports)
+}
+
+// Waits returns the indexes at which rollouts began to wait for room.
+func (s *State) Waits() (list []uint64) {
+	for e := range values(s.apps) {
+		if r := e.Rollout; r.Waits != 0 && r.Outcome == "" {
+			list = append(list, r.Waits)
+		}
+	}
+	return list
 }

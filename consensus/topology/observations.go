@@ -1,6 +1,8 @@
 package topology
 
-import "time"
+import (
+	"time"
+)
 
 // Observations is the leader's knowledge outside the state. It is rebuilt from reports after
 // an election.
@@ -121,9 +123,6 @@ type CopyObs struct {
 	DataWritten time.Time `json:"-"`
 }
 
-// smokeFailure returns the reason why the smoke checks failed. It is never empty.
-func (o CopyObs) smokeFailure() string { return orText(o.SmokeWhy, "its host does not say why") }
-
 // SmokeState is how the smoke checks of a copy ended.
 type SmokeState string
 
@@ -148,3 +147,14 @@ const (
 	CopyFailed   CopyState = "failed"
 	CopyLost     CopyState = "lost"
 )
+
+// Over reports whether a copy has stopped for good. A failed copy may still be retried.
+func (o CopyObs) Over() bool { return o.State == CopyStopped }
+
+// StageObs is a host's report on a staged reflex.
+type StageObs struct {
+	Rule    string `json:"rule"`
+	Begun   uint64 `json:"begun"`
+	Has     bool   `json:"has,omitempty"`     // the host has a target of the reflex
+	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
+}

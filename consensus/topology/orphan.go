@@ -4,14 +4,16 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 const (
 	// MaxOrphans is the most orphans that the state keeps; the oldest are dropped.
 	MaxOrphans = 20_000
-	maxSwept   = 5000 // by one command
+	// MaxSwept is the most orphans that one Sweep names.
+	MaxSwept = 5000
 )
 
 // Orphan is a copy that was unassigned from a host but may still run or start there. It is
@@ -93,55 +95,6 @@ func (o *orphanSet) trim() {
 	for _, m := range all[:excess] {
 		o.forget(m)
 	}
-}
-
-// remains reports whether m may still be there.
-func (h *hostPlan) remains(m *Orphan) bool {
-	if !h.obs.Reported || h.obs.Slice < m.Index {
-		return true
-	}
-	o, known := h.obs.Copies[m.Key()]
-	return known && !over(o)
-}
-
-// findRecordedOrphans adds the state's orphans to those that hosts report, and collects the
-// ones that are gone for a Sweep.
-func (v *meshView) findRecordedOrphans() {
-	for m := range values(v.state.orphans.tree) {
-		switch h := v.byName[m.Host]; {
-		case h.remains(m):
-			h.orphans++
-			h.keep(m)
-			if !slices.Contains(v.orphans[m.Key()], h) {
-				v.orphans[m.Key()] = append(v.orphans[m.Key()], h)
-			}
-		case len(v.swept) < maxSwept:
-			v.swept = append(v.swept, Orphan{App: m.App, N: m.N, Host: m.Host, Index: m.Index})
-		}
-	}
-}
-
-// keep reserves an orphan's ports and memory. Its CPU is not reserved.
-func (h *hostPlan) keep(m *Orphan) {
-	if len(m.Ports) == 0 && m.Memory == 0 {
-		return
-	}
-	if h.kept == nil {
-		h.kept = map[CopyKey]*Orphan{}
-	}
-	h.kept[m.Key()] = m
-	h.keptMemory += m.Memory
-}
-
-// keeps returns the orphan that reserves a port. A returning copy may reuse the ports of its
-// own orphan.
-func (h *hostPlan) keeps(port int, comes CopyKey) (by CopyKey, kept bool) {
-	for key, m := range h.kept { // the lowest key wins, so that map order does not matter
-		if key != comes && slices.Contains(m.Ports, port) && (!kept || compareKeys(key, by) < 0) {
-			by, kept = key, true
-		}
-	}
-	return by, kept
 }
 
 // elsewhere reports whether the copy has an orphan on a host other than p.Host.

@@ -1,9 +1,6 @@
 package topology
 
 import (
-	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -121,74 +118,6 @@ const (
 	CapacityDrain  = "drain"  // draining or drained
 )
 
-// Plan previews w. It applies w to copies of s and obs, and runs Decide until nothing is left
-// to do. It assumes that live hosts follow their assignments at once and that new copies are
-// healthy.
-func Plan(s *State, obs Observations, w WhatIf) Preview {
-	preview := Preview{Changes: []intent.Change{}}
-	if w.Put != nil {
-		w.Put = new(*w.Put)
-		w.Put.Intents = s.secrets.Bind(w.Put.Intents)
-		if preview.Err = CheckDependencies(s, *w.Put); preview.Err != nil {
-			return preview
-		}
-		preview.Changes = append(preview.Changes, Changes(s, *w.Put)...)
-		preview.Refused = refusals(s, *w.Put)
-		preview.Staged = wouldStage(s, *w.Put)
-	}
-	if why := leaderless(obs, w); why != "" {
-		return preview.withoutLeader(s, obs, w, why)
-	}
-	sim, err := simulate(s, obs, w, nil)
-	if err != nil {
-		preview.Err = err
-		return preview
-	}
-	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
-	preview.Singletons = failovers(s, sim.state, obs)
-	if preview.Held != "" && len(w.Lose) > 0 {
-		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
-			removed := sim.outcome(s)
-			preview.IfRemoved = &removed
-		}
-	}
-	return preview
-}
-
-// leaderless returns why losing the hosts in w leaves no quorum, or "".
-func leaderless(obs Observations, w WhatIf) string {
-	var lost []string
-	for _, name := range w.Voters {
-		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive {
-			lost = append(lost, name)
-		}
-	}
-	if len(lost)*2 < len(w.Voters) || len(lost) == 0 {
-		return ""
-	}
-	slices.Sort(lost)
-	return fmt.Sprintf("%d of %d voters are lost (%s): nobody leads, and nothing is decided, moved or changed until a majority is back",
-		len(lost), len(w.Voters), strings.Join(lost, ", "))
-}
-
-// withoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
-// singletons stop when their leases expire.
-func (p Preview) withoutLeader(s *State, obs Observations, w WhatIf, why string) Preview {
-	sim := newSimulation(s, obs)
-	if p.Err = sim.suppose(WhatIf{Lose: w.Lose}); p.Err != nil {
-		return p
-	}
-	sim.converged, sim.paced, sim.last.Held = true, true, why
-	p.Rest, p.Held, p.Singletons = sim.outcome(s), why, failovers(s, s, obs)
-	for _, l := range s.Leases() {
-		c, ok := s.Placement(CopyKey{App: l.App})
-		if ok && !l.Over && !c.Stopped && c.Host == l.Host && sim.obs.Hosts[l.Host].Alive {
-			p.Down = append(p.Down, Down{c.Key(), c.Host, "its lease ends, because renewal needs a leader"})
-		}
-	}
-	return p
-}
-
 // Changes returns the differences between put and the declared intents.
 func Changes(s *State, put PutIntents) []intent.Change {
 	var old intent.Intents
@@ -222,174 +151,11 @@ func Changes(s *State, put PutIntents) []intent.Change {
 	return intent.Diff(old, put.Intents)
 }
 
-// outcome compares the final state of the simulation with the initial one.
-func (sim *simulation) outcome(began *State) Rest {
-	out := Rest{
-		Moves: []Move{}, Unplaced: append([]Unplaced{}, sim.last.Unplaced...), Placed: []Placed{}, Ended: []Placed{}, Down: []Down{},
-		Converged: sim.converged, Steps: sim.steps, Paced: sim.paced,
-	}
-	missed := map[CopyKey]bool{}
-	for _, u := range sim.last.Unplaced {
-		missed[u.Copy] = true
-	}
-	out.Unplaced = append(out.Unplaced, sim.stuck(missed)...)
-	renamed := sim.renamed()
-	for before := range values(began.copies) {
-		key := before.Key()
-		now, ok := sim.state.copies.Get(copyKey(key))
-		if app, _ := began.apps.Get([]byte(before.App)); app.spent(*before) {
-			continue // a finished run; the next run gets its own placement
-		}
-		as, goesOn := renamed[key]
-		switch {
-		case goesOn:
-			name := as.Key()
-			out.Moves = append(out.Moves, Move{Copy: key, From: before.Host, To: as.Host, Reason: sim.reason(key, before.Host), As: &name})
-		case ok && now.Host != before.Host:
-			out.Moves = append(out.Moves, Move{Copy: key, From: before.Host, To: now.Host, Reason: sim.reason(key, before.Host)})
-		case !ok && !missed[key]:
-			out.Ended = append(out.Ended, Placed{key, before.Host})
-		}
-	}
-	for now := range values(sim.state.copies) {
-		_, goesOn := sim.origin[now.Key()]
-		if _, had := began.copies.Get(copyKey(now.Key())); !had && !goesOn {
-			out.Placed = append(out.Placed, Placed{now.Key(), now.Host})
-		}
-	}
-	out.Down = append(out.Down, sim.down(missed)...)
-	out.Stops = sim.stops(began)
-	out.Capacity = sim.capacity(began)
-	return out
-}
-
-// stuck lists the copies that remain on a draining host because they wait for other copies,
-// not for a place.
-func (sim *simulation) stuck(missed map[CopyKey]bool) (list []Unplaced) {
-	for _, h := range sim.state.Hosts() {
-		if h.Drain == DrainNone || !sim.obs.Hosts[h.Name].Alive {
-			continue
-		}
-		for p := range prefixed(sim.state.onHost, h.Name) {
-			if !missed[p.Key()] {
-				list = append(list, Unplaced{p.Key(), fmt.Sprintf("stays on %s although host %s is being emptied: too few other copies of %s would be well for it to stop", h.Name, h.Name, p.App)})
-			}
-		}
-	}
-	return list
-}
-
-// stops lists the copies that a drain stops because no other host takes them.
-func (sim *simulation) stops(began *State) (list []Down) {
-	for _, h := range sim.state.Hosts() {
-		if before, ok := began.Host(h.Name); h.Drain == DrainNone || !ok || before.Drain == DrainDrained {
-			continue
-		}
-		for p := range prefixed(began.onHost, h.Name) {
-			if app, ok := sim.state.apps.Get([]byte(p.App)); ok && app.Spec.PerHost && !p.Surge && !p.Stopped {
-				list = append(list, Down{p.Key(), h.Name, "it is the copy of host " + h.Name + " (per_host)"})
-			}
-		}
-		for _, u := range sim.last.Stays {
-			if p, ok := sim.state.Placement(u.Copy); ok && p.Host == h.Name && !p.Stopped {
-				list = append(list, Down{u.Copy, h.Name, u.Reason})
-			}
-		}
-	}
-	return list
-}
-
-func (sim *simulation) reason(key CopyKey, from string) string {
-	if sim.removed[from] {
-		return "host " + from + " is removed"
-	}
-	return sim.reasons[key]
-}
-
-// down lists the copies that remain on dead hosts, except those that a user stopped or that
-// are listed as unplaced.
-func (sim *simulation) down(missed map[CopyKey]bool) (list []Down) {
-	for _, h := range sim.state.Hosts() {
-		if sim.obs.Hosts[h.Name].Alive {
-			continue
-		}
-		for p := range prefixed(sim.state.onHost, h.Name) {
-			app, _ := sim.state.apps.Get([]byte(p.App))
-			if p.Stopped && p.Leaving == "" || missed[p.Key()] {
-				continue
-			}
-			list = append(list, Down{p.Key(), h.Name, sim.whyDown(app, h.Name)})
-		}
-	}
-	return list
-}
-
-func (sim *simulation) whyDown(app *appEntry, host string) string {
-	switch {
-	case app.Spec.PerHost:
-		return "it is the copy of host " + host
-	case app.Spec.Disconnect.Policy == intent.DisconnectKeep:
-		return fmt.Sprintf("%s says disconnect = keep: it waits for host %s", app.Spec.Name, host)
-	case sim.last.Held != "":
-		return "nothing moves by itself"
-	default:
-		return "it stays on host " + host
-	}
-}
-
-// capacity returns the free resources of every host.
-func (sim *simulation) capacity(began *State) []Capacity {
-	view := newMeshView(sim.state, sim.obs)
-	list := make([]Capacity, 0, len(view.hosts))
-	for _, host := range view.hosts {
-		first, last := max(1, host.obs.PortMin), min(65535, host.obs.PortMax)
-		c := Capacity{
-			Host: host.Name, State: host.capacityState(), Copies: host.copies,
-			CPU: host.obs.CPU, Memory: host.obs.Memory, Ports: max(0, last-first+1),
-		}
-		for p := range prefixed(began.onHost, host.Name) {
-			if app, _ := began.apps.Get([]byte(p.App)); !app.spent(*p) {
-				c.Before++
-			}
-		}
-		if c.State == CapacityUp {
-			c.CPUFree = max(0, host.obs.CPU-host.cpu)
-			c.MemoryFree = host.freeMemory()
-			c.PortsFree = c.Ports
-			for port := range host.ports {
-				if port >= first && port <= last {
-					c.PortsFree--
-				}
-			}
-			for _, port := range host.obs.Ports {
-				if _, ours := host.ports[port]; !ours && port >= first && port <= last {
-					c.PortsFree--
-				}
-			}
-		}
-		list = append(list, c)
-	}
-	return list
-}
-
-func (h *hostPlan) capacityState() string {
-	switch {
-	case !h.obs.Alive:
-		return CapacityLost
-	case h.Drain != DrainNone:
-		return CapacityDrain
-	case !h.fresh:
-		return CapacitySilent
-	default:
-		return CapacityUp
-	}
-}
-
-// refusals returns the apps of an apply that the policies would reject, in declared
+// Refusals returns the apps of an apply that the policies would reject, in declared
 // order.
-func refusals(s *State, put PutIntents) (list []Refusal) {
+func (s *State) Refusals(put PutIntents) (list []Refusal) {
 	for _, spec := range put.Intents.Apps {
-		if why := s.images.forbidden(spec.Run); why != "" {
+		if why := s.images.Forbidden(spec.Run); why != "" {
 			list = append(list, Refusal{App: spec.Name, Reason: why})
 		} else if why := s.keyring.unsigned(spec.Run); why != "" && s.needsAdmission(spec) {
 			list = append(list, Refusal{spec.Name, packageOf(spec.Run), why})
@@ -398,15 +164,37 @@ func refusals(s *State, put PutIntents) (list []Refusal) {
 	return list
 }
 
-// wouldStage returns the reflexes that a PutIntents would stage.
-func wouldStage(s *State, c PutIntents) (rules []string) {
-	index := s.revision + 1
-	c.Expect = nil
-	next, _ := s.Apply(index, Command{PutIntents: &c})
-	for st := range values(next.stages) {
-		if st.Begun == index {
-			rules = append(rules, st.Rule)
-		}
+// Failover is how long a singleton may be down when its host is lost, by the
+// settings. Nothing shortens it: until then its host may still run it.
+type Failover struct {
+	App string `json:"app"`
+	// WindowMS is the longest from the loss of the host to the grant elsewhere;
+	// LeaderMS is added if the leader is lost at the same time.
+	WindowMS int64 `json:"window_ms"`
+	LeaderMS int64 `json:"leader_ms"`
+	// HoldMS is the longest time that a copy runs while cut off from the leader. It includes
+	// FenceMS, the time between the stop signal and the kill.
+	HoldMS  int64 `json:"hold_ms"`
+	FenceMS int64 `json:"fence_ms"`
+}
+
+// WithoutPolicies returns the state without required signatures, image_root=off and reflex stages.
+// None of them moves a copy. The result is for previews, and is never stored.
+func (s *State) WithoutPolicies() *State {
+	open := *s
+	open.keyring.policy.Required, open.images.RootOff = false, false
+	open.stages, open.reflexStage = New().stages, ReflexStage{Off: true}
+	return &open
+}
+
+// Unpaced returns the state with every app free to update all its copies at once. The result is
+// for previews, and is never stored.
+func (s *State) Unpaced() *State {
+	unpaced := *s
+	for e := range values(s.apps) {
+		next := *e
+		next.Spec.Update.Parallel = max(e.Spec.Copies(), s.hosts.Len(), 1)
+		unpaced.apps = insert(unpaced.apps, e.Spec.Name, &next)
 	}
-	return rules
+	return &unpaced
 }

@@ -1,16 +1,19 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // There are few names, so that commands affect the same objects.
@@ -179,7 +182,7 @@ func TestAnythingGoes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, twin := New(), New()
 		index := uint64(0)
-		var told hearer
+		var told Listener
 		apply := func(c Command) Result {
 			index++
 			next, r := s.Apply(index, c)
@@ -194,9 +197,9 @@ func TestAnythingGoes(t *testing.T) {
 				t.Fatalf("%+v: revision %d → %d at %d", r, s.Revision(), next.Revision(), index)
 			}
 			if s, twin = next, other; r.Changed {
-				told.read(s.Outbox(index))
+				told.Read(s.Outbox(index))
 			}
-			if why := told.differs(s); why != "" {
+			if why := told.Differs(s); why != "" {
 				t.Fatalf("what is told of %+v: %s", c, why)
 			}
 			return r
@@ -218,28 +221,28 @@ func TestAnythingGoes(t *testing.T) {
 				continue
 			}
 			obs := drawObservations(t)
-			for _, c := range Decide(s, obs).Commands {
-				if why := takesWhatIsKept(s, obs, c); why != "" {
+			for _, c := range planner.Decide(s, obs).Commands {
+				if why := PortConflict(s, obs, c); why != "" {
 					t.Fatal(why)
 				}
 				if r := apply(c); r.Err != nil {
 					t.Fatalf("the leader's %+v is rejected: %v", c, r.Err)
 				}
 			}
-			Status(s, obs)
-			Explain(s, obs, CopyKey{"a", 0})
-			Plan(s, obs, WhatIf{Lose: []string{"a"}, Drain: []string{"b"}})
+			planner.Status(s, obs)
+			planner.Explain(s, obs, CopyKey{"a", 0})
+			planner.Plan(s, obs, WhatIf{Lose: []string{"a"}, Drain: []string{"b"}})
 		}
 		checkInvariants(t, s)
-		data := snapshot(t, s)
-		if !bytes.Equal(data, snapshot(t, twin)) {
+		data := SnapshotOf(t, s)
+		if !bytes.Equal(data, SnapshotOf(t, twin)) {
 			t.Fatal("two voters have different states")
 		}
 		back, err := Read(bytes.NewReader(data))
 		if err != nil {
 			t.Fatalf("read snapshot: %v", err)
 		}
-		if !bytes.Equal(data, snapshot(t, back)) {
+		if !bytes.Equal(data, SnapshotOf(t, back)) {
 			t.Fatal("a snapshot read and written differs")
 		}
 	})
@@ -304,10 +307,10 @@ func checkInvariants(t *rapid.T, s *State) {
 		}
 		for _, p := range s.PlacementsOf(a.Spec.Name) {
 			used[p.Version] = true
-			if why := s.images.forbidden(a.Versions[p.Version].Run); why != "" {
+			if why := ImagesOf(s).Forbidden(a.Versions[p.Version].Run); why != "" {
 				t.Fatalf("%+v: %s", p, why)
 			}
-			if p.Stopped != a.stops(p) {
+			if p.Stopped != a.Stops(p) {
 				t.Fatalf("%+v of %+v: stopped", p, a)
 			}
 		}
@@ -335,51 +338,5 @@ func TestCopyKeyText(t *testing.T) {
 		if k.UnmarshalText([]byte(bad)) == nil {
 			t.Errorf("%q was read as %v", bad, k)
 		}
-	}
-}
-
-// An entry that a release does not know halts it, unless it may be skipped.
-func TestUnknownCommands(t *testing.T) {
-	encode := func(e envelope) []byte {
-		data, err := commandCodec.enc.Marshal(e)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return data
-	}
-	empty := []byte{0xa0}
-	var unknown *UnknownCommandError
-	if _, err := DecodeCommand(encode(envelope{Version: 1, Kind: "teleport", Body: empty})); !errors.As(err, &unknown) || unknown.Kind != "teleport" {
-		t.Errorf("unknown kind: %v", err)
-	}
-	if _, err := DecodeCommand(encode(envelope{Version: 2, Kind: "heartbeat", Body: empty})); !errors.As(err, &unknown) {
-		t.Errorf("later version: %v", err)
-	}
-	c, err := DecodeCommand(encode(envelope{Version: 9, Ignorable: true, Kind: "teleport", Body: empty, RequestID: "r"}))
-	if err != nil || c.Heartbeat == nil || c.RequestID != "r" {
-		t.Errorf("ignorable: %+v, %v", c, err)
-	}
-	for name, data := range map[string][]byte{
-		"nothing": nil, "half": encode(envelope{Version: 1, Kind: "heartbeat", Body: empty})[:5],
-		"unknown field":  encode(envelope{Version: 1, Kind: "delete_app", Body: []byte{0xa1, 0x61, 'x', 0x00}}),
-		"request_id":     encode(envelope{Version: 1, Kind: "request_id", Body: empty}),
-		"trailing bytes": append(encode(envelope{Version: 1, Kind: "heartbeat", Body: empty}), 0),
-		"too large":      make([]byte, MaxCommand+1),
-	} {
-		if c, err := DecodeCommand(data); err == nil {
-			t.Errorf("%s was read as %+v", name, c)
-		}
-	}
-	if _, err := EncodeCommand(Command{}); err == nil {
-		t.Error("an empty command was encoded")
-	}
-	if _, err := EncodeCommand(Command{DeleteApp: &DeleteApp{Name: "A/b"}}); err != nil {
-		t.Errorf("a name that Apply rejects must still encode: %v", err)
-	}
-	if _, err := EncodeCommand(Command{DeleteApp: &DeleteApp{Name: "a\xff"}}); err == nil {
-		t.Error("a command was encoded that no voter could decode")
-	}
-	if _, err := EncodeCommand(Command{PutToken: &PutToken{ID: "t", Hash: make([]byte, MaxCommand)}}); err == nil {
-		t.Error("a command was encoded that is too large to decode")
 	}
 }

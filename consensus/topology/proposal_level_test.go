@@ -1,9 +1,10 @@
-package topology
+package topology_test
 
 import (
 	"errors"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -34,9 +35,9 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 func TestDaysBecomeExplicitWithTheirLevel(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {
-		s := New()
-		s.level = level
-		if got := s.ExplicitDays(in).Apps[0].Schedule; got != want {
+		w := newWorld(t)
+		w.Must(Command{SetLevel: &SetLevel{Level: level}})
+		if got := w.State.ExplicitDays(in).Apps[0].Schedule; got != want {
 			t.Errorf("level %d: %s", level, got)
 		}
 	}

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -47,15 +48,15 @@ func ParseRebalance(s string) (Rebalance, error) {
 	moves, window, ok := strings.Cut(s, "/")
 	n, err := strconv.Atoi(moves)
 	if !ok || err != nil {
-		return Rebalance{}, fmt.Errorf("set rebalance to %q: %s", clip(s), want)
+		return Rebalance{}, fmt.Errorf("set rebalance to %q: %s", Clip(s), want)
 	}
 	var d intent.Duration
 	if err := d.UnmarshalText([]byte(window)); err != nil {
-		return Rebalance{}, fmt.Errorf("set rebalance to %q: %w; %s", clip(s), err, want)
+		return Rebalance{}, fmt.Errorf("set rebalance to %q: %w; %s", Clip(s), err, want)
 	}
 	r := Rebalance{Moves: n, Window: d}
 	if why := r.invalid(); why != "" || n == 0 {
-		return Rebalance{}, fmt.Errorf("set rebalance to %q: %s; %s", clip(s), orText(why, "the number of moves must be above 0"), want)
+		return Rebalance{}, fmt.Errorf("set rebalance to %q: %s; %s", Clip(s), cmp.Or(why, "the number of moves must be above 0"), want)
 	}
 	return r, nil
 }

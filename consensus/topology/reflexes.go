@@ -1,8 +1,9 @@
 package topology
 
 import (
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // MaxReflexes is how many reflexes a mesh may have outside of apps: every host

@@ -20,7 +20,7 @@ type Reload struct {
 // reloadOf returns the Reload of next, which replaces old. It is zero if the copy has to restart.
 func reloadOf(a App, old, next Placement) Reload {
 	to := a.Versions[next.Version]
-	if len(to.Secrets) == 0 || old.Version == next.Version || a.job() || old.Stopped || next.Stopped ||
+	if len(to.Secrets) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
 		old.Host != next.Host || old.Generation < a.RestartAt || !maps.Equal(old.Ports, next.Ports) {
 		return Reload{}
 	}

@@ -45,7 +45,7 @@ func (s *State) Restoration() Restore {
 func (c Restore) Trimmed(present *State, obs Observations) Restore {
 	elsewhere := func(p Placement) bool {
 		for name, o := range obs.Hosts { // order does not matter
-			if seen, ok := o.Copies[p.Key()]; ok && name != p.Host && !over(seen) {
+			if seen, ok := o.Copies[p.Key()]; ok && name != p.Host && !seen.Over() {
 				return true
 			}
 		}
@@ -186,7 +186,7 @@ func checkSaved(a App) *Rejected {
 
 // restoreExisting restores an app that still exists. An unchanged app is left alone, and its
 // held rollout is not retried.
-func (ed *restorer) restoreExisting(e *appEntry, saved App) *Rejected {
+func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 	name := saved.Spec.Name
 	if !sameStored(e.Spec, saved.Spec) {
 		if r := ed.declare(saved); r != nil {
@@ -202,7 +202,7 @@ func (ed *restorer) restoreExisting(e *appEntry, saved App) *Rejected {
 	next.Modified = ed.tx.index
 	ed.tx.setApp(next)
 	for _, p := range collect(prefixed(ed.state.copies, name)) {
-		if next.stops(p) != p.Stopped {
+		if next.Stops(p) != p.Stopped {
 			ed.tx.putPlacement(p)
 		}
 	}
@@ -263,7 +263,7 @@ func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
 		if host.Drain != DrainNone || kind != intent.KindReplicated && kind != intent.KindPerHost {
 			continue // a restore also begins no lease and no run
 		}
-		if ed.state.images.forbidden(app.Versions[p.Version].Run) != "" {
+		if ed.state.images.Forbidden(app.Versions[p.Version].Run) != "" {
 			continue
 		}
 		was := *ed.state

@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // TestRemovedHostIsRevoked: the host's id is refused permanently, and every host learns of the
@@ -13,37 +15,37 @@ import (
 func TestRemovedHostIsRevoked(t *testing.T) {
 	w := newWorld(t)
 	for _, name := range []string{"h1", "h2"} {
-		w.enrol(name)
+		w.Enrol(name)
 	}
-	last, other := w.state.AssignmentsOf("h2"), w.state.AssignmentsOf("h1")
-	w.refuse(RejectConflict, Command{RemoveHost: &RemoveHost{Name: "h2", ID: "id-h2", Drained: true}})
-	w.must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining, Removing: true}})
-	if sl := w.state.AssignmentsOf("h2"); !sl.Removing || sl.Index <= last.Index {
+	last, other := w.State.AssignmentsOf("h2"), w.State.AssignmentsOf("h1")
+	w.Refuse(RejectConflict, Command{RemoveHost: &RemoveHost{Name: "h2", ID: "id-h2", Drained: true}})
+	w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining, Removing: true}})
+	if sl := w.State.AssignmentsOf("h2"); !sl.Removing || sl.Index <= last.Index {
 		t.Errorf("it is not told that it is being removed: %+v", sl)
 	}
-	w.must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDrained}})
-	if sl := w.state.AssignmentsOf("h2"); !sl.Removing || sl.Drain != DrainDrained {
+	w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDrained}})
+	if sl := w.State.AssignmentsOf("h2"); !sl.Removing || sl.Drain != DrainDrained {
 		t.Errorf("drained, it is not being removed any more: %+v", sl)
 	}
-	last = w.state.AssignmentsOf("h2")
-	w.must(Command{RemoveHost: &RemoveHost{Name: "h2", ID: "id-h2", Drained: true, Unproved: []string{"copies"}}})
+	last = w.State.AssignmentsOf("h2")
+	w.Must(Command{RemoveHost: &RemoveHost{Name: "h2", ID: "id-h2", Drained: true, Unproved: []string{"copies"}}})
 
-	if sl := w.state.AssignmentsOf("h1"); sl.Index <= other.Index || !reflect.DeepEqual(sl.Revoked, []string{"id-h2"}) {
+	if sl := w.State.AssignmentsOf("h1"); sl.Index <= other.Index || !reflect.DeepEqual(sl.Revoked, []string{"id-h2"}) {
 		t.Errorf("the other host is not told: %+v", sl)
 	}
-	gone, ok := w.state.Farewell("id-h2")
+	gone, ok := w.State.Farewell("id-h2")
 	if !ok || gone.Index <= last.Index || gone.Host != "h2" || gone.Gone == nil || len(gone.Assignments) > 0 || gone.Gone.Left {
 		t.Errorf("farewell %+v, %v", gone, ok)
 	}
-	if why := w.refuse(RejectConflict, Command{EnrolHost: &EnrolHost{Name: "h3", ID: "id-h2"}}); !strings.Contains(why, "was removed") {
+	if why := w.Refuse(RejectConflict, Command{EnrolHost: &EnrolHost{Name: "h3", ID: "id-h2"}}); !strings.Contains(why, "was removed") {
 		t.Errorf("enrolled again: %s", why)
 	}
-	w.must(Command{EnrolHost: &EnrolHost{Name: "h2", ID: "new"}}) // the name is free
-	if sl := w.state.AssignmentsOf("h2"); sl.Gone != nil || sl.Removing || sl.Index <= gone.Index {
+	w.Must(Command{EnrolHost: &EnrolHost{Name: "h2", ID: "new"}}) // the name is free
+	if sl := w.State.AssignmentsOf("h2"); sl.Gone != nil || sl.Removing || sl.Index <= gone.Index {
 		t.Errorf("a new host of that name: %+v", sl)
 	}
 	var b bytes.Buffer
-	if err := w.state.Write(&b); err != nil {
+	if err := w.State.Write(&b); err != nil {
 		t.Fatal(err)
 	}
 	again, err := Read(&b)
@@ -57,34 +59,34 @@ func TestRemovedHostIsRevoked(t *testing.T) {
 
 func TestUndrainEndsRemoval(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
-	w.must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDrained}})
-	w.must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining, Removing: true}})
-	if h, _ := w.state.Host("h1"); !h.Removing || h.Drain != DrainDrained {
+	w.Enrol("h1")
+	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
+	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDrained}})
+	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining, Removing: true}})
+	if h, _ := w.State.Host("h1"); !h.Removing || h.Drain != DrainDrained {
 		t.Errorf("a drained host is not being removed, or must be drained again: %+v", h)
 	}
-	w.must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}})
-	if h, _ := w.state.Host("h1"); h.Removing || h.Drain != DrainNone {
+	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}})
+	if h, _ := w.State.Host("h1"); h.Removing || h.Drain != DrainNone {
 		t.Errorf("taken back: %+v", h)
 	}
-	w.refuse(RejectInvalid, Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone, Removing: true}})
+	w.Refuse(RejectInvalid, Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone, Removing: true}})
 }
 
 func TestRevocationsAreBounded(t *testing.T) {
 	w := newWorld(t)
 	for i := range MaxRevoked + 5 {
 		name := fmt.Sprintf("h%d", i)
-		w.must(Command{EnrolHost: &EnrolHost{Name: name, ID: name}})
-		w.must(Command{RemoveHost: &RemoveHost{Name: name, ID: name}})
+		w.Must(Command{EnrolHost: &EnrolHost{Name: name, ID: name}})
+		w.Must(Command{RemoveHost: &RemoveHost{Name: name, ID: name}})
 	}
-	if n := len(revokedIDs(w.state.revoked)); n != MaxRevoked {
+	if n := len(w.State.Image().Revoked); n != MaxRevoked {
 		t.Errorf("%d are remembered", n)
 	}
-	if _, ok := w.state.Revoked("h4"); ok {
+	if _, ok := w.State.Revoked("h4"); ok {
 		t.Error("an old one is")
 	}
-	if _, ok := w.state.Revoked("h5"); !ok {
+	if _, ok := w.State.Revoked("h5"); !ok {
 		t.Error("a later one is not")
 	}
 }

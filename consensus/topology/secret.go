@@ -93,7 +93,7 @@ func (x Secret) check() error {
 	last := 0
 	for _, v := range x.Values {
 		switch {
-		case v.Version <= last || v.Version > x.Last || v.ID == "" || len(v.ID) > maxID || len(v.Key) > maxID:
+		case v.Version <= last || v.Version > x.Last || v.ID == "" || len(v.ID) > MaxID || len(v.Key) > MaxID:
 			return fmt.Errorf("its version %d is invalid", v.Version)
 		case len(v.Sealed) > maxSealed:
 			return fmt.Errorf("its value has more than %d bytes", MaxSecretBytes)
@@ -201,7 +201,7 @@ func AssignedSecrets(s *State, host string) (list []SecretRef) {
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		for name, use := range app.Versions[p.Version].Secrets {
-			if v, ok := s.secrets.Value(name, use.Version); ok && !app.spent(*p) {
+			if v, ok := s.secrets.Value(name, use.Version); ok && !app.Spent(*p) {
 				list = append(list, SecretRef{name, v.Version, v.ID})
 			}
 		}
@@ -255,11 +255,11 @@ func liveVersions(s *State, a App) []string {
 		return nil
 	}
 	live := []string{a.Version, a.Stable}
-	if a.Job.active() {
+	if a.Job.Active() {
 		live = append(live, a.Job.Run.Version)
 	}
 	for p := range prefixed(s.copies, a.Spec.Name) {
-		if !a.spent(*p) && !slices.Contains(live, p.Version) {
+		if !a.Spent(*p) && !slices.Contains(live, p.Version) {
 			live = append(live, p.Version)
 		}
 	}

@@ -91,7 +91,7 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 	}
 	for _, name := range sortedKeys(c.Apps) {
 		e, ok := ed.state.apps.Get([]byte(name))
-		if version := c.Apps[name]; !ok || version == "" || len(version) > maxID {
+		if version := c.Apps[name]; !ok || version == "" || len(version) > MaxID {
 			return reject(RejectInvalid, "set secret %s: app %q does not exist, or its version has no valid name", c.Name, name)
 		}
 		ed.apps.put(c.rebound(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.at / 1000})
@@ -114,7 +114,7 @@ func (ed *secretEditor) keepSigned(before App) {
 // store checks a secret and the limits, and stores it.
 func (ed *secretEditor) store(x Secret) *Rejected {
 	if err := x.check(); err != nil {
-		return reject(RejectInvalid, "set secret %q: %v", clip(x.Name), err)
+		return reject(RejectInvalid, "set secret %q: %v", Clip(x.Name), err)
 	}
 	before, _ := ed.state.secrets.Get(x.Name)
 	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
@@ -144,14 +144,14 @@ func (ed *secretEditor) checkLimits() *Rejected {
 func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	x, ok := ed.state.secrets.Get(c.Name)
 	if !ok {
-		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", clip(c.Name))
+		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", Clip(c.Name))
 	}
 	var apps []string
 	for _, use := range SecretUses(ed.state)[c.Name] {
 		apps = append(apps, use.App)
 	}
 	if len(apps) > 0 {
-		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout", c.Name, clip(strings.Join(slices.Compact(apps), ", ")))
+		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout", c.Name, Clip(strings.Join(slices.Compact(apps), ", ")))
 	}
 	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
 	ed.tx.noteSetting(SettingSecret, x.current(), "")
@@ -234,7 +234,7 @@ func (x Secrets) revive(a App, to, as string) (App, string, *Rejected) {
 		return a, to, r
 	}
 	switch {
-	case as == "" || len(as) > maxID:
+	case as == "" || len(as) > MaxID:
 		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
 	case as == a.Version:
 		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret, which was deleted when the new one was proved; set that value again, or name another version (ganglion history %s)", a.Spec.Name, to, a.Spec.Name)

@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -24,76 +27,76 @@ func runs(command string) func(*intent.App) {
 }
 
 func (w *world) nextValue(name string) Command {
-	x, _ := w.state.secrets.Get(name)
-	id := fmt.Sprint("id-", w.index)
-	return Command{PutSecret: new(NewPutSecret(w.state, name, SecretValue{Version: x.Last + 1, ID: id, Key: "key", Sealed: []byte(id)}))}
+	x, _ := SecretsOf(w.State).Get(name)
+	id := fmt.Sprint("id-", w.Index)
+	return Command{PutSecret: new(NewPutSecret(w.State, name, SecretValue{Version: x.Last + 1, ID: id, Key: "key", Sealed: []byte(id)}))}
 }
 
 func (w *world) putBound(apps ...intent.App) {
-	w.t.Helper()
-	w.put(w.state.secrets.Bind(intent.Intents{Apps: apps}).Apps...)
+	w.T.Helper()
+	w.Put(SecretsOf(w.State).Bind(intent.Intents{Apps: apps}).Apps...)
 }
 
 // roll places copy 0 of an app on a host at the app's version, and returns the placement.
 func (w *world) roll(name, host string) Placement {
-	w.t.Helper()
-	w.must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.app(name).Version}}}})
-	p, _ := w.state.Placement(CopyKey{App: name})
+	w.T.Helper()
+	w.Must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
+	p, _ := w.State.Placement(CopyKey{App: name})
 	return p
 }
 
 func (w *world) prove(name, host string) {
-	w.t.Helper()
+	w.T.Helper()
 	w.roll(name, host)
-	w.must(w.ends(name, OutcomeDone))
+	w.Must(w.ends(name, OutcomeDone))
 }
 
 func (w *world) keeps(name string, want ...int) {
-	w.t.Helper()
-	x, _ := w.state.secrets.Get(name)
+	w.T.Helper()
+	x, _ := SecretsOf(w.State).Get(name)
 	var got []int
 	for _, v := range x.Values {
 		got = append(got, v.Version)
 	}
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("secret %s has the versions %v, want %v", name, got, want)
+		w.T.Fatalf("secret %s has the versions %v, want %v", name, got, want)
 	}
-	if back, err := Read(bytes.NewReader(snapshot(w.t, w.state))); err != nil || !bytes.Equal(snapshot(w.t, back), snapshot(w.t, w.state)) {
-		w.t.Fatalf("the snapshot does not read back: %v", err)
+	if back, err := Read(bytes.NewReader(SnapshotOf(w.T, w.State))); err != nil || !bytes.Equal(SnapshotOf(w.T, back), SnapshotOf(w.T, w.State)) {
+		w.T.Fatalf("the snapshot does not read back: %v", err)
 	}
 }
 
 // withSecret returns a world in which app db is proved on h1 with version 1 of secret pw.
 func withSecret(t *testing.T, onChange string) *world {
 	w := newWorld(t)
-	w.enrol("h1", "h2", "h3")
-	w.must(w.nextValue("pw"))
-	w.putBound(app("db", 1, uses("pw", onChange)))
+	w.Enrol("h1", "h2", "h3")
+	w.Must(w.nextValue("pw"))
+	w.putBound(NewApp("db", 1, uses("pw", onChange)))
 	w.prove("db", "h1")
 	return w
 }
 
 func TestAnOldValueIsKeptUntilTheNewOneIsProved(t *testing.T) {
 	w := withSecret(t, "")
-	first := w.app("db").Version
-	w.must(w.nextValue("pw"))
-	if a := w.app("db"); a.Version == first || !a.onTrial() || a.Spec.Secrets["pw"].Version != 2 {
+	first := w.App("db").Version
+	w.Must(w.nextValue("pw"))
+	if a := w.App("db"); a.Version == first || !a.OnTrial() || a.Spec.Secrets["pw"].Version != 2 {
 		t.Fatalf("after a new value: %+v", a)
 	}
 	w.roll("db", "h1")
 	w.keeps("pw", 1, 2)
 
-	w.must(Command{SetRollout: &SetRollout{App: "db", Rollout: w.app("db").Rollout, Revert: true}})
+	w.Must(Command{SetRollout: &SetRollout{App: "db", Rollout: w.App("db").Rollout, Revert: true}})
 	w.roll("db", "h1")
-	if got := w.state.AssignmentsOf("h1"); got.Assignments[0].Spec.Secrets["pw"].Version != 1 || len(got.Secrets) != 1 || got.Secrets[0].Version != 1 {
+	if got := w.State.AssignmentsOf("h1"); got.Assignments[0].Spec.Secrets["pw"].Version != 1 || len(got.Secrets) != 1 || got.Secrets[0].Version != 1 {
 		t.Fatalf("after the rollback: %+v", got)
 	}
-	plan := Plan(w.state, Observations{}, WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, uses("pw", ""))}}}})
+	plan := planner.Plan(w.State, Observations{}, WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, uses("pw", ""))}}}})
 	if got := fmt.Sprint(plan.Changes); got != "[{change app db [{secrets.pw.version 1 2}]}]" {
 		t.Errorf("plan: %s", got)
 	}
 
-	w.must(w.nextValue("pw"))
+	w.Must(w.nextValue("pw"))
 	w.keeps("pw", 1, 3)
 	w.prove("db", "h1")
 	w.keeps("pw", 3)
@@ -102,14 +105,14 @@ func TestAnOldValueIsKeptUntilTheNewOneIsProved(t *testing.T) {
 func TestPutSecretRejectsAStaleView(t *testing.T) {
 	w := withSecret(t, "")
 	stale := w.nextValue("pw")
-	w.putBound(app("db", 1, uses("pw", ""), runs("/bin/other")))
-	w.refuse(RejectConflict, stale)
+	w.putBound(NewApp("db", 1, uses("pw", ""), runs("/bin/other")))
+	w.Refuse(RejectConflict, stale)
 	stale = w.nextValue("other")
-	w.must(w.nextValue("other"))
-	w.refuse(RejectConflict, stale)
-	w.refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "pw", Value: SecretValue{Version: 7}}})
-	w.refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "../pw", Value: SecretValue{Version: 1, ID: "x"}}})
-	if why := w.refuse(RejectUnknown, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("web", 1, uses("none", ""))}}}}); !strings.Contains(why, "ganglion secret set none") {
+	w.Must(w.nextValue("other"))
+	w.Refuse(RejectConflict, stale)
+	w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "pw", Value: SecretValue{Version: 7}}})
+	w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "../pw", Value: SecretValue{Version: 1, ID: "x"}}})
+	if why := w.Refuse(RejectUnknown, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1, uses("none", ""))}}}}); !strings.Contains(why, "ganglion secret set none") {
 		t.Error(why)
 	}
 }
@@ -121,59 +124,59 @@ func TestSecretsAreBounded(t *testing.T) {
 		c.PutSecret.Value.Sealed = make([]byte, MaxSecretBytes)
 		return c
 	}
-	for i := range maxAllSealed / MaxSecretBytes {
-		w.must(large(fmt.Sprint("s", i)))
+	for i := range MaxAllSealed / MaxSecretBytes {
+		w.Must(large(fmt.Sprint("s", i)))
 	}
-	w.refuse(RejectLimit, large("more"))
-	w.must(large("s0")) // the old value makes room
+	w.Refuse(RejectLimit, large("more"))
+	w.Must(large("s0")) // the old value makes room
 }
 
 func TestDeleteSecretNamesItsApps(t *testing.T) {
 	w := withSecret(t, "")
-	w.putBound(app("web", 1, uses("pw", "")))
+	w.putBound(NewApp("web", 1, uses("pw", "")))
 	del := Command{DeleteSecret: &DeleteSecret{Name: "pw"}}
-	if why := w.refuse(RejectConflict, del); !strings.Contains(why, "used by db, web") {
+	if why := w.Refuse(RejectConflict, del); !strings.Contains(why, "used by db, web") {
 		t.Error(why)
 	}
-	w.must(Command{DeleteApp: &DeleteApp{Name: "web"}})
-	w.put(app("db", 1))
-	w.refuse(RejectConflict, del) // the rollout may still go back
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "web"}})
+	w.Put(NewApp("db", 1))
+	w.Refuse(RejectConflict, del) // the rollout may still go back
 	w.prove("db", "h1")
-	w.must(del)
-	w.refuse(RejectUnknown, del)
-	if why := w.refuse(RejectUnknown, w.state.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, `no secret "pw"`) {
+	w.Must(del)
+	w.Refuse(RejectUnknown, del)
+	if why := w.Refuse(RejectUnknown, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, `no secret "pw"`) {
 		t.Error(why)
 	}
 }
 
 func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
 	w := withSecret(t, "")
-	first := w.app("db").Version
-	w.putBound(app("db", 1, uses("pw", ""), runs("/bin/next")))
+	first := w.App("db").Version
+	w.putBound(NewApp("db", 1, uses("pw", ""), runs("/bin/next")))
 	w.prove("db", "h1")
-	w.must(w.nextValue("pw"))
+	w.Must(w.nextValue("pw"))
 	w.prove("db", "h1")
-	if why := w.refuse(RejectConflict, w.state.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
+	if why := w.Refuse(RejectConflict, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
 		t.Error(why)
 	}
-	w.must(Command{PutSecret: &PutSecret{Name: "pw", Value: w.nextValue("pw").PutSecret.Value}}) // without a rollout
-	w.must(w.state.Proposal(Command{Rollback: &Rollback{App: "db", To: first}}))
-	if a := w.app("db"); a.Spec.Run.Command[0] != "/bin/db" || a.Spec.Secrets["pw"].Version != 2 || a.Version != a.Spec.Version() {
+	w.Must(Command{PutSecret: &PutSecret{Name: "pw", Value: w.nextValue("pw").PutSecret.Value}}) // without a rollout
+	w.Must(w.State.Proposal(Command{Rollback: &Rollback{App: "db", To: first}}))
+	if a := w.App("db"); a.Spec.Run.Command[0] != "/bin/db" || a.Spec.Secrets["pw"].Version != 2 || a.Version != a.Spec.Version() {
 		t.Fatalf("%+v", a)
 	}
 }
 
 func TestWhichChangesReload(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1", "h2")
+	w.Enrol("h1", "h2")
 	all := []func(*intent.App){uses("restart", ""), uses("signal", intent.OnChangeSignal), uses("none", intent.OnChangeNone)}
 	set := func(names ...string) {
 		for _, name := range names {
-			w.must(w.nextValue(name))
+			w.Must(w.nextValue(name))
 		}
 	}
 	set("restart", "signal", "none")
-	w.putBound(app("db", 1, all...))
+	w.putBound(NewApp("db", 1, all...))
 	started := w.roll("db", "h1").Generation
 
 	set("none")
@@ -190,10 +193,10 @@ func TestWhichChangesReload(t *testing.T) {
 		"restart":          func() string { set("signal", "restart"); return "h1" },
 		"no change":        func() string { return "h1" },
 		"other host":       func() string { set("signal"); return "h2" },
-		"asked to restart": func() string { set("signal"); w.must(Command{RestartApp: &RestartApp{App: "db"}}); return "h1" },
+		"asked to restart": func() string { set("signal"); w.Must(Command{RestartApp: &RestartApp{App: "db"}}); return "h1" },
 		"other command": func() string {
 			set("signal")
-			w.putBound(app("db", 1, append(all, runs(fmt.Sprint("/", w.index)))...))
+			w.putBound(NewApp("db", 1, append(all, runs(fmt.Sprint("/", w.Index)))...))
 			return "h1"
 		},
 	} {
@@ -206,15 +209,15 @@ func TestWhichChangesReload(t *testing.T) {
 
 func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
 	w := withSecret(t, "")
-	w.enrol("h4")
-	w.must(w.nextValue("unused"))
-	w.must(Command{ShareSecrets: &ShareSecrets{Host: "h3"}})
-	w.must(w.nextValue("pw"))
+	w.Enrol("h4")
+	w.Must(w.nextValue("unused"))
+	w.Must(Command{ShareSecrets: &ShareSecrets{Host: "h3"}})
+	w.Must(w.nextValue("pw"))
 	w.prove("db", "h2")
 	w.roll("db", "h4") // h2 has no copy now, and has had the current value; h1 has had a deleted one
 	for host, want := range map[string][]string{"h1": nil, "h2": {"pw"}, "h3": {"pw", "unused"}} {
-		w.must(Command{RemoveHost: &RemoveHost{Name: host, ID: "id-" + host}})
-		if r, _ := w.state.RevokedName(host); !slices.Equal(r.Secrets, want) {
+		w.Must(Command{RemoveHost: &RemoveHost{Name: host, ID: "id-" + host}})
+		if r, _ := w.State.RevokedName(host); !slices.Equal(r.Secrets, want) {
 			t.Errorf("%s: %v, want %v", host, r.Secrets, want)
 		}
 	}
@@ -222,51 +225,51 @@ func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
 
 func TestRestoreOfSecrets(t *testing.T) {
 	w := withSecret(t, "")
-	saved := w.state.Restoration()
+	saved := w.State.Restoration()
 	restore := func(w *world, opens bool) []string {
-		c, lost := saved.Into(w.state).WithSecrets(w.state, func(v SecretValue) bool { return v.Key != "" }, func(_ string, v SecretValue) SecretValue {
+		c, lost := saved.Into(w.State).WithSecrets(w.State, func(v SecretValue) bool { return v.Key != "" }, func(_ string, v SecretValue) SecretValue {
 			if !opens {
 				v.Key, v.Sealed = "", nil
 			}
 			return v
 		})
-		w.must(Command{Restore: &c})
+		w.Must(Command{Restore: &c})
 		return lost
 	}
-	w.must(w.nextValue("pw"))
+	w.Must(w.nextValue("pw"))
 	w.prove("db", "h1")
-	before := w.app("db")
-	if lost := restore(w, true); lost != nil || !sameStored(w.app("db"), before) {
-		t.Errorf("a restore took an app back to an old value: %+v, lost %v", w.app("db"), lost)
+	before := w.App("db")
+	if lost := restore(w, true); lost != nil || !SameStored(w.App("db"), before) {
+		t.Errorf("a restore took an app back to an old value: %+v, lost %v", w.App("db"), lost)
 	}
-	w.must(Command{DeleteApp: &DeleteApp{Name: "db"}})
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "db"}})
 	restore(w, false)
-	if w.keeps("pw", 2); w.app("db").Version != before.Version {
-		t.Errorf("a deleted app came back as %+v", w.app("db"))
+	if w.keeps("pw", 2); w.App("db").Version != before.Version {
+		t.Errorf("a deleted app came back as %+v", w.App("db"))
 	}
 
-	other := &world{t: t, state: New()}
-	other.must(Command{Found: &Found{MeshID: "other", Name: "new", CACert: []byte("c"), CAKey: []byte("k"), GossipKey: []byte("g")}})
+	other := &world{&World{T: t, State: New()}}
+	other.Must(Command{Found: &Found{MeshID: "other", Name: "new", CACert: []byte("c"), CAKey: []byte("k"), GossipKey: []byte("g")}})
 	if lost := restore(other, false); !slices.Equal(lost, []string{"pw"}) {
 		t.Errorf("without keys: lost %v", lost)
 	}
 	lost := restore(other, true)
-	if v, _ := other.state.secrets.Value("pw", 1); lost != nil || v.Key == "" || len(other.state.Placements()) > 0 {
+	if v, _ := SecretsOf(other.State).Value("pw", 1); lost != nil || v.Key == "" || len(other.State.Placements()) > 0 {
 		t.Errorf("then with keys: %+v, lost %v", v, lost)
 	}
 }
 
 func TestSecretsNeedTheirLevel(t *testing.T) {
 	w := newWorld(t)
-	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, uses("pw", ""))}}}}} {
+	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, uses("pw", ""))}}}}} {
 		if err := ThisRelease().Fits(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
 	w = withSecret(t, "")
-	w.putBound(app("web", 1, uses("pw", "")))
-	old := HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 1, Memory: 1 << 30, LevelsBehind: Level - AccessLevel + 1}
-	d := Decide(w.state, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
+	w.putBound(NewApp("web", 1, uses("pw", "")))
+	old := HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 1, Memory: 1 << 30, LevelsBehind: Level - AccessLevel + 1}
+	d := planner.Decide(w.State, Observations{Settled: true, Hosts: map[string]HostObs{"h1": old, "h2": old, "h3": old}})
 	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
 		t.Errorf("on hosts of an earlier release: %+v", d)
 	}

@@ -1,8 +1,9 @@
 package topology
 
 import (
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // MaxSenses limits the user-defined senses of a mesh. Every host holds them all.

@@ -1,10 +1,11 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
 	"reflect"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -20,54 +21,54 @@ func putSenses(set string, list ...intent.Sense) Command {
 // does not change the assignments.
 func TestSensesReachEveryHost(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.must(putSenses("", warmth("warm", "/a")))
-	w.enrol("h2")
+	w.Enrol("h1")
+	w.Must(putSenses("", warmth("warm", "/a")))
+	w.Enrol("h2")
 	for _, host := range []string{"h1", "h2"} {
-		if got := w.state.AssignmentsOf(host).Senses; len(got) != 1 || got[0].Command[0] != "/a" {
+		if got := w.State.AssignmentsOf(host).Senses; len(got) != 1 || got[0].Command[0] != "/a" {
 			t.Errorf("slice of %s has senses %+v", host, got)
 		}
 	}
-	at := w.state.AssignmentsOf("h1").Index
+	at := w.State.AssignmentsOf("h1").Index
 	for _, same := range []Command{putSenses("", warmth("warm", "/a")), putSenses("ops", warmth("warm", "/a"))} {
-		w.must(same)
-		if i := w.state.AssignmentsOf("h1").Index; i != at {
+		w.Must(same)
+		if i := w.State.AssignmentsOf("h1").Index; i != at {
 			t.Errorf("a slice moved from %d to %d though its senses did not change", at, i)
 		}
 	}
-	w.must(putSenses("", warmth("warm", "/b")))
-	x, _ := w.state.Sense("warm")
-	if sl := w.state.AssignmentsOf("h2"); sl.Index <= at || sl.Senses[0].Command[0] != "/b" || x.Set != "ops" || x.Created >= x.Modified {
+	w.Must(putSenses("", warmth("warm", "/b")))
+	x, _ := w.State.Sense("warm")
+	if sl := w.State.AssignmentsOf("h2"); sl.Index <= at || sl.Senses[0].Command[0] != "/b" || x.Set != "ops" || x.Created >= x.Modified {
 		t.Errorf("after the change: slice %+v, sense %+v", sl, x)
 	}
-	w.refuse(RejectConflict, Command{PutIntents: &PutIntents{
+	w.Refuse(RejectConflict, Command{PutIntents: &PutIntents{
 		Intents: intent.Intents{Senses: []intent.Sense{warmth("warm", "/c")}}, Expect: map[string]uint64{SenseKey("warm"): x.Created},
 	}})
-	if got := Changes(w.state, *putSenses("", warmth("warm", "/c")).PutIntents); len(got) != 1 || got[0].Op != intent.OpChange || got[0].Kind != intent.ChangeSense {
+	if got := Changes(w.State, *putSenses("", warmth("warm", "/c")).PutIntents); len(got) != 1 || got[0].Op != intent.OpChange || got[0].Kind != intent.ChangeSense {
 		t.Errorf("changes: %+v", got)
 	}
-	w.refuse(RejectInvalid, putSenses("", warmth("warm", "/c"), warmth("warm", "/d")))
-	w.refuse(RejectInvalid, putSenses("", warmth("Warm", "/c")))
-	w.refuse(RejectUnknown, Command{DeleteSense: &DeleteSense{Name: "cold"}})
+	w.Refuse(RejectInvalid, putSenses("", warmth("warm", "/c"), warmth("warm", "/d")))
+	w.Refuse(RejectInvalid, putSenses("", warmth("Warm", "/c")))
+	w.Refuse(RejectUnknown, Command{DeleteSense: &DeleteSense{Name: "cold"}})
 }
 
 // TestSensesGo: senses are removed by name, or by applying their set without them. Senses of
 // other sets stay.
 func TestSensesGo(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.must(putSenses("ops", warmth("warm", "/a")))
-	w.must(putSenses("", warmth("other", "/a")))
+	w.Enrol("h1")
+	w.Must(putSenses("ops", warmth("warm", "/a")))
+	w.Must(putSenses("", warmth("other", "/a")))
 	prune := Command{PutIntents: &PutIntents{Set: "ops", Prune: true}}
-	if got := Changes(w.state, *prune.PutIntents); len(got) != 1 || got[0].Op != intent.OpRemove || got[0].Name != "warm" {
+	if got := Changes(w.State, *prune.PutIntents); len(got) != 1 || got[0].Op != intent.OpRemove || got[0].Name != "warm" {
 		t.Errorf("changes: %+v", got)
 	}
-	w.must(prune)
-	if sl := w.state.AssignmentsOf("h1"); len(sl.Senses) != 1 || sl.Senses[0].Name != "other" {
+	w.Must(prune)
+	if sl := w.State.AssignmentsOf("h1"); len(sl.Senses) != 1 || sl.Senses[0].Name != "other" {
 		t.Errorf("after the prune: %+v", sl)
 	}
-	w.must(Command{DeleteSense: &DeleteSense{Name: "other"}})
-	if sl := w.state.AssignmentsOf("h1"); len(sl.Senses) != 0 {
+	w.Must(Command{DeleteSense: &DeleteSense{Name: "other"}})
+	if sl := w.State.AssignmentsOf("h1"); len(sl.Senses) != 0 {
 		t.Errorf("after the delete: %+v", sl)
 	}
 }
@@ -75,24 +76,24 @@ func TestSensesGo(t *testing.T) {
 // TestSensesAreKept: snapshots and backups contain senses.
 func TestSensesAreKept(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	w.must(putSenses("ops", warmth("warm", "/a")))
+	w.Enrol("h1")
+	w.Must(putSenses("ops", warmth("warm", "/a")))
 	var file bytes.Buffer
-	if err := w.state.Write(&file); err != nil {
+	if err := w.State.Write(&file); err != nil {
 		t.Fatal(err)
 	}
 	again, err := Read(&file)
-	if err != nil || !reflect.DeepEqual(again.Senses(), w.state.Senses()) {
+	if err != nil || !reflect.DeepEqual(again.Senses(), w.State.Senses()) {
 		t.Errorf("read %+v, %v", again.Senses(), err)
 	}
-	saved := w.state.Restoration()
-	want := w.state.Senses()[0].Spec
-	w.must(putSenses("", warmth("warm", "/b"), warmth("other", "/x")))
-	if got := RestoreChanges(w.state, saved); len(got) != 2 {
+	saved := w.State.Restoration()
+	want := w.State.Senses()[0].Spec
+	w.Must(putSenses("", warmth("warm", "/b"), warmth("other", "/x")))
+	if got := RestoreChanges(w.State, saved); len(got) != 2 {
 		t.Errorf("changes of a restore: %+v", got)
 	}
-	w.must(Command{Restore: &saved})
-	if got := w.state.Senses(); len(got) != 1 || !reflect.DeepEqual(got[0].Spec, want) {
+	w.Must(Command{Restore: &saved})
+	if got := w.State.Senses(); len(got) != 1 || !reflect.DeepEqual(got[0].Spec, want) {
 		t.Errorf("after the restore: %+v", got)
 	}
 }

@@ -2,8 +2,10 @@ package topology
 
 import (
 	"cmp"
+	"hash/fnv"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -142,7 +144,7 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 		return nil
 	}
 	if users := runningReferrers(ed.state); len(users) > 0 {
-		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", clip(strings.Join(users, ", ")), old)
+		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(users, ", ")), old)
 	}
 	if ed.state.services.Len() > slotsIn(prefix) {
 		needed := ed.neededServices()
@@ -195,7 +197,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 		}
 	}
 	for _, name := range names {
-		start := portHash(CopyKey{App: spec.Name}, name, servicePortCount)
+		start := PortHash(CopyKey{App: spec.Name}, name, servicePortCount)
 		for i := 0; !placed[name] && i < servicePortCount; i++ {
 			try(name, firstServicePort+(start+i)%servicePortCount)
 		}
@@ -220,7 +222,8 @@ func numberOf(ports []ServicePort, name string) int {
 // ServiceZone returns the DNS zone of a mesh, without the final dot.
 func ServiceZone(mesh string) string { return mesh + ".internal" }
 
-func serviceStatus(s *State, spec intent.App) *ServiceStatus {
+// ServiceStatus returns the name, addresses and ports of an app's service; nil if it has none.
+func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 	x, ok := s.Services().Of(spec.Name)
 	if !ok || len(spec.Ports) == 0 {
 		return nil
@@ -233,4 +236,12 @@ func serviceStatus(s *State, spec intent.App) *ServiceStatus {
 		st.Ports[name] = numberOf(x.Ports, name)
 	}
 	return st
+}
+
+// PortHash returns the offset of a port's first choice in a range of width ports. Apply uses it
+// too, so it must never change.
+func PortHash(key CopyKey, name string, width int) int {
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(key.App + "/" + strconv.Itoa(key.N) + "/" + name)) // never fails
+	return int(hash.Sum32() % uint32(width))
 }

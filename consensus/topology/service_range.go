@@ -73,5 +73,5 @@ func ParseServiceRange(s string) (netip.Prefix, error) {
 	default:
 		return prefix, nil
 	}
-	return netip.Prefix{}, fmt.Errorf("set service_range to %q: %s; want a network that no host uses, such as %s", clip(s), why, DefaultServiceRange)
+	return netip.Prefix{}, fmt.Errorf("set service_range to %q: %s; want a network that no host uses, such as %s", Clip(s), why, DefaultServiceRange)
 }

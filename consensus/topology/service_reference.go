@@ -67,4 +67,4 @@ func runningReferrers(s *State) []string {
 
 // Standby reports whether a copy belongs to the idle set of a blue-green update, which gets no
 // requests.
-func (a App) Standby(p Placement) bool { return p.Surge && p.Relief == nil && a.blueGreen() }
+func (a App) Standby(p Placement) bool { return p.Surge && p.Relief == nil && a.BlueGreen() }

@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -12,39 +12,34 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 func serviceWorld(t testing.TB) *world {
 	w := newWorld(t)
-	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
+	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
 	return w
 }
 
-func declaring(ports map[string]intent.Port) func(*intent.App) {
-	return func(a *intent.App) { a.Ports = ports }
-}
-
-func referring(ref string) func(*intent.App) {
-	return func(a *intent.App) { a.Run.Env = map[string]string{"TO": ref} }
-}
-
 func (w *world) service(app string) ServiceStatus {
-	w.t.Helper()
-	st := serviceStatus(w.state, w.app(app).Spec)
+	w.T.Helper()
+	st := w.State.ServiceStatus(w.App(app).Spec)
 	if st == nil {
-		w.t.Fatalf("app %s has no service", app)
+		w.T.Fatalf("app %s has no service", app)
 	}
 	return *st
 }
 
 func TestServicePortNumbers(t *testing.T) {
 	w := serviceWorld(t)
-	w.put(app("web", 1, declaring(map[string]intent.Port{
+	w.Put(NewApp("web", 1, Declaring(map[string]intent.Port{
 		"admin": {Static: 9000}, "api": {Static: 9001, Service: 443}, "http": {}, "https": {}, "other": {},
 		"dns": {Service: 9000, Protocol: intent.ProtocolUDP},
 	})))
-	own := func(name string) int { return firstServicePort + portHash(CopyKey{App: "web"}, name, servicePortCount) }
+	own := func(name string) int { return FirstServicePort + PortHash(CopyKey{App: "web"}, name, ServicePortCount) }
 	want := map[string]int{"admin": 9000, "api": 443, "http": 80, "https": own("https"), "other": own("other"), "dns": 9000}
 	if got := w.service("web"); !maps.Equal(got.Ports, want) || got.Addr != "198.19.0.1" || got.Name != "web.main.internal" || !strings.HasPrefix(got.Addr6, "fd") {
 		t.Errorf("got %+v, want ports %v", got, want)
@@ -55,18 +50,18 @@ func TestServicePortNumbers(t *testing.T) {
 // nothing that a voter of the earlier release could not read.
 func TestServicesBeginWithTheirLevel(t *testing.T) {
 	w := newWorld(t)
-	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel - 1}})
-	w.put(app("web", 1, declaring(map[string]intent.Port{"http": {}})), app("idle", 1))
-	if err := ThisRelease().above(ServiceLevel-1).fits(reflect.ValueOf(w.state.image().Apps), ServiceLevel-1); err != nil || bytes.Contains(snapshot(t, w.state), []byte("service")) {
+	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel - 1}})
+	w.Put(NewApp("web", 1, Declaring(map[string]intent.Port{"http": {}})), NewApp("idle", 1))
+	if err := FitsLevel(w.State.Image().Apps, ServiceLevel-1); err != nil || bytes.Contains(SnapshotOf(t, w.State), []byte("service")) {
 		t.Fatalf("the snapshot is above its level: %v", err)
 	}
-	refers := w.state.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("shop", 1, referring("${app.web.http}"))}}}})
+	refers := w.State.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("shop", 1, Referring("${app.web.http}"))}}}})
 	if err := ThisRelease().Fits(refers, ServiceLevel-1); !errors.As(err, new(*AboveLevelError)) {
 		t.Errorf("a reference at the level before: %v", err)
 	}
-	w.must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
-	if _, has := w.state.Services().Of("idle"); has || w.service("web").Addr != "198.19.0.1" {
-		t.Errorf("services: %+v", listed(w.state.services))
+	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
+	if _, has := w.State.Services().Of("idle"); has || w.service("web").Addr != "198.19.0.1" {
+		t.Errorf("services: %+v", w.State.Image().Services)
 	}
 }
 
@@ -77,15 +72,15 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 		w, slots := serviceWorld(t), map[string]int{}
 		for range 30 {
 			name := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(r, "app")
-			before, _ := w.state.Services().Of(name)
+			before, _ := w.State.Services().Of(name)
 			if rapid.IntRange(0, 3).Draw(r, "op") == 0 {
-				w.apply(Command{DeleteApp: &DeleteApp{Name: name}})
+				w.Apply(Command{DeleteApp: &DeleteApp{Name: name}})
 			} else {
-				w.put(app(name, 1, declaring(rapid.MapOfN(rapid.SampledFrom([]string{"http", "x", "y"}), rapid.Custom(func(r *rapid.T) intent.Port {
+				w.Put(NewApp(name, 1, Declaring(rapid.MapOfN(rapid.SampledFrom([]string{"http", "x", "y"}), rapid.Custom(func(r *rapid.T) intent.Port {
 					return intent.Port{Service: rapid.SampledFrom([]int{0, 0, 80, 81}).Draw(r, "service")}
 				}), 0, 3).Draw(r, "ports"))))
 			}
-			now, _ := w.state.Services().Of(name)
+			now, _ := w.State.Services().Of(name)
 			if slot := slots[name]; slot != 0 && slot != now.Slot {
 				r.Fatalf("%s went from slot %d to %d", name, slot, now.Slot)
 			}
@@ -96,13 +91,13 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 				}
 			}
 			for i, p := range now.Ports {
-				if slices.ContainsFunc(now.Ports[:i], p.collides) {
+				if slices.ContainsFunc(now.Ports[:i], p.Collides) {
 					r.Fatalf("%+v collides in %+v", p, now.Ports)
 				}
 			}
 		}
-		back, err := Read(bytes.NewReader(snapshot(t, w.state)))
-		if err != nil || !reflect.DeepEqual(listed(back.services), listed(w.state.services)) {
+		back, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
+		if err != nil || !reflect.DeepEqual(back.Image().Services, w.State.Image().Services) {
 			r.Fatalf("after a snapshot: %v", err)
 		}
 	})
@@ -110,54 +105,54 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 
 func TestRollbackKeepsTheServiceNumber(t *testing.T) {
 	w := serviceWorld(t)
-	w.put(app("db", 0, declaring(map[string]intent.Port{"pg": {Service: 5432}})))
-	w.must(w.ends("db", OutcomeDone))
-	w.put(app("db", 0, declaring(map[string]intent.Port{"pg": {Service: 6432}}), referring("new")))
-	w.must(Command{Rollback: &Rollback{App: "db"}})
-	if got := w.service("db").Ports["pg"]; got != 6432 || w.app("db").Spec.Run.Env != nil {
-		t.Errorf("number %d of %+v", got, w.app("db").Spec)
+	w.Put(NewApp("db", 0, Declaring(map[string]intent.Port{"pg": {Service: 5432}})))
+	w.Must(w.ends("db", OutcomeDone))
+	w.Put(NewApp("db", 0, Declaring(map[string]intent.Port{"pg": {Service: 6432}}), Referring("new")))
+	w.Must(Command{Rollback: &Rollback{App: "db"}})
+	if got := w.service("db").Ports["pg"]; got != 6432 || w.App("db").Spec.Run.Env != nil {
+		t.Errorf("number %d of %+v", got, w.App("db").Spec)
 	}
 }
 
 func TestServiceRange(t *testing.T) {
-	w, http := serviceWorld(t), declaring(map[string]intent.Port{"http": {}})
+	w, http := serviceWorld(t), Declaring(map[string]intent.Port{"http": {}})
 	set := func(to string) Command { return Command{ServiceRange: &SetServiceRange{Range: to}} }
 	for i := range 255 {
-		w.put(app(fmt.Sprintf("a%03d", i), 0, http))
+		w.Put(NewApp(fmt.Sprintf("a%03d", i), 0, http))
 	}
-	w.put(app("shop", 0, referring("${app.a000.http}")))
-	if why := w.refuse(RejectConflict, set("10.9.0.0/16")); !strings.Contains(why, "copies of shop") {
+	w.Put(NewApp("shop", 0, Referring("${app.a000.http}")))
+	if why := w.Refuse(RejectConflict, set("10.9.0.0/16")); !strings.Contains(why, "copies of shop") {
 		t.Error(why)
 	}
-	w.must(Command{SetRunning: &SetRunning{App: "shop", Stopped: true}})
-	w.refuse(RejectLimit, set("10.9.8.0/24"))
+	w.Must(Command{SetRunning: &SetRunning{App: "shop", Stopped: true}})
+	w.Refuse(RejectLimit, set("10.9.8.0/24"))
 	for _, name := range []string{"a000", "a001", "a002"} { // shop still refers to the first
-		w.must(Command{DeleteApp: &DeleteApp{Name: name}})
+		w.Must(Command{DeleteApp: &DeleteApp{Name: name}})
 	}
-	w.must(set("10.9.8.0/24"))
-	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.state.Services().Range()).String() != "10.9.8.254" {
+	w.Must(set("10.9.8.0/24"))
+	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.State.Services().Range()).String() != "10.9.8.254" {
 		t.Errorf("the last address is %s", got)
 	}
-	w.refuse(RejectLimit, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("more", 0, http)}}}})
+	w.Refuse(RejectLimit, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("more", 0, http)}}}})
 	freed := w.service("a100").Addr
-	w.must(Command{DeleteApp: &DeleteApp{Name: "a100"}})
-	if w.put(app("more", 0, http)); w.service("more").Addr != freed {
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "a100"}})
+	if w.Put(NewApp("more", 0, http)); w.service("more").Addr != freed {
 		t.Errorf("got %s, and %s is free", w.service("more").Addr, freed)
 	}
-	if back, err := Read(bytes.NewReader(snapshot(t, w.state))); err != nil || back.Services().Range() != w.state.Services().Range() {
+	if back, err := Read(bytes.NewReader(SnapshotOf(t, w.State))); err != nil || back.Services().Range() != w.State.Services().Range() {
 		t.Errorf("after a snapshot: %v", err)
 	}
 	for _, bad := range []string{"", "10.0.0.0", "10.0.0.0/8", "10.0.0.0/25", "10.0.0.1/24", "127.0.0.0/16", "224.0.0.0/16", "0.1.0.0/16", "fd00::/16"} {
-		w.refuse(RejectInvalid, set(bad))
+		w.Refuse(RejectInvalid, set(bad))
 	}
 }
 
 func TestPlanRefusesUndeclaredDependencies(t *testing.T) {
 	w := serviceWorld(t)
-	shop := app("shop", 1, referring("${app.db.pg}"))
+	shop := NewApp("shop", 1, Referring("${app.db.pg}"))
 	put := PutIntents{Intents: intent.Intents{Apps: []intent.App{shop}}, Set: "s"}
 	plan := func() error {
-		if err := Plan(w.state, Observations{}, WhatIf{Put: &put}).Err; err != nil {
+		if err := planner.Plan(w.State, Observations{}, WhatIf{Put: &put}).Err; err != nil {
 			return err
 		}
 		return nil
@@ -165,29 +160,14 @@ func TestPlanRefusesUndeclaredDependencies(t *testing.T) {
 	if err := plan(); err == nil || !strings.Contains(err.Error(), `app "db" is not declared`) {
 		t.Errorf("without db: %v", err)
 	}
-	w.must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app("db", 1, declaring(map[string]intent.Port{"pg": {}}))}}, Set: "s"}})
-	if err := plan(); err != nil || Dangling(w.state, shop) != nil {
-		t.Errorf("with db: %v, %q", err, Dangling(w.state, shop))
+	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, Declaring(map[string]intent.Port{"pg": {}}))}}, Set: "s"}})
+	if err := plan(); err != nil || Dangling(w.State, shop) != nil {
+		t.Errorf("with db: %v, %q", err, Dangling(w.State, shop))
 	}
 	if put.Prune = true; plan() == nil {
 		t.Error("the apply may prune db")
 	}
-	if w.must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(Dangling(w.state, shop)) != 1 {
-		t.Errorf("after the delete: %q", Dangling(w.state, shop))
-	}
-}
-
-func TestHostsWithoutServicesGetNoReferences(t *testing.T) {
-	w := newHomeWorld(t, app("db", 1, declaring(map[string]intent.Port{"pg": {}})))
-	able := w.other(w.hostOf("db"))
-	for name, o := range w.obs.Hosts {
-		o.NoServices = name != able
-		w.obs.Hosts[name] = o
-	}
-	w.put(app("shop", 2, referring("${app.db.pg}")), app("late", 2, func(a *intent.App) { a.After = []string{"db"} }))
-	w.settle()
-	placed := slices.Concat(w.state.PlacementsOf("shop"), w.state.PlacementsOf("late"))
-	if len(placed) != 4 || slices.ContainsFunc(placed, func(p Placement) bool { return p.Host != able }) {
-		t.Errorf("want four copies on %s: %+v", able, placed)
+	if w.Must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(Dangling(w.State, shop)) != 1 {
+		t.Errorf("after the delete: %q", Dangling(w.State, shop))
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Limits of stored keys and signatures.

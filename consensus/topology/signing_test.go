@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -26,18 +29,18 @@ func fetched(digest string) func(*intent.App) {
 }
 
 func (w *world) trust(name, key string) {
-	w.t.Helper()
-	w.must(Command{SetSigning: &SetSigning{Trust: &SigningKey{name, key}}})
+	w.T.Helper()
+	w.Must(Command{SetSigning: &SetSigning{Trust: &SigningKey{name, key}}})
 }
 
 func (w *world) require(required bool) {
-	w.t.Helper()
-	w.must(Command{SetSigning: &SetSigning{Require: &required}})
+	w.T.Helper()
+	w.Must(Command{SetSigning: &SetSigning{Require: &required}})
 }
 
 func (w *world) sign(digest, key string) {
-	w.t.Helper()
-	w.must(Command{PutSignature: &PutSignature{Digest: digest, Key: key, Text: "signature of " + digest + " by " + key}})
+	w.T.Helper()
+	w.Must(Command{PutSignature: &PutSignature{Digest: digest, Key: key, Text: "signature of " + digest + " by " + key}})
 }
 
 func putting(apps ...intent.App) Command {
@@ -47,7 +50,7 @@ func putting(apps ...intent.App) Command {
 // signingWorld requires signatures of one key.
 func signingWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.enrol("h1", "h2")
+	w.Enrol("h1", "h2")
 	w.trust("release", "key r")
 	w.require(true)
 	return w
@@ -56,62 +59,62 @@ func signingWorld(t *testing.T) *world {
 func TestRequiredSignatures(t *testing.T) {
 	w := signingWorld(t)
 	for _, change := range []func(*intent.App){packaged(digestOf("1")), fetched(digestOf("1"))} {
-		why := w.refuse(RejectConflict, putting(app("plain", 1), app("web", 1, change)))
+		why := w.Refuse(RejectConflict, putting(NewApp("plain", 1), NewApp("web", 1, change)))
 		if !strings.Contains(why, "apply app web") || !strings.Contains(why, "release") || !strings.Contains(why, digestOf("1")) || strings.Contains(why, "\n") {
 			t.Errorf("%s", why)
 		}
-		if _, ok := w.state.App("plain"); ok {
+		if _, ok := w.State.App("plain"); ok {
 			t.Error("half of an apply was stored")
 		}
 	}
 	w.sign(digestOf("1"), "key r")
-	w.put(app("web", 1, packaged(digestOf("1"))), app("far", 1, fetched(digestOf("1"))), app("plain", 1))
-	if got := w.state.SignedBy(digestOf("1")); !slices.Equal(got, []string{"release"}) {
+	w.Put(NewApp("web", 1, packaged(digestOf("1"))), NewApp("far", 1, fetched(digestOf("1"))), NewApp("plain", 1))
+	if got := w.State.SignedBy(digestOf("1")); !slices.Equal(got, []string{"release"}) {
 		t.Errorf("signed by %v", got)
 	}
-	if a := w.app("web"); a.Signed[a.Version] != "key r" || w.app("plain").Signed != nil {
-		t.Errorf("%v, %v", a.Signed, w.app("plain").Signed)
+	if a := w.App("web"); a.Signed[a.Version] != "key r" || w.App("plain").Signed != nil {
+		t.Errorf("%v, %v", a.Signed, w.App("plain").Signed)
 	}
-	w.refuse(RejectConflict, putting(app("web", 1, packaged(digestOf("2")))))
+	w.Refuse(RejectConflict, putting(NewApp("web", 1, packaged(digestOf("2")))))
 	w.require(false)
-	w.put(app("web", 1, packaged(digestOf("2"))))
+	w.Put(NewApp("web", 1, packaged(digestOf("2"))))
 }
 
 // TestLetInStaysIn: neither a new policy nor the removal of a key affects apps declared
 // earlier. Changing such an app needs a signature.
 func TestLetInStaysIn(t *testing.T) {
 	w := newWorld(t)
-	w.enrol("h1")
-	old := app("old", 1, packaged(digestOf("1")))
-	w.put(old)
-	w.must(Command{Place: &Place{Put: []Placement{{App: "old", N: 0, Host: "h1", Version: w.app("old").Version}}}})
+	w.Enrol("h1")
+	old := NewApp("old", 1, packaged(digestOf("1")))
+	w.Put(old)
+	w.Must(Command{Place: &Place{Put: []Placement{{App: "old", N: 0, Host: "h1", Version: w.App("old").Version}}}})
 	w.trust("release", "key r")
 	w.trust("second", "key s")
 	w.require(true)
-	slice := w.state.AssignmentsOf("h1")
+	slice := w.State.AssignmentsOf("h1")
 	if p := slice.Packages; !slice.SignaturesRequired || len(slice.Signatures) != 0 || len(p) != 1 || p[0].Key != "" {
 		t.Errorf("%+v", slice)
 	}
-	w.put(old) // unchanged: needs no signature
+	w.Put(old) // unchanged: needs no signature
 	more := old
 	more.Count = new(2)
-	w.refuse(RejectConflict, putting(more))
+	w.Refuse(RejectConflict, putting(more))
 	w.sign(digestOf("1"), "key r")
-	w.put(more)
-	after := w.state.AssignmentsOf("h1")
+	w.Put(more)
+	after := w.State.AssignmentsOf("h1")
 	if after.Index == slice.Index || len(after.Signatures) != 1 || after.Packages[0].Key != "key r" {
 		t.Errorf("%+v", after)
 	}
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	if now := w.state.AssignmentsOf("h1"); len(now.Signatures) != 1 || now.Index != after.Index {
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	if now := w.State.AssignmentsOf("h1"); len(now.Signatures) != 1 || now.Index != after.Index {
 		t.Errorf("a key that is gone changes what runs: %+v", now)
 	}
-	w.put(more)
+	w.Put(more)
 	more.Count = new(3)
-	w.refuse(RejectConflict, putting(more))
+	w.Refuse(RejectConflict, putting(more))
 	w.sign(digestOf("1"), "key s")
-	w.put(more)
-	if got := w.state.AssignmentsOf("h1").Signatures; len(got) != 1 || got[0].Key != "key s" {
+	w.Put(more)
+	if got := w.State.AssignmentsOf("h1").Signatures; len(got) != 1 || got[0].Key != "key s" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -124,24 +127,24 @@ func TestRollbackAndSignatures(t *testing.T) {
 	version := map[string]string{}
 	for _, d := range []string{"1", "2", "3"} {
 		w.sign(digestOf(d), map[string]string{"1": "key r", "2": "key s", "3": "key r"}[d])
-		w.put(app("web", 1, packaged(digestOf(d))))
-		w.must(w.ends("web", OutcomeDone))
-		version[d] = w.app("web").Version
+		w.Put(NewApp("web", 1, packaged(digestOf(d))))
+		w.Must(w.ends("web", OutcomeDone))
+		version[d] = w.App("web").Version
 	}
 	back := func(d string) Command { return Command{Rollback: &Rollback{App: "web", To: version[d]}} }
-	w.must(back("1"))
-	w.must(w.ends("web", OutcomeDone))
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	if why := w.refuse(RejectConflict, back("3")); !strings.Contains(why, "roll back app web to version "+version["3"]) {
+	w.Must(back("1"))
+	w.Must(w.ends("web", OutcomeDone))
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	if why := w.Refuse(RejectConflict, back("3")); !strings.Contains(why, "roll back app web to version "+version["3"]) {
 		t.Error(why)
 	}
-	w.must(back("2"))
-	if w.app("web").Version != version["2"] {
-		t.Errorf("%+v", w.app("web"))
+	w.Must(back("2"))
+	if w.App("web").Version != version["2"] {
+		t.Errorf("%+v", w.App("web"))
 	}
 	// Version 2 is on trial now, and 1, whose key is gone, runs: it may go on.
-	w.must(back("1"))
-	if a := w.app("web"); a.Version != version["1"] || a.Signed[version["1"]] != "key r" {
+	w.Must(back("1"))
+	if a := w.App("web"); a.Version != version["1"] || a.Signed[version["1"]] != "key r" {
 		t.Errorf("%+v", a)
 	}
 }
@@ -152,15 +155,15 @@ func TestFailedChangeGoesBack(t *testing.T) {
 	w.trust("second", "key s")
 	w.sign(digestOf("1"), "key r")
 	w.sign(digestOf("2"), "key s")
-	w.put(app("web", 1, packaged(digestOf("1"))))
-	w.must(w.ends("web", OutcomeDone))
-	first := w.app("web").Version
-	w.put(app("web", 1, packaged(digestOf("2"))))
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	r := w.app("web").Rollout
+	w.Put(NewApp("web", 1, packaged(digestOf("1"))))
+	w.Must(w.ends("web", OutcomeDone))
+	first := w.App("web").Version
+	w.Put(NewApp("web", 1, packaged(digestOf("2"))))
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	r := w.App("web").Rollout
 	r.Reason = "it failed"
-	w.must(Command{SetRollout: &SetRollout{App: "web", Rollout: r, Revert: true}})
-	if a := w.app("web"); a.Version != first || a.Signed[first] != "key r" {
+	w.Must(Command{SetRollout: &SetRollout{App: "web", Rollout: r, Revert: true}})
+	if a := w.App("web"); a.Version != first || a.Signed[first] != "key r" {
 		t.Errorf("%+v", a)
 	}
 }
@@ -169,12 +172,12 @@ func TestHaltedChangeTriesAgainIfSigned(t *testing.T) {
 	w := signingWorld(t)
 	w.trust("second", "key s")
 	w.sign(digestOf("1"), "key r")
-	w.put(app("web", 1, packaged(digestOf("1"))))
-	w.must(w.ends("web", OutcomeHeld))
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	w.refuse(RejectConflict, putting(app("web", 1, packaged(digestOf("1")))))
+	w.Put(NewApp("web", 1, packaged(digestOf("1"))))
+	w.Must(w.ends("web", OutcomeHeld))
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	w.Refuse(RejectConflict, putting(NewApp("web", 1, packaged(digestOf("1")))))
 	w.trust("release", "key r")
-	w.put(app("web", 1, packaged(digestOf("1"))))
+	w.Put(NewApp("web", 1, packaged(digestOf("1"))))
 }
 
 func TestPolicyRefusals(t *testing.T) {
@@ -192,40 +195,40 @@ func TestPolicyRefusals(t *testing.T) {
 		{RejectInvalid, SetSigning{Trust: &SigningKey{"a", strings.Repeat("k", 2000)}}, "bytes"},
 		{RejectUnknown, SetSigning{Distrust: "a"}, "no key of that name"},
 	} {
-		if why := w.refuse(c.kind, Command{SetSigning: &c.cmd}); !strings.Contains(why, c.want) {
+		if why := w.Refuse(c.kind, Command{SetSigning: &c.cmd}); !strings.Contains(why, c.want) {
 			t.Errorf("%+v: %s", c.cmd, why)
 		}
 	}
 	w.trust("a", "key a")
 	w.trust("a", "key a")
-	w.refuse(RejectConflict, Command{SetSigning: &SetSigning{Trust: &SigningKey{"a", "key b"}}})
-	w.refuse(RejectConflict, Command{SetSigning: &SetSigning{Trust: &SigningKey{"b", "key a"}}})
+	w.Refuse(RejectConflict, Command{SetSigning: &SetSigning{Trust: &SigningKey{"a", "key b"}}})
+	w.Refuse(RejectConflict, Command{SetSigning: &SetSigning{Trust: &SigningKey{"b", "key a"}}})
 	w.require(true)
-	w.refuse(RejectConflict, Command{SetSigning: &SetSigning{Distrust: "a"}})
+	w.Refuse(RejectConflict, Command{SetSigning: &SetSigning{Distrust: "a"}})
 	for i := range MaxSigningKeys - 1 {
 		w.trust(fmt.Sprint("k", i), fmt.Sprint("key ", i))
 	}
-	w.refuse(RejectLimit, Command{SetSigning: &SetSigning{Trust: &SigningKey{"more", "key more"}}})
-	w.refuse(RejectConflict, Command{PutSignature: &PutSignature{Digest: digestOf("1"), Key: "nobody", Text: "x"}})
-	w.refuse(RejectInvalid, Command{PutSignature: &PutSignature{Digest: "sha256:1", Key: "key a", Text: "x"}})
-	w.refuse(RejectInvalid, Command{PutSignature: &PutSignature{Digest: digestOf("1"), Key: "key a", Text: strings.Repeat("x", maxSignature+1)}})
+	w.Refuse(RejectLimit, Command{SetSigning: &SetSigning{Trust: &SigningKey{"more", "key more"}}})
+	w.Refuse(RejectConflict, Command{PutSignature: &PutSignature{Digest: digestOf("1"), Key: "nobody", Text: "x"}})
+	w.Refuse(RejectInvalid, Command{PutSignature: &PutSignature{Digest: "sha256:1", Key: "key a", Text: "x"}})
+	w.Refuse(RejectInvalid, Command{PutSignature: &PutSignature{Digest: digestOf("1"), Key: "key a", Text: strings.Repeat("x", MaxSignature+1)}})
 }
 
 // TestSignaturesAreBounded: the oldest signature that no kept version needs is dropped.
 func TestSignaturesAreBounded(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("0"), "key r")
-	w.put(app("web", 1, packaged(digestOf("0"))))
+	w.Put(NewApp("web", 1, packaged(digestOf("0"))))
 	w.sign(digestOf("f"), "key r")
-	w.must(naming("shop:1", "f"))
+	w.Must(naming("shop:1", "f"))
 	for i := range MaxSignatures {
 		w.sign(digestOf(fmt.Sprint(i+1)), "key r")
 	}
-	if n := w.state.keyring.signatures.Len(); n != MaxSignatures {
+	if n := len(w.State.Image().Signatures); n != MaxSignatures {
 		t.Errorf("%d signatures", n)
 	}
 	for digest, want := range map[string]int{digestOf("0"): 1, digestOf("f"): 1, digestOf("2"): 0, digestOf("3"): 1, digestOf(fmt.Sprint(MaxSignatures)): 1} {
-		if got := w.state.SignedBy(digest); len(got) != want {
+		if got := w.State.SignedBy(digest); len(got) != want {
 			t.Errorf("%s is signed by %v", digest, got)
 		}
 	}
@@ -236,33 +239,33 @@ func TestSignaturesAreBounded(t *testing.T) {
 func TestSigningOutlivesSnapshots(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("1"), "key r")
-	w.put(app("web", 1, packaged(digestOf("1"))))
-	before := w.state
-	s, err := Read(bytes.NewReader(snapshot(t, w.state)))
+	w.Put(NewApp("web", 1, packaged(digestOf("1"))))
+	before := w.State
+	s, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p := s.Signing(); !p.Required || p.Name("key r") != "release" || s.keyring.admittingKey(digestOf("1")) != "key r" {
+	if p := s.Signing(); !p.Required || p.Name("key r") != "release" || s.AdmittingKey(digestOf("1")) != "key r" {
 		t.Errorf("%+v", p)
 	}
-	w.state = s
+	w.State = s
 	w.trust("second", "key s")
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	w.must(Command{DeleteApp: &DeleteApp{Name: "web"}})
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	w.Must(Command{DeleteApp: &DeleteApp{Name: "web"}})
 	back := before.Restoration()
-	w.must(Command{Restore: &back})
-	if a := w.app("web"); a.Signed[a.Version] != "key r" || !w.state.Signing().Required || w.state.Signing().Name("key r") != "" {
-		t.Errorf("%+v, %+v", a, w.state.Signing())
+	w.Must(Command{Restore: &back})
+	if a := w.App("web"); a.Signed[a.Version] != "key r" || !w.State.Signing().Required || w.State.Signing().Name("key r") != "" {
+		t.Errorf("%+v, %+v", a, w.State.Signing())
 	}
-	for _, bad := range []func(*image){
-		func(im *image) { im.Signatures = append(im.Signatures, im.Signatures...) },
-		func(im *image) { im.Signing = Signing{Required: true} },
-		func(im *image) { im.Apps[0].Signed = map[string]string{"none": "key r"} },
+	for _, bad := range []func(*Image){
+		func(im *Image) { im.Signatures = append(im.Signatures, im.Signatures...) },
+		func(im *Image) { im.Signing = Signing{Required: true} },
+		func(im *Image) { im.Apps[0].Signed = map[string]string{"none": "key r"} },
 	} {
-		im := before.image()
+		im := before.Image()
 		im.Apps = slices.Clone(im.Apps)
 		bad(&im)
-		if _, err := im.state(); err == nil {
+		if _, err := im.State(); err == nil {
 			t.Error("a snapshot that could not have come about is read")
 		}
 	}
@@ -273,10 +276,10 @@ func TestSigningOutlivesSnapshots(t *testing.T) {
 func TestPolicyThatIsGone(t *testing.T) {
 	w := newWorld(t)
 	w.trust("a", "key a")
-	w.must(Command{SetSigning: &SetSigning{Distrust: "a"}})
-	data := snapshot(t, w.state)
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "a"}})
+	data := SnapshotOf(t, w.State)
 	back, err := Read(bytes.NewReader(data))
-	if err != nil || !bytes.Equal(data, snapshot(t, back)) {
+	if err != nil || !bytes.Equal(data, SnapshotOf(t, back)) {
 		t.Errorf("a snapshot read and written differs: %v", err)
 	}
 }
@@ -311,8 +314,8 @@ func TestAdmission(t *testing.T) {
 // TestPlanAsksForNoSignature: a plan may name packages that are not pushed yet.
 func TestPlanAsksForNoSignature(t *testing.T) {
 	w := signingWorld(t)
-	put := putting(app("web", 1, packaged(digestOf("1")))).PutIntents
-	if p := Plan(w.state, Observations{}, WhatIf{Put: put}); p.Err != nil || len(p.Changes) != 1 {
+	put := putting(NewApp("web", 1, packaged(digestOf("1")))).PutIntents
+	if p := planner.Plan(w.State, Observations{}, WhatIf{Put: put}); p.Err != nil || len(p.Changes) != 1 {
 		t.Errorf("%+v", p)
 	}
 }
@@ -322,27 +325,27 @@ func TestPlanAsksForNoSignature(t *testing.T) {
 func TestPlanSaysWhatIsRefused(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("1"), "key r")
-	w.put(app("old", 1, packaged(digestOf("1"))))
+	w.Put(NewApp("old", 1, packaged(digestOf("1"))))
 	put := func(apps ...intent.App) *PutIntents { return putting(apps...).PutIntents }
-	ask := put(app("old", 2, packaged(digestOf("1"))), app("plain", 1), app("web", 1, packaged(digestOf("2"))), app("far", 1, fetched(digestOf("3"))))
+	ask := put(NewApp("old", 2, packaged(digestOf("1"))), NewApp("plain", 1), NewApp("web", 1, packaged(digestOf("2"))), NewApp("far", 1, fetched(digestOf("3"))))
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, h := range []string{"h1", "h2"} {
-		obs.Hosts[h] = HostObs{Alive: true, Reported: true, Slice: upToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020}
+		obs.Hosts[h] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020}
 	}
-	p := Plan(w.state, obs, WhatIf{Put: ask})
+	p := planner.Plan(w.State, obs, WhatIf{Put: ask})
 	if len(p.Refused) != 2 || p.Refused[0].App != "web" || p.Refused[1].App != "far" || p.Refused[0].Package != digestOf("2") || len(p.Changes) != 4 || len(p.Placed) < 4 {
 		t.Fatalf("%+v", p)
 	}
-	_, r := w.state.Apply(w.index+1, Command{PutIntents: ask})
+	_, r := w.State.Apply(w.Index+1, Command{PutIntents: ask})
 	if r.Err == nil || !strings.Contains(r.Err.Error(), p.Refused[0].Reason) {
 		t.Errorf("apply says %v, the plan %+v", r.Err, p.Refused)
 	}
-	w.must(Command{SetSigning: &SetSigning{Trust: &SigningKey{"second", "key s"}}})
-	w.must(Command{SetSigning: &SetSigning{Distrust: "release"}})
-	if p := Plan(w.state, obs, WhatIf{Put: put(app("old", 1, packaged(digestOf("1"))))}); len(p.Refused) > 0 {
+	w.Must(Command{SetSigning: &SetSigning{Trust: &SigningKey{"second", "key s"}}})
+	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
+	if p := planner.Plan(w.State, obs, WhatIf{Put: put(NewApp("old", 1, packaged(digestOf("1"))))}); len(p.Refused) > 0 {
 		t.Errorf("what is as it was asks for nothing: %+v", p.Refused)
 	}
-	if p := Plan(w.state, obs, WhatIf{Put: put(app("old", 2, packaged(digestOf("1"))))}); len(p.Refused) != 1 {
+	if p := planner.Plan(w.State, obs, WhatIf{Put: put(NewApp("old", 2, packaged(digestOf("1"))))}); len(p.Refused) != 1 {
 		t.Errorf("its key is not trusted any more: %+v", p.Refused)
 	}
 }

@@ -59,7 +59,7 @@ func (im image) check(s *State) error {
 		return errors.New("the policy on signatures is invalid")
 	}
 	if why := s.rebalance.invalid(); why != "" || len(s.moved) > MaxRebalanceMoves || !slices.IsSorted(s.moved) {
-		return fmt.Errorf("setting rebalance: %s", orText(why, "the spent budget is out of bounds"))
+		return fmt.Errorf("setting rebalance: %s", cmp.Or(why, "the spent budget is out of bounds"))
 	}
 	for i, l := range s.loans {
 		if l.ID == 0 || l.Tokens < 1 || l.Tokens > MaxHosts || l.Used < 0 || l.Used > l.Tokens || i > 0 && l.ID <= s.loans[i-1].ID {

@@ -1,4 +1,4 @@
-package topology
+package topology_test
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -43,13 +45,13 @@ func TestEmptiedListsSurviveASnapshot(t *testing.T) {
 		t.Run(field, func(t *testing.T) {
 			w := newWorld(t)
 			for i, c := range commands {
-				w.must(c)
-				data := snapshot(t, w.state)
+				w.Must(c)
+				data := SnapshotOf(t, w.State)
 				back, err := Read(bytes.NewReader(data))
 				if err != nil {
 					t.Fatal(err)
 				}
-				if !bytes.Equal(data, snapshot(t, back)) {
+				if !bytes.Equal(data, SnapshotOf(t, back)) {
 					t.Errorf("after command %d, the snapshot differs when read and written again", i)
 				}
 			}
@@ -67,7 +69,7 @@ func TestEmptiedListsAreComplete(t *testing.T) {
 		return slices.ContainsFunc(slices.Collect(typ.Fields()), func(f reflect.StructField) bool { return holdsList(f.Type) })
 	}
 	cases := emptiedLists()
-	storedFields(t, func(name string, f reflect.StructField) {
+	StoredFields(t, func(name string, f reflect.StructField) {
 		if strings.Contains(f.Tag.Get("json"), ",omitzero") && holdsList(f.Type) && cases[name] == nil {
 			t.Errorf("%s is omitzero and holds a list: add commands that empty the list to emptiedLists", name)
 		}
@@ -76,18 +78,18 @@ func TestEmptiedListsAreComplete(t *testing.T) {
 
 // A voter of release eba3b67 writes "images": {} after the last named image is removed.
 func TestSnapshotWithEmptyImagesOpens(t *testing.T) {
-	s := newWorld(t).state
-	im := s.image()
+	s := newWorld(t).State
+	im := s.Image()
 	im.Images.Named = []NamedImage{}
 	var old bytes.Buffer
-	if err := stateFrame.write(&old, im); err != nil {
+	if err := im.Write(&old); err != nil {
 		t.Fatal(err)
 	}
 	back, err := Read(&old)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(snapshot(t, back), snapshot(t, s)) {
+	if !bytes.Equal(SnapshotOf(t, back), SnapshotOf(t, s)) {
 		t.Error("the state differs from one that never had images")
 	}
 }

@@ -5,8 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Reach is the set of hosts on which a staged rule is in force.
@@ -190,7 +191,7 @@ type stageEditor struct {
 
 // restage begins a stage for each reflex that c adds or changes. before and rules hold the
 // earlier declarations.
-func (ed *stageEditor) restage(before *iradix.Tree[*appEntry], rules *iradix.Tree[*Reflex], c PutIntents) {
+func (ed *stageEditor) restage(before *iradix.Tree[*AppEntry], rules *iradix.Tree[*Reflex], c PutIntents) {
 	old := &State{apps: before, reflexes: rules}
 	for _, key := range rulesOf(c.Intents) {
 		spec, ok := ed.state.rule(key)
@@ -240,10 +241,10 @@ func (ed *stageEditor) set(c SetStage) *Rejected {
 	old, ok := ed.state.stages.Get([]byte(c.Rule))
 	switch {
 	case !ok:
-		return reject(RejectUnknown, "stage reflex %s: it is not staged", clip(c.Rule))
+		return reject(RejectUnknown, "stage reflex %s: it is not staged", Clip(c.Rule))
 	case old.Step != c.Expect:
 		return reject(RejectConflict, "stage reflex %s: the stage has changed; decide again", c.Rule)
-	case len(c.Why) > maxReason || len(c.Zone) > maxReason || len(c.Hosts) > MaxHosts || !slices.IsSorted(c.Hosts):
+	case len(c.Why) > MaxReason || len(c.Zone) > MaxReason || len(c.Hosts) > MaxHosts || !slices.IsSorted(c.Hosts):
 		return reject(RejectInvalid, "stage reflex %s: out of bounds", c.Rule)
 	}
 	next := *old
@@ -258,7 +259,7 @@ func (ed *stageEditor) set(c SetStage) *Rejected {
 	case ReachDone:
 		ed.drop(c.Rule)
 	default:
-		return reject(RejectInvalid, "stage reflex %s: there is no stage %q", c.Rule, clip(string(c.Reach)))
+		return reject(RejectInvalid, "stage reflex %s: there is no stage %q", c.Rule, Clip(string(c.Reach)))
 	}
 	ed.tx.note(Fact{Staged: &StageChange{Rule: c.Rule, Reach: c.Reach, Hosts: c.Hosts, Zone: c.Zone, Why: c.Why, Former: old.Former != nil}})
 	return nil
@@ -267,7 +268,7 @@ func (ed *stageEditor) set(c SetStage) *Rejected {
 // recordAction checks an action against the stage of its reflex, and records it there.
 func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
 	if why := ed.state.Refuses(ref, host); why != "" {
-		return reject(RejectConflict, "act on host %s: %s", clip(host), why)
+		return reject(RejectConflict, "act on host %s: %s", Clip(host), why)
 	}
 	st, staged := ed.state.stages.Get([]byte(ref.Rule))
 	if !staged || ref.Stage == 0 {

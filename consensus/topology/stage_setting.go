@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -60,11 +61,11 @@ func ParseReflexStage(s string) (ReflexStage, error) {
 	const want = "want off, on, or how long each stage has to be calm, such as 2m"
 	var d intent.Duration
 	if err := d.UnmarshalText([]byte(s)); err != nil {
-		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %w; %s", clip(s), err, want)
+		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %w; %s", Clip(s), err, want)
 	}
 	r := ReflexStage{For: d}
 	if why := r.invalid(); why != "" || d == 0 {
-		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %s; %s", clip(s), orText(why, "the time must be above 0"), want)
+		return ReflexStage{}, fmt.Errorf("set reflex_stage to %q: %s; %s", Clip(s), cmp.Or(why, "the time must be above 0"), want)
 	}
 	return r, nil
 }

@@ -3,6 +3,8 @@ package topology
 import (
 	"encoding/binary"
 	"iter"
+	"maps"
+	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 )
@@ -32,7 +34,7 @@ type State struct {
 	serviceRange string                 // empty: DefaultServiceRange
 	services     *iradix.Tree[*Service] // by app
 
-	apps      *iradix.Tree[*appEntry]
+	apps      *iradix.Tree[*AppEntry]
 	hosts     *iradix.Tree[*hostEntry]
 	copies    *iradix.Tree[*Placement] // by copyKey
 	onHost    *iradix.Tree[*Placement] // the same, by host and copyKey
@@ -54,9 +56,9 @@ type State struct {
 	replay   *iradix.Tree[string] // request ids by the index they were accepted at
 }
 
-// appEntry is an App with its compiled expressions, which entries of one text
+// AppEntry is an App with its compiled expressions, which entries of one text
 // share.
-type appEntry struct {
+type AppEntry struct {
 	App
 	rules *rules
 }
@@ -77,7 +79,7 @@ type remembered struct {
 // New returns the empty state before any command.
 func New() *State {
 	return &State{
-		apps:      iradix.New[*appEntry](),
+		apps:      iradix.New[*AppEntry](),
 		hosts:     iradix.New[*hostEntry](),
 		copies:    iradix.New[*Placement](),
 		onHost:    iradix.New[*Placement](),
@@ -230,4 +232,10 @@ func collect(seq iter.Seq[*Placement]) []Placement {
 		list = append(list, *p)
 	}
 	return list
+}
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+func sortedCopies[V any](m map[CopyKey]V) []CopyKey {
+	return slices.SortedFunc(maps.Keys(m), CompareKeys)
 }

@@ -1,9 +1,7 @@
 package topology
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -92,248 +90,52 @@ const (
 	RoleStandby CopyRole = "standby" // in the idle set of a blue-green update
 )
 
-// Status returns the status of every app, by name, with a reason for each unhealthy copy.
-func Status(s *State, obs Observations) []AppStatus {
-	decision := Decide(s, obs)
-	reasons := map[string][]Unplaced{}
-	for _, u := range decision.Unplaced {
-		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
+// CopyReason formats a copy's name, host and problem as one line, for rollouts and statuses
+// alike.
+func CopyReason(id, host, why string) string {
+	if host == "" {
+		return id + ": " + why
 	}
-	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
-	sb := statusBuilder{view, sc}
-	sc.findPlaceless()
-	sb.findStays(decision)
-	list := make([]AppStatus, 0, len(view.apps))
-	for _, a := range view.apps {
-		if a.job() {
-			list = append(list, sb.jobStatus(a, reasons[a.Spec.Name], decision.Held))
-		} else {
-			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
-		}
-		st := &list[len(list)-1]
-		sb.addData(a, st)
-		st.Service, st.Notes = serviceStatus(s, a.Spec), Dangling(s, a.Spec)
-	}
-	return list
+	return fmt.Sprintf("%s on %s: %s", id, host, why)
 }
 
-// statusBuilder builds the status of apps from a view that no decision has changed.
-type statusBuilder struct {
-	view      *meshView
-	scheduler *scheduler
+// MuchData is the size of STATE_DIR, in bytes, at which an app without volumes gets a warning
+// that a move leaves the data behind.
+const MuchData = 1_000_000
+
+// CopyData describes the data of a copy with volumes.
+type CopyData struct {
+	Copy    string    `json:"copy"`
+	Host    string    `json:"host"`
+	Bytes   int64     `json:"bytes,omitempty"`  // by the last report of the host; 0: none, or not known
+	Written time.Time `json:"written,omitzero"` // time of the last write, by the host's clock
+	// OlderHost has the data that the copy had before it began empty, at Emptied.
+	OlderHost string    `json:"older_host,omitempty"`
+	Emptied   time.Time `json:"emptied,omitzero"`
+	Moving    *Moving   `json:"moving,omitempty"`
+	Stayed    string    `json:"stayed,omitempty"` // why the last move of the copy did not take place
+	// Loss is why the copy may have lost writes in the last 7 days.
+	Loss string `json:"loss,omitempty"`
 }
 
-func (sb *statusBuilder) status(a *appPlan, reasons []Unplaced, held string) AppStatus {
-	st := AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []CopyStatus{}, Rollout: a.Rollout}
-	why := map[int]string{}
-	for _, u := range reasons {
-		why[u.Copy.N] = u.Reason
-	}
-	for _, c := range a.all() {
-		cs := a.copyStatus(c, why[c.N])
-		if cs.Why == "" && held != "" && !c.host.obs.Alive {
-			cs.Why = held
-		}
-		if a.showLease(&cs); cs.Ready && cs.Role != RoleStandby {
-			st.Ready++
-		}
-		st.Copies = append(st.Copies, cs)
-	}
-	if a.Spec.PerHost {
-		st.Want = len(a.copies)
-	}
-	for _, c := range a.copies {
-		if c.idle() {
-			st.Want-- // a user stopped it
-		}
-	}
-	for _, key := range unplacedKeys(a, reasons) {
-		if a.Spec.PerHost {
-			st.Want++
-		}
-		cs := CopyStatus{
-			ID: key.String(), Version: a.Version, State: CopyPending,
-			Ports: map[string]int{}, Why: orText(why[key.N], orText(held, "waiting to be placed")), NoPlace: a.unplaceableWhy,
-		}
-		if a.unplaceable > 0 && a.keepsData() {
-			cs.NoPlace = sb.scheduler.unplacedReason(a, key.N)
-		}
-		if cs.NoPlace != "" {
-			cs.HadPlace = a.Placed >= a.want
-			cs.WaitsFor = sb.scheduler.awaitedHost(a.need(key, a.provedVersion(), nil))
-		}
-		a.showLease(&cs)
-		st.Copies = append(st.Copies, cs)
-	}
-	slices.SortStableFunc(st.Copies, func(x, y CopyStatus) int {
-		return cmp.Or(cmp.Compare(len(x.ID), len(y.ID)), cmp.Compare(x.ID, y.ID)) // by number
-	})
-	st.State, st.Why = appState(a, st)
-	st.freeze(a)
-	for _, u := range reasons {
-		if st.State == AppRolling && a.usesSecondSet() && !a.has(u.Copy.N) {
-			st.Why += "; " + u.Copy.String() + ": " + u.Reason
-			break
-		}
-	}
-	return st
+// Moving is the progress of a data transfer.
+type Moving struct {
+	To      string `json:"to"`
+	Bytes   int64  `json:"bytes"` // copied so far
+	Total   int64  `json:"total"`
+	Stopped bool   `json:"stopped"`       // the copy has stopped; its last writes are being copied
+	Why     string `json:"why,omitempty"` // why the transfer is stalled
 }
 
-// unplacedKeys names the copies that have no placement.
-func unplacedKeys(a *appPlan, reasons []Unplaced) (keys []CopyKey) {
-	if a.Stopped {
-		return nil
-	}
-	if a.Spec.PerHost {
-		for _, u := range reasons {
-			if !a.has(u.Copy.N) {
-				keys = append(keys, u.Copy)
-			}
-		}
-		return keys
-	}
-	for n := 0; len(keys) < a.want-len(a.copies); n++ {
-		if !a.has(n) {
-			keys = append(keys, CopyKey{a.Spec.Name, n})
-		}
-	}
-	return keys
-}
-
-func (a *appPlan) copyStatus(c *copyPlan, why string) CopyStatus {
-	cs := CopyStatus{
-		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: CopyPending,
-		Ports: c.Ports, Why: why, NoPlace: c.noPlace, Stays: c.stays,
-	}
-	if c.noPlace != "" {
-		cs.WaitsFor, cs.HadPlace = c.Host, true
-	}
-	switch {
-	case c.Relief != nil:
-		cs.Role = RoleSurge
-		cs.Why = orText(cs.Why, fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", c.App, c.Relief.N, c.Relief.From, c.Relief.Why))
-	case a.Standby(c.Placement):
-		cs.Role = RoleStandby
-	case c.Surge:
-		cs.Role = RoleSurge
-	}
-	if cs.Ports == nil {
-		cs.Ports = map[string]int{}
-	}
-	if c.known {
-		o := c.obs
-		cs.State, cs.Pid, cs.Restarts, cs.Since = o.State, o.Pid, o.Restarts, o.Since
-		if o.Version != "" {
-			cs.Version = o.Version // the running version, not the assigned one
-		}
-		cs.Ready = o.Ready && c.host.fresh
-		cs.Why = orText(cs.Why, o.Why)
-	}
-	switch {
-	case !c.host.obs.Alive:
-		cs.State = CopyLost
-		cs.Why = orText(cs.Why, a.awayWhy(c.host))
-	case !c.host.fresh:
-		cs.Why = orText(cs.Why, "host "+c.Host+" has not reported lately")
-	case c.Leaving != "":
-		cs.Why = orText(cs.Why, "moves away: "+c.Leaving)
-	case c.idle() && !c.known:
-		cs.State = CopyStopped
-	case !c.known:
-		cs.Why = orText(cs.Why, "waiting for host "+c.Host+" to take it up")
-	}
-	return cs
-}
-
-// appState returns an app's state and reason. An app is steady only if the declared version is
-// proved and all wanted copies are healthy at it.
-func appState(a *appPlan, st AppStatus) (AppState, string) {
-	short := ""
-	if st.Ready < st.Want {
-		short = fmt.Sprintf("%d of %d copies are ready%s", st.Ready, st.Want, st.waits())
-	}
-	outdated, unready := 0, 0
-	for _, c := range a.copies {
-		if c.outdated() && c.noPlace == "" {
-			outdated++
-		}
-		if !c.ready && !c.idle() {
-			unready++
-		}
-	}
-	switch {
-	case a.Stopped:
-		return AppStopped, ""
-	case a.Rollout.Outcome == OutcomeHeld:
-		return AppHeld, a.Rollout.Reason
-	case a.changing() && a.Rollout.Reason != "" && !a.rollingBack():
-		return AppHeld, a.Rollout.Reason + "; it goes on when that is mended (on_failure forward)"
-	case a.Stable == "":
-		return AppPending, short
-	case a.rollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failsVersion):
-		return AppDegraded, a.rollingWhy(outdated, short) + "; copies of version " + a.Version + " fail too"
-	case a.changing() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
-		return AppRolling, a.rollingWhy(outdated, short)
-	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.all()) || outdated > 0:
-		return AppDegraded, short
-	case a.changing():
-		return AppRolling, short // every copy is ready, but not for healthy_for yet
-	case a.Rollout.Outcome == OutcomeRolledBack:
-		return AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
-	default:
-		return AppSteady, ""
-	}
-}
-
-// rollingWhy describes the progress of a rollout.
-func (a *appPlan) rollingWhy(outdated int, short string) string {
-	left := short
-	if outdated > 0 {
-		left = fmt.Sprintf("%d of %d copies are still to be changed", outdated, len(a.copies))
-	}
-	if a.rollingBack() && a.Rollout.Failed != "" {
-		return fmt.Sprintf("version %s is rolled back: %s; %s", a.Rollout.Failed, a.Rollout.Reason, orText(left, "nearly done"))
-	}
-	switch a.Rollout.Phase {
-	case PhaseCanary:
-		return fmt.Sprintf("%s prove the version; %s", copiesText(a.canaries(), "canary", "canaries"), left)
-	case PhaseBeside:
-		return fmt.Sprintf("a second set of %s proves the version", copiesText(len(a.surge), "copy", "copies"))
-	case PhaseSmoke:
-		return "the smoke checks run"
-	case PhaseRemoving:
-		return "the second set has taken over; the first one is stopped"
-	}
-	return left
-}
-
-func copiesText(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
-// findStays marks the copies that a decision found unable to leave their hosts.
-func (sb *statusBuilder) findStays(d Decision) {
-	why := map[CopyKey]string{}
-	for _, u := range d.Stays {
-		why[u.Copy] = u.Reason
-	}
-	for _, a := range sb.view.apps {
-		for _, c := range a.copies {
-			c.stays = why[c.Key()]
-		}
-	}
-}
-
-// waits returns a suffix that names the first copy waiting for a host, or "".
-func (st AppStatus) waits() string {
-	for _, cp := range st.Copies {
-		if cp.WaitsFor != "" {
-			return "; " + cp.ID + " waits for host " + cp.WaitsFor
-		}
-	}
-	return ""
+// RunStatus is how a run of a job ended. Its times are those of the leader's
+// clock.
+type RunStatus struct {
+	Outcome RunOutcome `json:"outcome"`
+	Version string     `json:"version"`
+	Host    string     `json:"host,omitempty"` // where it ended
+	Due     time.Time  `json:"due,omitzero"`   // zero: a user requested the run
+	Began   time.Time  `json:"began,omitzero"`
+	Ended   time.Time  `json:"ended,omitzero"`
+	Why     string     `json:"why,omitempty"`
+	Index   uint64     `json:"index,omitempty"` // of the command that began the run; higher than the index of the request
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// clip shortens a text that is stored or shown. The result is valid UTF-8.
-func clip(s string) string {
+// Clip shortens a text that is stored or shown. The result is valid UTF-8.
+func Clip(s string) string {
 	const most = 500
 	if len(s) <= most {
 		return strings.ToValidUTF8(s, "")
@@ -16,14 +16,7 @@ func clip(s string) string {
 }
 
 // clipReason shortens a stored reason to maxReason bytes.
-func clipReason(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxReason)], "") }
-
-func orText(s, otherwise string) string {
-	if s == "" {
-		return otherwise
-	}
-	return s
-}
+func clipReason(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxReason)], "") }
 
 // DataSize prints the size of data for people, in the units that disks are sold in.
 func DataSize(n int64) string {

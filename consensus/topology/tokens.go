@@ -148,8 +148,8 @@ type tokenEditor struct {
 }
 
 func (ed *tokenEditor) put(c PutToken) *Rejected {
-	if c.ID == "" || len(c.ID) > maxID || len(c.Role) > maxID || len(c.Hash) > maxID {
-		return reject(RejectInvalid, "put token %q: id must have 1 to %d bytes, role and hash at most as many", c.ID, maxID)
+	if c.ID == "" || len(c.ID) > MaxID || len(c.Role) > MaxID || len(c.Hash) > MaxID {
+		return reject(RejectInvalid, "put token %q: id must have 1 to %d bytes, role and hash at most as many", c.ID, MaxID)
 	}
 	if c.Terms != nil {
 		terms := *c.Terms
@@ -189,8 +189,8 @@ func (ed *tokenEditor) note(from, to string) {
 }
 
 func (ed *tokenEditor) use(c UseToken) *Rejected {
-	if c.Key == "" || len(c.Key) > maxID {
-		return reject(RejectInvalid, "use token %s: key id must have 1 to %d bytes", c.ID, maxID)
+	if c.Key == "" || len(c.Key) > MaxID {
+		return reject(RejectInvalid, "use token %s: key id must have 1 to %d bytes", c.ID, MaxID)
 	}
 	return ed.spend(c.ID, "", c.Key)
 }

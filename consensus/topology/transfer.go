@@ -1,6 +1,8 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // Transfer is the move of a copy's data to another host.
 type Transfer struct {
@@ -95,12 +97,12 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	host, ok := ed.state.hosts.Get([]byte(c.Host))
 	switch {
 	case !ok:
-		return reject(RejectUnknown, "move copy %s: there is no host %q", key, clip(c.Host))
+		return reject(RejectUnknown, "move copy %s: there is no host %q", key, Clip(c.Host))
 	case e.Spec.PerHost:
 		return reject(RejectInvalid, "move copy %s: its app has a copy on every host", key)
 	case c.N < 0 || c.N >= intent.MaxCopies:
 		return unknownCopy("move", key)
-	case c.Empty && !e.keepsData():
+	case c.Empty && !e.KeepsData():
 		return reject(RejectInvalid, "move copy %s: its app has no volume, so there is no data to leave behind", key)
 	}
 	p, placed := ed.state.copies.Get(copyKey(key))
@@ -119,7 +121,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 		return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, c.Host)
 	case !placed:
 		return ed.moveUnplaced(e, host.Host, c)
-	case !e.keepsData():
+	case !e.KeepsData():
 		next := *p
 		next.Goal = c.Host
 		ed.tx.annotate(next)
@@ -143,7 +145,7 @@ func (ed *transferEditor) cancelMove(p Placement) {
 }
 
 // moveUnplaced gives a copy without a placement a new home, where it starts empty.
-func (ed *transferEditor) moveUnplaced(e *appEntry, host Host, c MoveCopy) *Rejected {
+func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, ok := e.Home(c.N)
 	switch {
@@ -166,8 +168,8 @@ func (ed *transferEditor) set(c SetTransfer) *Rejected {
 		return nil // the copy was placed elsewhere in the same decision
 	case !ok || x.ID != c.ID:
 		return reject(RejectConflict, "move copy %s: the transfer of index %d is over", c.Copy, c.ID)
-	case len(c.Ended) > maxReason:
-		return reject(RejectInvalid, "move copy %s: the reason to end the transfer is longer than %d bytes", c.Copy, maxReason)
+	case len(c.Ended) > MaxReason:
+		return reject(RejectInvalid, "move copy %s: the reason to end the transfer is longer than %d bytes", c.Copy, MaxReason)
 	case c.Ended != "":
 		ed.end(c.Copy)
 		ed.noteStay(c.Copy, "to "+x.To+": "+c.Ended)
@@ -210,7 +212,7 @@ func (ed *transferEditor) sweep() {
 	for _, x := range ed.state.Transfers() {
 		p, placed := ed.state.copies.Get(copyKey(x.Key()))
 		_, to := ed.state.hosts.Get([]byte(x.To))
-		if app, ok := ed.state.apps.Get([]byte(x.App)); !ok || !app.keepsData() || app.Spec.PerHost || !placed || p.Host != x.From || !to {
+		if app, ok := ed.state.apps.Get([]byte(x.App)); !ok || !app.KeepsData() || app.Spec.PerHost || !placed || p.Host != x.From || !to {
 			ed.end(x.Key())
 		}
 	}

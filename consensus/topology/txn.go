@@ -4,8 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // txn builds the next state and tracks its changes. It has the writes that several editors
@@ -79,14 +80,14 @@ func (t *txn) placed(k CopyKey) bool {
 func (t *txn) putPlacement(p Placement) {
 	app, _ := t.state.apps.Get([]byte(p.App))
 	old, had := t.state.copies.Get(copyKey(p.Key()))
-	if had && old.Surge && !p.Surge && old.runsAs(p) {
+	if had && old.Surge && !p.Surge && old.RunsAs(p) {
 		t.toggleSurge(*old)
 		return
 	}
 	if had && old.Host != p.Host {
 		t.unplace(p.Key())
 	}
-	p.Generation, p.Stopped, p.Reload = t.index, app.stops(p), Reload{}
+	p.Generation, p.Stopped, p.Reload = t.index, app.Stops(p), Reload{}
 	if had {
 		p.Reload = reloadOf(app.App, *old, p)
 	}
@@ -137,10 +138,10 @@ func (t *txn) mark(p Placement) {
 func (t *txn) syncStopped(a App) {
 	for _, p := range collect(prefixed(t.state.copies, a.Spec.Name)) {
 		switch {
-		case a.spent(p) && (!p.Stopped || len(p.Ports) > 0 || p.Leaving != ""):
+		case a.Spent(p) && (!p.Stopped || len(p.Ports) > 0 || p.Leaving != ""):
 			p.Stopped, p.Ports, p.Leaving = true, nil, ""
 			t.storePlacement(p)
-		case a.stops(p) != p.Stopped:
+		case a.Stops(p) != p.Stopped:
 			t.putPlacement(p)
 		}
 	}
@@ -155,7 +156,7 @@ func (t *txn) recordOrphan(p Placement) {
 		}
 	}
 	m := Orphan{App: p.App, N: p.N, Host: p.Host, Index: t.index, Ports: slices.Sorted(maps.Values(p.Ports))}
-	if app, ok := t.state.apps.Get([]byte(p.App)); ok && !app.spent(p) {
+	if app, ok := t.state.apps.Get([]byte(p.App)); ok && !app.Spent(p) {
 		m.Memory = int64(app.Versions[p.Version].Resources.Memory)
 	}
 	t.state.orphans.add(m)
@@ -189,7 +190,7 @@ func (t *txn) forgetVersions(name string) {
 		return
 	}
 	used := map[string]bool{e.Version: true, e.Stable: true}
-	if e.Job.active() {
+	if e.Job.Active() {
 		used[e.Job.Run.Version] = true
 	}
 	for _, h := range e.History {
@@ -215,7 +216,7 @@ func (t *txn) forgetVersions(name string) {
 // notePlaced updates App.Placed.
 func (t *txn) notePlaced(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
-	if !ok || t.state.level < 1 || e.Spec.PerHost || e.job() { // voters of level 0 do not know the field
+	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters of level 0 do not know the field
 		return
 	}
 	asked, _ := count(t.state.copies, name)

@@ -1,0 +1,106 @@
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// addressPlanner grants the leases of claimed addresses.
+type addressPlanner struct {
+	view  *meshView
+	gate  *failureGate
+	draft *draft
+}
+
+// plan grants each free address to one of the hosts that want it. A grant disrupts nothing and
+// so costs no token. It requires an open failure gate (S9) and no freeze.
+func (p *addressPlanner) plan() {
+	wanted := p.wanted()
+	if len(wanted) == 0 {
+		return
+	}
+	declared := p.claims()
+	for _, addr := range slices.Sorted(maps.Keys(wanted)) {
+		l := p.view.lease(addr)
+		switch {
+		case !declared[addr]:
+			continue // its host has not heard yet that the rule is gone
+		case l.live:
+			p.draft.wake(l.left)
+			continue
+		case p.view.obs.Freeze.All, p.gate.shut, l.lapsed && p.gate.wary:
+			continue
+		}
+		h := chooseAddressHost(wanted[addr], l.Host)
+		p.draft.addresses = append(p.draft.addresses, topology.Grant{
+			App: addr, Host: h.Name, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
+		})
+		p.draft.granted[addr] = true
+		h.addresses++
+	}
+}
+
+// wanted lists the hosts that would take an address now, by address.
+func (p *addressPlanner) wanted() map[string][]*hostPlan {
+	wanted := map[string][]*hostPlan{}
+	for _, h := range p.view.hosts {
+		if !h.fresh || h.Drain != topology.DrainNone || h.obs.Boot == "" {
+			continue
+		}
+		for _, addr := range h.obs.Wants {
+			if !slices.Contains(wanted[addr], h) {
+				wanted[addr] = append(wanted[addr], h)
+			}
+		}
+	}
+	if len(wanted) > 0 {
+		for _, a := range p.view.state.HeldAddresses() {
+			if h := p.view.byName[a.Host]; h != nil {
+				h.addresses++
+			}
+		}
+	}
+	return wanted
+}
+
+// chooseAddressHost prefers the last holder, then the host with the fewest addresses.
+func chooseAddressHost(hosts []*hostPlan, last string) *hostPlan {
+	return slices.MinFunc(hosts, func(a, b *hostPlan) int {
+		if (a.Name == last) != (b.Name == last) {
+			if a.Name == last {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(a.addresses, b.addresses), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+// claims lists the addresses that some reflex claims.
+func (p *addressPlanner) claims() map[string]bool {
+	out := map[string]bool{}
+	for _, r := range p.view.state.Reflexes() {
+		addClaims(out, r.Spec.Act)
+	}
+	for e := range p.view.state.AppEntries() {
+		for _, r := range e.Spec.Reflexes {
+			addClaims(out, r.Act)
+		}
+	}
+	return out
+}
+
+func addClaims(to map[string]bool, actions []intent.Action) {
+	for _, a := range actions {
+		if a.Op != "claim" {
+			continue
+		}
+		if p, err := a.Address(); err == nil {
+			to[p.Addr().String()] = true
+		}
+	}
+}

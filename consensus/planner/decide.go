@@ -1,0 +1,135 @@
+// Package planner turns a state and observations into the leader's next commands, with reasons.
+// It also derives statuses and previews from them. DESIGN.md lists the file for each decision.
+//
+// The planner only proposes: topology.Apply checks each command. So it may change in any release.
+// It reads no clock, random source, file or network, and no map order reaches a result.
+package planner
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Decide returns the next changes as a pure function of the state and the observations:
+// placements, steps of rollouts and restarts, and drains. It returns no commands when there is
+// nothing to do.
+//
+// It begins no automatic change to a frozen app; see Freeze.
+//
+// It moves as few copies as possible: a copy stays unless its host is lost, is draining, or no
+// longer satisfies the app's requirements.
+func Decide(s *topology.State, obs topology.Observations) Decision {
+	return newPlanner(s, obs).decide()
+}
+
+// planner is one run of Decide. Each topic has a planner of its own, which reads the view and
+// records its changes in the draft.
+type planner struct {
+	view      *meshView
+	scheduler *scheduler
+	draft     *draft
+
+	stages       *stagePlanner
+	addresses    *addressPlanner
+	transfers    *transferPlanner
+	surge        *surgePlanner
+	replacements *replacementPlanner
+	balance      *balancePlanner
+	moves        *movePlanner
+	leases       *leasePlanner
+	placements   *placementPlanner
+	lostHosts    *lostHostPlanner
+	jobs         *jobPlanner
+	rollouts     *rolloutPlanner
+}
+
+func newPlanner(s *topology.State, obs topology.Observations) *planner {
+	view := newMeshView(s, obs)
+	gate := newFailureGate(view)
+	sc, d := &scheduler{view, gate}, newDraft(view, gate)
+	p := &planner{view: view, scheduler: sc, draft: d}
+	p.stages = &stagePlanner{view, gate, d}
+	p.addresses = &addressPlanner{view, gate, d}
+	p.transfers = &transferPlanner{view, d}
+	p.surge = &surgePlanner{view, gate, sc, d}
+	p.replacements = &replacementPlanner{view, gate, sc, d}
+	p.balance = &balancePlanner{view, gate, d, p.replacements}
+	p.moves = &movePlanner{view, gate, sc, d, p.replacements}
+	p.leases = &leasePlanner{view, gate, sc, d, p.moves}
+	p.placements = &placementPlanner{view, sc, d, p.surge, p.leases}
+	p.lostHosts = &lostHostPlanner{gate, sc, d, p.leases, p.placements}
+	p.jobs = &jobPlanner{view, gate, sc, d, p.moves, p.placements, p.lostHosts}
+	p.rollouts = &rolloutPlanner{view, sc, d, p.surge, p.moves}
+	return p
+}
+
+// decide runs the steps of one decision in their fixed order.
+func (p *planner) decide() Decision {
+	p.scheduler.findPlaceless()
+	if !p.view.obs.Settled {
+		p.draft.out.Held = "waiting until the hosts have reported to the new leader"
+		return p.draft.out
+	}
+	p.stages.plan()
+	for _, a := range p.view.apps {
+		if a.IsJob() {
+			p.jobs.watchRun(a)
+			continue
+		}
+		if !a.frozen {
+			p.replacements.plan(a)
+			p.rollouts.release(a)
+			p.rollouts.begin(a)
+			p.rollouts.watch(a)
+		}
+		p.placements.trim(a)
+		if !a.frozen {
+			p.surge.trim(a)
+		}
+		p.transfers.plan(a)
+		p.lostHosts.replace(a)
+		p.moves.finish(a)
+	}
+	// New copies are placed in a second pass, so that they cannot take the room of copies that
+	// lost their host.
+	for _, a := range p.view.apps {
+		if a.IsJob() {
+			p.jobs.nextRun(a)
+			p.jobs.expire(a)
+			continue
+		}
+		p.placements.fill(a)
+		if !a.frozen {
+			p.placements.repairPorts(a)
+			p.surge.grow(a)
+		}
+		p.rollouts.step(a)
+		if a.mayProceed() {
+			p.rollouts.advance(a)
+			p.rollouts.awaitRoom(a)
+		}
+	}
+	p.moves.stopUnmovable()
+	p.addresses.plan()
+	p.leases.end()
+	p.balance.plan()
+	return p.draft.decision()
+}
+
+// Decision is the result of Decide: commands to propose in order, and reasons to report.
+// Decide is level-triggered, so the proposer may drop any command and decide again. It must
+// decide again after a Place, because a large change takes several decisions.
+type Decision struct {
+	Commands []topology.Command
+	Moves    []topology.Move
+	Unplaced []topology.Unplaced
+	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
+	Withheld []topology.Unplaced // copies that stay on lost hosts because of Held; the reasons have no changing numbers
+	Held     string              // why nothing is moved although something seems lost; empty if not held
+	Stages   []StageWait         // why staged reflexes wait
+	Balance  string              // the current rebalancing move, or why it waits; empty: none
+	GateShut bool                // the failure gate is shut; pass it back in Observations
+	Calm     bool                // few enough hosts are unhealthy for the gate to open in time
+	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
+}

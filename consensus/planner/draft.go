@@ -1,0 +1,243 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// draft collects the changes of one decision, in the order in which they are decided.
+type draft struct {
+	view *meshView
+	gate *failureGate
+
+	ops       []op
+	rollouts  []topology.SetRollout // at most one for each app
+	runs      []topology.RunRecord
+	expired   []string // finished jobs to delete
+	ends      []topology.EndLease
+	addresses []topology.Grant
+	transfers []topology.SetTransfer
+	stages    []topology.SetStage
+	unfit     []topology.UnfitHost // hosts on which replacements were given up
+	returned  []uint64             // entries of the rebalance budget whose window is over
+	givesUp   string               // the host that copies leave because they keep failing there
+	granted   map[string]bool      // apps and addresses whose lease this decision grants
+	out       Decision
+}
+
+// newDraft returns a draft that holds only the verdict of the failure gate.
+func newDraft(view *meshView, gate *failureGate) *draft {
+	d := &draft{view: view, gate: gate, granted: map[string]bool{}}
+	d.out.GateShut, d.out.Calm = gate.shut, gate.calm
+	if gate.wary {
+		d.wake(reportLate)
+	}
+	if gate.shut && gate.calm {
+		d.wake(calmBefore - view.obs.CalmFor)
+	}
+	return d
+}
+
+// op is one change of a placement, and the resulting move.
+type op struct {
+	put      *topology.Placement
+	grant    *topology.Grant  // the lease that comes with put
+	remove   topology.CopyKey // if put is nil
+	move     *topology.Move
+	transfer uint64 // the transfer that brought the copy's data
+}
+
+// put changes the placement of c to next. reason explains a change of host.
+func (d *draft) put(a *appPlan, c *copyPlan, next topology.Placement, reason string) {
+	var move *topology.Move
+	if c.Host != next.Host {
+		move = &topology.Move{Copy: next.Key(), From: c.Host, To: next.Host, Reason: reason}
+	}
+	if c.host != nil && !c.spent {
+		c.host.free(a, c.Placement)
+	}
+	next.Stopped = a.Stops(next)
+	c.Placement, c.host = next, d.view.byName[next.Host]
+	c.host.take(a, next)
+	c.touched, c.known, c.seen, c.ready, c.settled, c.spent, c.noPlace = true, false, false, false, false, false, ""
+	d.ops = append(d.ops, op{put: &next, grant: d.grantFor(a, next), move: move})
+	a.spreads = nil
+}
+
+// add places a new copy.
+func (d *draft) add(a *appPlan, next topology.Placement) {
+	c := &copyPlan{app: a, Placement: topology.Placement{App: next.App, N: next.N, Host: next.Host}}
+	d.put(a, c, next, "")
+	list := a.listOf(next)
+	i, _ := findCopy(*list, next.N)
+	*list = slices.Insert(*list, i, c)
+}
+
+// drop removes the placement of a copy.
+func (d *draft) drop(a *appPlan, c *copyPlan) {
+	if !c.Stopped || !c.gone() {
+		d.view.orphans[c.Key()] = append(d.view.orphans[c.Key()], c.host) // it has yet to stop
+	}
+	if !c.spent {
+		c.host.free(a, c.Placement)
+	}
+	is := func(x *copyPlan) bool { return x == c }
+	list := a.listOf(c.Placement)
+	*list = slices.DeleteFunc(*list, is)
+	if i, stopped := slices.BinarySearch(a.StoppedCopies, c.N); stopped && !(c.host.MayStop && !c.Surge && len(a.copies) < a.want) {
+		entry := *a.AppEntry // clear the stopped mark, as Apply will
+		entry.StoppedCopies = slices.Delete(slices.Clone(a.StoppedCopies), i, i+1)
+		a.AppEntry = &entry
+	}
+	d.ops = append(d.ops, op{remove: c.Key()})
+	a.spreads = nil
+}
+
+// inPlace restarts a copy on its host, at a version that fits there.
+func (d *draft) inPlace(a *appPlan, c *copyPlan, version string) {
+	c.host.free(a, c.Placement)
+	next := a.need(c.Key(), version, c.Ports).placeOn(c.host, version)
+	c.host.take(a, c.Placement)
+	if version == c.Version {
+		next.Tried = c.Tried
+		if next.Ports == nil {
+			next.Ports = c.Ports // no port is free: keep the old ones
+		}
+	}
+	d.put(a, c, next, "")
+}
+
+// grantFor returns the grant that has to come with a placement of a singleton;
+// nil if its host has the lease, or keeps the copy stopped.
+func (d *draft) grantFor(a *appPlan, next topology.Placement) *topology.Grant {
+	h := d.view.byName[next.Host]
+	if !a.Spec.Singleton || next.Stopped || a.holdsLease(h) {
+		return nil
+	}
+	l := &a.lease
+	g := &topology.Grant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
+	// The rest of this decision sees the new lease.
+	*l = lease{Lease: topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers}, had: true, live: true, left: g.Timers.Grace}
+	d.granted[next.App] = true
+	return g
+}
+
+func (d *draft) full() bool { return len(d.ops) >= maxOps }
+
+// setRollout records the next state of an app's rollout. The last call of a decision wins.
+func (d *draft) setRollout(a *appPlan, c topology.SetRollout) {
+	c.App, c.Rollout.Version, c.Rollout.Started = a.Spec.Name, a.Version, a.Rollout.Started
+	entry := *a.AppEntry
+	entry.Rollout = c.Rollout
+	a.AppEntry = &entry
+	i := slices.IndexFunc(d.rollouts, func(r topology.SetRollout) bool { return r.App == c.App })
+	if i < 0 {
+		d.rollouts = append(d.rollouts, c)
+		return
+	}
+	d.rollouts[i] = c
+}
+
+func (d *draft) unplaced(key topology.CopyKey, reason string) {
+	d.out.Unplaced = append(d.out.Unplaced, topology.Unplaced{Copy: key, Reason: reason})
+}
+
+// lacksRoom records that a rollout waits for a copy that fits at the stable version but not at
+// the version on trial.
+func (d *draft) lacksRoom(a *appPlan, n *need, reason string) {
+	d.unplaced(n.key, reason)
+	if a.lacks == "" {
+		a.lacks, a.neverFits = n.key.String()+": "+reason, d.view.neverFits(n)
+	}
+}
+
+// withhold records why a copy stays on a lost host.
+func (d *draft) withhold(c *copyPlan, why string) {
+	d.out.Withheld = append(d.out.Withheld, topology.Unplaced{Copy: c.Key(), Reason: "stays on " + c.Host + " although that is lost; " + why})
+}
+
+// withholdByFreeze records that a freeze keeps a copy on a lost host.
+func (d *draft) withholdByFreeze(c *copyPlan) {
+	d.withhold(c, frozenWhy)
+	if d.out.Held == "" {
+		d.out.Held = "host " + c.Host + " is lost, and its copies stay: " + frozenWhy
+	}
+}
+
+// wake requests another decision after delay.
+func (d *draft) wake(delay time.Duration) {
+	if delay > 0 && (d.out.Wake == 0 || delay < d.out.Wake) {
+		d.out.Wake = delay
+	}
+}
+
+// decision turns the draft into commands. Placements beyond maxOps are left for the next
+// decision; any prefix of the ops is consistent.
+func (d *draft) decision() Decision {
+	if ops := d.ops[:min(len(d.ops), maxOps)]; len(ops) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{Place: d.placeCommand(ops)})
+	}
+	for _, x := range d.transfers {
+		d.out.Commands = append(d.out.Commands, topology.Command{SetTransfer: &x})
+	}
+	for _, s := range d.stages {
+		d.out.Commands = append(d.out.Commands, topology.Command{SetStage: &s})
+	}
+	for _, e := range d.ends {
+		d.out.Commands = append(d.out.Commands, topology.Command{EndLease: &e})
+	}
+	for _, g := range d.addresses {
+		d.out.Commands = append(d.out.Commands, topology.Command{GrantAddress: &g})
+	}
+	for _, r := range d.rollouts {
+		d.out.Commands = append(d.out.Commands, topology.Command{SetRollout: &r})
+	}
+	if len(d.view.swept) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{Sweep: &topology.Sweep{Orphans: d.view.swept}})
+	}
+	if len(d.runs) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{RecordRuns: &topology.RecordRuns{Runs: d.runs}})
+	}
+	for _, h := range d.view.hosts {
+		if d.view.drained(h) {
+			d.out.Commands = append(d.out.Commands, topology.Command{SetDrain: &topology.SetDrain{Host: h.Name, Drain: topology.DrainDrained}})
+		}
+	}
+	if list := newCheckpoints(d.view.state, d.view.hosts); len(list) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.RecordData{Checkpoints: list}})
+	}
+	for _, name := range d.expired {
+		d.out.Commands = append(d.out.Commands, topology.Command{DeleteApp: &topology.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
+	}
+	return d.out
+}
+
+// placeCommand combines ops into one Place, and records the moves among them.
+func (d *draft) placeCommand(ops []op) *topology.Place {
+	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.returned}
+	if d.givesUp != "" {
+		place.Repaid = d.view.obs.Repaid
+	}
+	for _, o := range ops {
+		if o.put != nil {
+			place.Put = append(place.Put, *o.put)
+			if o.grant != nil {
+				place.Grant = append(place.Grant, *o.grant)
+			}
+		} else {
+			place.Remove = append(place.Remove, o.remove)
+		}
+		if from, ok := d.view.leavesData(o); ok {
+			place.Rehomed = append(place.Rehomed, topology.Rehomed{Copy: o.put.Key(), Transfer: o.transfer})
+			if o.move != nil && o.transfer == 0 {
+				o.move.Reason = topology.EmptyReason(from)
+			}
+		}
+		if o.move != nil {
+			d.out.Moves, place.Moves = append(d.out.Moves, *o.move), append(place.Moves, *o.move)
+		}
+	}
+	return place
+}

@@ -1,0 +1,38 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Elsewhere returns why no other host would take a copy now; empty if one would.
+func Elsewhere(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	for _, a := range view.apps {
+		i, ok := findCopy(a.copies, key.N)
+		if a.Spec.Name != key.App || !ok {
+			continue
+		}
+		c := a.copies[i]
+		n := a.need(key, c.Version, nil)
+		n.moving, n.tried = true, c.hostsToAvoid()
+		if sc.choose(n) == nil {
+			return sc.refusal(n)
+		}
+		return ""
+	}
+	return "there is no copy " + key.String()
+}
+
+// hostsToAvoid returns the hosts that an evicted copy must avoid for a while.
+func (c *copyPlan) hostsToAvoid() []string {
+	tried := append(slices.Clone(c.failedHosts()), c.Host)
+	return tried[max(len(tried)-topology.MaxTried, 0):]
+}
+
+// leavesHere reports whether a copy is drained, evicted or moved by a user.
+func (c *copyPlan) leavesHere() bool {
+	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != ""
+}

@@ -1,0 +1,167 @@
+package planner
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// TestEvictStartsFirst: copies that a reflex evicts move to other hosts and do not return at
+// once. An app that had a ready copy has one throughout.
+func TestEvictStartsFirst(t *testing.T) {
+	evicted, relieved := 0, 0
+	for seed := range 60 {
+		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
+		for i := range 3 + s.rnd.IntN(3) {
+			s.addHost(fmt.Sprintf("h%d", i+1), []string{"a", "b"}[i%2])
+		}
+		count, parallel, single := 1+s.rnd.IntN(4), 1+s.rnd.IntN(2), s.rnd.IntN(4) == 0
+		s.Put(NewApp("web", count, func(a *intent.App) {
+			a.Update.Parallel = parallel
+			if single {
+				a.Run.Command = []string{"/bin/web", "-shard=${copy.n}"} // numbered: it stops first
+			}
+		}))
+		s.settle(t, 60)
+		for range 2 {
+			at := s.State.PlacementsOf("web")[0]
+			copies := s.State.Evictable("web", nil, at.Host)
+			s.say("reflex on %s: evict web", at.Host)
+			if r := s.Evict(at.Host, "web", nil); r.Err != nil {
+				t.Fatalf("seed %d: %v", seed, r.Err)
+			}
+			evicted += len(copies)
+			for range 60 {
+				s.tick()
+				if ready, running := s.serving("web"); !single && ready < count || running > count+parallel {
+					s.mistake("%d of %d copies are ready, %d run", ready, count, running)
+				}
+			}
+			for _, p := range s.State.PlacementsOf("web") {
+				if p.Host == at.Host || p.Evicted != "" {
+					s.mistake("not elsewhere: %+v", p)
+				}
+			}
+			s.FreeBudget()
+		}
+		relieved += s.balance.drained
+		if len(s.mistakes) > 0 {
+			t.Fatalf("seed %d:\n%s\n\n%s", seed, strings.Join(s.log, "\n"), strings.Join(s.mistakes, "\n"))
+		}
+	}
+	t.Logf("%d copies were evicted, %d taken over from", evicted, relieved)
+	if evicted < 120 {
+		t.Error("too few: nothing is proved")
+	}
+}
+
+// TestEvictRefused: an invalid eviction spends no token.
+func TestEvictRefused(t *testing.T) {
+	w := NewWorld(t)
+	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
+	for _, name := range []string{"h1", "h2"} {
+		w.Enrol(name)
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+	}
+	w.Put(NewApp("web", 1), NewApp("all", 0, func(a *intent.App) { a.Count, a.PerHost = nil, true }))
+	converge(w, obs)
+	here := w.State.PlacementsOf("web")[0]
+	loan := w.Borrow(here.Host, 1).Loan
+	other, nine := "h1", 9
+	if here.Host == other {
+		other = "h2"
+	}
+	for _, c := range []Evict{
+		{App: "none", Host: here.Host, Why: "x", Loan: loan},
+		{App: "all", Host: here.Host, Why: "x", Loan: loan},
+		{App: "web", Host: here.Host, Loan: loan},
+		{App: "web", N: &nine, Host: here.Host, Why: "x", Loan: loan},
+		{App: "web", Host: other, Why: "x", Loan: loan},
+		{App: "web", Host: here.Host, Why: "x"},
+	} {
+		if r := w.Apply(Command{Evict: &c}); r.Err == nil {
+			t.Errorf("%+v was accepted", c)
+		}
+	}
+	if l := w.State.Loans(); l[0].Used != 0 {
+		t.Errorf("spent: %+v", l)
+	}
+	if why := Elsewhere(w.State, obs, here.Key()); why != "" {
+		t.Errorf("no elsewhere: %s", why)
+	}
+	w.Must(Command{SetDrain: &SetDrain{Host: other, Drain: DrainDraining}})
+	if why := Elsewhere(w.State, obs, here.Key()); !strings.Contains(why, "emptied") && !strings.Contains(why, "drain") {
+		t.Errorf("the other host is drained: %q", why)
+	}
+	w.Must(Command{Evict: &Evict{App: "web", Host: here.Host, Why: "x", Loan: loan}})
+	if r := w.Apply(Command{Evict: &Evict{App: "web", Host: here.Host, Why: "x", Loan: loan}}); r.Err == nil {
+		t.Error("evicted twice")
+	}
+	if as := w.State.AssignmentsOf(here.Host).Assignments; len(as) != 2 || as[0].Placement.Evicted+as[1].Placement.Evicted != "" {
+		t.Errorf("its host is told of what is the leader's: %+v", as)
+	}
+}
+
+// TestChainOfRulesIsTold: every step that the leader takes for an action of a reflex carries
+// the chain of rules. Later steps do not.
+func TestChainOfRulesIsTold(t *testing.T) {
+	for _, numbered := range []bool{false, true} {
+		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(1, 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
+		for i := range 3 {
+			s.addHost(fmt.Sprintf("h%d", i+1), "a")
+		}
+		s.Put(NewApp("web", 2, func(a *intent.App) {
+			if numbered {
+				a.Run.Command = []string{"/bin/web", "-shard=${copy.n}"} // it stops before it begins elsewhere
+			}
+		}))
+		s.settle(t, 60)
+		told := func(chain string, do func()) {
+			t.Helper()
+			from, kinds := s.State.Revision()+1, map[string]int{}
+			do()
+			s.settle(t, 120)
+			for _, f := range s.State.Outbox(from) {
+				if f.Copy == nil && f.Host == nil || f.Index < from {
+					continue
+				}
+				kinds[fmt.Sprint(f.Copy != nil)]++
+				if f.Chain != chain {
+					t.Errorf("numbered %t: %+v %+v is told with the chain %q, want %q", numbered, f.Copy, f.Host, f.Chain, chain)
+				}
+			}
+			if kinds["true"] == 0 {
+				t.Errorf("numbered %t: no copy went elsewhere for %q", numbered, chain)
+			}
+		}
+		host := s.State.PlacementsOf("web")[0].Host
+		told("hot,flee", func() {
+			loan := s.Borrow(host, 1)
+			r := s.Apply(Command{Evict: &Evict{App: "web", Host: host, Why: "evicted by reflex flee", Loan: loan.Loan, Chain: "hot,flee"}})
+			if r.Err != nil || loan.Err != nil {
+				t.Fatal(r.Err, loan.Err)
+			}
+		})
+		s.FreeBudget()
+		host = s.State.PlacementsOf("web")[0].Host
+		told("leave", func() { s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining, Chain: "leave"}}) })
+		s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainNone}})
+		s.settle(t, 60)
+		host = s.State.PlacementsOf("web")[0].Host
+		told("", func() { s.Apply(Command{SetDrain: &SetDrain{Host: host, Drain: DrainDraining}}) })
+	}
+	w := NewWorld(t)
+	long := strings.Repeat("a", MaxReason+1)
+	w.Apply(Command{EnrolHost: &EnrolHost{Name: "h1", ID: "1"}})
+	w.Put(NewApp("web", 1))
+	for _, c := range []Command{{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining, Chain: long}}, {Evict: &Evict{App: "web", Host: "h1", Why: "x", Chain: long}}} {
+		if r := w.Apply(c); r.Err == nil || !strings.Contains(r.Err.Error(), "chain of rules") {
+			t.Errorf("%+v: %v", c, r.Err)
+		}
+	}
+}

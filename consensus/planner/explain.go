@@ -1,0 +1,44 @@
+package planner
+
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Verdict is the scheduler's judgement of one host for one copy.
+type Verdict struct {
+	Host  string `json:"host"`
+	Fits  bool   `json:"fits"`
+	Why   string `json:"why,omitempty"`   // why not
+	Chose bool   `json:"chose,omitempty"` // the host that would be chosen now
+}
+
+// Explain judges every host, by name, for one copy of an app, as if the copy
+// had to be placed now. It is nil for an app that does not exist.
+func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey) []Verdict {
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	for _, a := range view.apps {
+		if a.Spec.Name == key.App {
+			return sc.explain(a, key)
+		}
+	}
+	return nil
+}
+
+func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []Verdict {
+	version, keep := a.Version, map[string]int(nil)
+	for _, c := range a.all() {
+		if c.N == key.N {
+			version, keep = c.Version, c.Ports
+			c.host.free(a, c.Placement)
+		}
+	}
+	n := a.need(key, version, keep)
+	best := sc.choose(n)
+	list := make([]Verdict, 0, len(sc.view.hosts))
+	for _, h := range sc.view.hosts {
+		why := h.refuses(n)
+		list = append(list, Verdict{Host: h.Name, Fits: why == "", Why: why, Chose: h == best})
+	}
+	return list
+}

@@ -1,0 +1,97 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// failureGate is the verdict of the failure gate (S9). When many hosts look unhealthy, the fault
+// is more likely the observer's, so lost hosts keep their copies.
+type failureGate struct {
+	shut bool
+	calm bool // few enough hosts are unhealthy for the gate to open after calmBefore
+	wary bool // the gate is open, but would shut if the late hosts proved unhealthy
+}
+
+func newFailureGate(view *meshView) *failureGate {
+	unhealthy, late := 0, 0
+	for _, h := range view.hosts {
+		if h.unhealthy() {
+			unhealthy++
+		} else if h.obs.ReportAge >= reportLate {
+			late++
+		}
+	}
+	g := &failureGate{}
+	g.shut, g.calm = judgeGate(len(view.hosts), unhealthy, view.obs)
+	// Hosts that fail together are not detected at the same instant. Late hosts do not
+	// shut the gate, but the copies of the first lost host wait until their state is clear.
+	g.wary = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
+	return g
+}
+
+// blocks reports whether automatic moves have to wait.
+func (g *failureGate) blocks() bool { return g.shut || g.wary }
+
+func (h *hostPlan) unhealthy() bool { return !h.obs.Alive || h.obs.ReportAge >= reportMissed }
+
+// judgeGate reports whether the failure gate is shut, and whether few enough hosts are
+// unhealthy for it to open after calmBefore.
+func judgeGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
+	calm = unhealthy*10 <= max(10, hosts*2)
+	opens := calm && obs.CalmFor >= calmBefore
+	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
+}
+
+// Gate evaluates the failure gate as Decide does. Followers call it, so that a new leader
+// knows how long the mesh has been calm. Followers get no reports, so Gate reads only Alive,
+// GateShut and CalmFor.
+func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
+	hosts, unhealthy := 0, 0
+	for e := range s.EachHost() {
+		hosts++
+		if !obs.Hosts[e.Name].Alive {
+			unhealthy++
+		}
+	}
+	return judgeGate(hosts, unhealthy, obs)
+}
+
+// HostGate evaluates the failure gate for a host that knows only the size of the roster.
+func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shut, calm bool) {
+	return judgeGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
+}
+
+// gateWhy is the reason shown for a copy that the failure gate keeps in place.
+const gateWhy = "too many hosts look unhealthy to believe it"
+
+// withholdByGate records that the failure gate keeps copies on a lost host.
+func (d *draft) withholdByGate(lost *hostPlan, copies ...*copyPlan) {
+	if d.gate.shut { // the wary state is too short to report
+		for _, c := range copies {
+			d.withhold(c, gateWhy)
+		}
+	}
+	if d.out.Held != "" {
+		return
+	}
+	var down []string
+	for _, h := range d.view.hosts {
+		if h.unhealthy() || d.gate.wary && h.obs.ReportAge >= reportLate {
+			down = append(down, h.Name)
+		}
+	}
+	if d.gate.shut && d.gate.calm {
+		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lost.Name, calmBefore)
+		return
+	}
+	const most = 10
+	list := strings.Join(down[:min(len(down), most)], ", ")
+	if len(down) > most {
+		list += ", …"
+	}
+	d.out.Held = fmt.Sprintf("%d of %d hosts look unhealthy (%s): too many to believe it, so lost hosts keep their copies", len(down), len(d.view.hosts), list)
+}

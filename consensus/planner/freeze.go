@@ -1,0 +1,30 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// frozenWhy is the reason shown for a change that a freeze blocks.
+const frozenWhy = "frozen: ganglion thaw lets it go on"
+
+// mayProceed reports whether an app's change may continue. A freeze allows restarts and first
+// placements, but no change of version.
+func (a *appPlan) mayProceed() bool {
+	return !a.frozen || !a.OnTrial() && !a.rollingBack() &&
+		!slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.Version != a.Version })
+}
+
+// markFrozen marks the status of a frozen app, and adds the freeze to the reason if it blocks
+// progress.
+func (a *appPlan) markFrozen(st *topology.AppStatus) {
+	st.Frozen = a.frozen
+	if !a.frozen || st.State == topology.AppSteady || st.State == topology.AppStopped || st.State == topology.AppPending {
+		return
+	}
+	if st.Why != "" {
+		st.Why += "; "
+	}
+	st.Why += frozenWhy
+}

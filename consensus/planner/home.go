@@ -1,0 +1,154 @@
+package planner
+
+import (
+	"fmt"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// hasDataText follows the name of a copy's home in reasons. showData appends the size.
+const hasDataText = "which has its data"
+
+// homeHost returns the host that has the data of h, or nil if it was removed from the mesh.
+func (v *meshView) homeHost(h *topology.Home) *hostPlan {
+	if host := v.byName[h.Host]; host != nil && h.IsOn(host.Host) {
+		return host
+	}
+	return nil
+}
+
+// mayHaveData reports whether the copy's data allows it to run on a host.
+func (n *need) mayHaveData(h *hostPlan) bool { return n.home == nil || n.home.IsOn(h.Host) }
+
+// releaseHome lets a copy begin without its data, if the host that has it is lost and the app's
+// volumes allow that.
+func (sc *scheduler) releaseHome(n *need) {
+	if n.home == nil || !n.app.Spec.BeginsEmpty() {
+		return
+	}
+	h := sc.view.homeHost(n.home)
+	if h == nil || n.app.replace && !n.app.frozen && !h.obs.Alive && n.app.lost(h) && !sc.gate.blocks() {
+		n.home = nil
+	}
+}
+
+// dataWaitReason returns why a copy waits for the host that has its data. The text has no
+// changing numbers, because every new text emits an event.
+func (sc *scheduler) dataWaitReason(n *need) string {
+	h := sc.view.homeHost(n.home)
+	switch {
+	case h == nil:
+		return fmt.Sprintf("waits for %s, %s and was removed from the mesh; to begin without the data: ganglion move %s HOST --empty", n.home.Host, hasDataText, n.key)
+	case !h.obs.Alive:
+		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
+	}
+	return fmt.Sprintf("needs %s, %s; that host is ruled out: %s", h.Name, hasDataText, h.refuses(n))
+}
+
+// leavesData returns the host that has the data of a copy which an op places elsewhere.
+func (v *meshView) leavesData(o op) (host string, leaves bool) {
+	if o.put == nil {
+		return "", false
+	}
+	app, _ := v.state.AppEntry(o.put.App)
+	h, ok := app.Home(o.put.N)
+	if !ok || !app.KeepsData() || h.IsOn(v.byName[o.put.Host].Host) {
+		return "", false
+	}
+	return h.Host, true
+}
+
+// transferPlanner moves copies together with their data.
+type transferPlanner struct {
+	view  *meshView
+	draft *draft
+}
+
+// plan advances each transfer of an app by one step.
+func (p *transferPlanner) plan(a *appPlan) {
+	for _, c := range a.copies {
+		if x, ok := p.view.state.Transfer(c.Key()); ok && !c.touched && !p.draft.full() {
+			if why := p.step(a, c, x); why != "" {
+				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why)})
+			}
+		}
+	}
+}
+
+// step advances a transfer. It returns a reason if the transfer must be aborted.
+func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (ended string) {
+	to := p.view.byName[x.To]
+	got := to.obs.Transfers[x.ID]
+	lost := !c.host.obs.Alive && a.lost(c.host)
+	ready := x.Empty || x.Final && got.Done
+	switch {
+	case a.lost(to):
+		return "host " + x.To + " is lost"
+	case !to.fresh || to.obs.Suspect:
+		return ""
+	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty()):
+		return "host " + x.From + " is lost"
+	}
+	n := a.need(c.Key(), c.Version, c.Ports)
+	n.home, n.moving, n.tried = nil, true, nil
+	if why := to.refuses(n); why != "" {
+		return "host " + x.To + " is ruled out: " + why
+	}
+	switch {
+	case lost && x.Empty && !c.leased():
+	case !c.Stopped:
+		if c.host.fresh && (x.Empty || got.Synced) {
+			p.stopCopy(a, c, x)
+		}
+		return ""
+	case !c.gone() && !(lost && ready) || c.leased():
+		return ""
+	case !ready && x.Final && got.Why != "" && c.host.fresh:
+		return got.Why
+	case !ready && !x.Final:
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Final: true})
+		return ""
+	case !ready:
+		return ""
+	}
+	why := "a user moved it with its data"
+	if x.Empty {
+		why = "a user moved it without its data, which is on " + x.From
+	}
+	p.draft.put(a, c, n.placeOn(to, c.Version), why)
+	p.draft.ops[len(p.draft.ops)-1].transfer = x.ID
+	return ""
+}
+
+// leased reports whether a singleton's copy may still run under its lease.
+func (c *copyPlan) leased() bool { return c.app.Spec.Singleton && !c.idle() && c.app.lease.live }
+
+// stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not
+// delay a user's move of a single copy.
+func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
+	t := a.tally()
+	if t.leaving >= a.parallel || x.Paced && c.ready && !a.mayTake(&t) {
+		return
+	}
+	next := c.Placement
+	next.Leaving = "a user moves it to host " + x.To
+	p.draft.put(a, c, next, "")
+}
+
+// transferring reports whether the data of a copy is on its way to another host.
+func (v *meshView) transferring(c *copyPlan) bool {
+	_, ok := v.state.Transfer(c.Key())
+	return ok
+}
+
+// newCheckpoints returns the reported checkpoints that the state lacks.
+func newCheckpoints(s *topology.State, hosts []*hostPlan) (list []topology.CopyCheckpoint) {
+	for _, host := range hosts {
+		for _, c := range host.obs.Checkpoints {
+			if h, ok := c.Advances(s); ok && h.IsOn(host.Host) && len(list) < maxOps {
+				list = append(list, c)
+			}
+		}
+	}
+	return list
+}

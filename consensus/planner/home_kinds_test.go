@@ -1,0 +1,144 @@
+package planner
+
+import (
+	"strings"
+	"testing"
+
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The paths of volumes are part of a version. A rollback restores them and keeps the data.
+func TestRollbackKnowsVolumes(t *testing.T) {
+	at := func(path, env string) intent.App {
+		return NewApp("db", 1, func(a *intent.App) {
+			a.Volumes = map[string]intent.Volume{"data": {Path: path}}
+			a.Run.Env = map[string]string{"V": env}
+		})
+	}
+	w := newHomeWorld(t, at("/srv/one", "1"))
+	before, _ := w.App("db").Home(0)
+	w.Put(at("/srv/two", "2"))
+	w.settle()
+	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/two" || a.Data != before.Data {
+		t.Errorf("after the change: %+v", a)
+	}
+	w.Must(Command{Rollback: &Rollback{App: "db"}})
+	w.settle()
+	now, _ := w.App("db").Home(0)
+	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/one" || now != before {
+		t.Errorf("after the rollback: %+v, its data on %+v, before on %+v", a, now, before)
+	}
+}
+
+// A per-host copy keeps its number on its home, whatever happened to the host meanwhile.
+func TestPerHostCopiesKeepTheirData(t *testing.T) {
+	perHost := NewApp("agent", 1, withData(intent.OnLossWait), func(a *intent.App) { a.Count, a.PerHost = nil, true })
+	w := newHomeWorld(t, perHost)
+	was := map[string]int{}
+	for _, p := range w.State.PlacementsOf("agent") {
+		was[p.Host] = p.N
+	}
+	for _, drain := range []Drain{DrainDraining, DrainNone} {
+		for _, host := range []string{"box1", "box2"} {
+			w.Must(Command{SetDrain: &SetDrain{Host: host, Drain: drain}})
+		}
+		w.settle()
+	}
+	for _, p := range w.State.PlacementsOf("agent") {
+		if was[p.Host] != p.N {
+			t.Errorf("%s has %s, and the data of number %d", p.Host, p.Key(), was[p.Host])
+		}
+	}
+	w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
+	if a := w.App("agent"); len(a.Homes) != 2 {
+		t.Errorf("of a removed host it waits for the data: %+v", a.Homes)
+	}
+	w.Refuse(RejectInvalid, Command{MoveCopy: &MoveCopy{App: "agent", N: was["box2"], Host: "box3"}})
+}
+
+// Each run of a job goes where the runs before it have left their data.
+func TestRunsFindTheirData(t *testing.T) {
+	once := func(version string) intent.App {
+		return NewApp("report", 1, withData(intent.OnLossWait), func(a *intent.App) {
+			a.Count, a.Once, a.Run.Env = nil, true, map[string]string{"V": version}
+		})
+	}
+	w := newHomeWorld(t, once("1"))
+	home := w.hostOf("report")
+	w.Put(once("2"), NewApp("web", 6))
+	w.settle()
+	if on := w.hostOf("report"); on != home {
+		t.Errorf("the next run is on %s, its data on %s", on, home)
+	}
+	w.lose(home)
+	w.Put(once("3"))
+	w.settle()
+	if p, ok := w.State.Placement(CopyKey{App: "report"}); ok && p.Host != home {
+		t.Errorf("it runs on %s without its data", p.Host)
+	}
+}
+
+// A host that is not upgraded yet gets no copy with volumes, and keeps the one that it has.
+func TestOldAgentsGetNoVolumes(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1))
+	home := w.hostOf("db")
+	for name, o := range w.obs.Hosts {
+		if name != w.other(home) {
+			o.LevelsBehind = Level
+		}
+		w.obs.Hosts[name] = o
+	}
+	w.Put(NewApp("db", 1, withData(intent.OnLossWait)), NewApp("log", 2, withData(intent.OnLossWait)))
+	w.settle()
+	w.Must(Command{RestartApp: &RestartApp{App: "db"}})
+	w.settle()
+	if on := w.hostOf("db"); on != home {
+		t.Errorf("db went from %s to %s", home, on)
+	}
+	for _, p := range w.State.PlacementsOf("log") {
+		if p.Host != w.other(home) {
+			t.Errorf("%s is on %s, whose agent knows no volumes", p.Key(), p.Host)
+		}
+	}
+	if why := MoveTo(w.State, w.obs, CopyKey{App: "log", N: 0}, home); !strings.Contains(why, "knows no volumes") {
+		t.Errorf("a move there is refused by %q", why)
+	}
+}
+
+func TestApplyRefusesToHideAVolume(t *testing.T) {
+	type volumes = map[string]intent.Volume
+	db := func(v volumes) intent.App { return NewApp("db", 1, func(a *intent.App) { a.Volumes = v }) }
+	p, q := intent.Volume{Path: "/srv/p"}, intent.Volume{Path: "/srv/q"}
+	for name, c := range map[string]struct {
+		from, to volumes
+		refused  bool
+	}{
+		"renamed":             {volumes{"data": p}, volumes{"other": p}, true},
+		"path added":          {volumes{"data": {}}, volumes{"data": p}, true},
+		"path removed":        {volumes{"data": p}, volumes{"data": {}}, true},
+		"STATE_DIR handed on": {volumes{"data": {}}, volumes{"data": p, "other": {}}, true},
+		"STATE_DIR renamed":   {volumes{"data": {}}, volumes{"other": {}}, false},
+		"path changed":        {volumes{"data": p}, volumes{"data": q}, false},
+		"second added":        {volumes{"data": p}, volumes{"data": p, "other": q}, false},
+		"first removed":       {volumes{"data": p, "other": q}, volumes{"other": p}, false},
+	} {
+		w := newHomeWorld(t, db(c.from))
+		res := w.Apply(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{db(c.to)}}}})
+		if (res.Err != nil) != c.refused || c.refused && !strings.Contains(res.Err.Why, `keep volume "data"`) {
+			t.Errorf("%s: %v", name, res.Err)
+		}
+	}
+}
+
+func TestStalledMoveNamesTheLostHost(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
+	home := w.hostOf("db")
+	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: w.other(home)}})
+	w.lose(home)
+	w.settle()
+	if _, st := w.why("db"); !strings.Contains(st.Data[0].Moving.Why, "waits for "+home+", which has its data and is off") {
+		t.Errorf("%+v", st.Data[0].Moving)
+	}
+}

@@ -1,0 +1,138 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// showEmptyFor is how long the status shows that a copy started without its data, or may have
+// lost writes.
+const showEmptyFor = 7 * 24 * time.Hour
+
+// addData adds the data of an app's copies to its status.
+func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
+	if !a.KeepsData() {
+		return
+	}
+	for _, h := range a.Homes {
+		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
+		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(key)}
+		d.Bytes, d.Written = dataUsage(sb.view.homeHost(&h), key, h.Checkpoint)
+		if why := h.Checkpoint.Loss.Why; why != "" && sb.view.obs.Now.Sub(time.UnixMilli(h.LossAt)) < showEmptyFor {
+			d.Loss = why
+			if st.State == topology.AppSteady && st.Why == "" {
+				st.Why = fmt.Sprintf("%s may have lost writes: %s", key, why)
+			}
+		}
+		if h.Older != nil {
+			d.OlderHost, d.Emptied = h.Older.Host, time.UnixMilli(h.Older.At).UTC()
+			if st.State == topology.AppSteady && st.Why == "" && sb.view.obs.Now.Sub(d.Emptied) < showEmptyFor {
+				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, h.Host, h.Older.Host)
+			}
+		}
+		for i, cs := range st.Copies {
+			if cs.ID != d.Copy {
+				continue
+			}
+			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
+			if m := d.Moving; m != nil && cs.Why == "" {
+				st.Copies[i].Why = "moves with its data to " + m.To
+			}
+		}
+		st.Data = append(st.Data, d)
+	}
+}
+
+// moving returns the progress of a copy's transfer, or nil if there is none.
+func (sb *statusBuilder) moving(key topology.CopyKey) *topology.Moving {
+	x, ok := sb.view.state.Transfer(key)
+	if !ok {
+		return nil
+	}
+	o := sb.view.byName[x.To].obs.Transfers[x.ID]
+	switch {
+	case !sb.view.obs.Hosts[x.To].Alive:
+		o.Why = "waits for " + x.To + ", which is off"
+	case !sb.view.obs.Hosts[x.From].Alive && !x.Empty && !o.Done:
+		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host, or begin without the data: ganglion move %s %s --empty", x.From, hasDataText, key, x.To)
+	}
+	return &topology.Moving{To: x.To, Bytes: o.Bytes, Total: o.Total, Stopped: x.Final, Why: o.Why}
+}
+
+// MoveTo returns why a host would not take a copy that a user moves there; empty if it would.
+func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+	view := newMeshView(s, obs)
+	for _, a := range view.apps {
+		i, ok := findCopy(a.copies, key.N)
+		if h := view.byName[host]; a.Spec.Name == key.App && ok && h != nil && h != a.copies[i].host {
+			return h.refuses(a.freeNeed(a.copies[i]))
+		}
+	}
+	return ""
+}
+
+// freeNeed returns a copy's requirements for the target of a transfer.
+func (a *appPlan) freeNeed(c *copyPlan) *need {
+	n := a.need(c.Key(), c.Version, c.Ports)
+	n.home, n.goal, n.moving = nil, "", true
+	return n
+}
+
+// Evacuation chooses hosts for the copies that stay on a host with their data, and says why
+// some have none.
+func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	own := view.byName[host]
+	for _, a := range view.apps {
+		if !a.KeepsData() || a.Spec.PerHost || own == nil {
+			continue
+		}
+		for _, c := range a.copies {
+			if c.host != own || view.transferring(c) {
+				continue
+			}
+			n := a.freeNeed(c)
+			n.tried = []string{host}
+			to := sc.choose(n)
+			if to == nil {
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: sc.refusal(n)})
+				continue
+			}
+			next := n.placeOn(to, c.Version)
+			to.take(a, next)
+			a.spreads = nil
+			moves = append(moves, topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
+		}
+	}
+	return moves, stay
+}
+
+// showData adds the size and age of a copy's data to a reason.
+func showData(d topology.CopyData, why string, now time.Time) string {
+	if d.Bytes == 0 && d.Written.IsZero() {
+		return why
+	}
+	text := topology.DataSize(d.Bytes)
+	if !d.Written.IsZero() && !now.IsZero() {
+		text += ", written " + topology.Ago(now.Sub(d.Written))
+	}
+	return strings.Replace(why, hasDataText, hasDataText+" ("+text+")", 1)
+}
+
+// dataUsage returns the size of a copy's data and the time of its last write. If the host has
+// not reported them to this leader, they come from the checkpoint.
+func dataUsage(h *hostPlan, key topology.CopyKey, c topology.Checkpoint) (int64, time.Time) {
+	if h != nil {
+		if o := h.obs.Copies[key]; o.DataBytes != 0 || !o.DataWritten.IsZero() {
+			return o.DataBytes, o.DataWritten
+		}
+	}
+	if c.Written == 0 || c.Filled == "" || c.Missing != "" {
+		return 0, time.Time{}
+	}
+	return c.Bytes, time.UnixMilli(c.Written).UTC()
+}

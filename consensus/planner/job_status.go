@@ -1,0 +1,189 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func runStatus(r topology.Run) *topology.RunStatus {
+	if r.Outcome == "" {
+		return nil
+	}
+	return &topology.RunStatus{
+		Outcome: r.Outcome, Version: r.Version, Host: r.Host,
+		Due: unix(r.Due), Began: unix(r.Began), Ended: unix(r.Ended), Why: r.Why, Index: r.Index,
+	}
+}
+
+// jobStatus returns the status of a job. One copy is wanted during a run, and none otherwise.
+// The copy of the last run is listed while its host may have the output.
+func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
+	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Copies: []topology.CopyStatus{}, Last: runStatus(a.Job.Last)}
+	why := ""
+	for _, u := range reasons {
+		why = u.Reason
+	}
+	now := a.running()
+	switch {
+	case a.Stopped || !a.Job.Active():
+	case now == nil:
+		st.Want = 1
+		st.Copies = append(st.Copies, topology.CopyStatus{
+			ID: topology.CopyKey{App: a.Spec.Name}.String(), Version: a.Job.Run.Version, State: topology.CopyPending,
+			Ports: map[string]int{}, Why: cmp.Or(why, cmp.Or(held, "waiting to be placed")),
+		})
+		n := a.need(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
+		if cs := &st.Copies[0]; len(sb.view.orphans[n.key]) == 0 {
+			if cs.NoPlace = sb.scheduler.noHostReason(n, nil); cs.NoPlace != "" {
+				cs.WaitsFor = sb.scheduler.awaitedHost(n)
+			}
+		}
+	default:
+		st.Want = 1
+		cs := a.copyStatus(now, why)
+		if cs.Why == "" && held != "" && !now.host.obs.Alive {
+			cs.Why = held
+		}
+		st.Copies = append(st.Copies, cs)
+	}
+	for _, c := range a.copies {
+		if c.N == 0 && len(st.Copies) == 0 {
+			st.Copies = append(st.Copies, a.spentStatus(c))
+		}
+	}
+	for _, cs := range st.Copies {
+		if cs.Ready {
+			st.Ready++
+		}
+	}
+	if sched := a.Schedule(); a.Job.Schedule == a.Spec.Schedule && !a.Stopped {
+		from := unix(a.Job.From)
+		if !sb.view.obs.Now.IsZero() {
+			from, _ = a.passed(sched, sb.view.obs.Now)
+		}
+		st.Next = sched.Next(latest(from, sb.view.obs.Now))
+	}
+	if a.Job.Active() && !a.Stopped {
+		st.Began, st.Skipped = unix(a.Job.Run.Began), a.skippedRuns()
+	}
+	st.State, st.Why = a.jobState(st, why, sb.view.obs.Now)
+	st.Why += sb.view.expiryNote(a)
+	return st
+}
+
+// maxSkipped bounds the count of skipped runs, which is computed for every status.
+const maxSkipped = 1000
+
+// skippedRuns counts the due times that were settled since the current run began. The run has
+// kept each of them from beginning.
+func (a *appPlan) skippedRuns() (n int) {
+	job := a.Job
+	if job.Schedule == "" || job.Schedule != a.Spec.Schedule || job.Run.Began == 0 {
+		return 0
+	}
+	sched, settled := a.Schedule(), unix(job.From)
+	if !sched.Next(settled.Add(-time.Second)).Equal(settled) {
+		return 0 // From is the time at which the schedule was changed
+	}
+	for due := sched.Next(unix(job.Run.Began)); !due.IsZero() && !due.After(settled) && n < maxSkipped; due = sched.Next(due) {
+		n++
+	}
+	return n
+}
+
+// lasted returns how long the current run has lasted, as " for 3h20m". It is rounded, so that a
+// status changes at most once a minute, and empty in the first minute.
+func lasted(st topology.AppStatus, now time.Time) string {
+	const day = 24 * time.Hour
+	switch d := now.Sub(st.Began); {
+	case st.Began.IsZero() || d < time.Minute:
+		return ""
+	case d >= 2*day:
+		return fmt.Sprintf(" for %d days", d/day)
+	default:
+		return " for " + intent.Duration(d.Truncate(time.Minute)).String()
+	}
+}
+
+// overlapWhy describes a run that has kept due runs from beginning.
+func overlapWhy(st topology.AppStatus, now time.Time) string {
+	skipped := copiesText(st.Skipped, "due run", "due runs")
+	if st.Skipped == maxSkipped {
+		skipped = "at least " + skipped
+	}
+	return fmt.Sprintf("it runs%s; %s skipped; if it hangs, run ganglion restart %s, and set run.timeout", lasted(st, now), skipped, st.App)
+}
+
+// spentStatus is the status of a copy of a run that is over, or that a user has
+// stopped.
+func (a *appPlan) spentStatus(c *copyPlan) topology.CopyStatus {
+	cs := a.copyStatus(c, "")
+	if !a.Job.InRun(c.Placement) || a.Job.Run.Outcome == "" || c.known && !c.gone() && c.host.fresh {
+		return cs
+	}
+	cs.State, cs.Ready, cs.Why = topology.CopyStopped, false, runSummary(a.Job.Run)
+	if a.Job.Run.Outcome == topology.RunFailed && !a.toBegin() {
+		cs.State = topology.CopyFailed
+	}
+	return cs
+}
+
+// runSummary says in words how a run ended.
+func runSummary(r topology.Run) string {
+	text := string(r.Outcome)
+	if r.Ended != 0 {
+		text += " at " + stamp(unix(r.Ended))
+	}
+	if r.Why != "" {
+		text += ": " + r.Why
+	}
+	return text
+}
+
+// toBegin reports whether a requested run has yet to begin. It ignores scheduled runs.
+func (a *appPlan) toBegin() bool {
+	return a.RestartAt > a.Job.Run.Index || a.Spec.Once && a.Job.Run.Version != a.Version
+}
+
+// jobState returns a job's state and reason. A one-shot is steady once it is done. A schedule
+// is steady if its last run did not fail, and its current run has a place and blocks no due
+// run. unplaced is the reason why the run has no place.
+func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time) (topology.AppState, string) {
+	run, active := a.Job.Run, a.Job.Active()
+	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version
+	switch {
+	case a.Stopped:
+		return topology.AppStopped, ""
+	case a.Spec.Once && a.toBegin():
+		return topology.AppPending, "its run has yet to begin"
+	case a.Spec.Once && active && a.running() == nil:
+		return topology.AppPending, st.Copies[0].Why
+	case a.Spec.Once && active:
+		return topology.AppRolling, "it runs" + lasted(st, now)
+	case a.Spec.Once && run.Outcome == topology.RunDone:
+		return topology.AppSteady, runSummary(run)
+	case a.Spec.Once:
+		return topology.AppDegraded, runSummary(run)
+	case a.Job.Schedule != a.Spec.Schedule:
+		return topology.AppPending, "the schedule has yet to be taken up"
+	}
+	next := "never due"
+	if !st.Next.IsZero() {
+		next = "next due at " + stamp(st.Next)
+	}
+	switch {
+	case active && a.running() == nil && unplaced != "":
+		return topology.AppDegraded, fmt.Sprintf("its run has no place: %s; %s", unplaced, next)
+	case st.Skipped > 0:
+		return topology.AppDegraded, overlapWhy(st, now) + "; " + next
+	case failed:
+		return topology.AppDegraded, fmt.Sprintf("the last run: %s; %s", runSummary(a.Job.Last), next)
+	case a.Job.Last.Outcome != "":
+		return topology.AppSteady, next + "; the last run: " + runSummary(a.Job.Last)
+	}
+	return topology.AppSteady, next
+}

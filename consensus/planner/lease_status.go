@@ -1,0 +1,68 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// showLease adds a singleton's lease to the status of its copy.
+func (a *appPlan) showLease(cs *topology.CopyStatus) {
+	if !a.lease.live {
+		return
+	}
+	if cs.Host == a.lease.Host && cs.State != topology.CopyStopped {
+		cs.Token = a.lease.Token
+	}
+	if strings.HasSuffix(cs.Why, leaseWaitReason(a)) {
+		cs.Why += fmt.Sprintf(" (in %d s at most)", int((a.lease.left+time.Second-1)/time.Second))
+	}
+}
+
+// failovers returns the failover times of each singleton in the planned state, by name. It
+// uses the timers of the current lease, or else those of the next.
+func failovers(now, planned *topology.State, obs topology.Observations) []topology.Failover {
+	var list []topology.Failover
+	for e := range planned.AppEntries() {
+		if !e.Spec.Singleton {
+			continue
+		}
+		t := obs.Timers.OrDefault()
+		if l, ok := now.Lease(e.Spec.Name); ok && !l.Over {
+			t = l.Timers
+		}
+		list = append(list, topology.Failover{
+			App: e.Spec.Name, WindowMS: t.Window().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
+			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), or(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
+		})
+	}
+	return list
+}
+
+// simulatedLeases returns the lease observations for a preview. Unneeded leases are released,
+// and the leases of lost hosts have expired.
+func simulatedLeases(s *topology.State, obs topology.Observations) map[string]topology.LeaseObs {
+	out := map[string]topology.LeaseObs{}
+	for _, l := range s.Leases() {
+		o := topology.LeaseObs{Token: l.Token, Renewed: l.Renewed}
+		host := obs.Hosts[l.Host]
+		if topology.IsAddress(l.App) && responsive(host) {
+			out[l.App] = o // in a preview a host keeps wanting its address
+			continue
+		}
+		runs := false
+		for p := range s.EachPlacementOf(l.App) {
+			runs = runs || p.Host == l.Host && !p.Stopped
+		}
+		switch {
+		case !responsive(host):
+			o.Age = l.Timers.Grace
+		case !runs || host.Boot != "" && host.Boot != l.Boot:
+			o.Ended = true
+		}
+		out[l.App] = o
+	}
+	return out
+}

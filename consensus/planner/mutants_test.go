@@ -1,0 +1,85 @@
+package planner
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
+)
+
+var mutants = flag.Bool("mutants", false, "build each seeded bug of rollouts, and see it caught")
+
+// seededBugs are defects in rollouts and in the shared disruption budget. Each replaces old,
+// which occurs once in the file.
+var seededBugs = []mutanttest.Bug{
+	{Name: "healthy_for is ignored", File: "consensus/planner/copy_health.go", Old: "c.settled = c.ready && c.obs.ReadyFor >= c.app.healthy", New: "c.settled = c.ready"},
+	{Name: "a starting copy counts as ready", File: "consensus/planner/copy_health.go", Old: "c.host.fresh && c.seen && c.obs.Ready &&", New: "c.host.fresh && c.seen && (c.obs.Ready || c.obs.State == topology.CopyStarting) &&"},
+	{Name: "a copy that is not heard of counts as ready", File: "consensus/planner/copy_health.go", Old: "c.ready = c.host.fresh && c.seen", New: "c.ready = c.seen"},
+	{Name: "an old version's proof is taken for the new one's", File: "consensus/planner/copy_health.go", Old: "c.seen = c.known && c.obs.Generation == c.Generation", New: "c.seen = c.known"},
+	{Name: "old copies prove the canary", File: "consensus/planner/rollout.go", Old: "		case c.Version != a.Version || c.absent():\n		case !c.settled:", New: "		case c.absent():\n		case !c.settled:"},
+	{Name: "a failure is only noted", File: "consensus/planner/rollout.go", Old: "case on == intent.OnFailureForward:", New: "case true:"},
+	{Name: "a failure is not seen", File: "consensus/planner/copy_health.go", Old: "return c.obs.Failed || !c.ready", New: "return !c.ready"},
+	{Name: "no deadline", File: "consensus/planner/copy_health.go", Old: " || !c.ready && c.unready() >= c.app.timeout", New: ""},
+	{Name: "a copy that died is well again", File: "consensus/planner/copy_health.go", Old: "return c.Version == c.app.Version && (c.fails() || c.lapsed())", New: "return c.Version == c.app.Version && c.fails()"},
+	{Name: "flapping is not seen", File: "consensus/planner/copy_health.go", Old: " || c.flaps()\n", New: "\n"},
+	{Name: "hold goes back", File: "consensus/planner/rollout.go", Old: "case a.OnTrial() && on != intent.OnFailureHold:", New: "case a.OnTrial():"},
+	{Name: "what is held goes on", File: "consensus/planner/view.go", Old: "halted: e.Rollout.Outcome == topology.OutcomeHeld,", New: ""},
+	{Name: "one more than parallel gets the version", File: "consensus/planner/disruption_budget.go", Old: "		return a.canaries()\n	}\n	return a.parallel", New: "		return a.canaries()\n	}\n	return a.parallel + 1"},
+	{Name: "one more than parallel is taken down", File: "consensus/planner/disruption_budget.go", Old: "return t.unsettled-t.helping < a.allowance()", New: "return t.unsettled-t.helping <= a.allowance()"},
+	{Name: "surge copies do not count as exposed", File: "consensus/planner/disruption_budget.go", Old: "case !c.settled && c.Version == a.Version && !c.absent():\n			t.exposed++", New: "case false:"},
+	{Name: "no canary", File: "consensus/planner/rollout.go", Old: "case a.canaries() > 0:", New: "case false:"},
+	{Name: "the canary is not waited for", File: "consensus/planner/rollout.go", Old: "		if a.canariesProved() {", New: "		if true {"},
+	{Name: "a rollback goes through the canary", File: "consensus/planner/rollout.go", Old: "a.Rollout.Back || a.Spec.Singleton || a.IsJob()", New: "a.Spec.Singleton || a.IsJob()"},
+	{Name: "well new copies stop before the old are back", File: "consensus/planner/surge.go", Old: "		return c.host.fresh && !c.ready\n", New: "		return true\n"},
+	{Name: "surge copies go when the change is done in part", File: "consensus/planner/surge.go", Old: "return t.unsettled > t.helping", New: "return false"},
+	{Name: "the ledger does not know drains", File: "consensus/planner/move.go", Old: "t.leaving+len(a.replacements) >= a.parallel || c.ready && !a.mayTake(t)", New: "t.leaving+len(a.replacements) >= a.parallel"},
+	{Name: "the ledger does not know changes of count", File: "consensus/planner/disruption_budget.go", Old: "t.unsettled = max(0, a.want-len(a.copies)-a.unplaceable)", New: "_ = 0"},
+	{Name: "new copies of a change of count get the version on trial", File: "consensus/planner/disruption_budget.go", Old: "return !a.halted && !a.usesSecondSet() && a.tally().exposed < allowed", New: "return true"},
+	{Name: "drained copies stop before others have taken over", File: "consensus/planner/move.go", Old: "if p.replacements.startForDrain(a, c, reason, t) {", New: "if false {"},
+	{Name: "who takes over need not be well", File: "consensus/planner/replacement.go", Old: "if !c.settled || c.host", New: "if c.host"},
+	{Name: "the smoke check is left out", File: "consensus/planner/rollout.go", Old: "if smoke && a.Rollout.Phase != topology.PhaseSmoke", New: "if false && smoke && a.Rollout.Phase != topology.PhaseSmoke"},
+	{Name: "a failed smoke check passes", File: "consensus/planner/smoke.go", Old: "case c.obs.SmokeEnd == topology.SmokeFailed:", New: "case false:"},
+	{Name: "a smoke result of an earlier try counts", File: "consensus/planner/smoke.go", Old: "if !c.known || c.obs.Smoke != r.SmokeID {", New: "if !c.known || c.obs.Smoke == 0 {"},
+	{Name: "the second set takes over unproved", File: "consensus/planner/rollout.go", Old: "return proved >= least && (proved > 0 || a.want == 0)", New: "return true"},
+	{Name: "what was taken from a host is forgotten", File: "consensus/planner/orphan.go", Old: "case h.remains(m):", New: "case false:"},
+	{Name: "a lost host's copies begin all at once", File: "consensus/planner/scheduler.go", Old: "if n.paced && h.starting", New: "if false && h.starting"},
+	{Name: "a stage does not wait", File: "consensus/planner/stage.go", Old: "if left := bake - p.view.obs.Staged[st.Step]; left > 0 {", New: "if left := bake - p.view.obs.Staged[st.Step]; left > bake {"},
+	{Name: "lost hosts prove a stage", File: "consensus/planner/stage.go", Old: "return !ok || !h.fresh", New: "return !ok || h == nil"},
+	{Name: "trouble is not heard", File: "consensus/planner/stage.go", Old: "o.Rule == st.Rule && o.Begun == st.Begun && o.Trouble != \"\"", New: "false"},
+	{Name: "an act is not held against its stage", File: "consensus/topology/stage.go", Old: "if why := ed.state.Refuses(ref, host); why != \"\" {", New: "if why := ed.state.Refuses(ref, host); false && why != \"\" {"},
+	{Name: "what was taken back acts on", File: "consensus/topology/stage.go", Old: "case ReachAll:\n		return true", New: "case ReachAll, ReachTaken:\n		return true"},
+	{Name: "a port is given away that may still be in use", File: "consensus/planner/orphan.go", Old: "if key != comes && slices.Contains", New: "if false && slices.Contains"},
+	{Name: "copies without a place are waited for", File: "consensus/planner/disruption_budget.go", Old: "c.idle() || c.noPlace != \"\" ||", New: "c.idle() ||"},
+	{Name: "hosts that are lost with a version do not count", File: "consensus/planner/noplace.go", Old: "len(c.app.lostOnTrial) < 2 && !failed", New: "true || !failed"},
+	{Name: "a drain stops what could move", File: "consensus/planner/drain.go", Old: "case why == \"\" || held ||", New: "case held ||"},
+	{Name: "a copy leaves its data", File: "consensus/planner/home.go", Old: "{ return n.home == nil || n.home.IsOn(h.Host) }", New: "{ return true }"},
+	{Name: "data is complete while its copy runs", File: "consensus/planner/home.go", Old: "case !c.gone() && !(lost && ready) || c.leased():", New: "case c.leased():"},
+	{Name: "a copy does not wait for its data", File: "consensus/planner/home.go", Old: "ready := x.Empty || x.Final && got.Done", New: "ready := x.Empty || x.Final"},
+	{Name: "done when one copy is", File: "consensus/planner/rollout.go", Old: "if t := a.tally(); t.unsettled > 0 || t.leaving > 0 || t.exposed > 0 {", New: "if t := a.tally(); t.outdated > 0 {"},
+}
+
+func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+
+// Each bug is caught by the checks of random histories, or by a fixed history that is too rare
+// at random (make mutants).
+func TestSeededBugsAreCaught(t *testing.T) {
+	if !*mutants {
+		t.Skip("builds the package once for each: asked for by -mutants")
+	}
+	mutanttest.Caught(t, "../..", seededBugs,
+		"TestSmokeOfAnEarlierTryCountsForNothing",
+		"TestFailureIsHeededAtOnce",
+		"TestRareRollouts",
+		"TestTranscripts",
+		"TestMissingHostsHoldUpNobody",
+		"TestVersionThatTakesHostsDown",
+		"TestRollouts",
+		"TestDrainsStartFirst",
+		"TestRandomHistories",
+		"TestRandomHistoriesRebalanced",
+		"TestHastyHistories",
+		"TestStages",
+		"TestRecoveryIsPaced",
+		"TestDataHistories",
+	)
+}

@@ -1,0 +1,249 @@
+package planner
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// placementPlanner adds and removes copies until an app has as many as it declares.
+type placementPlanner struct {
+	view      *meshView
+	scheduler *scheduler
+	draft     *draft
+	surge     *surgePlanner
+	leases    *leasePlanner
+}
+
+// trim removes the copies beyond the count.
+func (p *placementPlanner) trim(a *appPlan) {
+	if a.Spec.PerHost {
+		p.trimPerHost(a)
+		return
+	}
+	surplus := len(a.copies) - a.want
+	if surplus <= 0 {
+		return
+	}
+	order := slices.Clone(a.copies)
+	slices.SortFunc(order, func(x, y *copyPlan) int {
+		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(y.N, x.N))
+	})
+	for _, c := range order[:surplus] {
+		p.draft.drop(a, c)
+	}
+}
+
+// worth ranks a copy for removal, lowest first: on a dead host, on a draining host, not ready,
+// ready.
+func (c *copyPlan) worth() int {
+	switch {
+	case !c.host.obs.Alive:
+		return 0
+	case c.host.Drain != topology.DrainNone:
+		return 1
+	case !c.ready:
+		return 2
+	default:
+		return 3
+	}
+}
+
+// trimPerHost keeps one copy on each eligible host. Per-host copies leave a draining host
+// last, because other copies may depend on them.
+func (p *placementPlanner) trimPerHost(a *appPlan) {
+	seen := map[*hostPlan]bool{}
+	for _, c := range slices.Clone(a.copies) {
+		h := c.host
+		switch {
+		case seen[h], !a.frozen && (h.fresh && a.fit(h).refused != "" || h.Drain != topology.DrainNone && h.movers == 0):
+			p.draft.drop(a, c)
+		default:
+			seen[h] = true
+		}
+	}
+	a.want = len(a.copies)
+}
+
+// target chooses a host for a copy that has none or whose host is lost. If the copy has an
+// orphan, only the orphan's host qualifies: a second process must not start before the first
+// has ended.
+func (p *placementPlanner) target(n *need) (*hostPlan, string) {
+	p.scheduler.releaseHome(n)
+	if n.app.Spec.Singleton {
+		if why := p.leases.firstWaitReason(n.app); why != "" {
+			return nil, why
+		}
+		if h := p.scheduler.choose(n); h != nil {
+			return h, ""
+		}
+		return nil, p.scheduler.refusal(n)
+	}
+	var holders []*hostPlan
+	for _, h := range p.view.orphans[n.key] {
+		if !n.app.replace || !n.app.lost(h) {
+			holders = append(holders, h)
+		}
+	}
+	switch len(holders) {
+	case 0:
+		if h := p.scheduler.choose(n); h != nil {
+			return h, ""
+		}
+		return nil, p.scheduler.refusal(n)
+	case 1:
+		if holders[0].accepts(n) {
+			return holders[0], ""
+		}
+		fallthrough
+	default:
+		return nil, "waiting for " + holders[0].Name + " to stop it"
+	}
+}
+
+// refits reports whether a copy can run a version on the host it is on. Where it
+// runs already there is room for it, even if the host has shrunk since.
+func (c *copyPlan) refits(version string) bool {
+	c.host.free(c.app, c.Placement)
+	n := c.app.need(c.Key(), version, c.Ports)
+	ok := version == c.Version && c.host.canAssign(n) || c.host.hasRoomFor(n)
+	c.host.take(c.app, c.Placement)
+	return ok
+}
+
+// fill places the copies that have no host.
+func (p *placementPlanner) fill(a *appPlan) {
+	if a.Stopped {
+		return
+	}
+	if a.Spec.PerHost {
+		p.fillPerHost(a)
+		return
+	}
+	var ranks *ranking
+	for n, missing := 0, a.want-len(a.copies); missing > 0 && n < intent.MaxCopies; n++ {
+		if a.has(n) {
+			continue
+		}
+		if p.draft.full() {
+			return
+		}
+		missing--
+		version := a.fillVersion()
+		if ranks != nil && ranks.version != version {
+			ranks = nil
+		}
+		if ranks == nil && missing >= rankFrom {
+			ranks = newRanking(p.view, a, version)
+		}
+		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
+		need.ranks = ranks
+		target, why := p.target(need)
+		if target == nil && p.surge.promote(a) {
+			continue
+		}
+		if target == nil && need.home != nil {
+			p.draft.unplaced(need.key, why)
+			continue // others may have their data elsewhere
+		}
+		if target == nil {
+			if a.unplaceable > 0 {
+				p.draft.unplaced(need.key, why)
+			} else {
+				p.draft.lacksRoom(a, need, why)
+			}
+			if missing > 0 && p.view.orphans[need.key] == nil {
+				p.restUnplaced(a, n+1, missing, why)
+				return // no host would take the remaining copies either
+			}
+			continue
+		}
+		p.draft.add(a, need.placeOn(target, version))
+		if ranks != nil {
+			ranks.placed(target)
+		}
+	}
+}
+
+// restUnplaced records the same reason for all remaining copies.
+func (p *placementPlanner) restUnplaced(a *appPlan, n, missing int, why string) {
+	for ; missing > 0 && n < intent.MaxCopies; n++ {
+		if !a.has(n) {
+			p.draft.unplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
+			missing--
+		}
+	}
+}
+
+func (p *placementPlanner) fillPerHost(a *appPlan) {
+	has := map[*hostPlan]bool{}
+	for _, c := range a.copies {
+		has[c.host] = true
+	}
+	next := 0
+	for _, h := range p.view.hosts {
+		if has[h] || !h.fresh || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
+			continue
+		}
+		number, kept := p.numberOn(a, h)
+		for !kept && (a.has(next) || a.homed(next) || p.view.orphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
+			next++
+		}
+		if !kept {
+			number = next
+		}
+		if p.draft.full() || number >= intent.MaxCopies {
+			return
+		}
+		version := a.fillVersion()
+		need := a.need(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
+		a.want++ // also counted if refused: it should be there
+		if why := h.refuses(need); why != "" {
+			p.draft.unplaced(need.key, "on "+h.Name+": "+why)
+			if !kept {
+				next++
+			}
+			continue
+		}
+		p.draft.add(a, need.placeOn(h, version))
+	}
+}
+
+// numberOn returns the number of the per-host copy whose data is on a host.
+func (p *placementPlanner) numberOn(a *appPlan, host *hostPlan) (n int, ok bool) {
+	if !a.KeepsData() {
+		return 0, false
+	}
+	for _, h := range a.Homes {
+		if h.IsOn(host.Host) && !a.has(h.N) && !p.view.orphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: h.N}, host) {
+			return h.N, true
+		}
+	}
+	return 0, false
+}
+
+// homed reports whether some host has data of that copy.
+func (a *appPlan) homed(n int) bool {
+	_, ok := a.Home(n)
+	return ok && a.KeepsData()
+}
+
+// repairPorts gives another port to a copy whose host found one of its dynamic
+// ports taken by something else.
+func (p *placementPlanner) repairPorts(a *appPlan) {
+	for _, c := range a.copies {
+		if c.ready || c.touched || !c.host.fresh || c.Stopped || !c.seen || len(c.host.obs.Ports) == 0 || c.leaseless() || p.draft.full() {
+			continue
+		}
+		spec := a.Versions[c.Version]
+		for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
+			if spec.Ports[name].Static == 0 && c.host.portTaken(c.Ports[name]) && c.refits(c.Version) {
+				p.draft.inPlace(a, c, c.Version)
+				break
+			}
+		}
+	}
+}

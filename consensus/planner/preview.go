@@ -1,0 +1,254 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Plan previews w. It applies w to copies of s and obs, and runs Decide until nothing is left
+// to do. It assumes that live hosts follow their assignments at once and that new copies are
+// healthy.
+func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
+	preview := topology.Preview{Changes: []intent.Change{}}
+	if w.Put != nil {
+		w.Put = new(*w.Put)
+		w.Put.Intents = topology.SecretsOf(s).Bind(w.Put.Intents)
+		if preview.Err = topology.CheckDependencies(s, *w.Put); preview.Err != nil {
+			return preview
+		}
+		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
+		preview.Refused = s.Refusals(*w.Put)
+		preview.Staged = wouldStage(s, *w.Put)
+	}
+	if why := leaderless(obs, w); why != "" {
+		return withoutLeader(preview, s, obs, w, why)
+	}
+	sim, err := simulate(s, obs, w, nil)
+	if err != nil {
+		preview.Err = err
+		return preview
+	}
+	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
+	preview.Singletons = failovers(s, sim.state, obs)
+	if preview.Held != "" && len(w.Lose) > 0 {
+		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
+			removed := sim.outcome(s)
+			preview.IfRemoved = &removed
+		}
+	}
+	return preview
+}
+
+// leaderless returns why losing the hosts in w leaves no quorum, or "".
+func leaderless(obs topology.Observations, w topology.WhatIf) string {
+	var lost []string
+	for _, name := range w.Voters {
+		if slices.Contains(w.Lose, name) || !obs.Hosts[name].Alive {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost)*2 < len(w.Voters) || len(lost) == 0 {
+		return ""
+	}
+	slices.Sort(lost)
+	return fmt.Sprintf("%d of %d voters are lost (%s): nobody leads, and nothing is decided, moved or changed until a majority is back",
+		len(lost), len(w.Voters), strings.Join(lost, ", "))
+}
+
+// withoutLeader returns the preview for a mesh without a quorum. Nothing changes, except that
+// singletons stop when their leases expire.
+func withoutLeader(p topology.Preview, s *topology.State, obs topology.Observations, w topology.WhatIf, why string) topology.Preview {
+	sim := newSimulation(s, obs)
+	if p.Err = sim.suppose(topology.WhatIf{Lose: w.Lose}); p.Err != nil {
+		return p
+	}
+	sim.converged, sim.paced, sim.last.Held = true, true, why
+	p.Rest, p.Held, p.Singletons = sim.outcome(s), why, failovers(s, s, obs)
+	for _, l := range s.Leases() {
+		c, ok := s.Placement(topology.CopyKey{App: l.App})
+		if ok && !l.Over && !c.Stopped && c.Host == l.Host && sim.obs.Hosts[l.Host].Alive {
+			p.Down = append(p.Down, topology.Down{Copy: c.Key(), Host: c.Host, Reason: "its lease ends, because renewal needs a leader"})
+		}
+	}
+	return p
+}
+
+// outcome compares the final state of the simulation with the initial one.
+func (sim *simulation) outcome(began *topology.State) topology.Rest {
+	out := topology.Rest{
+		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...), Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
+		Converged: sim.converged, Steps: sim.steps, Paced: sim.paced,
+	}
+	missed := map[topology.CopyKey]bool{}
+	for _, u := range sim.last.Unplaced {
+		missed[u.Copy] = true
+	}
+	out.Unplaced = append(out.Unplaced, sim.stuck(missed)...)
+	renamed := sim.renamed()
+	for _, before := range began.Placements() {
+		key := before.Key()
+		now, ok := sim.state.Placement(key)
+		if app, _ := began.AppEntry(before.App); app.Spent(before) {
+			continue // a finished run; the next run gets its own placement
+		}
+		as, goesOn := renamed[key]
+		switch {
+		case goesOn:
+			name := as.Key()
+			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: as.Host, Reason: sim.reason(key, before.Host), As: &name})
+		case ok && now.Host != before.Host:
+			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: now.Host, Reason: sim.reason(key, before.Host)})
+		case !ok && !missed[key]:
+			out.Ended = append(out.Ended, topology.Placed{Copy: key, Host: before.Host})
+		}
+	}
+	for _, now := range sim.state.Placements() {
+		_, goesOn := sim.origin[now.Key()]
+		if _, had := began.Placement(now.Key()); !had && !goesOn {
+			out.Placed = append(out.Placed, topology.Placed{Copy: now.Key(), Host: now.Host})
+		}
+	}
+	out.Down = append(out.Down, sim.down(missed)...)
+	out.Stops = sim.stops(began)
+	out.Capacity = sim.capacity(began)
+	return out
+}
+
+// stuck lists the copies that remain on a draining host because they wait for other copies,
+// not for a place.
+func (sim *simulation) stuck(missed map[topology.CopyKey]bool) (list []topology.Unplaced) {
+	for _, h := range sim.state.Hosts() {
+		if h.Drain == topology.DrainNone || !sim.obs.Hosts[h.Name].Alive {
+			continue
+		}
+		for p := range sim.state.EachPlacementOn(h.Name) {
+			if !missed[p.Key()] {
+				list = append(list, topology.Unplaced{Copy: p.Key(), Reason: fmt.Sprintf("stays on %s although host %s is being emptied: too few other copies of %s would be well for it to stop", h.Name, h.Name, p.App)})
+			}
+		}
+	}
+	return list
+}
+
+// stops lists the copies that a drain stops because no other host takes them.
+func (sim *simulation) stops(began *topology.State) (list []topology.Down) {
+	for _, h := range sim.state.Hosts() {
+		if before, ok := began.Host(h.Name); h.Drain == topology.DrainNone || !ok || before.Drain == topology.DrainDrained {
+			continue
+		}
+		for p := range began.EachPlacementOn(h.Name) {
+			if app, ok := sim.state.AppEntry(p.App); ok && app.Spec.PerHost && !p.Surge && !p.Stopped {
+				list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)"})
+			}
+		}
+		for _, u := range sim.last.Stays {
+			if p, ok := sim.state.Placement(u.Copy); ok && p.Host == h.Name && !p.Stopped {
+				list = append(list, topology.Down{Copy: u.Copy, Host: h.Name, Reason: u.Reason})
+			}
+		}
+	}
+	return list
+}
+
+func (sim *simulation) reason(key topology.CopyKey, from string) string {
+	if sim.removed[from] {
+		return "host " + from + " is removed"
+	}
+	return sim.reasons[key]
+}
+
+// down lists the copies that remain on dead hosts, except those that a user stopped or that
+// are listed as unplaced.
+func (sim *simulation) down(missed map[topology.CopyKey]bool) (list []topology.Down) {
+	for _, h := range sim.state.Hosts() {
+		if sim.obs.Hosts[h.Name].Alive {
+			continue
+		}
+		for p := range sim.state.EachPlacementOn(h.Name) {
+			app, _ := sim.state.AppEntry(p.App)
+			if p.Stopped && p.Leaving == "" || missed[p.Key()] {
+				continue
+			}
+			list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: sim.whyDown(app, h.Name)})
+		}
+	}
+	return list
+}
+
+func (sim *simulation) whyDown(app *topology.AppEntry, host string) string {
+	switch {
+	case app.Spec.PerHost:
+		return "it is the copy of host " + host
+	case app.Spec.Disconnect.Policy == intent.DisconnectKeep:
+		return fmt.Sprintf("%s says disconnect = keep: it waits for host %s", app.Spec.Name, host)
+	case sim.last.Held != "":
+		return "nothing moves by itself"
+	default:
+		return "it stays on host " + host
+	}
+}
+
+// capacity returns the free resources of every host.
+func (sim *simulation) capacity(began *topology.State) []topology.Capacity {
+	view := newMeshView(sim.state, sim.obs)
+	list := make([]topology.Capacity, 0, len(view.hosts))
+	for _, host := range view.hosts {
+		first, last := max(1, host.obs.PortMin), min(65535, host.obs.PortMax)
+		c := topology.Capacity{
+			Host: host.Name, State: host.capacityState(), Copies: host.copies,
+			CPU: host.obs.CPU, Memory: host.obs.Memory, Ports: max(0, last-first+1),
+		}
+		for p := range began.EachPlacementOn(host.Name) {
+			if app, _ := began.AppEntry(p.App); !app.Spent(*p) {
+				c.Before++
+			}
+		}
+		if c.State == topology.CapacityUp {
+			c.CPUFree = max(0, host.obs.CPU-host.cpu)
+			c.MemoryFree = host.freeMemory()
+			c.PortsFree = c.Ports
+			for port := range host.ports {
+				if port >= first && port <= last {
+					c.PortsFree--
+				}
+			}
+			for _, port := range host.obs.Ports {
+				if _, ours := host.ports[port]; !ours && port >= first && port <= last {
+					c.PortsFree--
+				}
+			}
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+func (h *hostPlan) capacityState() string {
+	switch {
+	case !h.obs.Alive:
+		return topology.CapacityLost
+	case h.Drain != topology.DrainNone:
+		return topology.CapacityDrain
+	case !h.fresh:
+		return topology.CapacitySilent
+	default:
+		return topology.CapacityUp
+	}
+}
+
+// wouldStage returns the reflexes that a PutIntents would stage.
+func wouldStage(s *topology.State, c topology.PutIntents) (rules []string) {
+	index := s.Revision() + 1
+	c.Expect = nil
+	next, _ := s.Apply(index, topology.Command{PutIntents: &c})
+	for _, st := range next.Stages() {
+		if st.Begun == index {
+			rules = append(rules, st.Rule)
+		}
+	}
+	return rules
+}

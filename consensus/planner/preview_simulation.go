@@ -1,0 +1,235 @@
+package planner
+
+import (
+	"maps"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// longAgo is an age beyond every timeout.
+const longAgo = 24 * time.Hour
+
+// simulation is a model of the mesh in which every step succeeds at once. It treats Decide as
+// a black box.
+type simulation struct {
+	decide  func(*topology.State, topology.Observations) Decision // Decide
+	state   *topology.State
+	obs     topology.Observations
+	index   uint64
+	applied map[string]uint64 // by host: index of the assignments that it has applied
+
+	removed   map[string]bool                       // hosts that a human took off the roster
+	reasons   map[topology.CopyKey]string           // why copies moved
+	origin    map[topology.CopyKey]topology.CopyKey // original names of replaced copies, by new name
+	last      Decision
+	steps     int
+	paced     bool // updates keep their pace
+	converged bool
+}
+
+func newSimulation(s *topology.State, obs topology.Observations) *simulation {
+	sim := &simulation{
+		decide: Decide, state: s, obs: obs, index: s.Revision(),
+		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
+	}
+	sim.state = s.WithoutPolicies()                  // the packages may not be pushed or signed yet
+	sim.obs.Settled, sim.obs.Now = true, time.Time{} // no time passes, so no run is due
+	sim.obs.CalmFor = longAgo                        // a gate that only waits for its time opens
+	sim.obs.Hosts = maps.Clone(obs.Hosts)
+	if sim.obs.Hosts == nil {
+		sim.obs.Hosts = map[string]topology.HostObs{}
+	}
+	for name, o := range sim.obs.Hosts {
+		if responsive(o) { // ignore a slightly late report
+			o.ReportAge, o.Suspect, o.WellFor = 0, false, longAgo
+			sim.obs.Hosts[name] = o
+		}
+	}
+	return sim
+}
+
+// responsive reports whether a host is alive and reports in time.
+func responsive(o topology.HostObs) bool { return o.Alive && o.Reported && o.ReportAge < reportMissed }
+
+// suppose applies w to the simulation.
+func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {
+	if w.Put != nil {
+		if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
+			return err
+		}
+	}
+	for _, host := range w.Drain {
+		if err := sim.apply(topology.Command{SetDrain: &topology.SetDrain{Host: host, Drain: topology.DrainDraining}}); err != nil {
+			return err
+		}
+	}
+	for _, host := range w.Lose {
+		if _, ok := sim.state.Host(host); !ok {
+			return &topology.Rejected{Kind: topology.RejectUnknown, Why: "lose host " + host + ": there is no such host"}
+		}
+		o := sim.obs.Hosts[host]
+		o.Alive, o.Suspect, o.DownFor, o.ReportAge = false, false, longAgo, longAgo
+		sim.obs.Hosts[host] = o
+	}
+	return nil
+}
+
+// remove takes hosts off the roster, as a human would.
+func (sim *simulation) remove(hosts []string) *topology.Rejected {
+	for _, name := range hosts {
+		h, ok := sim.state.Host(name)
+		if !ok {
+			continue // named twice
+		}
+		if err := sim.apply(topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID}}); err != nil {
+			return err
+		}
+		sim.removed[name] = true
+	}
+	return nil
+}
+
+func (sim *simulation) apply(c topology.Command) *topology.Rejected {
+	sim.index++
+	next, result := sim.state.Apply(sim.index, c)
+	sim.state = next
+	return result.Err
+}
+
+// simulate applies w and runs the simulation to its end. It keeps the declared pace of
+// updates, which affects placement: a copy that has not left yet occupies room. If that takes
+// too many decisions, it repeats the simulation without the pace.
+func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, removed []string) (*simulation, *topology.Rejected) {
+	var sim *simulation
+	for _, paced := range []bool{true, false} {
+		sim = newSimulation(s, obs)
+		if err := sim.suppose(w); err != nil {
+			return sim, err
+		}
+		if err := sim.remove(removed); err != nil {
+			return sim, err
+		}
+		if sim.paced = paced; !paced {
+			sim.state = sim.state.Unpaced()
+		}
+		if sim.run(); sim.converged {
+			break
+		}
+	}
+	return sim, nil
+}
+
+// run decides and applies until nothing is left to do. The number of steps is bounded, so that
+// a preview reports oscillating decisions instead of hanging.
+func (sim *simulation) run() {
+	for most := sim.maxSteps(); sim.steps < most; {
+		sim.steps++
+		sim.work()
+		sim.obs.Leases = simulatedLeases(sim.state, sim.obs)
+		d := sim.decide(sim.state, sim.obs)
+		before := sim.state
+		for _, c := range d.Commands {
+			if sim.apply(c) == nil && c.Place != nil {
+				sim.moved(d.Moves)
+			}
+		}
+		sim.last, sim.obs.GateShut = d, d.GateShut
+		if sim.state == before {
+			sim.converged = true
+			return
+		}
+	}
+}
+
+func (sim *simulation) moved(moves []topology.Move) {
+	for _, m := range moves {
+		first, ok := sim.origin[m.Copy]
+		if !ok {
+			first = m.Copy
+		}
+		sim.reasons[first] = m.Reason
+		if m.As != nil {
+			delete(sim.origin, m.Copy)
+			sim.origin[*m.As] = first
+		}
+	}
+}
+
+// renamed returns the placements of replaced copies, by original name.
+func (sim *simulation) renamed() map[topology.CopyKey]topology.Placement {
+	out := map[topology.CopyKey]topology.Placement{}
+	for now, first := range sim.origin { // order does not matter
+		if p, ok := sim.state.Placement(now); ok {
+			out[first] = p
+		}
+	}
+	return out
+}
+
+// maxSteps returns the limit of decisions. Without pacing, a copy needs a few steps and large
+// changes come in batches. With pacing, the limit is about one second of work.
+func (sim *simulation) maxSteps() int {
+	copies := sim.state.NumPlacements()
+	for e := range sim.state.AppEntries() {
+		copies += max(e.Spec.Copies(), 1)
+		if e.Spec.PerHost {
+			copies += sim.state.NumHosts()
+		}
+	}
+	atOnce := 100 + 8*copies/maxOps
+	if sim.paced {
+		return min(5000, max(60, 1_000_000/(copies+sim.state.NumHosts()+1)))
+	}
+	return atOnce
+}
+
+// work lets every responsive host apply its assignments at once.
+func (sim *simulation) work() {
+	transfers := sim.state.Transfers()
+	for e, index := range sim.state.EachHost() {
+		o := sim.obs.Hosts[e.Name]
+		if len(transfers) > 0 && responsive(o) {
+			o.Transfers = transfersTo(transfers, e.Name)
+			sim.obs.Hosts[e.Name] = o
+		}
+		if taken, ok := sim.applied[e.Name]; !responsive(o) || ok && taken == index {
+			continue
+		}
+		sim.applied[e.Name] = index
+		o.Slice = index
+		old := o.Copies
+		o.Copies = map[topology.CopyKey]topology.CopyObs{}
+		for p := range sim.state.EachPlacementOn(e.Name) {
+			told := idealReport(p, old[p.Key()])
+			if app, ok := sim.state.App(p.App); ok && app.Rollout.RunsSmoke(p.N) {
+				told.Smoke, told.SmokeEnd = app.Rollout.SmokeID, topology.SmokePassed
+			}
+			o.Copies[p.Key()] = told
+		}
+		sim.obs.Hosts[e.Name] = o
+	}
+}
+
+// transfersTo returns the transfers to a host with all their data copied.
+func transfersTo(transfers []topology.AppTransfer, host string) map[uint64]topology.TransferObs {
+	out := map[uint64]topology.TransferObs{}
+	for _, x := range transfers {
+		if x.To == host {
+			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final}
+		}
+	}
+	return out
+}
+
+// idealReport returns the report of a copy that follows its placement at once.
+func idealReport(p *topology.Placement, before topology.CopyObs) topology.CopyObs {
+	if p.Stopped {
+		return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}
+	}
+	if before.Generation == p.Generation && before.Failed {
+		return before // a copy that is known to fail keeps failing
+	}
+	return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: intent.MaxSpan.Std()}
+}

@@ -1,0 +1,44 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// smoke asks one copy's host to run the smoke checks, and handles the result. If that copy is
+// lost, it picks another.
+func (p *rolloutPlanner) smoke(a *appPlan) {
+	set := a.copies
+	if a.usesSecondSet() {
+		set = a.surge
+	}
+	r := a.Rollout
+	if i, ok := findCopy(set, r.SmokeN); ok && r.SmokeID != 0 && set[i].Version == a.Version && set[i].host.obs.Alive && !set[i].Stopped {
+		c := set[i]
+		if !c.known || c.obs.Smoke != r.SmokeID {
+			return
+		}
+		switch {
+		case c.obs.SmokeEnd == topology.SmokeFailed:
+			p.fail(a, "the smoke check failed, run beside "+c.Key().String()+" on "+c.Host+": "+c.smokeFailure())
+		case c.obs.SmokeEnd == topology.SmokePassed && (a.usesSecondSet() && a.secondSetProved() || !a.usesSecondSet() && a.allProved()):
+			p.proved(a)
+		}
+		return
+	}
+	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.settled && c.Version == a.Version })
+	if i < 0 {
+		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.idle() }) {
+			p.proved(a) // no copy should run, so there is nothing to check
+		}
+		return
+	}
+	// The revision is a unique id for this run, because recording it raises the revision.
+	r.SmokeN, r.SmokeID = set[i].N, p.view.state.Revision()
+	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
+}
+
+// smokeFailure returns the reason why the smoke checks failed. It is never empty.
+func (c *copyPlan) smokeFailure() string { return cmp.Or(c.obs.SmokeWhy, "its host does not say why") }

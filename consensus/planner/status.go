@@ -1,0 +1,255 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Status returns the status of every app, by name, with a reason for each unhealthy copy.
+func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
+	decision := Decide(s, obs)
+	reasons := map[string][]topology.Unplaced{}
+	for _, u := range decision.Unplaced {
+		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
+	}
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	sb := statusBuilder{view, sc}
+	sc.findPlaceless()
+	sb.findStays(decision)
+	list := make([]topology.AppStatus, 0, len(view.apps))
+	for _, a := range view.apps {
+		if a.IsJob() {
+			list = append(list, sb.jobStatus(a, reasons[a.Spec.Name], decision.Held))
+		} else {
+			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
+		}
+		st := &list[len(list)-1]
+		sb.addData(a, st)
+		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
+	}
+	return list
+}
+
+// statusBuilder builds the status of apps from a view that no decision has changed.
+type statusBuilder struct {
+	view      *meshView
+	scheduler *scheduler
+}
+
+func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
+	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
+	why := map[int]string{}
+	for _, u := range reasons {
+		why[u.Copy.N] = u.Reason
+	}
+	for _, c := range a.all() {
+		cs := a.copyStatus(c, why[c.N])
+		if cs.Why == "" && held != "" && !c.host.obs.Alive {
+			cs.Why = held
+		}
+		if a.showLease(&cs); cs.Ready && cs.Role != topology.RoleStandby {
+			st.Ready++
+		}
+		st.Copies = append(st.Copies, cs)
+	}
+	if a.Spec.PerHost {
+		st.Want = len(a.copies)
+	}
+	for _, c := range a.copies {
+		if c.idle() {
+			st.Want-- // a user stopped it
+		}
+	}
+	for _, key := range unplacedKeys(a, reasons) {
+		if a.Spec.PerHost {
+			st.Want++
+		}
+		cs := topology.CopyStatus{
+			ID: key.String(), Version: a.Version, State: topology.CopyPending,
+			Ports: map[string]int{}, Why: cmp.Or(why[key.N], cmp.Or(held, "waiting to be placed")), NoPlace: a.unplaceableWhy,
+		}
+		if a.unplaceable > 0 && a.KeepsData() {
+			cs.NoPlace = sb.scheduler.unplacedReason(a, key.N)
+		}
+		if cs.NoPlace != "" {
+			cs.HadPlace = a.Placed >= a.want
+			cs.WaitsFor = sb.scheduler.awaitedHost(a.need(key, a.provedVersion(), nil))
+		}
+		a.showLease(&cs)
+		st.Copies = append(st.Copies, cs)
+	}
+	slices.SortStableFunc(st.Copies, func(x, y topology.CopyStatus) int {
+		return cmp.Or(cmp.Compare(len(x.ID), len(y.ID)), cmp.Compare(x.ID, y.ID)) // by number
+	})
+	st.State, st.Why = appState(a, st)
+	a.markFrozen(&st)
+	for _, u := range reasons {
+		if st.State == topology.AppRolling && a.usesSecondSet() && !a.has(u.Copy.N) {
+			st.Why += "; " + u.Copy.String() + ": " + u.Reason
+			break
+		}
+	}
+	return st
+}
+
+// unplacedKeys names the copies that have no placement.
+func unplacedKeys(a *appPlan, reasons []topology.Unplaced) (keys []topology.CopyKey) {
+	if a.Stopped {
+		return nil
+	}
+	if a.Spec.PerHost {
+		for _, u := range reasons {
+			if !a.has(u.Copy.N) {
+				keys = append(keys, u.Copy)
+			}
+		}
+		return keys
+	}
+	for n := 0; len(keys) < a.want-len(a.copies); n++ {
+		if !a.has(n) {
+			keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: n})
+		}
+	}
+	return keys
+}
+
+func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
+	cs := topology.CopyStatus{
+		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: topology.CopyPending,
+		Ports: c.Ports, Why: why, NoPlace: c.noPlace, Stays: c.stays,
+	}
+	if c.noPlace != "" {
+		cs.WaitsFor, cs.HadPlace = c.Host, true
+	}
+	switch {
+	case c.Relief != nil:
+		cs.Role = topology.RoleSurge
+		cs.Why = cmp.Or(cs.Why, fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", c.App, c.Relief.N, c.Relief.From, c.Relief.Why))
+	case a.Standby(c.Placement):
+		cs.Role = topology.RoleStandby
+	case c.Surge:
+		cs.Role = topology.RoleSurge
+	}
+	if cs.Ports == nil {
+		cs.Ports = map[string]int{}
+	}
+	if c.known {
+		o := c.obs
+		cs.State, cs.Pid, cs.Restarts, cs.Since = o.State, o.Pid, o.Restarts, o.Since
+		if o.Version != "" {
+			cs.Version = o.Version // the running version, not the assigned one
+		}
+		cs.Ready = o.Ready && c.host.fresh
+		cs.Why = cmp.Or(cs.Why, o.Why)
+	}
+	switch {
+	case !c.host.obs.Alive:
+		cs.State = topology.CopyLost
+		cs.Why = cmp.Or(cs.Why, a.awayWhy(c.host))
+	case !c.host.fresh:
+		cs.Why = cmp.Or(cs.Why, "host "+c.Host+" has not reported lately")
+	case c.Leaving != "":
+		cs.Why = cmp.Or(cs.Why, "moves away: "+c.Leaving)
+	case c.idle() && !c.known:
+		cs.State = topology.CopyStopped
+	case !c.known:
+		cs.Why = cmp.Or(cs.Why, "waiting for host "+c.Host+" to take it up")
+	}
+	return cs
+}
+
+// appState returns an app's state and reason. An app is steady only if the declared version is
+// proved and all wanted copies are healthy at it.
+func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
+	short := ""
+	if st.Ready < st.Want {
+		short = fmt.Sprintf("%d of %d copies are ready%s", st.Ready, st.Want, firstWaiting(st))
+	}
+	outdated, unready := 0, 0
+	for _, c := range a.copies {
+		if c.outdated() && c.noPlace == "" {
+			outdated++
+		}
+		if !c.ready && !c.idle() {
+			unready++
+		}
+	}
+	switch {
+	case a.Stopped:
+		return topology.AppStopped, ""
+	case a.Rollout.Outcome == topology.OutcomeHeld:
+		return topology.AppHeld, a.Rollout.Reason
+	case a.changing() && a.Rollout.Reason != "" && !a.rollingBack():
+		return topology.AppHeld, a.Rollout.Reason + "; it goes on when that is mended (on_failure forward)"
+	case a.Stable == "":
+		return topology.AppPending, short
+	case a.rollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failsVersion):
+		return topology.AppDegraded, a.rollingWhy(outdated, short) + "; copies of version " + a.Version + " fail too"
+	case a.changing() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
+		return topology.AppRolling, a.rollingWhy(outdated, short)
+	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.all()) || outdated > 0:
+		return topology.AppDegraded, short
+	case a.changing():
+		return topology.AppRolling, short // every copy is ready, but not for healthy_for yet
+	case a.Rollout.Outcome == topology.OutcomeRolledBack:
+		return topology.AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
+	default:
+		return topology.AppSteady, ""
+	}
+}
+
+// rollingWhy describes the progress of a rollout.
+func (a *appPlan) rollingWhy(outdated int, short string) string {
+	left := short
+	if outdated > 0 {
+		left = fmt.Sprintf("%d of %d copies are still to be changed", outdated, len(a.copies))
+	}
+	if a.rollingBack() && a.Rollout.Failed != "" {
+		return fmt.Sprintf("version %s is rolled back: %s; %s", a.Rollout.Failed, a.Rollout.Reason, cmp.Or(left, "nearly done"))
+	}
+	switch a.Rollout.Phase {
+	case topology.PhaseCanary:
+		return fmt.Sprintf("%s prove the version; %s", copiesText(a.canaries(), "canary", "canaries"), left)
+	case topology.PhaseBeside:
+		return fmt.Sprintf("a second set of %s proves the version", copiesText(len(a.surge), "copy", "copies"))
+	case topology.PhaseSmoke:
+		return "the smoke checks run"
+	case topology.PhaseRemoving:
+		return "the second set has taken over; the first one is stopped"
+	}
+	return left
+}
+
+func copiesText(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
+// findStays marks the copies that a decision found unable to leave their hosts.
+func (sb *statusBuilder) findStays(d Decision) {
+	why := map[topology.CopyKey]string{}
+	for _, u := range d.Stays {
+		why[u.Copy] = u.Reason
+	}
+	for _, a := range sb.view.apps {
+		for _, c := range a.copies {
+			c.stays = why[c.Key()]
+		}
+	}
+}
+
+// firstWaiting returns a suffix that names the first copy waiting for a host, or "".
+func firstWaiting(st topology.AppStatus) string {
+	for _, cp := range st.Copies {
+		if cp.WaitsFor != "" {
+			return "; " + cp.ID + " waits for host " + cp.WaitsFor
+		}
+	}
+	return ""
+}

@@ -1,0 +1,41 @@
+package topology
+
+import "iter"
+
+// The planner reads the whole state for each decision, so these accessors copy nothing. Their
+// results point into the State and must not be modified.
+
+// AppEntries yields all apps by name.
+func (s *State) AppEntries() iter.Seq[*AppEntry] { return values(s.apps) }
+
+// AppEntry returns an app by name.
+func (s *State) AppEntry(name string) (*AppEntry, bool) { return s.apps.Get([]byte(name)) }
+
+// EachHost yields the roster by name, each host with the index of its assignments.
+func (s *State) EachHost() iter.Seq2[*Host, uint64] {
+	return func(yield func(*Host, uint64) bool) {
+		for e := range values(s.hosts) {
+			if !yield(&e.Host, e.assignmentsIndex) {
+				return
+			}
+		}
+	}
+}
+
+// EachPlacementOf yields the placements of an app by number.
+func (s *State) EachPlacementOf(app string) iter.Seq[*Placement] { return prefixed(s.copies, app) }
+
+// EachPlacementOn yields the placements on a host by app and number.
+func (s *State) EachPlacementOn(host string) iter.Seq[*Placement] { return prefixed(s.onHost, host) }
+
+// EachOrphan yields all orphans by copy and host.
+func (s *State) EachOrphan() iter.Seq[*Orphan] { return values(s.orphans.tree) }
+
+// EachOrphanOf yields the orphans of an app by number and host.
+func (s *State) EachOrphanOf(app string) iter.Seq[*Orphan] { return prefixed(s.orphans.tree, app) }
+
+// NumHosts returns the size of the roster.
+func (s *State) NumHosts() int { return s.hosts.Len() }
+
+// NumPlacements returns the number of placed copies.
+func (s *State) NumPlacements() int { return s.copies.Len() }

@@ -1,0 +1,73 @@
+// Package topologytest builds states for the tests of topology and planner.
+package topologytest
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// UpToDate is the assignments index of a host that has accepted and reported on all its
+// assignments.
+const UpToDate = 1 << 40
+
+// NewApp returns an app with its defaults, after the changes.
+func NewApp(name string, count int, change ...func(*intent.App)) intent.App {
+	a := intent.App{Name: name, Count: &count, Run: intent.Run{Command: []string{"/bin/" + name}}}
+	for _, f := range change {
+		f(&a)
+	}
+	return a.WithDefaults()
+}
+
+// SnapshotOf returns the stored form of a state.
+func SnapshotOf(t interface{ Fatalf(string, ...any) }, s *topology.State) []byte {
+	var b bytes.Buffer
+	if err := s.Write(&b); err != nil {
+		t.Fatalf("write snapshot: %v", err)
+	}
+	return b.Bytes()
+}
+
+// PortConflict describes a port that c assigns although another copy may still use it on
+// that host. It returns "" if there is none.
+func PortConflict(s *topology.State, obs topology.Observations, c topology.Command) string {
+	if c.Place == nil {
+		return ""
+	}
+	for _, p := range c.Place.Put {
+		was, _ := s.Placement(p.Key())
+		for _, m := range s.Orphans() {
+			o := obs.Hosts[p.Host]
+			seen, known := o.Copies[m.Key()]
+			gone := o.Reported && o.Slice >= m.Index && (!known || seen.Over())
+			if m.Host != p.Host || m.Key() == p.Key() || gone {
+				continue
+			}
+			for name, port := range p.Ports { // order does not matter
+				if slices.Contains(m.Ports, port) && (was.Host != p.Host || was.Ports[name] != port) {
+					return fmt.Sprintf("%+v gets port %d, which %+v may still have", p, port, m)
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// PutReflexes returns the command that declares reflexes.
+func PutReflexes(set string, list ...intent.Reflex) topology.Command {
+	return topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Reflexes: list}, Set: set}}
+}
+
+// Declaring gives an app ports.
+func Declaring(ports map[string]intent.Port) func(*intent.App) {
+	return func(a *intent.App) { a.Ports = ports }
+}
+
+// Referring makes an app refer to a service.
+func Referring(ref string) func(*intent.App) {
+	return func(a *intent.App) { a.Run.Env = map[string]string{"TO": ref} }
+}
