@@ -38,6 +38,9 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 				continue
 			}
 			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
+			if at := strings.Index(cs.Why, "waits for "+h.Host+", "+hasDataText); at >= 0 {
+				st.Copies[i].DataWait = st.Copies[i].Why[at:]
+			}
 			if m := d.Moving; m != nil && cs.Why == "" {
 				st.Copies[i].Why = "moves with its data to " + m.To
 			}

@@ -67,7 +67,7 @@ func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {
 	}
 	for _, host := range w.Lose {
 		if _, ok := sim.state.Host(host); !ok {
-			return &topology.Rejected{Kind: topology.RejectUnknown, Why: "lose host " + host + ": there is no such host"}
+			return topology.UnknownHost("lose", host)
 		}
 		o := sim.obs.Hosts[host]
 		o.Alive, o.Suspect, o.DownFor, o.ReportAge = false, false, longAgo, longAgo

@@ -33,6 +33,8 @@ const (
 type Rejected struct {
 	Kind RejectKind `json:"kind"`
 	Why  string     `json:"why"`
+	// Missing is "app" or "host" if the command names one that does not exist.
+	Missing string `json:"-"`
 }
 
 func (r *Rejected) Error() string { return r.Why }

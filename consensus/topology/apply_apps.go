@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -287,7 +288,12 @@ func withNumber(list []int, n int, in bool) []int {
 }
 
 func unknownApp(verb, name string) *Rejected {
-	return reject(RejectUnknown, "%s app %q: there is no such app", verb, name)
+	return &Rejected{Kind: RejectUnknown, Missing: "app", Why: verb + " app " + strconv.Quote(name) + ": there is no such app"}
+}
+
+// UnknownHost rejects a request that names a host outside the mesh.
+func UnknownHost(verb, name string) *Rejected {
+	return &Rejected{Kind: RejectUnknown, Missing: "host", Why: verb + " host " + name + ": there is no such host"}
 }
 
 func unknownCopy(verb string, k CopyKey) *Rejected {

@@ -53,7 +53,7 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 	e, ok := ed.state.hosts.Get([]byte(c.Name))
 	if !ok {
-		return reject(RejectUnknown, "remove host %s: there is no such host", c.Name)
+		return UnknownHost("remove", c.Name)
 	}
 	if e.ID != c.ID {
 		return reject(RejectConflict, "remove host %s: its id is %s, not %q; look again", c.Name, e.ID, c.ID)
@@ -80,7 +80,7 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 	e, ok := ed.state.hosts.Get([]byte(c.Host))
 	if !ok {
-		return reject(RejectUnknown, "drain host %s: there is no such host", c.Host)
+		return UnknownHost("drain", c.Host)
 	}
 	switch {
 	case c.Drain != DrainNone && c.Drain != DrainDraining && c.Drain != DrainDrained:

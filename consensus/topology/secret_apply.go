@@ -162,7 +162,7 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 func (ed *secretEditor) share(c ShareSecrets) *Rejected {
 	e, ok := ed.state.hosts.Get([]byte(c.Host))
 	if !ok {
-		return reject(RejectUnknown, "share secrets with host %s: there is no such host", c.Host)
+		return UnknownHost("share secrets with", c.Host)
 	}
 	if !e.HadSecretKey {
 		next := *e

@@ -31,6 +31,11 @@ type AppStatus struct {
 	Rollout Rollout      `json:"rollout,omitzero"` // under way, or how the last one ended
 	Frozen  bool         `json:"frozen,omitempty"`
 
+	// FailedCopy is the copy whose failure is Rollout.Reason. WhyCopy is the copy whose present
+	// reason Why repeats. Each is empty if there is no such copy.
+	FailedCopy string `json:"failed_copy,omitempty"`
+	WhyCopy    string `json:"why_copy,omitempty"`
+
 	// Service is the app's fixed address; nil for an app without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
@@ -77,6 +82,8 @@ type CopyStatus struct {
 	NoPlace  string `json:"no_place,omitempty"`
 	WaitsFor string `json:"waits_for,omitempty"`
 	HadPlace bool   `json:"had_place,omitempty"`
+	// DataWait is the part of Why that says that the copy waits for the host with its data.
+	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
 }
