@@ -51,7 +51,12 @@ type ChangeError struct {
 	err error
 }
 
-func (e *ChangeError) Error() string { return e.err.Error() }
+func (e *ChangeError) Error() string {
+	if e.err == nil { // made by a caller, as in a test
+		return string(e.Outcome)
+	}
+	return e.err.Error()
+}
 
 // Unwrap returns the cause.
 func (e *ChangeError) Unwrap() error { return e.err }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -23,9 +24,24 @@ const (
 	Restart Verb = "restart" // by the app's update rule; a job runs again
 )
 
+// check refuses a request that the agent would take for a different one: "web/" would reach all
+// copies, and another verb another route.
+func (v Verb) check(target string) error {
+	switch {
+	case v != Stop && v != Start && v != Restart:
+		return api.Invalidf("control %s: unknown verb %q; use stop, start or restart", target, v)
+	case strings.HasSuffix(target, "/"):
+		return api.Invalidf("%s %s: the number of the copy is missing", v, target)
+	}
+	return nil
+}
+
 // Control stops, starts or restarts an app, or one copy such as "web/2". Unplaced copies do not
 // fail the Wait for a whole app.
 func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change[api.ApplyResponse], error) {
+	if err := verb.check(target); err != nil {
+		return nil, err
+	}
 	app, query := splitTarget(target)
 	resp, err := post[api.ApplyResponse](ctx, c, appPath(app, string(verb)), query, nil)
 	a := control{verb: verb, app: app, revision: resp.Revision}

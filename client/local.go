@@ -23,6 +23,9 @@ func (l Local) Apps(ctx context.Context, app string) ([]AppStatus, error) {
 // Control stops, starts or restarts the host's copies of an app, or one of them. It returns the
 // name of the host.
 func (l Local) Control(ctx context.Context, verb Verb, target string) (host string, err error) {
+	if err := verb.check(target); err != nil {
+		return "", err
+	}
 	app, query := splitTarget(target)
 	v, err := post[api.Version](ctx, l.client, "/v1/local/apps/"+url.PathEscape(app)+"/"+string(verb), query, nil)
 	return v.Host, err

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"io"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -42,8 +43,13 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	return withAllLists(p), err
 }
 
-// PlanFrom is Plan for the mesh in a snapshot. It asks no agent.
-func (c *Client) PlanFrom(ctx context.Context, b topology.Backup, d Declaration, what WhatIf) (Preview, error) {
+// PlanFrom is Plan for the mesh in a file of ganglion snapshot save, or in the Data of Snapshot.
+// It asks no agent.
+func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration, what WhatIf) (Preview, error) {
+	b, err := topology.ReadBackup(snapshot)
+	if err != nil {
+		return Preview{}, api.Invalid(err)
+	}
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
 		return Preview{}, err

@@ -92,8 +92,11 @@ func (w *watch) get(ctx context.Context, after string) ([]AppStatus, error) {
 }
 
 // Transient reports whether a failed call may succeed in a moment: the agent
-// restarts, or a leader is being elected.
+// restarts, or a leader is being elected. A write with OutcomeUnknown may have been committed.
 func Transient(err error) bool {
+	if change, ok := errors.AsType[*ChangeError](err); err == nil || ok && change.Outcome != OutcomeUnknown {
+		return false
+	}
 	var answer *api.Error
 	if !errors.As(err, &answer) {
 		return true // the connection broke

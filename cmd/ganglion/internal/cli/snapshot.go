@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -198,6 +199,11 @@ func writeWhole(path string, data []byte) error {
 
 // readBackup reads a file of snapshot save; - is the standard input.
 func readBackup(c *cli, path string) (topology.Backup, error) {
+	return teeBackup(c, path, io.Discard)
+}
+
+// teeBackup is readBackup, and copies the file's bytes to w.
+func teeBackup(c *cli, path string, w io.Writer) (topology.Backup, error) {
 	in := c.in
 	if path != "-" {
 		f, err := os.Open(path)
@@ -207,7 +213,7 @@ func readBackup(c *cli, path string) (topology.Backup, error) {
 		defer f.Close()
 		in = f
 	}
-	b, err := topology.ReadBackup(in)
+	b, err := topology.ReadBackup(io.TeeReader(in, w))
 	if err != nil {
 		return b, usagef("%s: %w", path, err)
 	}
