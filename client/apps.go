@@ -44,6 +44,9 @@ func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []App
 	if err != nil {
 		return nil, "", err
 	}
+	for i := range list {
+		addLaterFields(&list[i])
+	}
 	return list, head.Get(api.HeaderCursor), nil
 }
 

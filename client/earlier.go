@@ -32,3 +32,34 @@ func fromOlderAgent(what string, err error) error {
 	}
 	return err
 }
+
+// addLaterFields fills the fields of a status that leaders up to release eba3b67 do not send.
+// It matches their wording, which is final, and changes no field that the leader has set.
+func addLaterFields(st *AppStatus) {
+	var n int
+	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &n); err == nil && st.FailedCopy == "" {
+		st.FailedCopy = fmt.Sprintf("%s/%d", st.App, n)
+	}
+	for i, cp := range st.Copies {
+		name := cp.ID
+		if cp.Host != "" {
+			name += " on " + cp.Host
+		}
+		if cause, _, _ := strings.Cut(cp.Why, " ("); st.WhyCopy == "" && cause != "" && strings.HasPrefix(st.Why, name+": "+cause) {
+			st.WhyCopy = cp.ID
+		}
+		if _, rest, _ := strings.Cut(cp.Why, "waits for "); cp.DataWait == "" && strings.Contains(rest, "which has its data") {
+			st.Copies[i].DataWait = "waits for " + rest
+		}
+	}
+}
+
+// addMissing is addLaterFields for an error.
+func addMissing(err error) error {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Missing == "" {
+		if _, kind, _ := strings.Cut(e.Message, ": there is no such "); kind == "app" || kind == "host" {
+			e.Missing = kind
+		}
+	}
+	return err
+}

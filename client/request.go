@@ -29,7 +29,7 @@ func request[T any](c *Client, send func(agent *api.Client, into any) error) (T,
 		into = nil
 	}
 	err = send(agent, into)
-	return answer, err
+	return answer, addMissing(err)
 }
 
 func get[T any](ctx context.Context, c *Client, path string, query url.Values) (T, error) {

@@ -38,6 +38,9 @@ var statusOf = map[Code]int{
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
+	// Missing is "app" or "host" if a change names one that does not exist, and Message does not
+	// say how to list them.
+	Missing string `json:"missing,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -58,8 +61,11 @@ func CodeOf(err error) Code {
 
 // WriteError answers a request with err.
 func WriteError(w http.ResponseWriter, err error) {
-	code := CodeOf(err)
-	WriteJSON(w, statusOf[code], &Error{Code: code, Message: err.Error()})
+	answer := &Error{Code: CodeInternal, Message: err.Error()}
+	if e, ok := errors.AsType[*Error](err); ok {
+		answer.Code, answer.Missing = e.Code, e.Missing
+	}
+	WriteJSON(w, statusOf[answer.Code], answer)
 }
 
 // WriteJSON answers a request with v.

@@ -70,7 +70,7 @@ func (l *lender) lend(ctx context.Context, req api.LoanRequest) (resp api.LoanRe
 		budget := topology.Budget(resp.Hosts)
 		resp.Why = fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, topology.BudgetWindow)
 	case res.Err != nil:
-		return resp, api.Errorf(mesh.RejectionCode(res.Err), "%s", res.Err.Error())
+		return resp, mesh.Rejection(res.Err)
 	default:
 		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, topology.LoanTime.Milliseconds()
 	}

@@ -130,7 +130,7 @@ func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, key string)
 	cmd.RequestID, cmd.By = key, strings.ToValidUTF8(clip.Text(a.Why), "")
 	res, err := node.Apply(ctx, cmd)
 	if err == nil && res.Err != nil {
-		return api.Errorf(mesh.RejectionCode(res.Err), "%s", res.Err.Error())
+		return mesh.Rejection(res.Err)
 	}
 	return err
 }

@@ -31,13 +31,14 @@ func APIError(err error) error {
 	return err
 }
 
-// RejectionCode returns the API code for a command that the state machine rejected.
-func RejectionCode(r *topology.Rejected) api.Code {
+// Rejection returns the API error for a command that the state machine rejected.
+func Rejection(r *topology.Rejected) error {
+	e := &api.Error{Code: api.CodeRejected, Message: r.Why, Missing: r.Missing}
 	switch r.Kind {
 	case topology.RejectUnknown:
-		return api.CodeNotFound
+		e.Code = api.CodeNotFound
 	case topology.RejectInvalid:
-		return api.CodeInvalid
+		e.Code = api.CodeInvalid
 	}
-	return api.CodeRejected
+	return e
 }

@@ -58,7 +58,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
 	if why := topology.CheckDependencies(state, put); why != nil {
-		return nil, api.Errorf(mesh.RejectionCode(why), "%v", why)
+		return nil, mesh.Rejection(why)
 	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
@@ -214,7 +214,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 	preview := planner.Plan(state, obs, what)
 	if preview.Err != nil {
-		return nil, api.Errorf(mesh.RejectionCode(preview.Err), "%v", preview.Err)
+		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
 	preview.Warnings = api.UnknownLabels(in, obs)

@@ -84,7 +84,7 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	}
 	if req.Check {
 		if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil {
-			return nil, api.Errorf(mesh.RejectionCode(res.Err), "%v", res.Err)
+			return nil, mesh.Rejection(res.Err)
 		}
 		return resp, nil
 	}

@@ -78,7 +78,7 @@ func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topolog
 		return res, err
 	}
 	if res.Err != nil {
-		return res, api.Errorf(mesh.RejectionCode(res.Err), "%s", res.Err.Error())
+		return res, mesh.Rejection(res.Err)
 	}
 	return res, nil
 }

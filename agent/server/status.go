@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -100,6 +101,7 @@ func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) 
 	all := planner.Status(state, obs)
 	for i := range all {
 		s.addAddrs(all[i].Copies)
+		nameCopies(&all[i])
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
 		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
@@ -149,6 +151,21 @@ func (s *statusAPI) leftovers(state *topology.State, obs topology.Observations) 
 		out = append(out, *byApp[app])
 	}
 	return out
+}
+
+// nameCopies sets FailedCopy and WhyCopy. The state stores a failure only as the text of
+// topology.CopyReason. The leader decodes that text, so that no client depends on its wording.
+func nameCopies(st *topology.AppStatus) {
+	key := topology.CopyKey{App: st.App}
+	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &key.N); err == nil {
+		st.FailedCopy = key.String()
+	}
+	for _, cp := range st.Copies {
+		cause, _, _ := strings.Cut(cp.Why, " (") // the retry count may have changed since
+		if cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause)) {
+			st.WhyCopy = cp.ID
+		}
+	}
 }
 
 // addAddrs fills in the address and the notes of each copy's host.

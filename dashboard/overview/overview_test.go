@@ -75,6 +75,7 @@ warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. 
 critical: App a0 is down: no copy is ready. a0/0: no host has 9GiB. Join a host that fits, or ask for less. The copies: ganglion status a0`},
 		"held": {func(in *Input) {
 			in.Apps[0].State, in.Apps[0].Rollout = topology.AppHeld, topology.Rollout{From: "v0", Outcome: topology.OutcomeHeld, Reason: reason}
+			in.Apps[0].FailedCopy = "a0/2"
 			in.Outputs = map[Failure][]string{{"a0", "v1", "a0/2", reason}: {"its last line"}}
 		}, `1 of 3 apps is not well.
 warning: Version v1 of a0 failed and is held; 2 of 2 copies are ready. a0/2 on h1: no database (exit 1). its last line Mend it and apply it again, or go back: ganglion rollback a0 [Roll a0 back to version v0?]`},

@@ -46,13 +46,9 @@ type Failure struct {
 
 // FailureOf returns the version of an app that is held or was rolled back.
 func FailureOf(st topology.AppStatus) (Failure, bool) {
-	f := Failure{App: st.App, Version: st.Rollout.Failed, Reason: st.Rollout.Reason}
+	f := Failure{App: st.App, Version: st.Rollout.Failed, Copy: st.FailedCopy, Reason: st.Rollout.Reason}
 	if st.State == topology.AppHeld {
 		f.Version = cmp.Or(f.Version, st.Version)
-	}
-	var n int
-	if _, err := fmt.Sscanf(strings.TrimPrefix(f.Reason, st.App), "/%d", &n); err == nil {
-		f.Copy = topology.CopyKey{App: st.App, N: n}.String()
 	}
 	return f, f.Version != "" && f.Reason != "" && st.State != topology.AppStopped
 }

@@ -3,7 +3,6 @@ package statustext
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -51,8 +50,8 @@ func Placement(st topology.AppStatus, hosts []api.Host) string {
 
 // Waits describes why an unplaced copy waits.
 func Waits(cp topology.CopyStatus, hosts []api.Host) string {
-	if _, why, ok := strings.Cut(cp.Why, "waits for "); ok && strings.Contains(why, "which has its data") {
-		return cp.ID + " waits for " + textfile.OneLine(why)
+	if cp.DataWait != "" {
+		return cp.ID + " " + textfile.OneLine(cp.DataWait)
 	}
 	if cp.WaitsFor == "" {
 		return cp.ID + " has no place: " + textfile.OneLine(cp.NoPlace)

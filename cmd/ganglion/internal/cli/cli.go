@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -125,10 +126,16 @@ func plainError(err error) string {
 		field, _, _ = strings.Cut(field, `"`)
 		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
 	}
-	switch { // the leader's state machine knows no commands
-	case strings.HasSuffix(text, "there is no such host"):
+	missing := ""
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		missing = e.Missing
+	} else if r, ok := errors.AsType[*topology.Rejected](err); ok { // of plan --from
+		missing = r.Missing
+	}
+	switch missing { // the leader's state machine knows no commands
+	case "host":
 		return text + " (ganglion hosts)"
-	case strings.HasSuffix(text, "there is no such app"):
+	case "app":
 		return text + " (ganglion status)"
 	}
 	return text

@@ -61,9 +61,7 @@ func TestMistakesNameTheRemedy(t *testing.T) {
 }
 
 func TestUnknownNameSaysWhereToLook(t *testing.T) {
-	for text, list := range map[string]string{
-		"drain host h9: there is no such host": "(ganglion hosts)", `restart app "h1": there is no such app`: "(ganglion status)",
-	} {
-		want(t, "error", plainError(api.Errorf(api.CodeNotFound, "%s", text)), text+" "+list)
+	for missing, list := range map[string]string{"host": " (ganglion hosts)", "app": " (ganglion status)", "": ""} {
+		want(t, "error", plainError(&api.Error{Code: api.CodeNotFound, Message: "any words", Missing: missing}), "any words"+list)
 	}
 }

@@ -194,7 +194,7 @@ func TestPlanFromFile(t *testing.T) {
 	if got := (invocation{env: env}).run(t, "plan", "--from", path, reflex); got.code != 2 || !strings.Contains(got.out, "full") {
 		t.Errorf("a reflex alone: %+v", got)
 	}
-	if got := (invocation{env: env}).run(t, "plan", "--from", path, "--drain", "h9"); got.code != 1 || !strings.Contains(got.firstLine(), "there is no such host") {
+	if got := (invocation{env: env}).run(t, "plan", "--from", path, "--drain", "h9"); got.code != 1 || !strings.Contains(got.firstLine(), "there is no such host (ganglion hosts)") {
 		t.Errorf("%+v", got)
 	}
 	if got := (invocation{env: env}).run(t, "plan", "--from", "nosuch", "--drain", "h1"); got.code != 1 {

@@ -178,7 +178,7 @@ func (v *statusCmd) printApp(st topology.AppStatus) {
 	if st.Frozen {
 		line += "  frozen"
 	}
-	if st.Why != "" && !reasonOfCopy(st) {
+	if st.Why != "" && st.WhyCopy == "" { // the reason of a copy stands beside that copy
 		line += "  " + textfile.OneLine(st.Why)
 	}
 	fmt.Fprintln(v.cli.out, line)
@@ -196,15 +196,6 @@ func (v *statusCmd) printApp(st topology.AppStatus) {
 	}
 	printNotes(v.cli, st.Notes)
 	printLeft(v.cli, st.Undeclared)
-}
-
-// reasonOfCopy reports whether the reason of an app is that of one of its copies, which
-// stands beside that copy.
-func reasonOfCopy(st topology.AppStatus) bool {
-	return slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool {
-		cause, _, _ := strings.Cut(cp.Why, " (") // the retry count may have changed since
-		return cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause))
-	})
 }
 
 func copyTable(st topology.AppStatus, wide bool) *table {
