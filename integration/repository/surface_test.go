@@ -22,7 +22,7 @@ var updateSurface = goflag.Bool("update", false, "add what is new to testdata/su
 const surfaceFile = "integration/repository/testdata/surface.txt"
 
 // publicPackages may be imported by users.
-var publicPackages = []string{"intent", "intent/hcl", "events", "agent", "agent/api"}
+var publicPackages = []string{"intent", "intent/hcl", "events", "agent", "agent/api", "client"}
 
 // answers are types outside of the public packages that the API answers with.
 var answers = []string{"AppStatus", "Preview"}
