@@ -2,13 +2,14 @@ package virtual
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -20,26 +21,37 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// released holds the data directory of a stopped host, a snapshot of its mesh, and their
-// expected content. They are from commit d73614f, the oldest release whose files are
-// supported.
-const released = "testdata/d73614f"
+// eachRelease runs test on the files of each release in testdata: the data directory of a stopped
+// host, a snapshot of its mesh, and their expected content. d73614f is the oldest release whose
+// files are supported. eba3b67 adds a secret, a volume and an image.
+func eachRelease(t *testing.T, test func(t *testing.T, released string)) {
+	for _, commit := range []string{"d73614f", "eba3b67"} {
+		t.Run(commit, func(t *testing.T) { test(t, filepath.Join("testdata", commit)) })
+	}
+}
 
-// expectation is the expected content of released.
+// expectation is the expected content of a release's files.
 type expectation struct {
 	Events   []string            `json:"events"`   // ids of all but those of type mesh.changed
 	History  map[string][]string `json:"history"`  // versions by app, the newest first
 	Versions map[string]string   `json:"versions"` // the present one by app
 	Settings map[string]any      `json:"settings"` // of GET /v1/mesh
+	Exec     *struct {
+		Args   []string `json:"args"`
+		Prints string   `json:"prints"`
+	} `json:"exec"` // a command that reads a volume and a secret
 }
 
-func readExpectation(t *testing.T) (e expectation) {
+func readExpectation(t *testing.T, released string) (e expectation) {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(released, "expect.json"))
 	if err == nil {
-		err = json.Unmarshal(b, &e)
+		dec := json.NewDecoder(bytes.NewReader(b))
+		dec.DisallowUnknownFields() // no expectation stays unchecked
+		err = dec.Decode(&e)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -48,13 +60,18 @@ func readExpectation(t *testing.T) (e expectation) {
 }
 
 // TestOpenReleasedData starts an agent on the data directory of the release.
-func TestOpenReleasedData(t *testing.T) {
-	want := readExpectation(t)
+func TestOpenReleasedData(t *testing.T) { eachRelease(t, openData) }
+
+func openData(t *testing.T, released string) {
+	want := readExpectation(t, released)
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		h := m.Hosts[0]
-		h.called = "solo"
-		newest := unpackData(t, h.dir)
+		h.called, h.program = "solo", App("any", 1).Run.Command
+		newest := unpackData(t, released, h.dir)
 		Sleep(newest.Add(time.Hour).Sub(time.Now())) // advance the clock until the certificates are valid
+		for app := range want.Versions {
+			m.ledger.want(app, 1)
+		}
 		h.Start()
 		var got map[string]any
 		m.Await(time.Minute, "the mesh goes on", func(ctx context.Context) error { return h.Get(ctx, "/v1/mesh", nil, &got) })
@@ -84,7 +101,37 @@ func TestOpenReleasedData(t *testing.T) {
 		if len(missing) > 0 {
 			t.Errorf("%d events are not among the %d that are there: %v", len(missing), len(had), missing)
 		}
+		if want.Exec != nil {
+			checkCopies(t, h, want.Exec.Prints)
+		}
 	})
+}
+
+// checkCopies checks that copies start with the stored image, volume and secret. A virtual host
+// has no shell, so the test computes the output of "cat $STATE_DIR/id; echo $WORD | sha256sum".
+func checkCopies(t *testing.T, h *Host, prints string) {
+	t.Helper()
+	specs := map[string]workload.Spec{}
+	for _, app := range []string{"kept", "boxed"} {
+		h.mesh.Await(time.Minute, app+" starts", func(ctx context.Context) error {
+			for _, inst := range h.Kernel().Running() {
+				if inst.Spec.ID.App == app {
+					specs[app] = inst.Spec
+					return nil
+				}
+			}
+			st, err := h.mesh.Status(ctx, app)
+			return errors.Join(err, fmt.Errorf("%+v", st))
+		})
+	}
+	id, err := os.ReadFile(filepath.Join(h.dataDir(), "apps/kept/0/state/id"))
+	word := h.Kernel().Secret(specs["kept"].ID, "word").Loaded
+	if got := fmt.Sprintf("%s%x  -\n", id, sha256.Sum256([]byte(word+"\n"))); err != nil || got != prints {
+		t.Errorf("kept/0 has %q, %v; want %q", got, err, prints)
+	}
+	if _, err := os.Stat(filepath.Join(specs["boxed"].Package, "root/wait")); err != nil {
+		t.Errorf("the program of the image: %v", err)
+	}
 }
 
 func eventIDs(t *testing.T, h *Host) (ids []string) {
@@ -104,8 +151,10 @@ func eventIDs(t *testing.T, h *Host) (ids []string) {
 }
 
 // TestReadReleasedSnapshot reads a snapshot that the release saved.
-func TestReadReleasedSnapshot(t *testing.T) {
-	want := readExpectation(t)
+func TestReadReleasedSnapshot(t *testing.T) { eachRelease(t, readSnapshot) }
+
+func readSnapshot(t *testing.T, released string) {
+	want := readExpectation(t, released)
 	f, err := os.Open(filepath.Join(released, "mesh.snap"))
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +185,7 @@ func TestReadReleasedSnapshot(t *testing.T) {
 
 // unpackData unpacks the released data directory into dir and returns when its newest
 // file was written.
-func unpackData(t *testing.T, dir string) (newest time.Time) {
+func unpackData(t *testing.T, released, dir string) (newest time.Time) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(released, "data.tar.gz"))
 	if err != nil {
@@ -153,7 +202,7 @@ func unpackData(t *testing.T, dir string) (newest time.Time) {
 			return newest
 		}
 		if err == nil {
-			err = unpackFile(filepath.Join(dir, filepath.Clean(head.Name)), head.FileInfo().Mode(), files)
+			err = unpackFile(dir, head, files)
 		}
 		if err != nil {
 			t.Fatal(fmt.Errorf("unpack released data: %w", err))
@@ -164,9 +213,15 @@ func unpackData(t *testing.T, dir string) (newest time.Time) {
 	}
 }
 
-func unpackFile(path string, mode fs.FileMode, content io.Reader) error {
-	if mode.IsDir() {
-		return os.MkdirAll(path, 0o700)
+func unpackFile(dir string, head *tar.Header, content io.Reader) error {
+	path, mode := filepath.Join(dir, head.Name), head.FileInfo().Mode()
+	switch head.Typeflag {
+	case tar.TypeDir:
+		return os.MkdirAll(path, mode.Perm()|0o700)
+	case tar.TypeLink:
+		return os.Link(filepath.Join(dir, head.Linkname), path)
+	case tar.TypeSymlink:
+		return os.Symlink(head.Linkname, path)
 	}
 	b, err := io.ReadAll(content)
 	if err != nil {

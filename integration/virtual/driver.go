@@ -14,8 +14,9 @@ import (
 // calls during the shutdown have no effect, as if the process were gone.
 type lifeDriver struct {
 	workload.Driver
-	once sync.Once
-	gone chan struct{}
+	program []string // as Host.program
+	once    sync.Once
+	gone    chan struct{}
 }
 
 func newLifeDriver(h *workloadtest.Host) *lifeDriver {
@@ -39,6 +40,9 @@ func (d *lifeDriver) alive(ctx context.Context) error {
 func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (workload.Handle, error) {
 	if err := d.alive(ctx); err != nil {
 		return nil, err
+	}
+	if d.program != nil {
+		spec.Command = d.program
 	}
 	h, err := d.Driver.Start(ctx, spec, n)
 	if err != nil {

@@ -39,6 +39,7 @@ type Host struct {
 	dir     string
 	labels  map[string]string
 	seeds   []string // configured, from the next start on
+	program []string // replaces the command of each copy, for apps that name real programs
 	boot    int
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
 	life    *life              // the current or last run of its agent
@@ -100,6 +101,7 @@ func (h *Host) Start() {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
 	l := &life{driver: newLifeDriver(h.kernel), done: make(chan struct{})}
+	l.driver.program = h.program
 	a, err := agent.New(h.config(l, local))
 	if err != nil {
 		t.Fatalf("start %s: %v", h.Name, err)
