@@ -114,6 +114,9 @@ func TestDocsGo(t *testing.T) {
 	found := 0
 	for _, page := range pages(t) {
 		for _, f := range fenced(t, page, "go") {
+			if page == "docs/go.md" {
+				continue // its program needs an agent: integration/fromgo runs it
+			}
 			found++
 			name := filepath.Join(t.TempDir(), "main.go")
 			if err := os.WriteFile(name, []byte(f.body), 0o600); err != nil {
