@@ -200,6 +200,6 @@ func TestRulesDoNotAnswerForEver(t *testing.T) {
 	}
 	t.Logf("%d acts, %d of them on another, %d refused for themselves, %d for depth", acts, deep, own, tooDeep)
 	if deep < 1000 || own < 1000 || tooDeep < 1000 {
-		t.Error("too few: nothing is proved")
+		tiertest.TooFew(t, "too few: nothing is proved")
 	}
 }

@@ -151,7 +151,7 @@ func TestLimitAndFreezeHoldOverRestarts(t *testing.T) {
 		}
 	}
 	if total < 500 {
-		t.Errorf("%d acts in all: nothing was tested", total)
+		tiertest.TooFew(t, "%d acts in all: nothing was tested", total)
 	}
 	for _, bug := range []mutant{forgetful, early} {
 		caught := false

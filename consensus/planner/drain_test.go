@@ -9,6 +9,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // serving counts the copies of an app that are ready, wherever, and those that run.
@@ -31,7 +32,7 @@ func (s *sim) serving(app string) (ready, running int) {
 // policy. Every drain ends.
 func TestDrainsStartFirst(t *testing.T) {
 	relieved, stopped := 0, 0
-	for seed := range 150 {
+	for _, seed := range seeds(t, 150) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 11)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i := range 3 + s.rnd.IntN(4) {
 			s.addHost(fmt.Sprintf("h%d", i+1), []string{"a", "b"}[i%2])
@@ -84,7 +85,7 @@ func TestDrainsStartFirst(t *testing.T) {
 	}
 	t.Logf("%d copies were taken over from, %d stopped first", relieved, stopped)
 	if relieved < 150 || stopped < 20 {
-		t.Error("too few: nothing is proved")
+		tiertest.TooFew(t, "too few: nothing is proved")
 	}
 }
 

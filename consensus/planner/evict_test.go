@@ -9,13 +9,14 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestEvictStartsFirst: copies that a reflex evicts move to other hosts and do not return at
 // once. An app that had a ready copy has one throughout.
 func TestEvictStartsFirst(t *testing.T) {
 	evicted, relieved := 0, 0
-	for seed := range 60 {
+	for _, seed := range seeds(t, 60) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i := range 3 + s.rnd.IntN(3) {
 			s.addHost(fmt.Sprintf("h%d", i+1), []string{"a", "b"}[i%2])
@@ -56,7 +57,7 @@ func TestEvictStartsFirst(t *testing.T) {
 	}
 	t.Logf("%d copies were evicted, %d taken over from", evicted, relieved)
 	if evicted < 120 {
-		t.Error("too few: nothing is proved")
+		tiertest.TooFew(t, "too few: nothing is proved")
 	}
 }
 

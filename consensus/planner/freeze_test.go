@@ -8,6 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // checkFrozen checks a decision in a frozen mesh. Running copies change only at a user's
@@ -60,7 +61,7 @@ func (s *sim) checkFrozen(d Decision) (held int) {
 // A frozen mesh starts no action, whatever happens. After the thaw it converges as usual.
 func TestFrozenBeginsNothing(t *testing.T) {
 	held, frozen := 0, 0
-	for seed := range uint64(40) {
+	for _, seed := range tiertest.Seeds(t, 40) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(seed, 77)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i, zone := range []string{"a", "b", "c", "a", "b"} {
 			s.addHost([]string{"h1", "h2", "h3", "h4", "h5"}[i], zone)
@@ -84,7 +85,7 @@ func TestFrozenBeginsNothing(t *testing.T) {
 		}
 	}
 	if frozen < 1000 || held == 0 {
-		t.Errorf("frozen for %d s, held back %d times: nothing was tested", frozen, held)
+		tiertest.TooFew(t, "frozen for %d s, held back %d times: nothing was tested", frozen, held)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestDataHistories runs meshes whose apps have volumes through random faults, changes and
@@ -15,12 +16,12 @@ import (
 // empty. A copy that waits for its data never has two processes.
 func TestDataHistories(t *testing.T) {
 	moved, emptied := 0, 0
-	for seed := *first; seed < *first+*seeds; seed++ {
+	for _, seed := range seeds(t, histories) {
 		d := dataHistory(t, seed)
 		moved, emptied = moved+d.moved, emptied+d.emptied
 	}
-	if *seeds >= 80 && (moved < 20 || emptied < 5) {
-		t.Errorf("%d transfers and %d empty begins in %d histories: too few to say anything", moved, emptied, *seeds)
+	if moved < 20 || emptied < 5 {
+		tiertest.TooFew(t, "%d transfers and %d empty begins in %d histories: too few to say anything", moved, emptied, histories)
 	}
 }
 

@@ -365,7 +365,7 @@ func (s *jobSim) heal() {
 
 // TestRandomJobs runs whole meshes of jobs through random faults.
 func TestRandomJobs(t *testing.T) {
-	for seed := *first; seed < *first+*seeds/3; seed++ { // they are long
+	for _, seed := range seeds(t, histories/3) { // they are long
 		s := &jobSim{
 			World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 2)),
 			due: map[string]int64{}, asked: map[string]int{}, begun: map[string]int{},

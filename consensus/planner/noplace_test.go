@@ -9,6 +9,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // shorthanded is a mesh that lacks one host, and an app whose copy there no other host
@@ -99,7 +100,7 @@ func (s *shorthanded) at(version string) (n int) {
 // proven version.
 func TestMissingHostsHoldUpNobody(t *testing.T) {
 	ends := map[string]int{}
-	for seed := *first; seed < *first+*seeds*2; seed++ {
+	for _, seed := range seeds(t, histories*2) {
 		s := newShorthanded(t, seed)
 		s.leave(t)
 		for range s.rnd.IntN(12) { // also in the moment in which it goes
@@ -128,7 +129,7 @@ func TestMissingHostsHoldUpNobody(t *testing.T) {
 		}
 	}
 	if len(ends) < 9 {
-		t.Errorf("too few cases: %v", ends)
+		tiertest.TooFew(t, "too few cases: %v", ends)
 	}
 }
 

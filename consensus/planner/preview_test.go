@@ -12,6 +12,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // foretold is a random converged mesh and a request for a plan.
@@ -83,7 +84,7 @@ func (s *sim) settle(t *testing.T, calm int) {
 // unless copies compete for the same capacity at the same time.
 func TestReality(t *testing.T) {
 	exact, roughly, bites := 0, 0, 0
-	for seed := range uint64(60) {
+	for _, seed := range tiertest.Seeds(t, 60) {
 		s, w := foretold(t, seed)
 		began := s.State
 		p := Plan(began, s.observe(), w)
@@ -122,7 +123,10 @@ func TestReality(t *testing.T) {
 		}
 	}
 	t.Logf("%d to the host, %d copies to another host, of %d that moved something", exact, roughly, bites)
-	if bites < 40 || roughly*10 > exact {
+	if bites < 40 {
+		tiertest.TooFew(t, "only %d plans moved something", bites)
+	}
+	if roughly*10 > exact {
 		t.Errorf("%d plans came true to the host, %d otherwise, %d moved something", exact, roughly, bites)
 	}
 }
@@ -307,7 +311,7 @@ func TestPlanGivesUp(t *testing.T) {
 }
 
 func TestPlanIsDeterministicAndLeavesNoTrace(t *testing.T) {
-	for seed := range uint64(10) {
+	for _, seed := range tiertest.Seeds(t, 10) {
 		s, w := foretold(t, seed)
 		obs := s.observe()
 		state, again := SnapshotOf(t, s.State), s.observe()

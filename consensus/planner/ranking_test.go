@@ -8,6 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // randomMesh has hosts that differ in size, labels and health. Some report copies of the app "web",
@@ -31,7 +32,7 @@ func randomMesh(w *World, rnd *rand.Rand) Observations {
 
 func TestRankingChoosesAsTheScheduler(t *testing.T) {
 	compared := 0
-	for seed := range uint64(300) {
+	for _, seed := range tiertest.Seeds(t, 300) {
 		w, rnd := NewWorld(t), rand.New(rand.NewPCG(seed, 0))
 		obs := randomMesh(w, rnd)
 		for _, name := range []string{"db", "web"} {
@@ -67,6 +68,6 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 		}
 	}
 	if compared < 5000 {
-		t.Errorf("only %d choices were compared", compared)
+		tiertest.TooFew(t, "only %d choices were compared", compared)
 	}
 }

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,9 +11,10 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
-var spreads = flag.Int("spreads", 2000, "random meshes to rebalance")
+const meshes = 2000 // random meshes to rebalance
 
 // field is a mesh in which everything works, and that is to be rebalanced: one
 // decision a second.
@@ -173,7 +173,7 @@ func (f *field) counts(app string) map[string]int {
 // must end.
 func TestRebalanceComesToRest(t *testing.T) {
 	total, spent, copies, twice := 0, 0, 0, 0
-	for seed := *first; seed < *first+*spreads; seed++ {
+	for _, seed := range seeds(t, meshes) {
 		f := newField(t, seed)
 		apps := 1 + f.rnd.IntN(6)
 		for i := range apps {
@@ -200,9 +200,9 @@ func TestRebalanceComesToRest(t *testing.T) {
 		f.holdMoves(before)
 		f.holdEven(before)
 	}
-	t.Logf("%d moves of %d copies in %d meshes, %d copies moved more than once; the budget was waited for %d times", total, copies, *spreads, twice, spent)
-	if total < *spreads/2 || spent < *spreads/50 {
-		t.Error("the meshes did not bite")
+	t.Logf("%d moves of %d copies in %d meshes, %d copies moved more than once; the budget was waited for %d times", total, copies, meshes, twice, spent)
+	if total < meshes/2 || spent < meshes/50 {
+		tiertest.TooFew(t, "the meshes did not bite")
 	}
 	if twice*20 > copies {
 		t.Error("too many copies were moved more than once")
@@ -291,7 +291,7 @@ func (f *field) holdEven(before []Placement) {
 
 // With the setting off, which is the default, nothing moves.
 func TestRebalanceIsOffByDefault(t *testing.T) {
-	for seed := range 100 {
+	for _, seed := range seeds(t, 100) {
 		f := newField(t, seed)
 		for i := range 4 {
 			f.Put(f.anyApp(i))

@@ -7,6 +7,7 @@ import (
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // balanceWatch holds the simulated leader's observations for rebalancing, and the state for
@@ -98,11 +99,11 @@ func (b *balanceWatch) checkBegin(s *sim, p Placement, obs Observations, gate bo
 // TestRandomHistoriesRebalanced is TestRandomHistories with a mesh that rebalances.
 func TestRandomHistoriesRebalanced(t *testing.T) {
 	moved := 0
-	for seed := *first; seed < *first+*seeds; seed++ {
+	for _, seed := range seeds(t, histories) {
 		moved += randomHistory(t, seed, Rebalance{Moves: 5, Window: 20 * intent.Second}, false)
 	}
-	t.Logf("%d copies were moved to balance in %d histories", moved, *seeds)
-	if moved < *seeds/4 {
-		t.Error("too few: the histories did not bite")
+	t.Logf("%d copies were moved to balance in %d histories", moved, histories)
+	if moved < histories/4 {
+		tiertest.TooFew(t, "too few: the histories did not bite")
 	}
 }

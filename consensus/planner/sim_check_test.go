@@ -2,7 +2,6 @@ package planner
 
 import (
 	"bytes"
-	"flag"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -12,12 +11,18 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
-var (
-	seeds = flag.Int("seeds", 80, "random histories to run")
-	first = flag.Int("first", 0, "the first of them")
-)
+const histories = 80 // random histories to run
+
+// seeds is tiertest.Seeds for simulations that compute with their seed. They begin at 0.
+func seeds(t *testing.T, n int) (list []int) {
+	for _, seed := range tiertest.Seeds(t, n) {
+		list = append(list, int(seed-1))
+	}
+	return list
+}
 
 // checkDecision checks one decision against the promises.
 func (s *sim) checkDecision(d Decision, obs Observations) {
@@ -438,7 +443,7 @@ func (s *sim) checkSnapshot() {
 
 // TestRandomHistories runs whole meshes through random faults and changes.
 func TestRandomHistories(t *testing.T) {
-	for seed := *first; seed < *first+*seeds; seed++ {
+	for _, seed := range seeds(t, histories) {
 		randomHistory(t, seed, Rebalance{}, false)
 	}
 }
@@ -446,7 +451,7 @@ func TestRandomHistories(t *testing.T) {
 // TestHastyHistories deletes and redeclares apps before hosts have reported on their
 // assignments.
 func TestHastyHistories(t *testing.T) {
-	for seed := *first; seed < *first+*seeds/2; seed++ {
+	for _, seed := range seeds(t, histories/2) {
 		randomHistory(t, seed, Rebalance{}, true)
 	}
 }

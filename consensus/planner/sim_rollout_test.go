@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,9 +10,10 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
-var rollouts = flag.Int("rollouts", 1000, "virtual rollouts to run")
+const rollouts = 1000 // virtual rollouts to run
 
 // trial is one app whose versions are rolled out one after the other, with or without faults.
 type trial struct {
@@ -349,17 +349,17 @@ func TestRareRollouts(t *testing.T) {
 // budget (S5) and the contained rollout (S6).
 func TestRollouts(t *testing.T) {
 	ends, done, lapses := map[string]int{}, 0, 0
-	for seed := *first; done < *rollouts; seed++ {
+	for _, seed := range seeds(t, rollouts/rolloutsPerSeed) {
 		lapses += rollOut(t, seed, ends).lapses
 		done += rolloutsPerSeed
 	}
 	t.Logf("%d rollouts, %d given up for a copy that died late: %v", done, lapses, ends)
-	if lapses < *rollouts/50 {
-		t.Error("too few: the faults did not bite")
+	if lapses < rollouts/50 {
+		tiertest.TooFew(t, "too few: the faults did not bite")
 	}
 	for _, must := range []string{"well done", "slow done", "bad rolledback", "bad held", "bad waits", "flap rolledback", "late rolledback", "late done", "dies rolledback", "dies held", "dies waits"} {
 		if ends[must] == 0 {
-			t.Errorf("no rollout ended as %q: the faults did not bite", must)
+			tiertest.TooFew(t, "no rollout ended as %q: the faults did not bite", must)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 func flee(when string) intent.Reflex {
@@ -261,12 +262,10 @@ func TestStageWithoutZones(t *testing.T) {
 // TestStages checks the promise of staged rules in random histories of applies, faults,
 // trouble, stale hosts and changes of leader.
 func TestStages(t *testing.T) {
-	seeds, acts, taken, done := 1000, 0, 0, 0
-	if testing.Short() {
-		seeds = 300
-	}
-	for seed := range seeds {
-		h := newStageHistory(t, uint64(seed))
+	const n = 1000
+	acts, taken, done := 0, 0, 0
+	for _, seed := range tiertest.Seeds(t, n) {
+		h := newStageHistory(t, seed)
 		h.run()
 		acts, taken, done = acts+h.acts, taken+h.taken, done+h.done
 		if t.Failed() {
@@ -274,8 +273,8 @@ func TestStages(t *testing.T) {
 		}
 	}
 	t.Logf("%d acts, %d versions taken back, %d in force everywhere", acts, taken, done)
-	if acts < seeds || taken < seeds/4 || done < seeds/4 {
-		t.Error("nothing has bitten")
+	if acts < n || taken < n/4 || done < n/4 {
+		tiertest.TooFew(t, "nothing has bitten")
 	}
 }
 

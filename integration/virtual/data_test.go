@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // counter is the program of db/0: it counts in its directory, for as long as it runs.
@@ -184,7 +185,7 @@ func TestDataOutlivesTroubleOnItsWay(t *testing.T) {
 		})
 	})
 	if moves < 6 {
-		t.Errorf("%d moves in all: too few to say anything", moves)
+		tiertest.TooFew(t, "%d moves in all: too few to say anything", moves)
 	}
 }
 

@@ -36,7 +36,7 @@ func (f *figures) add(d time.Duration) { *f = append(*f, d) }
 func (f figures) hold(t *testing.T, what string, bound time.Duration) {
 	t.Helper()
 	if len(f) == 0 {
-		t.Errorf("%s: nothing was measured", what)
+		tiertest.TooFew(t, "%s: nothing was measured", what)
 		return
 	}
 	slices.Sort(f)

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // decided lists the kinds of events that are published from the outbox.
@@ -104,8 +105,8 @@ func TestDecisionsAreToldWhoeverLeads(t *testing.T) {
 		})
 	})
 	t.Logf("%d events were told twice", twice)
-	if twice == 0 && !t.Failed() && !testing.Short() {
-		t.Error("no leader died between telling and recording it: the faults did not bite")
+	if twice == 0 && !t.Failed() {
+		tiertest.TooFew(t, "no leader died between telling and recording it: the faults did not bite")
 	}
 }
 

@@ -275,7 +275,7 @@ func TestDirectAgreesWithCEL(t *testing.T) {
 		}
 	})
 	if direct < 30 {
-		t.Errorf("%d of the conditions were ours: nothing was compared", direct)
+		tiertest.TooFew(t, "%d of the conditions were ours: nothing was compared", direct)
 	}
 }
 

@@ -38,6 +38,15 @@ func Seeds(t testing.TB, n int) []uint64 {
 	return seeds
 }
 
+// TooFew fails a simulation whose histories have not met the cases that it is to prove. The quick
+// tier runs too few histories for that check.
+func TooFew(t testing.TB, format string, args ...any) {
+	t.Helper()
+	if !testing.Short() {
+		t.Errorf(format, args...)
+	}
+}
+
 // setting reads a positive number from the environment. The default is 1.
 func setting(t testing.TB, name string) uint64 {
 	t.Helper()

@@ -212,7 +212,7 @@ func TestMachineKeepsTheLease(t *testing.T) {
 		}
 	}
 	if fenced < 100 || restarted < 100 || stopped < 100 {
-		t.Errorf("the faults did not bite: %d fenced, %d restarted, %d stopped", fenced, restarted, stopped)
+		tiertest.TooFew(t, "the faults did not bite: %d fenced, %d restarted, %d stopped", fenced, restarted, stopped)
 	}
 }
 
