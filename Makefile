@@ -34,8 +34,9 @@ vet:
 check: vet
 	$(GO) test -count=1 ./integration/repository
 
+# Half of these tests wait, so more packages run than a small machine has cores. Without debug data they link faster.
 quick:
-	$(GO) test -short $(TESTFLAGS) $(PKGS)
+	$(GO) test -short -p 4 -vet=off -ldflags='-s -w' $(TESTFLAGS) $(PKGS)
 
 # .ci/gotest runs the stages, and decides which test belongs to which.
 GOTEST = $(GO) run ./.ci/gotest -seed $(SEED) -packages '$(PKGS)' -flags '$(TESTFLAGS)'

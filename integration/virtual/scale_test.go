@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 var scaleHosts = flag.Int("scale", 0, "run TestScale with so many hosts and with a tenth of them, and print the growth")
@@ -34,6 +35,7 @@ type phase struct {
 // A mesh of whole agents goes through a join storm, a rolling update, and the loss of a rack and
 // of its leader. make scale runs it with 100 and 1,000 hosts.
 func TestScale(t *testing.T) {
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	if *scaleHosts == 0 {
 		runScale(t, 20)
 		return

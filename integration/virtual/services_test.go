@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -45,6 +46,7 @@ func reachesAll(ctx context.Context, m *Mesh, apps ...string) error {
 
 // Each host in turn is cut off for 30 s. Copies move meanwhile, and a singleton is fenced.
 func TestServicesAfterACut(t *testing.T) {
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	var took figures
 	seeds(t, 4, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {

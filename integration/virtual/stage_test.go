@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // steps returns the leaders' events about a staged reflex. dry counts, by host, the actions
@@ -82,6 +83,7 @@ func stageOf(ctx context.Context, m *Mesh, name string) (string, error) {
 // leader dies. A new version that fires on many hosts at once is reverted on the first host's
 // evidence before it acts, and the former version stays.
 func TestStagedReflex(t *testing.T) {
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	zones := map[string]map[string]string{"h1": {"zone": "a"}, "h2": {"zone": "a"}, "h3": {"zone": "b"}, "h4": {"zone": "b"}, "h5": {"zone": "b"}}
 	Run(t, Config{Hosts: 5, Seed: 18, Surge: 1, Labels: zones}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -131,6 +131,7 @@ func needPressure(t testing.TB) {
 // TestPressureOfTheCPU keeps more programs spinning than there are processors,
 // so that one of them always waits.
 func TestPressureOfTheCPU(t *testing.T) {
+	tiertest.Slow(t, "keeps all cores busy")
 	needPressure(t)
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Window: 2 * time.Second}))
 	wake, stop, err := p.arm()

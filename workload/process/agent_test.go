@@ -214,12 +214,13 @@ func self(t testing.TB) string {
 
 // TestAsOrdinaryUser runs all of these tests again as nobody.
 func TestAsOrdinaryUser(t *testing.T) {
+	tiertest.Slow(t, "repeats all tests of the package")
 	needRoot(t)
 	tmp := dataDir(t)
 	if err := os.Chmod(tmp, 0o1777); err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"-test.v", "-test.run=.", "-test.shuffle=on"}
+	args := []string{"-test.v", "-test.run=.", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0])}
 	cmd := exec.Command(self(t), args...)
 	cmd.Dir = tmp
 	cmd.Env = []string{"TMPDIR=" + tmp, "PATH=" + workload.PlainPath}

@@ -371,7 +371,8 @@ func TestDrainBlocksUntilDrained(t *testing.T) {
 
 func TestLeaveNamesWhatIsLeft(t *testing.T) {
 	f := newFakeAgent(t)
-	f.answer("/v1/version", api.Version{Host: "h1", Mesh: "lab"})
+	member := api.Version{Host: "h1", Mesh: "lab"}
+	f.answers("/v1/version", member, member, api.Version{Host: "h1"})
 	f.answer("/v1/leave", api.Version{Host: "h1"})
 	if got := f.run("leave"); got.code != 2 || f.count("/v1/leave") != 0 {
 		t.Errorf("unasked: %+v", got)
