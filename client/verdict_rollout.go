@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,8 +30,11 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 			return deleted(app)
 		}
 		v := appliedApp(versions[app], st)
+		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
+			v = verdict{wait: statustext.NotSteady(st)} // the job's own verdict has the cause
+		}
 		if v.fail != nil {
-			return v
+			return v.withHeld(app, list)
 		}
 		if !v.done {
 			missing = append(missing, v.wait)
@@ -48,6 +52,20 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 	return all
 }
 
+// withHeld adds the apps whose versions wait for a job to that job's failure.
+func (v verdict) withHeld(job string, list []AppStatus) verdict {
+	var held []string
+	for _, st := range list {
+		if st.AwaitedJob == job {
+			held = append(held, st.App)
+		}
+	}
+	if e, ok := errors.AsType[*ChangeError](v.fail); ok && len(held) > 0 {
+		e.err = fmt.Errorf("%w; held until it succeeds: %s", e.err, strings.Join(held, ", "))
+	}
+	return v
+}
+
 func appliedApp(version string, st AppStatus) verdict {
 	switch {
 	case st.Version != version:
@@ -60,6 +78,8 @@ func appliedApp(version string, st AppStatus) verdict {
 		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
 	case st.State == topology.AppStopped:
 		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s", st.App, st.App)
+	case st.AwaitedJob != "":
+		return verdict{wait: st.App + ": " + textfile.OneLine(st.Why)}
 	}
 	if v := allPlaced(version, st); v.done {
 		return v

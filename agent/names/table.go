@@ -25,7 +25,7 @@ type App struct {
 	Slot   int                    `json:"slot,omitempty"` // see topology.Service; 0: the app has no address
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
-	Done   bool                   `json:"done,omitempty"`   // a one-shot has succeeded
+	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 }
 
@@ -113,8 +113,9 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		if !served && !awaited[name] {
 			continue
 		}
-		run := a.Job.Run
-		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once && run.Outcome == topology.RunDone && run.Version == a.Version}
+		// The planner places no new version before its jobs have succeeded. So a placed copy, also
+		// of a rollback, has no job to wait for.
+		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once}
 		entry.Scrape = scrapePaths(a)
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {

@@ -123,7 +123,7 @@ func (o Observer) backends(port string, ready []Copy) []Backend {
 }
 
 // Up reports whether an app has a checked, ready copy on a host that is not down, or is a
-// one-shot that has succeeded. A table that is not current may date from before a power cut, so
+// one-shot marked Done. A table that is not current may date from before a power cut, so
 // only the observer's own copies count then.
 func (t Table) Up(app string, o Observer, current bool) bool {
 	a := t.Apps[app]

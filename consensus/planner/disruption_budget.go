@@ -82,7 +82,7 @@ func (a *appPlan) allowance() int {
 		return a.parallel
 	case a.rollingBack() && slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.settled }):
 		return 0
-	case !a.trialActive() || a.surgeSlots() <= 0:
+	case !a.trialActive() || a.awaited != nil || a.surgeSlots() <= 0:
 		return a.parallel
 	case a.noRoom:
 		return max(0, a.parallel-len(a.surge))
@@ -101,6 +101,9 @@ func (c *copyPlan) absent() bool {
 // mayExpose reports whether a copy may get the current version. c is a leaving copy, which the
 // tally already counts, or nil for a new copy.
 func (a *appPlan) mayExpose(c *copyPlan) bool {
+	if a.awaited != nil {
+		return false
+	}
 	if a.Stable == "" || a.Stable == a.Version {
 		return true
 	}
@@ -112,7 +115,7 @@ func (a *appPlan) mayExpose(c *copyPlan) bool {
 }
 
 // fillVersion returns the version for a new copy: the current one, or the stable one if the
-// trial has reached its limit.
+// trial has reached its limit or waits for a job.
 func (a *appPlan) fillVersion() string {
 	if a.mayExpose(nil) {
 		return a.Version

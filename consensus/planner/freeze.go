@@ -12,6 +12,9 @@ const frozenWhy = "frozen: ganglion thaw lets it go on"
 // mayProceed reports whether an app's change may continue. A freeze allows restarts and first
 // placements, but no change of version.
 func (a *appPlan) mayProceed() bool {
+	if a.awaited != nil {
+		return false
+	}
 	return !a.frozen || !a.OnTrial() && !a.rollingBack() &&
 		!slices.ContainsFunc(a.all(), func(c *copyPlan) bool { return c.Version != a.Version })
 }

@@ -259,6 +259,10 @@ func runTrouble(a *appPlan) string {
 // placeRun places the current run once the previous run has stopped.
 func (p *jobPlanner) placeRun(a *appPlan) {
 	key := topology.CopyKey{App: a.Spec.Name}
+	if a.awaited != nil && a.Job.Run.Version == a.Version {
+		p.draft.unplaced(key, a.awaitedWhy())
+		return
+	}
 	var old *copyPlan
 	keep := map[string]int(nil)
 	for _, c := range a.copies {

@@ -119,6 +119,12 @@ func (p *placementPlanner) fill(a *appPlan) {
 	if a.Stopped {
 		return
 	}
+	if a.awaited != nil && a.Stable == "" { // there is no other version to place
+		if !a.Spec.PerHost {
+			p.restUnplaced(a, 0, a.want-len(a.copies), a.awaitedWhy())
+		}
+		return
+	}
 	if a.Spec.PerHost {
 		p.fillPerHost(a)
 		return

@@ -14,7 +14,7 @@ const longAgo = 24 * time.Hour
 // simulation is a model of the mesh in which every step succeeds at once. It treats Decide as
 // a black box.
 type simulation struct {
-	decide  func(*topology.State, topology.Observations) Decision // Decide
+	decide  func(*topology.State, topology.Observations) Decision
 	state   *topology.State
 	obs     topology.Observations
 	index   uint64
@@ -31,7 +31,7 @@ type simulation struct {
 
 func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 	sim := &simulation{
-		decide: Decide, state: s, obs: obs, index: s.Revision(),
+		decide: decideAfterJobs, state: s, obs: obs, index: s.Revision(),
 		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
 	}
 	sim.state = s.WithoutPolicies()                  // the packages may not be pushed or signed yet

@@ -28,6 +28,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
 		}
 		st := &list[len(list)-1]
+		a.markAwaited(st)
 		sb.addData(a, st)
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 	}

@@ -108,7 +108,7 @@ func (c *copyPlan) portTaken() bool {
 // grow begins the surge copies that the rollout calls for.
 func (p *surgePlanner) grow(a *appPlan) {
 	switch {
-	case !a.trialActive() || a.Stopped:
+	case !a.trialActive() || a.Stopped || a.awaited != nil:
 	case a.usesSecondSet() && a.Spec.PerHost:
 		p.growPerHost(a)
 	case a.usesSecondSet():

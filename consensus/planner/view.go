@@ -65,6 +65,9 @@ type appPlan struct {
 	noRoom       bool        // no host takes a needed surge copy
 	want         int         // copies there should be, without surge copies
 
+	awaited   *appPlan // the job that must succeed before any copy gets the version
+	afterRead bool     // findAwaitedJob has seen the app
+
 	unplaceable    int               // copies without a placement that no host takes; see findPlaceless
 	unplaceableWhy string            // the reason for unplaceable
 	nowhere        map[string]string // by version: why no other host takes a copy of a lost one
@@ -147,6 +150,9 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.numberLabels()
 	for e := range s.AppEntries() {
 		v.apps = append(v.apps, v.planApp(e))
+	}
+	for _, a := range v.apps {
+		v.findAwaitedJob(a)
 	}
 	v.findReportedOrphans()
 	v.findRecordedOrphans()

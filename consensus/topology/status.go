@@ -36,6 +36,9 @@ type AppStatus struct {
 	FailedCopy string `json:"failed_copy,omitempty"`
 	WhyCopy    string `json:"why_copy,omitempty"`
 
+	// AwaitedJob is the job that must succeed before any copy gets Version.
+	AwaitedJob string `json:"awaited_job,omitempty"`
+
 	// Service is the app's fixed address; nil for an app without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.

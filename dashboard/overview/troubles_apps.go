@@ -123,6 +123,10 @@ func readyOf(st topology.AppStatus) string {
 func shortApp(st topology.AppStatus, level Level) Trouble {
 	t := Trouble{Level: level, App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
 	switch {
+	case st.State == topology.AppHeld && st.AwaitedJob != "":
+		t.Text = "Version " + st.Version + " of " + st.App + " is held by job " + st.AwaitedJob + "; " + readyOf(st) + "."
+		t.Advice, t.Command = "Mend the job and apply it again. Its output:", command("logs", st.AwaitedJob)
+		return t
 	case st.Skipped > 0:
 		t.Text = "Job " + st.App + " hangs, or runs longer than its schedule allows."
 	case isJob(st):
