@@ -3,6 +3,7 @@
 package nspawn
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -27,6 +28,8 @@ import (
 type Options struct {
 	// Name is the host's name; default: one of its own.
 	Name string
+	// Debian is the release that the host boots; default: Debian12.
+	Debian Debian
 	// Netns is a network namespace (of `ip netns`) made by the caller, for hosts
 	// that shall reach each other. Default: one of its own, with only loopback.
 	Netns string
@@ -75,13 +78,13 @@ func skip(t testing.TB, why string) {
 	t.Skip(why)
 }
 
-// prepare returns the image of a host with these packages, and makes it if it is missing.
-func prepare(t testing.TB, packages []string) string {
+// prepare returns the image of a host with these options, and makes it if it is missing.
+func prepare(t testing.TB, opt Options) string {
 	t.Helper()
 	tiertest.Slow(t, "boots a host")
-	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(packages))*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(opt.Packages))*time.Minute)
 	defer cancel()
-	image, err := imageWith(ctx, packages)
+	image, err := imageWith(ctx, cmp.Or(opt.Debian, Debian12), opt.Packages)
 	if why, ok := errors.AsType[*Unavailable](err); ok {
 		skip(t, "needs hosts with systemd: "+why.Why)
 	}
@@ -96,7 +99,7 @@ func prepare(t testing.TB, packages []string) string {
 // GANGLION_TEST_REQUIRE is all: then it fails.
 func Boot(t testing.TB, opt Options) *Host {
 	t.Helper()
-	image := prepare(t, opt.Packages)
+	image := prepare(t, opt)
 	sweep(t)
 	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk}
 	if opt.Quotas {

@@ -14,8 +14,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// imageName must change whenever the content of the image changes.
-const imageName = "bookworm-3"
+// Debian is a release of Debian.
+type Debian string
+
+// The releases that hosts can boot.
+const (
+	Debian12 Debian = "bookworm" // systemd 252
+	Debian13 Debian = "trixie"   // systemd 257
+)
+
+// imageSerial must change whenever the content of the images changes.
+const imageSerial = "-3"
 
 // include lists the packages beyond a minimal Debian. rpm is needed to test the rpm's scripts.
 // firewalld needs libpam-systemd, which debootstrap does not find by itself.
@@ -43,7 +52,8 @@ func (e *Unavailable) Error() string { return "boot a host: " + e.Why }
 // Image returns the directory of the image, making it first if there is none:
 // then it takes a minute. Concurrent callers, also in other processes, wait for
 // one another.
-func Image(ctx context.Context) (string, error) {
+func Image(ctx context.Context, release Debian) (string, error) {
+	imageName := string(release) + imageSerial
 	if err := prerequisites(ctx); err != nil {
 		return "", err
 	}
@@ -64,7 +74,7 @@ func Image(ctx context.Context) (string, error) {
 	if err := os.RemoveAll(half); err != nil {
 		return "", fmt.Errorf("make image: %w", err)
 	}
-	if err := bootstrap(ctx, half); err != nil {
+	if err := bootstrap(ctx, release, half); err != nil {
 		return "", err
 	}
 	// Each host draws its own machine id, and is named by systemd-nspawn.
@@ -81,14 +91,14 @@ func Image(ctx context.Context) (string, error) {
 
 // bootstrap installs Debian into dir with the two stages of debootstrap. Between them it
 // disables dpkg's sync after each file, which takes most of the time on a busy disk.
-func bootstrap(ctx context.Context, dir string) error {
+func bootstrap(ctx context.Context, release Debian, dir string) error {
 	stage := func(name string, args ...string) error {
 		if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
 			return &Unavailable{Why: fmt.Sprintf("debootstrap: %v: %s", err, lastLine(out))}
 		}
 		return nil
 	}
-	if err := stage("debootstrap", "--foreign", "--variant=minbase", "--include="+include+","+neighbours, "bookworm", dir, mirror); err != nil {
+	if err := stage("debootstrap", "--foreign", "--variant=minbase", "--include="+include+","+neighbours, string(release), dir, mirror); err != nil {
 		return err
 	}
 	conf := filepath.Join(dir, "etc/dpkg/dpkg.cfg.d")

@@ -34,8 +34,8 @@ find "$root/etc/systemd/system" -path '*.wants/*' -newer "$root/usr/sbin/policy-
 
 // imageWith returns the directory of a copy of the image in which Debian's packages are
 // installed, making it first if there is none. Without packages it returns the image.
-func imageWith(ctx context.Context, packages []string) (string, error) {
-	base, err := Image(ctx)
+func imageWith(ctx context.Context, release Debian, packages []string) (string, error) {
+	base, err := Image(ctx, release)
 	if err != nil || len(packages) == 0 {
 		return base, err
 	}

@@ -63,11 +63,12 @@ func makeDirs(dir string) (dirs, error) {
 		return d, err
 	}
 	d.apps = appsBelowVarLib(dir)
-	d.removed = removed.Open(filepath.Join(varLib, d.apps), filepath.Join(dir, appsDir))
-	if err := os.MkdirAll(filepath.Join(varLib, d.apps), 0o711); err != nil {
+	apps := filepath.Join(varLib, d.apps)
+	d.removed = removed.Open(apps, filepath.Join(dir, appsDir))
+	if err := os.MkdirAll(apps, 0o711); err != nil {
 		return d, err
 	}
-	return d, os.Chmod(filepath.Join(varLib, d.apps), 0o711)
+	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have cut both
 }
 
 // findTags collects the tags of earlier paths of data_dir from the recorded units.
@@ -165,6 +166,28 @@ func (d dirs) prepareState(spec workload.Spec) error {
 		}
 	}
 	return nil
+}
+
+const (
+	nobody = 65534
+	// unusedID is no user's. It must lie outside the range of private users: PID 1 would give the
+	// copy that id, and then leave the owners of the files in the directory as they are.
+	unusedID = 65533
+)
+
+// preventIDMapping makes PID 1 give the directory of a copy that does not run to its private user.
+// From systemd 257 on, a directory of root or nobody gets an id-mapped mount instead. That mount
+// is noexec, and the bind mounts of volumes lack the mapping, so the copy could not enter them.
+func (d dirs) preventIDMapping(spec workload.Spec) error {
+	if spec.User != "" || spec.Container != nil {
+		return nil
+	}
+	dir, _ := d.findState(spec.ID)
+	var st syscall.Stat_t
+	if syscall.Lstat(dir, &st) != nil || st.Uid != 0 && st.Uid != nobody {
+		return nil
+	}
+	return os.Lchown(dir, unusedID, unusedID)
 }
 
 // ownDir makes a directory in a copy's own, if there is none, and gives it the same

@@ -40,6 +40,9 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := program.CheckRuntimeDir(spec); err != nil {
 		return nil, err
 	}
+	if err := d.dirs.preventIDMapping(spec); err != nil {
+		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
+	}
 	if spec.Lease != nil {
 		return d.startLeased(ctx, s, spec, n)
 	}
