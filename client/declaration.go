@@ -20,6 +20,9 @@ type Declaration struct {
 	// of that set that Intents lacks. It does not ask: Preview.Data lists the data that would go.
 	Set   string
 	Prune bool
+	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
+	// its image, and KeptImages of the response lists it.
+	RequireRegistry bool
 }
 
 // Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory

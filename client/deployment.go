@@ -59,7 +59,7 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 	if err != nil {
 		return nil, err
 	}
-	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path}}, nil
+	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}, nil
 }
 
 // Close removes the temporary files.
@@ -92,6 +92,7 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 		return nil, err
 	}
 	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", dep.request(WhatIf{}))
+	resp.KeptImages = dep.images.kept()
 	// A rollout of many copies takes many deadlines, as each copy has its own.
 	g := rollout(resp.Versions, longestDeadline(dep.decl.Intents))
 	g.renews, g.limit.renews = false, true

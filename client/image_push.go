@@ -112,10 +112,13 @@ func (p *imagePush) put(ctx context.Context, im *resolvedImage, l image.Layer, w
 	if l.Digest != im.digest {
 		name += ".layer"
 	}
-	err = agent.PutArtifact(ctx, l.Digest, name, &meter{r: r, show: func(n int64) {
+	content := &meter{r: r, show: func(n int64) {
 		p.client.progress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
-	}}, l.Size)
-	switch {
+	}}
+	err = agent.PutArtifact(ctx, l.Digest, name, content, l.Size)
+	switch unread := content.failed.Load(); {
+	case err != nil && unread != nil:
+		return fmt.Errorf("read %s: %w; nothing was changed, try again", what, escapedError{*unread})
 	case err != nil && api.CodeOf(err) == api.CodeInvalid:
 		return fmt.Errorf("push %s: %w; nothing was changed, save or build the image again", what, err)
 	case err != nil:

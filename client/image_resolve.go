@@ -28,7 +28,7 @@ type resolvedImage struct {
 	image   image.Image
 	content []byte
 	source  *source.Source // nil: the mesh has all of it
-	kept    bool           // its registry cannot be reached, so it is the image that an app has
+	kept    error          // why its registry cannot be reached; it is then the image that an app has
 	was     []string       // the other digests that its apps had for the name
 	apps    []intent.App
 }
@@ -54,6 +54,8 @@ type imageSet struct {
 	mesh   api.Images
 	online bool // an agent can be asked for the images that the mesh has
 	images []*resolvedImage
+
+	requireRegistry bool
 }
 
 // hasImages reports whether any app runs an image.
@@ -125,7 +127,7 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
 	run, before := app.Run, s.used(app)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
-		return im.name == run.Image && im.pinned == run.Digest && (!im.kept || im.digest == before.Digest)
+		return im.name == run.Image && im.pinned == run.Digest && (im.kept == nil || im.digest == before.Digest)
 	})
 	if i >= 0 {
 		im = s.images[i]
@@ -201,16 +203,19 @@ func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image
 	} else {
 		src, err = source.Registry(ctx, name, archs)
 	}
-	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online {
-		s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), source.ErrUnreachable)
+	if cause := err; errors.Is(cause, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
+		s.client.notifyf(NoticeWarning, "%s stays %s: %v", name, artifact.Digest(before.Digest).Short(), cause)
 		im, err := s.fromMesh(ctx, name, before.Digest)
 		if err == nil {
-			im.kept = true
+			im.kept = cause
 		}
 		return im, err
 	}
 	if err != nil {
 		return nil, err
+	}
+	if src.Warning != "" {
+		s.client.notifyf(NoticeWarning, "%s", src.Warning)
 	}
 	if s.online {
 		s.client.warnOfArchs(name, src)
@@ -248,6 +253,16 @@ func (s *imageSet) fromMesh(ctx context.Context, name, digest string) (*resolved
 		return nil, err
 	}
 	return &resolvedImage{name: name, digest: digest, image: im}, nil
+}
+
+// kept returns the images that stay because their registries cannot be reached.
+func (s *imageSet) kept() (list []api.KeptImage) {
+	for _, im := range s.images {
+		if im.kept != nil {
+			list = append(list, api.KeptImage{Name: im.name, Digest: im.digest, Why: im.kept.Error()})
+		}
+	}
+	return list
 }
 
 // reportMoved reports the names that stand for another image than before, once.

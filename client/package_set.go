@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -153,10 +154,15 @@ type meter struct {
 	n     int64
 	shown int64
 	show  func(int64)
+
+	failed atomic.Pointer[error] // of r; the transport reads on a goroutine of its own
 }
 
 func (m *meter) Read(p []byte) (int, error) {
 	n, err := m.r.Read(p)
+	if err != nil && err != io.EOF { //nolint:errorlint // as io.Reader defines it
+		m.failed.Store(&err)
+	}
 	if m.n += int64(n); m.n-m.shown >= 4<<20 {
 		m.shown = m.n
 		m.show(m.n)

@@ -186,6 +186,15 @@ type ApplyResponse struct {
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
+	// KeptImages is set by the client, which alone asks registries.
+	KeptImages []KeptImage `json:"kept_images,omitempty"`
+}
+
+// KeptImage is an image that stays as the mesh has it, because its registry cannot be reached.
+type KeptImage struct {
+	Name   string `json:"name"`
+	Digest string `json:"digest"`
+	Why    string `json:"why"`
 }
 
 // AppVersion is one line of GET /v1/apps/{app}/history.

@@ -118,6 +118,10 @@ func (a *app) rollBack(t *testing.T) {
 	was := a.copy.Pid
 	if out := a.ganglion(t, "apply", a.file); a.source == fromRegistry {
 		contains(t, out, " stays ", "cannot be reached")
+		contains(t, a.ganglion(t, "apply", "-o", "json", a.file), `"kept_images"`)
+		if out, err := a.try(nil, "apply", "--require-registry", a.file); err == nil {
+			t.Errorf("apply --require-registry succeeds without the registry:\n%s", out)
+		}
 	}
 	if a.locate(t, 0); a.copy.Pid != was || a.declaredDigest(t) != a.digest {
 		t.Fatal("apply changed the app, though its image is the same")

@@ -77,7 +77,7 @@ var house = map[string]room{
 	"workload/process":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
 	"workload/container":              {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/image", "workload/program"}, why: "mounts and starts a copy of an image; knows no driver"},
-	"workload/image/source":           {may: []string{"workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},
+	"workload/image/source":           {may: []string{"internal/pause", "workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},
 	"workload/secretfiles":            {may: []string{"workload", "workload/program"}, why: "files of secrets on a tmpfs, shared by the drivers"},
 	"workload/removed":                {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},

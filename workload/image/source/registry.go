@@ -2,20 +2,24 @@ package source
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// ErrUnreachable is returned if a registry gives no answer about an image.
+// ErrUnreachable is returned if a registry is down or gives no answer. It never stands for a
+// refusal, or for a fault of the client's set-up.
 var ErrUnreachable = errors.New("the registry cannot be reached")
 
 // resolveTimeout bounds the reading of an image's manifests and configurations.
@@ -38,71 +42,124 @@ func Name(s string) (string, error) {
 
 // registry is a repository of a registry.
 type registry struct {
-	puller *remote.Puller
 	repo   name.Repository
+	puller *remote.Puller
+	blobs  *http.Client // the puller cannot resume a download
 }
 
-// Registry resolves a name for some architectures. It logs in as docker does, by
-// ~/.docker/config.json and its credential helpers, or by podman's auth.json.
+// Registry resolves a name for some architectures, with the logins and authorities of docker and podman.
 func Registry(ctx context.Context, image string, archs []string) (*Source, error) {
 	ref, err := name.ParseReference(image)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q is not the name of an image, such as postgres:17", image)
 	}
-	login, err := authn.Resolve(ctx, authn.DefaultKeychain, ref.Context())
-	if err != nil {
-		return nil, fmt.Errorf("read the login for %s: %w; repair the file or its credential helper, or set DOCKER_CONFIG to another directory", ref.Context().RegistryStr(), err)
-	}
-	puller, err := remote.NewPuller(remote.WithAuth(login), remote.WithUserAgent("ganglion"))
+	link, err := newLink(ref.Context().RegistryStr())
 	if err != nil {
 		return nil, err
 	}
-	r, c := registry{puller, ref.Context()}, newCollector(archs)
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	top, err := puller.Get(ctx, ref)
+	r, err := connect(ctx, ref.Context(), link)
 	if err != nil {
-		return nil, r.explain(err)
-	}
-	if err := c.walk(ctx, r, top.Manifest); err != nil {
 		return nil, err
+	}
+	top, err := r.topManifest(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	c := newCollector(archs)
+	if err := c.walk(ctx, r, top); err != nil {
+		return nil, err
+	}
+	if link.exposedLogin.Load() {
+		c.src.Warning = fmt.Sprintf("the login for %s was sent over plain HTTP; if you mean that, set %s=http://%[1]s", link.host, privateVariable)
 	}
 	return c.finish()
 }
 
-func (r registry) manifest(ctx context.Context, digest string) ([]byte, error) {
-	d, err := r.puller.Get(ctx, r.repo.Digest(digest))
+func connect(ctx context.Context, repo name.Repository, link *link) (r registry, err error) {
+	r.repo = repo
+	if link.plain {
+		if r.repo.Registry, err = name.NewRegistry(link.host, name.Insecure); err != nil {
+			return r, err
+		}
+	}
+	auth, err := login(ctx, repo)
+	if err != nil {
+		return r, fmt.Errorf("read the login for %s: %w; repair the file or its credential helper, or set DOCKER_CONFIG to another directory", link.host, err)
+	}
+	loggedIn, err := transport.NewWithContext(ctx, r.repo.Registry, auth, transport.NewUserAgent(link, "ganglion"), []string{repo.Scope(transport.PullScope)})
+	if err != nil {
+		return r, r.explain(err)
+	}
+	r.blobs = &http.Client{Transport: loggedIn, CheckRedirect: link.checkRedirect}
+	r.puller, err = remote.NewPuller(remote.WithTransport(loggedIn))
+	return r, err
+}
+
+// topManifest returns the manifest of a name. It asks for the digest first, because registries
+// limit only the downloads of manifests.
+func (r registry) topManifest(ctx context.Context, ref name.Reference) ([]byte, error) {
+	if head, err := r.puller.Head(ctx, ref); err == nil {
+		return r.manifest(ctx, head.Digest.String())
+	}
+	d, err := r.puller.Get(ctx, ref) // not all registries answer HEAD
 	if err != nil {
 		return nil, r.explain(err)
 	}
 	return d.Manifest, nil
 }
 
-func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error) {
-	l, err := r.puller.Layer(ctx, r.repo.Digest(digest))
+// manifest returns a manifest from the user's cache directory, or else downloads it.
+func (r registry) manifest(ctx context.Context, digest string) ([]byte, error) {
+	dir, noCache := os.UserCacheDir()
+	cached := filepath.Join(dir, "ganglion", "manifests", filepath.Base(digest))
+	if b, err := readDocument(os.Open(cached)); err == nil && digestOf(b) == digest {
+		return b, nil
+	}
+	d, err := r.puller.Get(ctx, r.repo.Digest(digest))
 	if err != nil {
 		return nil, r.explain(err)
 	}
-	content, err := l.Compressed()
-	if err != nil {
-		return nil, r.explain(err)
+	if noCache == nil && os.MkdirAll(filepath.Dir(cached), 0o700) == nil {
+		_ = os.WriteFile(cached, d.Manifest, 0o600) // a missing or cut file is downloaded again
 	}
-	return content, nil
+	return d.Manifest, nil
 }
 
 // explain returns the error of a request with its remedy.
 func (r registry) explain(err error) error {
-	host := r.repo.RegistryStr()
-	answer, answered := errors.AsType[*transport.Error](err)
+	host, status := r.repo.RegistryStr(), 0
+	if answer, ok := errors.AsType[*transport.Error](err); ok {
+		status = answer.StatusCode
+	}
+	certificate, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
-	case !answered || answer.StatusCode >= http.StatusInternalServerError || answer.StatusCode == http.StatusTooManyRequests:
-		return fmt.Errorf("%w: %.300q; without one, use docker save NAME | ganglion image push NAME", ErrUnreachable, err.Error())
-	case answer.StatusCode == http.StatusUnauthorized, answer.StatusCode == http.StatusForbidden:
+	case untrusted:
+		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; put a private authority into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
+	case errors.Is(err, errPrivateAddress):
+		return fmt.Errorf("registry %s: %w; if you trust the registry, set %s=%[1]s", host, errPrivateAddress, privateVariable)
+	case status == http.StatusTooManyRequests:
+		return fmt.Errorf("registry %s limits requests (status 429); try later, run docker login %[1]s, or pin the image with run.digest", host)
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host)
-	case answer.StatusCode == http.StatusNotFound:
+	case status == http.StatusNotFound:
 		return fmt.Errorf("registry %s has no such image; check the name and the tag", host)
+	case status >= http.StatusInternalServerError, status == 0 && noAnswer(err):
+		return fmt.Errorf("%w: %.300q; without one, use docker save NAME | ganglion image push NAME", ErrUnreachable, err.Error())
+	case status == 0 && errors.Is(err, http.ErrSchemeMismatch):
+		return fmt.Errorf("registry %s speaks plain HTTP; to allow that, set %s=http://%[1]s", host, privateVariable)
 	}
 	return fmt.Errorf("registry %s: %.300q", host, err.Error())
+}
+
+// noAnswer reports whether a connection could not be made, broke, or timed out.
+func noAnswer(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op != "remote error" && op.Op != "local error" // alerts of TLS
+	}
+	late, ok := errors.AsType[net.Error](err)
+	return ok && late.Timeout() || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

@@ -56,7 +56,7 @@ func TestRegistry(t *testing.T) {
 		return encode(object{"auths": object{host: object{"username": "me", "password": password}}})
 	}
 	docker := files{".docker/config.json": login("secret")}
-	for _, name := range []string{"REGISTRY_AUTH_FILE", "XDG_CONFIG_HOME", "PATH"} {
+	for _, name := range []string{"REGISTRY_AUTH_FILE", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "PATH"} {
 		t.Setenv(name, "")
 	}
 	for _, c := range []struct {
@@ -68,6 +68,7 @@ func TestRegistry(t *testing.T) {
 		{"an index", docker, "shop:multi", "amd64=amd arm64=arm"},
 		{"a digest", docker, "shop:multi@" + tags["latest"]["digest"].(string), onlyA},
 		{"podman's login", files{"containers/auth.json": login("secret")}, "shop", onlyA},
+		{"podman's login beside a file of docker", files{".docker/config.json": "{}", "containers/auth.json": login("secret")}, "shop", onlyA},
 		{"no login", nil, "shop", "!run docker login " + host},
 		{"a wrong password", files{".docker/config.json": login("guess")}, "shop", "!run docker login " + host},
 		{"a damaged login", files{".docker/config.json": "{"}, "shop", "!config.json"},

@@ -24,6 +24,8 @@ type Source struct {
 	Image image.Image
 	// Lacks lists the wanted architectures that the image does not have.
 	Lacks []string
+	// Warning is for the user, if it is not empty.
+	Warning string
 
 	layers map[string]opener // by digest
 	files  []io.Closer

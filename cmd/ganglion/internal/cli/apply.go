@@ -27,6 +27,8 @@ type applyCmd struct {
 	detach  bool
 	timeout time.Duration
 	format  *format
+
+	requireRegistry bool
 }
 
 func applyCommand(c *cli) *cobra.Command {
@@ -54,6 +56,7 @@ like packages. Hosts never ask a registry.`,
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "with --prune: do not ask before data is removed; scripts need it to remove apps with volumes")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
+	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args[0]) }
@@ -69,7 +72,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	d.Set, d.Prune = a.set, a.prune
+	d.Set, d.Prune, d.RequireRegistry = a.set, a.prune, a.requireRegistry
 	dep, err := a.cli.mesh().Prepare(ctx, d)
 	if err != nil {
 		return err

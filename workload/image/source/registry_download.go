@@ -1,0 +1,114 @@
+package source
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
+)
+
+// stallTimeout is how long a download may bring nothing. All tries together must end before the
+// agent gives up on the upload, after a minute.
+const stallTimeout = 15 * time.Second
+
+// download reads a blob, and resumes when the connection breaks or stalls.
+type download struct {
+	from     registry
+	request  *http.Request
+	offset   int64
+	failures int // since the last byte
+
+	body   io.ReadCloser
+	skip   int64 // bytes of body before offset, from a server that ignores Range
+	cancel context.CancelCauseFunc
+}
+
+func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error) {
+	// The transport sets the scheme at which the registry has answered.
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("https://%s/v2/%s/blobs/%s", r.repo.RegistryStr(), r.repo.RepositoryStr(), url.PathEscape(digest)), nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Accept-Encoding", "identity")
+	d := &download{from: r, request: req}
+	if err := d.open(resolveTimeout); err != nil { // a mirror may fetch the blob first
+		return nil, r.explain(err)
+	}
+	return d, nil
+}
+
+func (d *download) open(timeout time.Duration) error {
+	ctx, cancel := context.WithCancelCause(d.request.Context())
+	d.cancel = cancel
+	defer d.cancelAfter(timeout).Stop()
+	req := d.request.Clone(ctx)
+	if d.offset > 0 {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
+	}
+	resp, err := d.from.blobs.Do(req) //nolint:bodyclose // Close does
+	if err != nil {
+		d.Close()
+		return errors.Unwrap(err) // without the URL, which may be signed
+	}
+	d.body, d.skip = resp.Body, 0
+	if resp.StatusCode == http.StatusOK {
+		d.skip = d.offset
+	}
+	if err = transport.CheckError(resp, http.StatusOK, http.StatusPartialContent); err != nil {
+		d.Close()
+	}
+	return err
+}
+
+func (d *download) cancelAfter(timeout time.Duration) *time.Timer {
+	cancel := d.cancel
+	return time.AfterFunc(timeout, func() { cancel(os.ErrDeadlineExceeded) })
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	for {
+		n, err := d.readOnce(p)
+		d.offset += int64(n)
+		switch {
+		case n > 0 || len(p) == 0:
+			d.failures = 0
+			return n, nil // the body repeats its error
+		case err == nil:
+			continue
+		case err == io.EOF && d.body != nil: //nolint:errorlint // as io.Reader defines it
+			return 0, err
+		}
+		d.Close()
+		if d.failures++; d.failures == tries || d.request.Context().Err() != nil {
+			return 0, fmt.Errorf("the download from registry %s broke off after %d bytes: %w", d.from.repo.RegistryStr(), d.offset, err)
+		}
+	}
+}
+
+func (d *download) readOnce(p []byte) (int, error) {
+	if d.body == nil {
+		if err := d.open(stallTimeout); err != nil {
+			return 0, err
+		}
+	}
+	defer d.cancelAfter(stallTimeout).Stop()
+	n, err := d.body.Read(p)
+	skipped := min(int64(n), d.skip)
+	d.skip -= skipped
+	return copy(p, p[skipped:n]), err
+}
+
+func (d *download) Close() error {
+	if d.body != nil {
+		d.body.Close()
+	}
+	d.body = nil
+	d.cancel(nil)
+	return nil
+}

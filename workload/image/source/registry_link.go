@@ -1,0 +1,163 @@
+package source
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// privateVariable lists the registries that may refer to private addresses. With http:// before
+// its name, a registry may also speak plain HTTP.
+const privateVariable = "GANGLION_PRIVATE_REGISTRIES"
+
+const (
+	tries         = 3
+	maxRetryAfter = 10 * time.Second
+)
+
+var errPrivateAddress = errors.New("it refers to another server at a private address")
+
+// link is the transport to one registry and to the servers that it refers to.
+type link struct {
+	host           string
+	private, plain bool // by privateVariable
+	next           http.RoundTripper
+
+	tokenHost    atomic.Pointer[string] // the address for which tokenAlias stands
+	exposedLogin atomic.Bool            // a password has left this machine in clear, without the user's consent
+}
+
+func newLink(host string) (*link, error) {
+	l := &link{host: host}
+	for entry := range strings.FieldsFuncSeq(strings.ToLower(os.Getenv(privateVariable)), func(r rune) bool { return strings.ContainsRune(", \t\r\n\"'", r) }) {
+		entry, plain := strings.CutPrefix(strings.TrimPrefix(entry, "https://"), "http://")
+		if strings.EqualFold(strings.TrimSuffix(entry, "/"), host) {
+			l.private, l.plain = true, l.plain || plain
+		}
+	}
+	roots, err := authorities(host)
+	l.next = &http.Transport{
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true,
+		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: 30 * time.Second,
+		HTTP2: &http.HTTP2Config{SendPingTimeout: stallTimeout / 2, PingTimeout: stallTimeout}, // a download must not resume on a dead connection
+	}
+	return l, err
+}
+
+// authorities returns those of the system, and those that docker and podman trust for host.
+func authorities(host string) (*x509.CertPool, error) {
+	pool, err := x509.SystemCertPool()
+	if err != nil {
+		pool = x509.NewCertPool()
+	}
+	dirs := []string{"/etc/docker", "/etc/containers"}
+	if home, err := os.UserHomeDir(); err == nil {
+		dirs = append(dirs, home+"/.docker", home+"/.config/docker", home+"/.config/containers")
+	}
+	for _, dir := range dirs {
+		dir = filepath.Join(dir, "certs.d", host)
+		files, _ := os.ReadDir(dir) // most are missing, or closed to users
+		for _, f := range files {
+			if filepath.Ext(f.Name()) != ".crt" {
+				continue
+			}
+			pem, err := readDocument(os.Open(filepath.Join(dir, f.Name())))
+			if err != nil && !errors.Is(err, os.ErrPermission) {
+				return nil, fmt.Errorf("read an authority of registry %s: %w", host, err)
+			}
+			pool.AppendCertsFromPEM([]byte(strings.TrimPrefix(string(pem), "\ufeff")))
+		}
+	}
+	return pool, nil
+}
+
+// tokenAlias stands for a token service at a private address that the user has allowed. The library
+// refuses all such addresses, and has no option.
+const tokenAlias = "token-service.invalid"
+
+var realmHost = regexp.MustCompile(`(?i)^Bearer\s.*\brealm="https?://([^/"?#@]+)[/"?]`)
+
+func (l *link) RoundTrip(req *http.Request) (*http.Response, error) {
+	if host := l.tokenHost.Load(); host != nil && req.URL.Host == tokenAlias {
+		req = req.Clone(req.Context())
+		req.URL.Host, req.Host = *host, *host
+	}
+	if _, _, password := req.BasicAuth(); password && req.URL.Scheme == "http" && !l.plain && address(req.URL).IsPrivate() {
+		l.exposedLogin.Store(true)
+	}
+	resp, err := l.send(req)
+	if err != nil || req.URL.Host != l.host {
+		return resp, err
+	}
+	challenge := resp.Header.Get("WWW-Authenticate")
+	if m := realmHost.FindStringSubmatch(challenge); m != nil && m[1] != l.host && isPrivate(address(&url.URL{Host: m[1]})) {
+		if !l.private {
+			resp.Body.Close()
+			return nil, errPrivateAddress
+		}
+		l.tokenHost.Store(&m[1])
+		resp.Header.Set("WWW-Authenticate", strings.Replace(challenge, "://"+m[1], "://"+tokenAlias, 1))
+	}
+	return resp, nil
+}
+
+// send repeats a GET after a broken connection, or while the server is busy.
+func (l *link) send(req *http.Request) (*http.Response, error) {
+	busy := []int{http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
+	for try := 1; ; try++ {
+		resp, err := l.next.RoundTrip(req)
+		wait := time.Duration(try) * time.Second
+		again := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+		if err == nil {
+			if seconds, err := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 32); err == nil {
+				wait = time.Duration(seconds) * time.Second
+			}
+			again = slices.Contains(busy, resp.StatusCode) && wait <= maxRetryAfter
+		}
+		if end, bounded := req.Context().Deadline(); !again || try == tries || req.Method != http.MethodGet || bounded && time.Until(end) < 2*wait {
+			return resp, err
+		}
+		if err == nil {
+			resp.Body.Close()
+		}
+		pause.For(req.Context(), wait)
+	}
+}
+
+// checkRedirect keeps a registry from sending the client to other servers of its own network.
+func (l *link) checkRedirect(req *http.Request, via []*http.Request) error {
+	switch ip := address(req.URL); {
+	case len(via) >= 10:
+		return errors.New("too many redirects")
+	case !ip.IsValid() || ip == address(via[0].URL):
+	case isPrivate(ip) && !l.private:
+		return errPrivateAddress
+	case !isPrivate(ip) && !ip.IsGlobalUnicast():
+		return fmt.Errorf("a redirect to %s is not allowed", ip)
+	}
+	return nil
+}
+
+// address returns the IP address in u, or the zero value for a name.
+func address(u *url.URL) netip.Addr {
+	ip, _ := netip.ParseAddr(u.Hostname())
+	return ip.Unmap()
+}
+
+func isPrivate(ip netip.Addr) bool { return ip.IsPrivate() || ip.IsLoopback() }
