@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// mendEvery is how often routes and names are checked. Changes of the nftables table are
-	// noticed at once.
+	// mendEvery is how often routes and names are checked. It covers systemd-resolved and failed
+	// watches; other changes are noticed at once.
 	mendEvery = 10 * time.Second
 	// failureRetry is the pause after the kernel or the forwarder has refused a change.
 	failureRetry = time.Second

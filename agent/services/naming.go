@@ -3,12 +3,14 @@ package services
 import (
 	"cmp"
 	"context"
+	"sync"
 	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
 // naming gives the service addresses their names. It has a goroutine of its own, because a disk
@@ -33,11 +35,18 @@ func newNaming(host Host, zone string, notes *mesh.Notes) *naming {
 // run follows the directory until ctx ends. /etc/hosts keeps its block afterwards.
 func (n *naming) run(ctx context.Context, d *Directory) {
 	defer n.stopServer()
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	rewritten := make(chan struct{}, 1)
+	watchHosts := sync.OnceFunc(func() { // if the watch fails, the Keeper's next step mends the file
+		watching.Go(func() { _ = resolver.WatchFile(ctx, n.host.HostsFile, func() { notify.Send(rewritten) }) })
+	})
 	for {
 		s, changed := d.watch()
 		var err error
 		switch {
 		case n.host.DNS && s.mode == api.ServicesKernel && len(s.view.Services) > 0:
+			watchHosts()
 			err = n.set(ctx, s)
 		case n.named && (!n.host.DNS || s.table.Range.IsValid()):
 			err = n.remove()
@@ -54,6 +63,7 @@ func (n *naming) run(ctx context.Context, d *Directory) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-rewritten:
 		}
 	}
 }

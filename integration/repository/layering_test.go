@@ -97,7 +97,7 @@ var house = map[string]room{
 	"agent/services":          {may: []string{"agent/api", "agent/copies", "agent/mesh", "agent/names", "agent/services/", "consensus/topology", "gossip", "intent", "workload", "internal/"}, why: "a role: it imports neither leader nor server"},
 	"agent/services/kernel":   {may: []string{"agent/names", "internal/notify"}, why: "writes a view into nftables; knows no agent"},
 	"agent/services/forward":  {may: []string{"intent"}, why: "a process of its own, which must stay small; knows no agent"},
-	"agent/services/resolver": {may: []string{"agent/names", "internal/durable"}, why: "gives a view names; knows no agent"},
+	"agent/services/resolver": {may: []string{"agent/names", "internal/durable", "internal/inotify"}, why: "gives a view names; knows no agent"},
 	"agent/reach":             {pure: true, why: "who tries which port of whom, and what follows: stepped in virtual time"},
 	"agent/api":               {may: []string{"intent", "intent/expr", "intent/cron", "consensus/topology", "events", "reflexes", "agent/names", "agent/reach"}, why: "what travels between agents and clients, and what of it is refused: no machinery"},
 	"agent/data":              {may: []string{"agent/api", "intent", "internal/notify", "internal/pause", "consensus/topology", "workload", "workload/program", "workload/removed", "workload/transfer", "internal/durable"}, why: "the data of copies and its way between hosts: who asks for it, and over what, is not its business"},

@@ -24,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 const insideVariable = "GANGLION_TEST_OWN_NETWORK"
@@ -395,4 +396,29 @@ func BenchmarkApply(b *testing.B) {
 			b.ReportMetric(0, "ns/op")
 		})
 	}
+}
+
+// With larger segments, a copy on a link with a higher MTU would send packets that never arrive.
+func TestSYNAnnouncesTheSegmentsOfItsLink(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		h.apply(h.service(1, netip.AddrPortFrom(h.self.Next(), 8080))) // nobody answers; the SYN is enough
+		h.sh(fmt.Sprintf(`nft 'add table inet look; add chain inet look last { type filter hook postrouting priority 1000; }
+			add rule inet look last oifname eth0 tcp option maxseg size %d counter'`, map[bool]int{true: 1460, false: 1440}[h.self.Is4()]))
+		waittest.Until(t, "a SYN with the segment size of eth0", func() bool {
+			net.DialTimeout("tcp", netip.AddrPortFrom(topology.ServiceAddr(h.prefix, 1), 80).String(), 10*time.Millisecond)
+			return !strings.Contains(h.sh("nft list table inet look"), "packets 0 ")
+		})
+	})
+}
+
+func TestRemovedRoutesAreNoticed(t *testing.T) {
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	h.sh("ip -6 addr flush dev eth0; ip -6 addr flush dev eth1") // or their probes would end in a notification
+	h.apply(h.service(1))
+	ctx, noticed := context.WithCancel(t.Context())
+	go WatchAddrs(ctx, noticed)
+	waittest.Until(t, "a notification", func() bool {
+		h.sh("ip route flush proto 71")
+		return h.Mend() == nil && ctx.Err() != nil
+	})
 }

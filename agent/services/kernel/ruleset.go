@@ -38,6 +38,7 @@ const (
 	tcpSYN         = 0x02
 	tcpRST         = 0x04
 	tcpACK         = 0x10
+	tcpOptionMSS   = 2
 
 	ctReply   = 1
 	ctAssured = 1 << 2 // the handshake is complete
@@ -111,6 +112,7 @@ func (r *ruleset) addBase(self netip.Addr) {
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: word(unix.RTN_LOCAL)},
 			&expr.Masq{},
 		}))
+	r.base("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments())
 	// A copy would answer a container of its own host from the bridge's address, which UDP drops.
 	r.base("masquerade-input", nftables.ChainTypeNAT, nftables.ChainHookInput, prioritySource, slices.Concat(
 		notLoopback(expr.MetaKeyIIFNAME), r.wasToService(), protocol(unix.IPPROTO_UDP), []expr.Any{
@@ -119,13 +121,21 @@ func (r *ruleset) addBase(self netip.Addr) {
 		}))
 }
 
+// clampSegments lowers the segment size that a SYN announces to that of the route to the copy. The
+// client took it from the route of the service address, which leads to lo.
+func (r *ruleset) clampSegments() []expr.Any {
+	return slices.Concat(tcpFlags(tcpSYN), r.wasToService(), []expr.Any{
+		&expr.Rt{Register: reg, Key: expr.RtTCPMSS},
+		&expr.Byteorder{SourceRegister: reg, DestRegister: reg, Op: expr.ByteorderHton, Len: 2, Size: 2},
+		&expr.Exthdr{SourceRegister: reg, Op: expr.ExthdrOpTcpopt, Type: tcpOptionMSS, Offset: 2, Len: 2},
+	})
+}
+
 // retryRefused drops the reset with which a copy that has just ended refuses a connection. The
 // reset has ended the conntrack entry, so the client's next SYN is balanced anew.
 func (r *ruleset) retryRefused() []expr.Any {
 	return slices.Concat(
-		protocol(unix.IPPROTO_TCP),
-		one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
-		masked([]byte{tcpSYN | tcpRST | tcpACK}, []byte{tcpRST | tcpACK}),
+		tcpFlags(tcpRST|tcpACK),
 		one(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
 		one(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), masked(word(ctAssured|ctDNAT), word(ctDNAT)),
 		r.wasToService(), one(&expr.Verdict{Kind: expr.VerdictDrop}))
@@ -223,6 +233,13 @@ func (r *ruleset) wasToService() []expr.Any {
 
 func protocol(proto byte) []expr.Any {
 	return append(one(&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: reg}), equals([]byte{proto})...)
+}
+
+// tcpFlags matches the TCP packets that have exactly these of the flags SYN, RST and ACK.
+func tcpFlags(flags byte) []expr.Any {
+	return slices.Concat(protocol(unix.IPPROTO_TCP),
+		one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
+		masked([]byte{tcpSYN | tcpRST | tcpACK}, []byte{flags}))
 }
 
 func notLoopback(iface expr.MetaKey) []expr.Any {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mdlayher/netlink"
@@ -32,14 +33,29 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 	})
 }
 
-// WatchAddrs calls changed whenever the host gains or loses an IP address, until ctx ends.
+// WatchAddrs calls changed whenever the host gains or loses an IP address, or loses a route of the
+// service range or a routing rule, until ctx ends.
 func WatchAddrs(ctx context.Context, changed func()) error {
-	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR})
+	const groups = unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE |
+		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1)
+	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: groups})
 	if err != nil {
 		return fmt.Errorf("watch addresses: %w", err)
 	}
 	defer conn.Close()
-	return receive(ctx, conn, func([]netlink.Message, bool) { changed() })
+	return receive(ctx, conn, func(messages []netlink.Message, lost bool) {
+		if lost || slices.ContainsFunc(messages, concernsServices) {
+			changed()
+		}
+	})
+}
+
+func concernsServices(m netlink.Message) bool {
+	const protocolOffset = 5 // in struct rtmsg
+	if m.Header.Type == unix.RTM_DELROUTE {
+		return len(m.Data) > protocolOffset && m.Data[protocolOffset] == routeProtocol
+	}
+	return m.Header.Type != unix.RTM_NEWROUTE && m.Header.Type != unix.RTM_NEWRULE
 }
 
 // receive passes the notifications of conn to handle until ctx ends. lost means that the socket

@@ -1,0 +1,22 @@
+package resolver
+
+import (
+	"os/exec"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
+)
+
+func TestWatchFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "hosts")
+	var changed atomic.Bool
+	go WatchFile(t.Context(), path, func() { changed.Store(true) })
+	for _, script := range []string{":", "echo a >$0", ": >$0", "echo b >$0.new; mv $0.new $0", "rm $0", ": >$0.real; ln -s $0.real $0", "echo c >$0.real"} {
+		if err := exec.Command("sh", "-ec", script, path).Run(); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Until(t, script, func() bool { return changed.Swap(false) })
+	}
+}
