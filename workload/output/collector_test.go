@@ -372,3 +372,17 @@ func TestCollectorFollowsItsDirectory(t *testing.T) {
 	fmt.Fprint(out, "moved\n")
 	filed(t, s, "moved\n")
 }
+
+func TestOutputGoesOnAfterItsDirectoryIsRemoved(t *testing.T) {
+	s := piped(t, Config{})
+	running(t, s)
+	out, _ := opened(t, s)
+	fmt.Fprint(out, "a long first line\n")
+	filed(t, s, "line\n")
+	waittest.For(t, "remove the directory", func() error { return os.RemoveAll(filepath.Dir(s.Dir(web))) })
+	fmt.Fprint(out, "next\n")
+	filed(t, s, "next\n")
+	if got, _ := merged(t, s, web, ReadOptions{}); got != "next\n" {
+		t.Errorf("read %q", got)
+	}
+}

@@ -1,6 +1,7 @@
 package output
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -82,9 +83,12 @@ func (s *source) splice(file *os.File, at int64, buf []byte) (int, error) {
 }
 
 // extend calls write with the live file and its size, and rotates a file that is then too large.
-// It opens the file each time, so that the file may be deleted or truncated meanwhile.
+// It opens the file each time, so that the file or its directory may be deleted meanwhile.
 func (s *source) extend(cfg Config, write func(file *os.File, at int64) (int, error)) (int, error) {
 	file, err := s.open(live(s.name), os.O_RDWR|os.O_CREATE)
+	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil { // a purged copy has no writer
+		file, err = s.open(live(s.name), os.O_RDWR|os.O_CREATE)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -101,6 +105,11 @@ func (s *source) extend(cfg Config, write func(file *os.File, at int64) (int, er
 		_ = s.retire(cfg.Keep) // tried again with the next output
 	}
 	return n, err
+}
+
+func (s *source) hasWriter() bool {
+	hangups, _ := unix.Poll([]unix.PollFd{{Fd: int32(s.fd)}}, 0)
+	return hangups == 0
 }
 
 // noteLoss writes a line about dropped output, and returns the new size. It first makes sure that

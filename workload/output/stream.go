@@ -207,7 +207,7 @@ func (f files) list() (extent, error) {
 			before = base(ps)
 		case liveErr == nil:
 			return extent{base: before, size: info.Size(), wrote: info.ModTime()}, nil
-		case errors.Is(liveErr, fs.ErrNotExist) && len(ps) > 0: // in the middle of a rotation
+		case errors.Is(liveErr, fs.ErrNotExist): // in the middle of a rotation, or removed by a user
 			return extent{base: before}, nil
 		default:
 			return extent{}, liveErr
