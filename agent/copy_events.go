@@ -19,7 +19,7 @@ type copyEvents struct {
 	assignments *assignmentStore
 	reflexes    *reflexer.Runtime
 	driver      hostDriver
-	redact      func(string) string // masks secrets
+	redact      func(app, text string) string // masks secrets
 	events      *eventLog
 	log         *slog.Logger
 }
@@ -34,7 +34,7 @@ func (c *copyEvents) lastOutput(id workload.CopyID) string {
 	if err != nil {
 		c.log.Debug("read the last output of a copy", "copy", id.String(), "error", err)
 	}
-	return workload.Cause(c.redact(last))
+	return workload.Cause(c.redact(id.App, last))
 }
 
 // markOutput marks a start or an end in the output of a copy.

@@ -264,7 +264,7 @@ func (m *member) found(ctx context.Context) error {
 // muted, before a copy starts or stops.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.cache.update()
-	m.secrets.cache.Want(now.Secrets)
+	m.secrets.cache.Want(now)
 	m.reflexes.Deploying(now)
 	m.data.Set(now)
 	m.copies.Set(now)

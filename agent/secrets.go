@@ -13,12 +13,13 @@ type hostSecrets struct {
 	cache *secrets.Cache // the values that its copies use
 }
 
-func openSecrets(st *store, m mesh.Membership, tags *mesh.Tags, log *slog.Logger) (s hostSecrets, err error) {
+func openSecrets(st *store, m mesh.Membership, tags *mesh.Tags, driver hostDriver, log *slog.Logger) (s hostSecrets, err error) {
 	if s.vault, err = secrets.OpenVault(secrets.VaultConfig{Dir: st.path(dirIdentity), Mesh: m, Tags: tags, Logger: log}); err != nil {
 		return s, err
 	}
 	s.cache, err = secrets.OpenCache(secrets.CacheConfig{
 		Path: st.path(fileSecrets), HostKey: m.Self.Identity.Credentials().KeyPEM, Fetch: s.vault.FetchValues, Logger: log,
+		MasksPath: st.path(fileMasks), HasOutput: func(app string) bool { return driver.outputs != nil && len(driver.outputs.Copies(app)) > 0 },
 	})
 	return s, err
 }

@@ -83,6 +83,7 @@ const (
 	filePeers       = "peers.json"
 	fileNames       = "names.json"
 	fileSecrets     = "secrets.json"
+	fileMasks       = "masks.json"
 
 	fileFreeze = "freeze.json"
 	askFreeze  = "freeze" // its presence requests a freeze
@@ -131,7 +132,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

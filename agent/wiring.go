@@ -64,7 +64,7 @@ func (m *member) openWork() error {
 	if err != nil {
 		return err
 	}
-	if m.secrets, err = openSecrets(m.store, m.membership(), m.tags, m.log); err != nil {
+	if m.secrets, err = openSecrets(m.store, m.membership(), m.tags, m.driver, m.log); err != nil {
 		return err
 	}
 	m.names = table
@@ -103,7 +103,7 @@ func (m *member) openWork() error {
 	}
 	if stored := m.assignments.Current(); stored.MeshID != "" {
 		m.cache.update()
-		m.secrets.cache.Want(stored.Secrets)
+		m.secrets.cache.Want(stored)
 		m.data.Set(stored)
 		m.copies.Resume(stored)
 	}

@@ -18,6 +18,7 @@ const pauseGap = 2 * time.Second
 
 // probe is one check of the copy that runs.
 type probe struct {
+	app     string
 	run     senses.Probe
 	timeout time.Duration
 }
@@ -57,7 +58,7 @@ func (c *checker) makeProbes(o order) {
 	c.probedAt = c.cfg.HostAddr()
 	c.probes = make([]probe, 0, len(o.checks))
 	for i, check := range o.checks {
-		c.probes = append(c.probes, probe{run: c.probeOf(o, check), timeout: o.target.Policy.Checks[i].Timeout})
+		c.probes = append(c.probes, probe{app: o.id.App, run: c.probeOf(o, check), timeout: o.target.Policy.Checks[i].Timeout})
 	}
 }
 
@@ -69,7 +70,7 @@ func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 		Ports: o.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
 			out, err := c.cfg.Driver.Exec(ctx, o.spec, argv)
-			return []byte(c.cfg.Secrets.Redact(string(out))), err
+			return []byte(c.cfg.Secrets.Redact(o.id.App, string(out))), err
 		},
 	})
 	if err != nil {
@@ -119,7 +120,7 @@ func (c *checker) runProbe(life context.Context, p probe) workload.Probed {
 		return workload.Probed{Outcome: workload.Passed}
 	}
 	late := errors.Is(ctx.Err(), context.DeadlineExceeded)
-	out := workload.Probed{Outcome: workload.Failed, Why: c.cfg.Secrets.Redact(err.Error()), Timeout: late}
+	out := workload.Probed{Outcome: workload.Failed, Why: c.cfg.Secrets.Redact(p.app, err.Error()), Timeout: late}
 	if late {
 		out.Why = "no answer within " + intent.Duration(p.timeout).String() + " (check.timeout)"
 	}

@@ -23,8 +23,8 @@ type Secrets interface {
 	Get(name string, version int) ([]byte, error)
 	// Changed returns a channel that is closed when an answer may have changed.
 	Changed() <-chan struct{}
-	// Redact returns text with the values of this host masked.
-	Redact(text string) string
+	// Redact returns text with the values of an app masked.
+	Redact(app, text string) string
 }
 
 // noSecrets is a host that gets no secrets.
@@ -32,7 +32,7 @@ type noSecrets struct{}
 
 func (noSecrets) Get(string, int) ([]byte, error) { return nil, errNoSecrets }
 func (noSecrets) Changed() <-chan struct{}        { return nil }
-func (noSecrets) Redact(text string) string       { return text }
+func (noSecrets) Redact(_, text string) string    { return text }
 
 var errNoSecrets = errors.New("this host cannot give secrets to copies")
 

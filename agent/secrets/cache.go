@@ -23,8 +23,11 @@ import (
 
 // CacheConfig configures a Cache.
 type CacheConfig struct {
-	Path    string // of its file
-	HostKey []byte // the private key of the host's identity; the file's key is derived from it
+	Path      string // of its file
+	HostKey   []byte // the private key of the host's identity; the file's key is derived from it
+	MasksPath string // of the file with the fingerprints of values
+	// HasOutput reports whether the host keeps output of an app.
+	HasOutput func(app string) bool
 	// Fetch asks the voters for values. It may return only some of them.
 	Fetch  func(ctx context.Context, wanted []topology.SecretRef) ([]api.SecretValue, error)
 	Logger *slog.Logger
@@ -41,8 +44,9 @@ type Cache struct {
 	wanted  []topology.SecretRef
 	values  map[topology.SecretRef][]byte
 	lost    map[topology.SecretRef]bool
-	unsaved bool // the file differs from values
-	mask    redactor
+	unsaved bool                            // the files differ from values or masks
+	byApp   map[string][]topology.SecretRef // wanted, by the apps that declare them
+	masks   map[string]*mask                // by app
 	changed chan struct{}
 }
 
@@ -63,7 +67,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 	}
 	c := &Cache{
 		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{},
+		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{}, masks: map[string]*mask{},
 	}
 	var file cacheFile
 	if err := durable.ReadOrSetAside(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
@@ -75,7 +79,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 		}
 	}
 	c.unsaved = len(c.values) < len(file.Values) // the host has had another key
-	return c, nil
+	return c, c.loadMasks()
 }
 
 // keep is called with mu held.
@@ -83,15 +87,26 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 	forbidCoreDumps()
 	c.values[ref] = value
 	delete(c.lost, ref)
-	c.mask.add(ref.Name, value)
 }
 
 // Want sets the values that the host's assignments name, and drops all others.
-func (c *Cache) Want(refs []topology.SecretRef) {
+func (c *Cache) Want(s topology.HostAssignments) {
+	refs, byApp := s.Secrets, map[string][]topology.SecretRef{}
+	for _, ref := range refs {
+		for _, a := range s.Assignments {
+			if app := a.Placement.App; a.Spec.Secrets[ref.Name].Version == ref.Version && !slices.Contains(byApp[app], ref) {
+				byApp[app] = append(byApp[app], ref)
+			}
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	had := len(c.values)
 	c.wanted = refs
+	if !maps.EqualFunc(byApp, c.byApp, slices.Equal) {
+		c.byApp = byApp
+		c.updateMasks()
+	}
 	maps.DeleteFunc(c.values, func(ref topology.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
 	maps.DeleteFunc(c.lost, func(ref topology.SecretRef, _ bool) bool { return !slices.Contains(refs, ref) })
 	if c.unsaved = c.unsaved || len(c.values) < had; c.unsaved || len(c.values) < len(refs) {
@@ -120,17 +135,6 @@ func (c *Cache) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.changed
-}
-
-// Redact returns text with each value masked that the host has, or has had recently.
-func (c *Cache) Redact(text string) string {
-	c.mu.Lock()
-	replacer := c.mask.replacer(c.values)
-	c.mu.Unlock()
-	if replacer == nil {
-		return text
-	}
-	return replacer.Replace(text)
 }
 
 // errMissing makes Run try again.
@@ -196,17 +200,18 @@ func (c *Cache) take(got []api.SecretValue) {
 			c.unsaved = true
 		}
 	}
+	c.updateMasks()
 }
 
 func (c *Cache) save() error {
 	c.mu.Lock()
-	values, unsaved := maps.Clone(c.values), c.unsaved
+	values, masks, unsaved := maps.Clone(c.values), maps.Clone(c.masks), c.unsaved
 	c.unsaved = false
 	c.mu.Unlock()
 	if !unsaved {
 		return nil
 	}
-	err := c.write(values)
+	err := errors.Join(c.writeMasks(masks), c.write(values))
 	if err != nil {
 		c.mu.Lock()
 		c.unsaved = true

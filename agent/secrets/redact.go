@@ -1,59 +1,110 @@
 package secrets
 
 import (
-	"cmp"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"strings"
-
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 const (
 	// minMasked is the length of the shortest text that is masked. Shorter ones occur by chance,
 	// and the mask would give them away.
 	minMasked = 6
-	// maxFormer is how many values stay masked after the host has dropped them. The output of a
-	// failed copy is often read after its rollback.
-	maxFormer = 64
+	// maxFormer is how many lines of an app's former values stay masked.
+	maxFormer = 1024
 )
 
-// redactor masks values in the output of programs. It masks each line of a value by itself,
-// because output is handled by lines. It is not safe for concurrent use.
-type redactor struct {
-	recent []namedValue // the latest values to arrive, the oldest first
-	built  *strings.Replacer
+// fingerprint recognises one line of a value, and does not hold it. Output is handled by lines.
+type fingerprint struct {
+	Name   string `json:"name"` // of the secret
+	Length int    `json:"length"`
+	Bucket byte   `json:"bucket"`
+	Sum    uint64 `json:"sum"`
 }
 
-type namedValue struct{ name, value string }
-
-func (r *redactor) add(name string, value []byte) {
-	r.recent = append(r.recent[max(0, len(r.recent)-maxFormer+1):], namedValue{name, string(value)})
-	r.built = nil
+// mask hides the values of one app in its output, also after the host has dropped them. It does
+// not change once it is made.
+type mask struct {
+	salt    []byte
+	lines   []fingerprint      // the oldest first
+	buckets [256][]fingerprint // the longest first, so that a value which begins with another is masked whole
 }
 
-// replacer returns the replacer for the current values and the recent ones; nil if there are none.
-func (r *redactor) replacer(current map[topology.SecretRef][]byte) *strings.Replacer {
-	if r.built != nil || len(r.recent) == 0 {
-		return r.built
-	}
-	all := slices.Clone(r.recent)
-	for ref, value := range current {
-		all = append(all, namedValue{ref.Name, string(value)})
-	}
-	var lines []namedValue
-	for _, v := range all {
-		for line := range strings.Lines(v.value) {
-			if line = strings.TrimSpace(line); len(line) >= minMasked {
-				lines = append(lines, namedValue{v.name, line})
-			}
+func newMask(salt []byte, lines []fingerprint) *mask {
+	m := &mask{salt: salt, lines: lines}
+	for _, f := range slices.SortedStableFunc(slices.Values(lines), func(a, b fingerprint) int { return b.Length - a.Length }) {
+		if f.Length >= minMasked {
+			m.buckets[f.Bucket] = append(m.buckets[f.Bucket], f)
 		}
 	}
-	// The longest first, so that a value which begins with another is masked whole.
-	slices.SortFunc(lines, func(a, b namedValue) int { return cmp.Or(len(b.value)-len(a.value), cmp.Compare(a.name, b.name)) })
-	var pairs []string
-	for _, l := range lines {
-		pairs = append(pairs, l.value, "[secret "+l.name+"]")
+	return m
+}
+
+// bucketOf returns 8 bits of the beginning of text. More would help to guess a value.
+func bucketOf(text string) (b byte) {
+	for i := range minMasked {
+		b = 31*b + text[i]
 	}
-	r.built = strings.NewReplacer(pairs...)
-	return r.built
+	return b
+}
+
+func sumOf(salt []byte, line string) uint64 {
+	sum := sha256.Sum256(append(append(make([]byte, 0, 128), salt...), line...))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
+	for raw := range bytes.Lines(value) {
+		if line := string(bytes.TrimSpace(raw)); len(line) >= minMasked {
+			list = append(list, fingerprint{name, len(line), bucketOf(line), sumOf(salt, line)})
+		}
+	}
+	return list
+}
+
+// with returns a mask for the current lines, and for the latest other ones of m.
+func (m *mask) with(current []fingerprint) *mask {
+	isCurrent := make(map[fingerprint]bool, len(current))
+	for _, f := range current {
+		isCurrent[f] = true
+	}
+	former := slices.DeleteFunc(slices.Clone(m.lines), func(f fingerprint) bool { return isCurrent[f] })
+	if lines := append(former[max(0, len(former)-maxFormer):], current...); len(current) > 0 && !slices.Equal(lines, m.lines) {
+		return newMask(m.salt, lines)
+	}
+	return m
+}
+
+func (m *mask) redact(text string) string {
+	var out strings.Builder
+	out.Grow(len(text))
+	for line := range strings.Lines(text) {
+		for i := 0; i+minMasked <= len(line); i++ {
+			if f, ok := m.match(line[i:]); ok {
+				out.WriteString(line[:i] + "[secret " + f.Name + "]")
+				line, i = line[i+f.Length:], -1
+			}
+		}
+		out.WriteString(line)
+	}
+	return out.String()
+}
+
+// match returns the line of a value with which text begins.
+func (m *mask) match(text string) (fingerprint, bool) {
+	length, sum := 0, uint64(0)
+	for _, f := range m.buckets[bucketOf(text)] {
+		if f.Length > len(text) {
+			continue
+		}
+		if f.Length != length {
+			length, sum = f.Length, sumOf(m.salt, text[:f.Length])
+		}
+		if sum == f.Sum {
+			return f, true
+		}
+	}
+	return fingerprint{}, false
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -79,12 +80,13 @@ func (v voters) fetch(_ context.Context, wanted []topology.SecretRef) (out []api
 
 func TestCache(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secrets.json")
+	hasOutput := true
 	open := func(hostKey, id string, v voters) *Cache {
-		c, err := OpenCache(CacheConfig{Path: path, HostKey: []byte(hostKey), Fetch: v.fetch, Logger: quiet})
+		c, err := OpenCache(CacheConfig{Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput }, HostKey: []byte(hostKey), Fetch: v.fetch, Logger: quiet})
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.Want([]topology.SecretRef{{Name: "db", Version: 1, ID: id}})
+		c.Want(webWith(id))
 		return c
 	}
 	has := func(what string, c *Cache, want string) {
@@ -105,7 +107,7 @@ func TestCache(t *testing.T) {
 	has("on another host", open("other", "a", nil), "")
 	has("a new secret of the same name", open("host", "b", nil), "")
 
-	c.Want([]topology.SecretRef{{Name: "db", Version: 1, ID: "b"}})
+	c.Want(webWith("b"))
 	if err := c.update(t.Context()); !errors.Is(err, errMissing) {
 		t.Errorf("a lost value is not asked for again: %v", err)
 	}
@@ -115,18 +117,35 @@ func TestCache(t *testing.T) {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the file outlives its last value: %v", err)
 	}
-	if got := c.Redact("login with first value failed"); got != "login with [secret db] failed" {
-		t.Errorf("a dropped value: %q", got)
+	const output = "login with first value failed"
+	for _, c := range []*Cache{c, open("renewed", "b", nil)} {
+		if got := c.Redact("web", output); got != "login with [secret db] failed" {
+			t.Errorf("a dropped value: %q", got)
+		}
+		if got := c.Redact("other", output); got != output {
+			t.Errorf("the readers of another app learn the value: %q", got)
+		}
+	}
+	hasOutput = false
+	_ = open("host", "b", nil).update(t.Context())
+	if left, _ := os.ReadDir(filepath.Dir(path)); len(left) > 0 {
+		t.Errorf("without values and output, the host has %v", left)
 	}
 }
 
+// webWith returns the assignments of a copy of web, whose secret db has the value id.
+func webWith(id string) topology.HostAssignments {
+	web := topology.Assignment{Placement: topology.Placement{App: "web"}, Spec: intent.App{Secrets: map[string]intent.Secret{"db": {Version: 1}}}}
+	return topology.HostAssignments{Assignments: []topology.Assignment{web}, Secrets: []topology.SecretRef{{Name: "db", Version: 1, ID: id}}}
+}
+
 func TestRedact(t *testing.T) {
-	var r redactor
+	m := newMask([]byte("salt"), nil)
 	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
-		r.add(name, []byte(value))
+		m = m.with(fingerprints(m.salt, name, []byte(value)))
 	}
-	got := r.replacer(nil).Replace("pid 12345: hunter2, hunter2-and-more\nkey: second line\n")
-	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n"; got != want {
+	got := m.redact("pid 12345: hunter2, hunter2-and-more\nkey: second line\nhunter2hunter2")
+	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n[secret pw][secret pw]"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -36,7 +36,7 @@ type outputAPI struct {
 	host    Host
 	copies  Copies
 	outputs *output.Store
-	redact  func(string) string
+	redact  func(app, text string) string
 	emit    func(events.Draft)
 	log     *slog.Logger
 }
@@ -104,7 +104,7 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 	}
 	err := s.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
 		if !yield(api.LogChunk{
-			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(string(c.Data)), Next: formatPlace(c.Next),
+			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(id.App, string(c.Data)), Next: formatPlace(c.Next),
 			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
 		}) {
 			return io.ErrClosedPipe

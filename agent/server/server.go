@@ -52,7 +52,7 @@ type Config struct {
 	Artifacts *artifact.Store
 	Packages  *packages.Keeper
 	Vault     *secrets.Vault
-	Redact    func(string) string // masks secrets in the output of copies
+	Redact    func(app, text string) string // masks secrets in the output of copies
 
 	Recorder *events.Recorder
 	Emit     func(events.Draft)
