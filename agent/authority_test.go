@@ -164,6 +164,7 @@ var endpoints = []struct {
 	{"POST /v1/keys/rotate", "", nil, "handed-on operator local"},
 	{"GET /v1/secrets", "", nil, anyMember},
 	{"POST /v1/secrets/{name}", "/v1/secrets/none", api.SetSecretRequest{}, anyMember},
+	{"POST /v1/secret-rollout", "", api.SecretRolloutRequest{Names: []string{"none"}}, anyMember},
 	{"DELETE /v1/secrets/{name}", "/v1/secrets/none", nil, anyMember},
 	{"POST /v1/secret-values", "", api.SecretValuesRequest{Host: "h2"}, "host"},
 	{"POST /v1/secret-keys", "", api.SecretKeysRequest{}, ""}, // only another Raft server, with a voter's seal

@@ -19,9 +19,20 @@ func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 // gets a new version.
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
 	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
-	g := rollout(resp.Versions, 10*time.Minute)
-	g.judge = func(_ context.Context, list []AppStatus) verdict { return secretRolledOut(resp.Versions, list) }
-	return newChange(c, resp, knownRoute(err), g)
+	return newChange(c, resp, knownRoute(err), secretRollout(resp.Versions))
+}
+
+// RollOutSecrets gives each app the current values of these secrets in one version. It follows
+// calls of SetSecret with NoRollout, as for a certificate and its key.
+func (c *Client) RollOutSecrets(ctx context.Context, names ...string) (*Change[api.ApplyResponse], error) {
+	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/secret-rollout", api.SecretRolloutRequest{Names: names})
+	return newChange(c, resp, knownRoute(err), secretRollout(resp.Versions))
+}
+
+func secretRollout(versions map[string]string) goal {
+	g := rollout(versions, 10*time.Minute)
+	g.judge = func(_ context.Context, list []AppStatus) verdict { return secretRolledOut(versions, list) }
+	return g
 }
 
 // secretRolledOut is applied for the apps that run. A stopped app gets the value at its next start.

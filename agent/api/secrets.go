@@ -8,12 +8,19 @@ import (
 
 // Secret is one element of GET /v1/secrets. No route returns a value to a user.
 type Secret struct {
-	Name      string      `json:"name"`
-	Version   int         `json:"version"`   // the one that an apply binds
-	Set       time.Time   `json:"set"`       // when that version was set, by the leader's clock
-	Generated bool        `json:"generated"` // by the mesh
-	Lost      bool        `json:"lost"`      // the leader has no key for it
-	UsedBy    []SecretUse `json:"used_by"`
+	Name      string         `json:"name"`
+	Version   int            `json:"version"`   // the one that an apply binds
+	Set       time.Time      `json:"set"`       // when that version was set, by the leader's clock
+	Generated bool           `json:"generated"` // by the mesh
+	Lost      bool           `json:"lost"`      // the leader has no key for it
+	UsedBy    []SecretUse    `json:"used_by"`
+	Earlier   []EarlierValue `json:"earlier,omitempty"`
+}
+
+// EarlierValue is a value that no app uses. A rollback of the secret can bring it back.
+type EarlierValue struct {
+	Version int       `json:"version"`
+	Until   time.Time `json:"until"`
 }
 
 // SecretUse says that an app runs with a version of a secret, or can be rolled back to it.
@@ -33,7 +40,8 @@ type SeenSecret struct {
 type SetSecretRequest struct {
 	Value    []byte `json:"value,omitempty"`
 	Generate bool   `json:"generate,omitempty"` // the leader makes a random value
-	Rollback bool   `json:"rollback,omitempty"` // the value that apps still have becomes current again
+	Rollback bool   `json:"rollback,omitempty"` // the previous value becomes current again
+	To       int    `json:"to,omitempty"`       // with Rollback: this version instead
 
 	IfMissing bool `json:"if_missing,omitempty"` // an existing secret keeps its value
 	NoRollout bool `json:"no_rollout,omitempty"` // each app gets the value with its next apply
@@ -43,7 +51,13 @@ type SetSecretRequest struct {
 type SetSecretResponse struct {
 	ApplyResponse
 	Version int  `json:"version"`        // the current one
-	Kept    bool `json:"kept,omitempty"` // the secret existed, and IfMissing was set
+	Kept    bool `json:"kept,omitempty"` // the secret had this value, or it existed and IfMissing was set
+}
+
+// SecretRolloutRequest is the body of POST /v1/secret-rollout. Each app that declares any of the
+// secrets gets their current values in one version.
+type SecretRolloutRequest struct {
+	Names []string `json:"names"`
 }
 
 // SecretValuesRequest is the body of POST /v1/secret-values, by which an agent asks a voter for

@@ -3,6 +3,7 @@ package secrets
 import (
 	"context"
 	"crypto/rand"
+	"crypto/subtle"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -116,6 +117,12 @@ func (v *Vault) Values(ctx context.Context, host string, wanted []topology.Secre
 		out = append(out, api.SecretValue{SecretRef: ref, Value: value, Lost: err != nil})
 	}
 	return out, nil
+}
+
+// Equal reports whether a stored value of a secret is value.
+func (v *Vault) Equal(name string, stored topology.SecretValue, value []byte) bool {
+	plain, err := find(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)
+	return err == nil && subtle.ConstantTimeCompare(plain, value) == 1
 }
 
 // lostError explains a value that no voter can decrypt.

@@ -225,6 +225,23 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	return visiblePreview(r, preview), err
 }
 
+// postSecretRollout declares the apps as they are, with the current values of some secrets.
+func (s *appsAPI) postSecretRollout(r *http.Request, body []byte) (any, error) {
+	var req api.SecretRolloutRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	in, why := topology.WithCurrentSecrets(state, req.Names)
+	if why != nil {
+		return nil, mesh.Rejection(why)
+	}
+	return s.declare(r, state, api.ApplyRequest{Intents: in})
+}
+
 // postScale declares an app as it is, with another count.
 func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 	var req api.ScaleRequest

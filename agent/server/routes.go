@@ -11,6 +11,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
 	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, to.atLeader(apps.getHistory))
 	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, to.atLeader(apps.postRollback))
 	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, to.atLeader(apps.postMove))
+	s.mux.HandleFunc("POST /v1/secret-rollout", writeMesh, to.atLeader(apps.postSecretRollout))
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"net/http"
@@ -36,6 +37,11 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 				line.UsedBy = append(line.UsedBy, api.SecretUse(use))
 			}
 		}
+		for _, v := range x.Values {
+			if v.Until != 0 {
+				line.Earlier = append(line.Earlier, api.EarlierValue{Version: v.Version, Until: time.Unix(v.Until, 0).UTC()})
+			}
+		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
 			out = append(out, line)
 		}
@@ -67,6 +73,10 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	cmd := topology.PutSecret{Name: name, Value: value}
 	if !req.NoRollout {
 		cmd = topology.NewPutSecret(state, name, value)
+	}
+	if resp.Kept = value.Version == old.Current && len(cmd.Apps) == 0; resp.Kept {
+		resp.Version = old.Current
+		return resp, nil
 	}
 	res, err := commit(r, s.raft, topology.Command{PutSecret: &cmd})
 	if err != nil {
@@ -102,15 +112,25 @@ func decodeSecret(name string, body []byte) (req api.SetSecretRequest, err error
 // nextValue returns the value that a request makes current.
 func (s *secretsAPI) nextValue(r *http.Request, state *topology.State, name string, req api.SetSecretRequest) (topology.SecretValue, error) {
 	old, exists := topology.SecretsOf(state).Get(name)
+	current, _ := old.Value(old.Current)
+	target, kept := old.Value(cmp.Or(req.To, old.Previous()))
 	switch {
 	case req.Rollback && !exists:
 		return topology.SecretValue{}, api.Errorf(api.CodeNotFound, "roll back secret %s: there is no such secret (ganglion secret list)", name)
-	case req.Rollback && old.Previous() == 0:
-		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: only v%d is kept, because no app needs another value; set the value that you want", name, old.Current)
+	case req.Rollback && !kept && req.To != 0:
+		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: v%d is not kept (ganglion secret list)", name, req.To)
+	case req.Rollback && !kept:
+		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: no value before v%d is kept; set the value that you want", name, old.Current)
 	case req.Rollback:
-		return topology.SecretValue{Version: old.Previous()}, nil
+		return topology.SecretValue{Version: target.Version}, nil
 	case req.Generate:
 		req.Value = randomValue()
+	case exists && s.vault.Equal(name, current, req.Value):
+		return topology.SecretValue{Version: old.Current}, nil
+	}
+	if node := s.raft.Node(); node != nil && current.Generated {
+		// Nobody knows the old value, so raise the mesh to the level that keeps it, if all voters can.
+		_ = node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
 	sealer, err := s.sealer(r, state)
 	if err != nil {

@@ -113,6 +113,8 @@ var features = []Feature{
 		"intent.Run.Args", "intent.Run.Capabilities", "intent.Run.Devices", "intent.Run.Privileged", "intent.Run.PID",
 		"intent.Run.NoExpose", "intent.Run.Layers", "topology.image.Images",
 	}},
+
+	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

@@ -19,6 +19,7 @@ const (
 
 	maxSealed    = MaxSecretBytes + 1<<10 // with nonces and the wrapped data key
 	maxAllSealed = 16 << 20
+	retiredFor   = 7 * 24 * 60 * 60 // seconds
 )
 
 // Secret is a named value that apps use. The state holds only ciphertext.
@@ -26,8 +27,8 @@ type Secret struct {
 	Name    string `json:"name"`
 	Current int    `json:"current"` // the version that an apply binds
 	Last    int    `json:"last"`    // the highest version so far
-	// Values holds the current version, and each other one that a copy runs with or could be
-	// rolled back to. It is ordered by version.
+	// Values holds the current version, each other one that a copy runs with or could be
+	// rolled back to, and the retired ones. It is ordered by version.
 	Values []SecretValue `json:"values"`
 }
 
@@ -43,7 +44,12 @@ type SecretValue struct {
 
 	Generated bool  `json:"generated,omitempty"` // by the mesh, not by a user
 	At        int64 `json:"at,omitempty"`        // Unix seconds by the proposer's clock; for display
+	// Until is set while the value is retired, that is, neither current nor in use. The first
+	// change of the mesh after that time deletes it. The unit is that of At.
+	Until int64 `json:"until,omitempty"`
 }
+
+func (v SecretValue) retired() bool { return v.Until != 0 }
 
 // SecretRef names one value of a secret.
 type SecretRef struct {
@@ -75,14 +81,19 @@ func (x Secret) current() string {
 	return SecretRef{Name: x.Name, Version: x.Current}.String()
 }
 
-// Previous returns the highest kept version other than the current one, or 0.
+// Previous returns the highest other version that is in use, or else the lower one that was
+// retired last, or 0.
 func (x Secret) Previous() int {
+	var last SecretValue
 	for _, v := range slices.Backward(x.Values) {
-		if v.Version != x.Current {
+		if v.Version != x.Current && !v.retired() {
 			return v.Version
 		}
+		if v.Version < x.Current && v.Until > last.Until {
+			last = v
+		}
 	}
-	return 0
+	return last.Version
 }
 
 // check verifies the invariants of a secret.
@@ -129,11 +140,11 @@ func (x Secrets) Value(name string, version int) (SecretValue, bool) {
 	return secret.Value(version)
 }
 
-// Keys returns the ids of the wrapping keys that the values need, sorted.
+// Keys returns the ids of the wrapping keys that the live values need, sorted.
 func (x Secrets) Keys() (ids []string) {
 	for secret := range values(x.tree) {
 		for _, v := range secret.Values {
-			if v.Key != "" && !slices.Contains(ids, v.Key) {
+			if v.Key != "" && !v.retired() && !slices.Contains(ids, v.Key) {
 				ids = append(ids, v.Key)
 			}
 		}
@@ -154,6 +165,25 @@ func (x Secrets) Bind(in intent.Intents) intent.Intents {
 	return in
 }
 
+// WithCurrentSecrets returns the apps that lack the current version of any named secret, with
+// those versions.
+func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejected) {
+	current := map[string]int{}
+	for _, name := range names {
+		x, ok := s.secrets.Get(name)
+		if !ok {
+			return in, reject(RejectUnknown, "roll out secret %q: there is no such secret (ganglion secret list)", Clip(name))
+		}
+		current[name] = x.Current
+	}
+	for e := range values(s.apps) {
+		if spec := bound(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
+			in.Apps = append(in.Apps, spec)
+		}
+	}
+	return in, nil
+}
+
 // bound returns spec with the version of each secret replaced by the result of to.
 func bound(spec intent.App, to func(name string, version int) int) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
@@ -171,21 +201,27 @@ func (x Secrets) checkBound(spec intent.App) *Rejected {
 		if !ok {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
 		}
-		if _, ok := secret.Value(spec.Secrets[name].Version); !ok {
+		if version := spec.Secrets[name].Version; version != secret.Current && !x.live(name, version) {
 			return reject(RejectConflict, "declare app %s: secret %s has changed meanwhile; apply again", spec.Name, name)
 		}
 	}
 	return nil
 }
 
-// seenBy returns the secrets with a kept value that a host could read.
+// seenBy returns the secrets with a live value that a host could read.
 func (x Secrets) seenBy(h Host) (names []string) {
 	for secret := range values(x.tree) {
-		if h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) }) {
+		if h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) }) {
 			names = append(names, secret.Name)
 		}
 	}
 	return names
+}
+
+// live reports whether a version is current or in use.
+func (x Secrets) live(name string, version int) bool {
+	v, ok := x.Value(name, version)
+	return ok && !v.retired()
 }
 
 func (x Secrets) keeps(r SecretRef) bool {

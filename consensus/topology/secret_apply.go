@@ -129,13 +129,7 @@ func (ed *secretEditor) checkLimits() *Rejected {
 	if !ed.tx.secretsChanged {
 		return nil
 	}
-	size := 0
-	for x := range values(ed.state.secrets.tree) {
-		for _, v := range x.Values {
-			size += len(v.Sealed)
-		}
-	}
-	if n := ed.state.secrets.Len(); n > MaxSecrets || size > maxAllSealed {
+	if n, size := ed.state.secrets.Len(), ed.state.secrets.size(); n > MaxSecrets || size > maxAllSealed {
 		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxAllSealed)
 	}
 	return nil
@@ -172,33 +166,54 @@ func (ed *secretEditor) share(c ShareSecrets) *Rejected {
 	return nil
 }
 
-// sweep deletes the values that are neither current nor in use.
+// sweep retires the values that are neither current nor in use, and deletes the expired ones. A
+// full mesh first gives up the retired values that users have set, because they know those.
 func (ed *secretEditor) sweep() {
 	if len(ed.tx.dirty) == 0 && !ed.tx.secretsChanged {
 		return
 	}
 	var uses map[string][]SecretUse
+	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.size() > maxAllSealed
 	for x := range values(ed.state.secrets.tree) {
-		if len(x.Values) == 1 {
+		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.retired() || v.Until <= now) })
+		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
 			continue
 		}
 		if uses == nil {
 			uses = SecretUses(ed.state)
 		}
 		next := *x
-		next.Values = slices.DeleteFunc(slices.Clone(x.Values), func(v SecretValue) bool {
-			return v.Version != x.Current && !slices.ContainsFunc(uses[x.Name], func(u SecretUse) bool { return u.Version == v.Version })
-		})
-		if len(next.Values) < len(x.Values) {
+		next.Values = nil
+		for _, v := range x.Values {
+			v.Until = cmp.Or(v.Until, now+retiredFor)
+			if v.Version == x.Current || slices.ContainsFunc(uses[x.Name], func(u SecretUse) bool { return u.Version == v.Version }) {
+				v.Until = 0
+			} else if ed.state.level < RetentionLevel || v.Until <= now || v.Key == "" || full && !v.Generated {
+				continue
+			}
+			next.Values = append(next.Values, v)
+		}
+		if !slices.EqualFunc(next.Values, x.Values, func(a, b SecretValue) bool { return a.Until == b.Until }) {
 			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
 		}
 	}
 }
 
-// withKept returns a version of an app with each deleted value replaced, and whether there was one.
+// size returns the bytes of all ciphertext.
+func (x Secrets) size() (n int) {
+	for secret := range values(x.tree) {
+		for _, v := range secret.Values {
+			n += len(v.Sealed)
+		}
+	}
+	return n
+}
+
+// withKept returns a version of an app with each deleted or retired value replaced, and whether
+// there was one. The services that accept a value do not go back with the app.
 func (x Secrets) withKept(a App, version string) (spec intent.App, replaced bool) {
 	spec = bound(a.Versions[version], func(name string, version int) int {
-		if _, ok := x.Value(name, version); ok {
+		if x.live(name, version) {
 			return version
 		}
 		replaced = true
@@ -237,7 +252,7 @@ func (x Secrets) revive(a App, to, as string) (App, string, *Rejected) {
 	case as == "" || len(as) > MaxID:
 		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
 	case as == a.Version:
-		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret, which was deleted when the new one was proved; set that value again, or name another version (ganglion history %s)", a.Spec.Name, to, a.Spec.Name)
+		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback NAME, set that value again, or name another version (ganglion history %s)", a.Spec.Name, to, a.Spec.Name)
 	}
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[as] = spec

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -119,6 +120,7 @@ func TestPutSecretRejectsAStaleView(t *testing.T) {
 
 func TestSecretsAreBounded(t *testing.T) {
 	w := newWorld(t)
+	w.Must(Command{SetLevel: &SetLevel{Level: RetentionLevel}})
 	large := func(name string) Command {
 		c := w.nextValue(name)
 		c.PutSecret.Value.Sealed = make([]byte, MaxSecretBytes)
@@ -273,4 +275,32 @@ func TestSecretsNeedTheirLevel(t *testing.T) {
 	if !strings.Contains(fmt.Sprint(d.Unplaced), "knows no secrets") {
 		t.Errorf("on hosts of an earlier release: %+v", d)
 	}
+}
+
+func TestRetiredValuesAreKeptForSevenDays(t *testing.T) {
+	w := withSecret(t, "")
+	w.Must(Command{SetLevel: &SetLevel{Level: RetentionLevel}})
+	onDay := func(day int64, c Command) {
+		c.At = day * 24 * time.Hour.Milliseconds()
+		w.Must(c)
+	}
+	change := func(day int64, c Command) {
+		w.Must(c)
+		w.roll("db", "h1")
+		onDay(day, w.ends("db", OutcomeDone))
+	}
+	change(10, w.nextValue("pw")) // the days count from the last use
+	change(12, w.nextValue("pw"))
+	w.keeps("pw", 1, 2, 3)
+	w.Refuse(RejectConflict, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}}))
+	if x, _ := SecretsOf(w.State).Get("pw"); x.Previous() != 2 {
+		t.Errorf("a rollback of the secret goes to v%d", x.Previous())
+	}
+	change(16, Command{PutSecret: new(NewPutSecret(w.State, "pw", SecretValue{Version: 1}))})
+	onDay(18, w.nextValue("other"))
+	w.keeps("pw", 1, 2, 3)
+	onDay(19, w.nextValue("other"))
+	w.keeps("pw", 1, 3)
+	onDay(23, w.nextValue("other"))
+	w.keeps("pw", 1)
 }

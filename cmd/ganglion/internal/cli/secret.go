@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ declare it. No command prints a value.`,
 		}
 		return usagef("%s", unknownCommand(cmd, args[0]))
 	}
-	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
+	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c), rolloutSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
 	return cmd
 }
 
@@ -38,6 +39,7 @@ type secretCmd struct {
 	cli     *cli
 	req     api.SetSecretRequest
 	detach  bool
+	yes     bool
 	timeout time.Duration
 	format  *format
 }
@@ -67,6 +69,7 @@ func (s *secretCmd) command(cmd *cobra.Command, prepare func(ctx context.Context
 
 // newValueFlags adds the flags of set and generate.
 func (s *secretCmd) newValueFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.yes, "yes", false, "do not ask before a generated value is replaced")
 	cmd.Flags().BoolVar(&s.req.IfMissing, "if-missing", false, "keep the value if the secret exists")
 	cmd.Flags().BoolVar(&s.req.NoRollout, "no-rollout", false, "only store the value; each app gets it with its next apply")
 }
@@ -84,7 +87,9 @@ update rules. If it fails, the app goes back to the old value.`,
 	cmd.Flags().BoolVar(&raw, "raw", false, "store standard input byte for byte")
 	s.newValueFlags(cmd)
 	return s.command(cmd, func(ctx context.Context, name string) (err error) {
-		s.req.Value, err = readSecret(ctx, c, name, raw)
+		if err = s.confirmReplacement(ctx, name); err == nil {
+			s.req.Value, err = readSecret(ctx, c, name, raw)
+		}
 		return err
 	})
 }
@@ -97,16 +102,58 @@ func generateSecretCommand(c *cli) *cobra.Command {
 exists gets a new value, unless you give --if-missing.`,
 	}
 	s.newValueFlags(cmd)
-	return s.command(cmd, func(context.Context, string) error { return nil })
+	return s.command(cmd, s.confirmReplacement)
+}
+
+// confirmReplacement asks on a terminal before a value in use is replaced that nobody has seen.
+func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
+	if !s.cli.asks || s.yes || s.req.IfMissing {
+		return nil
+	}
+	list, err := s.cli.mesh().Secrets(ctx)
+	i := slices.IndexFunc(list, func(x api.Secret) bool { return x.Name == name && x.Generated && !x.Lost && len(x.UsedBy) > 0 })
+	if i < 0 {
+		return err
+	}
+	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. A database keeps its old password, and encrypted data needs its old key. Replace it?", name, usersOf(list[i])))
+}
+
+func rolloutSecretsCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "rollout NAME...", Short: "Roll out several secrets together", Args: args(cobra.MinimumNArgs(1)),
+		Long: `Gives each app the current values of these secrets in one version. Store a
+certificate and its key with secret set --no-rollout, and then name both here.`,
+	}
+	var timeout time.Duration
+	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait for the rollout without progress")
+	cmd.RunE = func(cmd *cobra.Command, names []string) error {
+		change, err := c.mesh().RollOutSecrets(cmd.Context(), names...)
+		if err != nil {
+			return err
+		}
+		printChanges(c, change.Response.Changes)
+		if _, err := change.Wait(cmd.Context(), timeout); err != nil {
+			return fmt.Errorf("roll out secrets: %w", err)
+		}
+		return nil
+	}
+	return cmd
 }
 
 func rollbackSecretCommand(c *cli) *cobra.Command {
 	s := &secretCmd{cli: c, req: api.SetSecretRequest{Rollback: true}}
-	return s.command(&cobra.Command{
-		Use: "rollback NAME", Short: "Take a secret back to the value that apps still have",
-		Long: `Makes the previous value the current one again, so that the next apply does not
-retry a value that failed. The mesh keeps a previous value only while an app needs it.`,
-	}, func(context.Context, string) error { return nil })
+	cmd := &cobra.Command{
+		Use: "rollback NAME", Short: "Take a secret back to its previous value",
+		Long: `Makes the previous value the current one again, and rolls it out. The mesh keeps a
+value for 7 days after its last use.`,
+	}
+	to := cmd.Flags().String("to", "", "a version that ganglion secret list shows, such as v2")
+	return s.command(cmd, func(context.Context, string) (err error) {
+		if s.req.To, err = strconv.Atoi(strings.TrimLeft(*to, "vV")); *to != "" && (err != nil || s.req.To < 1) {
+			return usagef("secret rollback: --to %q: want a version such as v2", *to)
+		}
+		return nil
+	})
 }
 
 func (s *secretCmd) run(ctx context.Context, name string) error {
@@ -167,13 +214,17 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			fmt.Fprintln(c.errs, "no secrets; ganglion secret set NAME makes one")
 			return nil
 		}
-		t := newTable("NAME", "VERSION", "AGE", "USED BY")
+		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER")
 		for _, x := range list {
 			version := fmt.Sprintf("v%d", x.Version)
 			if x.Lost {
 				version += " (lost)"
 			}
-			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)))
+			var earlier []string
+			for _, v := range x.Earlier {
+				earlier = append(earlier, fmt.Sprint("v", v.Version))
+			}
+			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)), strings.Join(earlier, " "))
 		}
 		c.printTable(t)
 		return nil
