@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -72,13 +73,19 @@ func (a control) judge(_ context.Context, list []AppStatus) verdict {
 		return deleted(a.app)
 	}
 	st := list[0]
-	if st.State == topology.AppHeld && a.verb != Stop {
-		return failed(OutcomeHeld, st, "%s is held: %s", a.app, statustext.Held(st))
+	// A start, or a restart of one copy, does not end a hold. But the cause may be mended by now.
+	held := st.State == topology.AppHeld && a.verb != Stop
+	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
+	if held && (a.verb == Restart && a.copy == "" || unplaced) {
+		return heldVerdict(st)
 	}
 	if a.verb != Stop && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule) {
 		return a.judgeJob(st)
 	}
-	if a.copy == "" && a.verb != Stop {
+	if err := a.failure(st); err != nil { // it must last, because it may be from before the request
+		return verdict{done: true, stableFor: outcomeLate, shortfall: err, wait: statustext.NotSteady(st)}
+	}
+	if a.copy == "" && a.verb != Stop && !held {
 		return judgeSteady(st)
 	}
 	for _, cp := range st.Copies {
@@ -96,6 +103,24 @@ func (a control) judge(_ context.Context, list []AppStatus) verdict {
 		return verdict{wait: statustext.NotSteady(st)}
 	}
 	return verdict{done: true}
+}
+
+func heldVerdict(st AppStatus) verdict {
+	return failed(OutcomeHeld, st, "%s is held: %s", st.App, statustext.Held(st))
+}
+
+// failure returns an error if a copy that was to start has failed.
+func (a control) failure(st AppStatus) error {
+	for _, cp := range st.Copies {
+		switch {
+		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
+		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
+			return heldVerdict(st).fail
+		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1): // among several, its turn may not have come
+			return failed(OutcomeFailed, st, "%s cannot run: %s", a.app, statustext.Copy(cp)).fail
+		}
+	}
+	return nil
 }
 
 // judgeJob checks whether a started or restarted job has ended, or a schedule is active.

@@ -384,6 +384,8 @@ type TransferReport struct {
 type MoveRequest struct {
 	Host  string `json:"host"`
 	Empty bool   `json:"empty,omitempty"` // begin without the data, which stays where it is
+	// Restore is for a copy whose host was removed. It waits on Host until its files are put there.
+	Restore bool `json:"restore,omitempty"`
 }
 
 // MoveResponse names the copy that is moved.

@@ -40,7 +40,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host, or begin without the data: ganglion move %s %s --empty", key, from.Host, key, req.Host)
 	}
 	left := slices.DeleteFunc(s.view.undeclared(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
-	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty}})
+	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
 	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left}, err
 }
 

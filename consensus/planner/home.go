@@ -38,7 +38,7 @@ func (sc *scheduler) dataWaitReason(n *need) string {
 	h := sc.view.homeHost(n.home)
 	switch {
 	case h == nil:
-		return fmt.Sprintf("waits for %s, %s and was removed from the mesh; to begin without the data: ganglion move %s HOST --empty", n.home.Host, hasDataText, n.key)
+		return fmt.Sprintf("waits for %s, %s and was removed from the mesh; to begin without the data: ganglion move %s HOST --empty; with a backup of it: --restore", n.home.Host, hasDataText, n.key)
 	case !h.obs.Alive:
 		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
 	}

@@ -115,6 +115,7 @@ var features = []Feature{
 	}},
 
 	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
+	{Level: RetentionLevel, Name: "move --restore", Fields: []string{"topology.MoveCopy.Restore"}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

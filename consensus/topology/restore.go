@@ -65,14 +65,20 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 }
 
 // Into returns c for present, a mesh other than the saved one. The hosts of the saved mesh mean
-// nothing there, so its placements and the homes of its data are left out.
+// nothing there, so its placements are left out. A copy with data keeps its home, and so waits as
+// for a removed host. A per-host copy cannot wait, because it has no number apart from its host.
 func (c Restore) Into(present *State) Restore {
 	if c.MeshID == present.meshID {
 		return c
 	}
 	c.MeshID, c.Era, c.Placements, c.Apps = present.meshID, 0, nil, slices.Clone(c.Apps)
-	for i := range c.Apps {
+	for i, a := range c.Apps {
 		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
+		for _, h := range a.Homes {
+			if h.Checkpoint.Filled != "" && !a.Spec.PerHost {
+				c.Apps[i].Homes = append(c.Apps[i].Homes, h)
+			}
+		}
 	}
 	return c
 }

@@ -58,6 +58,9 @@ type MoveCopy struct {
 	Host  string `json:"host"`
 	Empty bool   `json:"empty,omitempty"`
 	Paced bool   `json:"paced,omitempty"` // see Transfer.Paced
+	// Restore gives a copy whose home was removed a new one, where it waits until a user has put its
+	// files in place.
+	Restore bool `json:"restore,omitempty"`
 }
 
 // SetTransfer records that the copy of a Transfer has stopped where it was, or, with Ended,
@@ -107,6 +110,8 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	}
 	p, placed := ed.state.copies.Get(copyKey(key))
 	switch {
+	case c.Restore:
+		return ed.awaitRestore(e, host.Host, key)
 	case placed && p.Surge:
 		return unknownCopy("move", key)
 	case placed && p.Host == c.Host:
@@ -142,6 +147,20 @@ func (ed *transferEditor) cancelMove(p Placement) {
 		p.Goal = ""
 		ed.tx.annotate(p)
 	}
+}
+
+// awaitRestore applies MoveCopy.Restore. The new home sees the volumes as missing.
+func (ed *transferEditor) awaitRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
+	old, ok := e.Home(key.N)
+	if !ok {
+		return reject(RejectInvalid, "move copy %s: it has no data to restore", key)
+	}
+	if home, ok := ed.state.Host(old.Host); ok && old.IsOn(home) {
+		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
+	}
+	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
+	ed.homes.set(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing}))
+	return nil
 }
 
 // moveUnplaced gives a copy without a placement a new home, where it starts empty.

@@ -20,20 +20,23 @@ runs, then the copy stops, its last writes are copied, and it starts on HOST. If
 anything fails before that, the copy starts again where it was. To end a move that is
 under way, move the copy back to its host.
 
-With --empty the copy starts on HOST without its data, which stays where it is.`
+With --empty the copy starts on HOST without its data, which stays where it is.
+With --restore, a copy whose host was removed waits on HOST for files from a backup.`
 
 // moveCmd is one move command.
 type moveCmd struct {
-	cli                *cli
-	empty, detach, yes bool
-	timeout            time.Duration
-	format             *format
+	cli            *cli
+	empty, restore bool
+	detach, yes    bool
+	timeout        time.Duration
+	format         *format
 }
 
 func moveCommand(c *cli) *cobra.Command {
 	m := &moveCmd{cli: c}
 	cmd := &cobra.Command{Use: "move APP[/COPY] HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: args(cobra.ExactArgs(2))}
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
+	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until its files are put back")
 	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the move has begun")
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
 	durationFlag(cmd, &m.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
@@ -52,20 +55,23 @@ func moveCommand(c *cli) *cobra.Command {
 }
 
 func (m *moveCmd) run(ctx context.Context, t target, host string) error {
+	if m.empty && m.restore {
+		return usagef("move: give --empty or --restore, not both")
+	}
 	if m.empty {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
 		if err := m.cli.confirm(m.yes, "move "+t.String(), question); err != nil {
 			return err
 		}
 	}
-	change, err := m.cli.mesh().Move(ctx, t.String(), api.MoveRequest{Host: host, Empty: m.empty})
+	change, err := m.cli.mesh().Move(ctx, t.String(), api.MoveRequest{Host: host, Empty: m.empty, Restore: m.restore})
 	if err != nil {
 		return err
 	}
 	begun := change.Response
 	printLeft(m.cli, begun.Left)
 	as := begun.Copy
-	if !m.detach {
+	if !m.detach && !m.restore {
 		result, err := change.Wait(ctx, m.timeout)
 		if err != nil {
 			return fmt.Errorf("move %s to %s: %w", begun.Copy, host, err)
@@ -75,6 +81,8 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	switch {
 	case m.format.json():
 		return m.cli.printJSON(begun)
+	case m.restore:
+		fmt.Fprintf(m.cli.out, "%s: waits on %s for its files; ganglion status %s names the directory\n", begun.Copy, host, t.app)
 	case m.detach:
 		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", begun.Copy, host)
 	case as != begun.Copy:

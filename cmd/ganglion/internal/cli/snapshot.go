@@ -231,7 +231,7 @@ Deleted apps return to the hosts they were on.
 
 The roster, drains, join tokens, keys and existing secrets stay as they are now.
 Deleted secrets return. With --new-mesh, FILE may be of another mesh: its apps and
-secrets are declared here, without their data and packages.
+secrets are declared here, without their data and packages. Copies that had data wait.
 
 Restore shows the changes and asks first; without a terminal it needs --yes. It
 returns when the change is committed, and ganglion status shows the progress.`,
@@ -267,6 +267,9 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRe
 		printChanges(c, resp.Changes)
 		printData(c.out, resp.Data)
 	}
+	if req.NewMesh {
+		printNotSaved(c, req.Restore.Apps)
+	}
 	for _, name := range resp.LostSecrets {
 		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
 	}
@@ -282,6 +285,25 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRe
 	}
 	fmt.Fprintf(c.out, "mesh %s: restored, at revision %d\n", line.Mesh, resp.Revision)
 	return nil
+}
+
+// printNotSaved names the data and the packages of apps, which no snapshot holds.
+func printNotSaved(c *cli, apps []topology.App) {
+	for _, a := range apps {
+		for _, h := range a.Homes {
+			id := topology.CopyKey{App: a.Spec.Name, N: h.N}
+			next := fmt.Sprintf("it waits for ganglion move %s HOST --restore, or --empty", id)
+			if a.Spec.PerHost || a.Spec.BeginsEmpty() {
+				next = "it begins empty"
+			}
+			if h.Checkpoint.Filled != "" {
+				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
+			}
+		}
+		if a.Spec.Run.Digest != "" {
+			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
+		}
+	}
 }
 
 func inspectCommand(c *cli) *cobra.Command {
