@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
 func (m *member) membership() mesh.Membership {
@@ -74,7 +75,7 @@ func (m *member) openWork() error {
 		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Logger: m.log,
 	})
 	m.driver.removed.Notify(m.dataRemoved)
-	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData)
+	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
 	if m.data, err = data.New(m.dataConfig()); err != nil {
 		return err
 	}

@@ -20,6 +20,9 @@ type Declaration struct {
 	// of that set that Intents lacks. It does not ask: Preview.Data lists the data that would go.
 	Set   string
 	Prune bool
+	// PartVolumes allows a change after which an app no longer sees files of its volumes.
+	// Preview.Parted lists them.
+	PartVolumes bool
 	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
 	// its image, and KeptImages of the response lists it.
 	RequireRegistry bool

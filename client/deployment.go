@@ -91,13 +91,31 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err := dep.Push(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", dep.request(WhatIf{}))
+	resp, err := dep.commit(ctx)
 	resp.KeptImages = dep.images.kept()
 	// A rollout of many copies takes many deadlines, as each copy has its own.
 	g := rollout(resp.Versions, longestDeadline(dep.decl.Intents))
 	g.renews, g.limit.renews = false, true
 	g.limit.pauses = func(st AppStatus) bool { return resp.Versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
 	return newChange(dep.client, resp, err, g)
+}
+
+// commit gives the consent of PartVolumes only to a leader that needs it, because those of earlier
+// releases refuse the field.
+func (dep *Deployment) commit(ctx context.Context) (api.ApplyResponse, error) {
+	req := dep.request(WhatIf{})
+	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
+	if !isCode(err, api.CodeRejected) || !dep.decl.PartVolumes {
+		return resp, err
+	}
+	preview, _ := dep.Plan(ctx, WhatIf{}) // without it, the refusal stands
+	if req.PartVolumes = len(preview.Parted) > 0; !req.PartVolumes {
+		return resp, err
+	}
+	for _, p := range preview.Parted {
+		dep.client.notifyf(NoticeWarning, "app %s is parted from files of its volume %q; they stay on its hosts", p.App, p.Volume)
+	}
+	return postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
 }
 
 // Intents returns the intents as Apply commits them: with digests, and with the defaults of images.

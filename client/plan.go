@@ -74,7 +74,7 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	if p.Err != nil {
 		return p, p.Err
 	}
-	p.Warnings = api.UnknownLabels(in, b.Seen)
+	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
 	if len(p.Refused) > 0 {
 		var lines []string
 		for _, k := range b.State.Signing().Keys {

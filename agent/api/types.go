@@ -160,11 +160,12 @@ type Peer struct {
 
 // ApplyRequest is the body of POST /v1/apply and POST /v1/plan.
 type ApplyRequest struct {
-	Intents intent.Intents `json:"intents"`
-	Set     string         `json:"set,omitempty"`
-	Prune   bool           `json:"prune,omitempty"`
-	Lose    []string       `json:"lose,omitempty"`  // plan only
-	Drain   []string       `json:"drain,omitempty"` // plan only
+	Intents     intent.Intents `json:"intents"`
+	Set         string         `json:"set,omitempty"`
+	Prune       bool           `json:"prune,omitempty"`
+	PartVolumes bool           `json:"part_volumes,omitempty"` // consent to Preview.Parted
+	Lose        []string       `json:"lose,omitempty"`         // plan only
+	Drain       []string       `json:"drain,omitempty"`        // plan only
 }
 
 // ApplyResponse describes the committed changes.
@@ -368,6 +369,9 @@ type Stored struct {
 	App   string `json:"app"`
 	Bytes int64  `json:"bytes"`
 	More  bool   `json:"more,omitempty"` // not all was measured
+	// Scratch is the size of an image's scratch files, if that is large. ScratchDir has most of them.
+	Scratch    int64  `json:"scratch,omitempty"`
+	ScratchDir string `json:"scratch_dir,omitempty"`
 }
 
 // TransferReport is the progress of moving a copy's data to the host of a Report.

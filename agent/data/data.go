@@ -54,6 +54,8 @@ type Keeper struct {
 	log  *slog.Logger
 	wake chan struct{} // cap 1: the assignments or a marker have changed
 
+	unsaved map[string]note // by path; see noteSent. It belongs to Run
+
 	settling sync.Mutex // held while a copy's directory is looked at or changed; before mu
 	markers  markers
 
@@ -70,7 +72,7 @@ func New(cfg Config) (*Keeper, error) {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
 	return &Keeper{
-		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), pulls: map[uint64]*pull{},
+		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), pulls: map[uint64]*pull{}, unsaved: map[string]note{},
 		markers: markers{cfg: &cfg, sized: map[workload.CopyID]time.Time{}},
 	}, nil
 }

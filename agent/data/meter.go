@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -33,16 +34,17 @@ const (
 // Meter measures the data of each app on this host. Run owns it; List and Copy may be called
 // from any goroutine.
 type Meter struct {
-	dirs   []string // of copies, as <app>/<n>
-	apps   map[string]*storedApp
-	keeps  func(app string) bool // whether an app has volumes; nil: none has
-	result atomic.Pointer[[]api.Stored]
-	copies atomic.Pointer[map[workload.CopyID]Usage]
+	dirs    []string // of copies, as <app>/<n>
+	apps    map[string]*storedApp
+	keeps   func(app string) bool     // whether an app has volumes; nil: none has
+	scratch func(app string) []string // the directories with an app's scratch files; nil: none
+	result  atomic.Pointer[[]api.Stored]
+	copies  atomic.Pointer[map[workload.CopyID]Usage]
 }
 
 // NewMeter returns a Meter of the copies below dirs. keeps reports whether an app has volumes.
-func NewMeter(dirs []string, keeps func(app string) bool) *Meter {
-	return &Meter{dirs: dirs, apps: map[string]*storedApp{}, keeps: keeps}
+func NewMeter(dirs []string, keeps func(app string) bool, scratch func(app string) []string) *Meter {
+	return &Meter{dirs: dirs, apps: map[string]*storedApp{}, keeps: keeps, scratch: scratch}
 }
 
 // Usage describes the data of one copy.
@@ -114,6 +116,9 @@ func (m *Meter) update(clock func() time.Time) {
 		t := measure(dirs, storedFiles)
 		a.Bytes, a.files, a.More, a.parts = t.Bytes, t.files, t.left <= 0, t.parts
 		budget -= a.files
+		if m.scratch != nil {
+			budget -= a.measureScratch(m.scratch(app))
+		}
 		now, most := clock(), storedRest
 		if m.keeps != nil && m.keeps(app) {
 			most = storedData
@@ -128,7 +133,7 @@ func (m *Meter) update(clock func() time.Time) {
 	copies := map[workload.CopyID]Usage{}
 	for _, app := range slices.Sorted(maps.Keys(m.apps)) {
 		a := m.apps[app]
-		if a.files > 0 {
+		if a.files > 0 || a.Scratch > 0 {
 			out = append(out, a.Stored)
 		}
 		for n, c := range a.parts {
@@ -139,12 +144,39 @@ func (m *Meter) update(clock func() time.Time) {
 	m.copies.Store(&copies)
 }
 
+// measureScratch measures the scratch files in dirs, and returns their number.
+func (a *storedApp) measureScratch(dirs []string) int {
+	t := tally{left: storedFiles, below: map[string]int64{}}
+	for _, dir := range dirs {
+		t.addCopy(dir)
+	}
+	if a.Scratch, a.ScratchDir = 0, ""; t.Bytes >= topology.MuchData {
+		a.Scratch, a.ScratchDir = t.Bytes, topology.Clip(t.largestDir())
+	}
+	return t.files
+}
+
+// largestDir returns the deepest directory that has nearly as much as the largest one.
+func (t *tally) largestDir() string {
+	most, best := t.Bytes/10, ""
+	for _, size := range t.below {
+		most = max(most, size)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(t.below)) {
+		if t.below[dir] >= most*9/10 && len(dir) > len(best) {
+			best = dir
+		}
+	}
+	return "/" + best
+}
+
 // tally adds up files. It visits at most left more entries, directories included.
 type tally struct {
 	Usage
 	files int
 	left  int
-	parts map[int]Usage // by number of the copy
+	parts map[int]Usage    // by number of the copy
+	below map[string]int64 // bytes below each directory; nil: not wanted
 }
 
 // measure adds up the files in the directories of an app's copies. It stops after most of
@@ -177,8 +209,11 @@ func (t *tally) addCopy(dir string) {
 	}
 	defer root.Close()
 	for dirs := []string{"."}; len(dirs) > 0 && t.left > 0; {
-		last := len(dirs) - 1
-		dirs = append(dirs[:last], t.addDir(root, dirs[last])...)
+		name, before := dirs[len(dirs)-1], t.Bytes
+		dirs = append(dirs[:len(dirs)-1], t.addDir(root, name)...)
+		for ; t.below != nil && t.Bytes > before && name != "."; name = filepath.Dir(name) {
+			t.below[name] += t.Bytes - before
+		}
 	}
 }
 

@@ -20,7 +20,8 @@ import (
 const tidyEvery = 20 * time.Second
 
 // noteSent records which copies may leave with their data. This host may never see the
-// assignments that stop them, if the next ones follow at once.
+// assignments that stop them, if the next ones follow at once. A note that a full disk refuses
+// is tried again at each call.
 func (k *Keeper) noteSent(s topology.HostAssignments) {
 	for _, o := range s.Transfers {
 		n := noteOf(s.Era, o)
@@ -32,9 +33,14 @@ func (k *Keeper) noteSent(s topology.HostAssignments) {
 		if err := durable.Read(path, fileFormat, &old); err == nil && old == n {
 			continue
 		}
+		k.unsaved[path] = n
+	}
+	for path, n := range k.unsaved {
 		if err := k.cfg.save(path, n); err != nil {
-			k.log.Warn("the old data of a copy that moves stays in its place", "copy", n.copy().String(), "error", err)
+			k.log.Debug("note that a copy moves", "copy", n.copy().String(), "error", err)
+			continue
 		}
+		delete(k.unsaved, path)
 	}
 }
 

@@ -85,6 +85,8 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	// An unchanged declaration can still change its set, or retry a halted rollout.
 	if _, res := state.Apply(state.Revision()+1, cmd); res.Err == nil && !res.Changed {
 		return resp, nil
+	} else if parted := planner.PartedVolumes(state, in); res.Err == nil && len(parted) > 0 && !req.PartVolumes {
+		return nil, api.Errorf(api.CodeRejected, "apply: %v; to go on anyway, see ganglion plan and say --yes", parted[0])
 	}
 	res, err := commit(r, s.raft, cmd)
 	if err != nil {
@@ -217,7 +219,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = api.UnknownLabels(in, obs)
+	preview.Warnings = append(preview.Warnings, api.UnknownLabels(in, obs)...)
 	found, err := api.Warnings(in, declaredIn(state, ""))
 	for _, f := range found {
 		preview.Warnings = append(preview.Warnings, api.WarningText(f))

@@ -135,6 +135,9 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 		return out
 	}
 	for _, st := range r.Stored {
+		if st.Bytes == 0 && st.Scratch > 0 {
+			continue
+		}
 		out = append(out, topology.AppData{
 			App: st.App, Host: h.Name, Bytes: st.Bytes, More: st.More,
 			Kept: filepath.Join(r.Removed, st.App), Until: now.Add(removed.Keep).UTC().Truncate(time.Second),
@@ -143,10 +146,12 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 	return out
 }
 
-// undeclared lists large amounts of data that an app without volumes would leave behind in a move.
+// undeclared lists large amounts of data that a move would leave behind: scratch files, and the
+// STATE_DIR of an app without volumes.
 func (s *leaderView) undeclared(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
-	if !ok || len(a.Spec.Volumes) > 0 || a.Spec.PerHost {
+	stays := a.KeepsData() || a.Spec.PerHost
+	if !ok || stays && a.Spec.Run.Image == "" {
 		return nil
 	}
 	now, seen := time.Now(), map[string]bool{}
@@ -157,7 +162,10 @@ func (s *leaderView) undeclared(state *topology.State, app string) (out []topolo
 		}
 		seen[p.Host] = true
 		for _, st := range r.Stored {
-			if st.App == app && st.Bytes >= topology.MuchData {
+			if st.App == app && st.Scratch > 0 {
+				out = append(out, topology.AppData{App: app, Host: p.Host, Bytes: st.Scratch, Scratch: st.ScratchDir})
+			}
+			if st.App == app && !stays && st.Bytes >= topology.MuchData {
 				out = append(out, topology.AppData{App: app, Host: p.Host, Bytes: st.Bytes, More: st.More})
 			}
 		}
@@ -175,12 +183,14 @@ func (s *leaderView) leftBy(state *topology.State, p topology.Preview) (out []to
 	seen := map[topology.AppData]bool{}
 	for _, c := range p.Changes {
 		addsVolume := slices.ContainsFunc(c.Fields, func(f intent.FieldChange) bool { return strings.HasPrefix(f.Path, "volumes.") })
-		if c.Kind != intent.ChangeApp || c.Op != intent.OpChange || addsVolume {
+		if c.Kind != intent.ChangeApp || c.Op != intent.OpChange {
 			continue
 		}
 		for _, d := range s.undeclared(state, c.Name) {
-			seen[d] = true
-			out = append(out, d)
+			if !addsVolume || d.Scratch != "" {
+				seen[d] = true
+				out = append(out, d)
+			}
 		}
 	}
 	for _, m := range moves {

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -35,9 +36,30 @@ type Preview struct {
 	Data []AppData `json:"data,omitempty"`
 	// Left lists large data that moving copies leave behind because their apps have no volume.
 	Left []AppData `json:"left,omitempty"`
+	// Parted lists the volumes whose files apps would no longer see. An apply then needs consent.
+	Parted []PartedVolume `json:"parted,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
 	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
+}
+
+// PartedVolume is a volume with files that a change removes, or covers in part. The files stay on
+// their hosts.
+type PartedVolume struct {
+	App       string `json:"app"`
+	Volume    string `json:"volume"`
+	Path      string `json:"path,omitempty"`       // that no longer shows the files; empty: STATE_DIR
+	CoveredBy string `json:"covered_by,omitempty"` // the volume that takes Path
+}
+
+func (p PartedVolume) String() string {
+	switch {
+	case p.CoveredBy != "":
+		return fmt.Sprintf("app %s: volume %q would cover %s, and hide the files that volume %q has there", p.App, p.CoveredBy, p.Path, p.Volume)
+	case p.Path == "":
+		return fmt.Sprintf("app %s would no longer stay with its files in STATE_DIR; keep volume %q {} in the app", p.App, p.Volume)
+	}
+	return fmt.Sprintf("app %s would no longer see its files in %s; keep volume %q { path = %[2]q } in the app", p.App, p.Path, p.Volume)
 }
 
 // AppData is the data that an app's copies have stored on one host.
@@ -53,6 +75,8 @@ type AppData struct {
 	// Volume is set if the app has volumes. Their data is always kept; Kept is empty only
 	// until the host has reported the data.
 	Volume bool `json:"volume,omitempty"`
+	// Scratch is set for the scratch files of an image. It is the directory with most of them.
+	Scratch string `json:"scratch,omitempty"`
 }
 
 // Rest is the final state of a simulation, compared with the current state.

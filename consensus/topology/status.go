@@ -50,7 +50,7 @@ type AppStatus struct {
 	Skipped int        `json:"skipped,omitempty"` // due runs that it has kept from beginning; the count ends at 1000
 
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
-	// Undeclared lists large data of an app without volumes, which a move leaves behind.
+	// Undeclared lists large data outside of volumes, which a move leaves behind.
 	Undeclared []AppData `json:"undeclared,omitempty"`
 }
 

@@ -44,6 +44,16 @@ func (h *Host) dirOf(id workload.CopyID) string {
 	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
 }
 
+// Written returns the directories with the scratch files of an app's copies, each as a copy's root.
+// It misses those that lie in memory, or in a copy of the image.
+func (h *Host) Written(app string) []string {
+	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // a name has no special characters
+	for i, dir := range dirs {
+		dirs[i] = filepath.Join(h.dir, dir)
+	}
+	return dirs
+}
+
 // Remove removes the scratch directory of a copy that does not run.
 func (h *Host) Remove(id workload.CopyID) error {
 	if err := os.RemoveAll(h.dirOf(id)); err != nil {
@@ -104,6 +114,9 @@ func (h *Host) Prepare(p *Plan) error {
 	if err := errors.Join(own.Chown(".", 0, 0), own.Chmod(".", 0o700)); err != nil {
 		return err
 	}
+	if err := p.handOver(own); err != nil {
+		return fmt.Errorf("give the volumes to user %d: %w", p.User.UID, err)
+	}
 	for _, b := range p.Binds {
 		switch b.Kind {
 		case bindState:
@@ -116,6 +129,31 @@ func (h *Host) Prepare(p *Plan) error {
 		}
 	}
 	return nil
+}
+
+// handOver gives the volumes to the copy's user if that has changed. The state directory belongs to
+// the former user, so it goes last. Root needs nothing.
+func (p *Plan) handOver(own *os.Root) error {
+	i := slices.IndexFunc(p.Binds, func(b Bind) bool { return b.Kind == bindState })
+	if i < 0 || p.User.UID == 0 {
+		return nil
+	}
+	state := p.Binds[i].Source
+	former, _ := program.OwnerIn(own, state) // restored volumes may come without it
+	if former == p.User.UID {
+		return nil
+	}
+	for _, b := range p.Binds {
+		if b.Kind != bindVolume {
+			continue
+		}
+		if top, ok := program.OwnerIn(own, b.Source); ok { // an entrypoint may have become that user
+			if err := program.HandOver(own, b.Source, p.User.UID, p.User.GID, former, top); err != nil {
+				return err
+			}
+		}
+	}
+	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
 }
 
 // fillVolume gives an empty volume the content, owner and mode of the image's directory, in one

@@ -82,6 +82,12 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 	if err := app.Chmod(0o711); err != nil { // the umask may have cut it
 		return err
 	}
+	own := filepath.Join(id.App, strconv.Itoa(id.N))
+	if former, ok := program.OwnerIn(root, own); ok && a != nil && former != a.uid {
+		if err := program.HandOver(root, own, a.uid, a.gid, former); err != nil {
+			return fmt.Errorf("give its files to user %d: %w", a.uid, err)
+		}
+	}
 	dir, err := ownedDir(app, strconv.Itoa(id.N), a)
 	if err != nil {
 		return err

@@ -112,14 +112,14 @@ func (d *destination) owner(a attr) (Owner, bool) {
 }
 
 // setMetadata sets the metadata of a file or directory. The order matters: a change of
-// the owner clears setuid, and each change but the last sets the time.
+// the owner clears setuid and capabilities, and each change but the last sets the time.
 func (d *destination) setMetadata(f *os.File, name string, a attr, x []xattr) error {
-	writeXattrs(int(f.Fd()), x)
 	if o, ok := d.owner(a); ok {
 		if err := f.Chown(o.UID, o.GID); err != nil {
 			return err
 		}
 	}
+	writeXattrs(int(f.Fd()), x)
 	if err := unix.Fchmod(int(f.Fd()), a.Mode&0o7777); err != nil {
 		return err
 	}

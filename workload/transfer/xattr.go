@@ -10,12 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const (
-	// userXattrs are those that programs set for themselves. Others hold ids, labels and
-	// rights that mean something on one host alone.
-	userXattrs = "user."
-	maxXattrs  = 64 << 10 // bytes of the names of a file's attributes, and of each value
-)
+// maxXattrs bounds the bytes of the names of a file's attributes, and of each value.
+const maxXattrs = 64 << 10
+
+// travels reports whether an attribute belongs to the app's data. Others, such as the labels of
+// SELinux, mean something on one host alone.
+func travels(name string) bool {
+	return strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "system.posix_acl_") || name == "security.capability"
+}
 
 // readXattrs returns the attributes of an open file, as far as it has any.
 func readXattrs(fd int) (out []xattr) {
@@ -29,7 +31,7 @@ func readXattrs(fd int) (out []xattr) {
 	}
 	value, size := make([]byte, maxXattrs), 0
 	for name := range bytes.SplitSeq(buf[:n], []byte{0}) {
-		if !strings.HasPrefix(string(name), userXattrs) {
+		if !travels(string(name)) {
 			continue
 		}
 		n, err := unix.Fgetxattr(fd, string(name), value)
@@ -37,6 +39,8 @@ func readXattrs(fd int) (out []xattr) {
 			out = append(out, xattr{string(name), slices.Clone(value[:n])})
 		}
 	}
+	// An ACL may forbid further writes, so user attributes come first.
+	slices.SortFunc(out, func(a, b xattr) int { return strings.Compare(b.Name, a.Name) })
 	return out
 }
 
@@ -51,7 +55,7 @@ func writeXattrs(fd int, want []xattr) {
 	}
 	for _, x := range want {
 		same := func(h xattr) bool { return h.Name == x.Name && bytes.Equal(h.Value, x.Value) }
-		if strings.HasPrefix(x.Name, userXattrs) && !slices.ContainsFunc(have, same) {
+		if travels(x.Name) && !slices.ContainsFunc(have, same) {
 			_ = unix.Fsetxattr(fd, x.Name, x.Value, 0)
 		}
 	}

@@ -54,7 +54,7 @@ like packages. Hosts never ask a registry.`,
 	}
 	cmd.Flags().StringVar(&a.set, "set", "", "name of the set that this apply belongs to")
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
-	cmd.Flags().BoolVar(&a.yes, "yes", false, "with --prune: do not ask before data is removed; scripts need it to remove apps with volumes")
+	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune an app with volumes")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
@@ -72,7 +72,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	d.Set, d.Prune, d.RequireRegistry = a.set, a.prune, a.requireRegistry
+	d.Set, d.Prune, d.PartVolumes, d.RequireRegistry = a.set, a.prune, a.yes, a.requireRegistry
 	dep, err := a.cli.mesh().Prepare(ctx, d)
 	if err != nil {
 		return err

@@ -43,6 +43,9 @@ func printLeft(c *cli, list []topology.AppData) {
 }
 
 func leftLine(d topology.AppData) string {
+	if d.Scratch != "" {
+		return fmt.Sprintf("%s has written %s of scratch files on %s, most of them in %q: a restart, an update or a move deletes them. Declare a volume with that path for what must last.", d.App, dataSize(d), d.Host, d.Scratch)
+	}
 	return fmt.Sprintf("%s has written %s on %s and has no volume: a move leaves that behind. Declare volume \"data\" {} in the app, and it stays with its data.", d.App, dataSize(d), d.Host)
 }
 

@@ -18,6 +18,9 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 		printChanges(c, p.Changes)
 	}
 	printData(c.out, p.Data)
+	for _, v := range p.Parted {
+		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")
+	}
 	printLeft(c, p.Left)
 	printStaged(c, p.Staged, "would be", "")
 	if len(p.Refused) > 0 {

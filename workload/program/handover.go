@@ -1,0 +1,54 @@
+//go:build linux
+
+package program
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+	"syscall"
+)
+
+// OwnerIn returns the owner of a file below root, and whether the file exists.
+func OwnerIn(root *os.Root, name string) (uid uint32, ok bool) {
+	info, err := root.Lstat(name)
+	if err != nil {
+		return 0, false
+	}
+	return info.Sys().(*syscall.Stat_t).Uid, true
+}
+
+// HandOver gives the files of the former users in a tree to a new user and group. It follows no
+// link. A directory follows its content, so the owner of the top shows whether the work is done.
+func HandOver(root *os.Root, name string, uid, gid uint32, former ...uint32) error {
+	info, err := root.Lstat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil && info.IsDir() {
+		err = handOverContent(root, name, uid, gid, former)
+	}
+	if err != nil {
+		return err
+	}
+	if owner := info.Sys().(*syscall.Stat_t).Uid; owner == uid || !slices.Contains(former, owner) {
+		return nil
+	}
+	return root.Lchown(name, int(uid), int(gid))
+}
+
+func handOverContent(root *os.Root, name string, uid, gid uint32, former []uint32) error {
+	dir, err := root.OpenRoot(name)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	entries, err := fs.ReadDir(dir.FS(), ".")
+	for _, e := range entries {
+		if err := HandOver(dir, e.Name(), uid, gid, former...); err != nil {
+			return err
+		}
+	}
+	return err
+}
