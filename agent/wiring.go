@@ -174,7 +174,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Clear: func(ctx context.Context, id workload.CopyID, created uint64) error {
 			return m.assignments.clear(ctx, d, id, created)
 		},
-		Data: m.data.Settle,
+		Data: m.data.Settle, Flush: m.data.Flush,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1

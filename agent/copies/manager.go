@@ -42,6 +42,8 @@ type Config struct {
 	// Data makes the copy's directory hold the wanted data. It is called when Clear is, and
 	// before the first start on different data. Optional.
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
+	// Flush makes the files of a copy with volumes durable. Optional.
+	Flush func(id workload.CopyID) error
 	// Emit records an event and returns its id, or "" on failure. It is called from many
 	// goroutines, also between an exit and the restart. So it may do one plain write, and
 	// must not wait or wake other goroutines. announce wakes them; it is called after the

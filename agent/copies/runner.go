@@ -38,6 +38,7 @@ type runner struct {
 	named    <-chan struct{} // closed when the latest order may get its dependencies; nil: it has them
 	fetched  <-chan struct{} // likewise for its secrets
 	settled  uint64          // ID of the data that the copy's directory is known to hold
+	flushed  uint64          // the generation whose start has flushed the volumes
 	prepared bool            // order.spec has its package
 
 	handle workload.Handle // nil: the copy does not run
@@ -150,6 +151,9 @@ func (r *runner) exited(ctx context.Context, exit workload.Exit) time.Time {
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
 		r.handle, r.held, r.endKept = nil, nil, true
 		r.lease.track(nil)
+		if r.order.spec.Once {
+			r.flushData()
+		}
 	} else {
 		r.checks.beginLife(ctx)
 	}

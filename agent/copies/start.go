@@ -25,6 +25,10 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 			return startFailed(err)
 		}
 		r.settled = r.order.data.ID
+		if r.flushed != r.order.spec.Generation && !a.Fast {
+			r.flushed = r.order.spec.Generation
+			r.flushData()
+		}
 	}
 	spec := r.order.spec
 	if err := r.secrets.write(ctx, spec, a.Fast); err != nil {

@@ -35,7 +35,19 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	exit := lastExit(r.exits)
 	r.handle, r.exits, r.held, r.endKept = nil, nil, nil, true
 	r.lease.track(nil)
+	r.flushData()
 	return workload.StopEnded{Exit: exit}
+}
+
+// flushData makes the copy's volumes durable before the mesh learns of a stop, of a job's end,
+// or of a first start on files that a user may have put there. A restart after a crash skips it.
+func (r *runner) flushData() {
+	if r.order.data.ID == 0 || r.m.cfg.Flush == nil {
+		return
+	}
+	if err := r.m.cfg.Flush(r.id); err != nil {
+		r.m.log.Error("flush the volumes of a copy: its last writes may be lost", "copy", r.id.String(), "error", err)
+	}
 }
 
 // lastExit reads how a stopped copy ended.

@@ -118,6 +118,9 @@ func (ms *markers) inspect(id workload.CopyID, app intent.App, c topology.Checkp
 		if gone && !before.Missing.Has(dir) {
 			c.Loss = newLoss("its directory " + dir + " was missing on " + ms.cfg.Host)
 		}
+		if err == nil && !before.Filled.Has(dir) { // or a power cut could leave a marker for a directory that never was on disk
+			_ = flushPath(filepath.Join(ms.cfg.Dirs.CopyDir(id), dir))
+		}
 		switch {
 		case gone, err != nil && before.Missing.Has(dir):
 			if !app.BeginsEmpty() {

@@ -1,0 +1,74 @@
+//go:build linux
+
+package data
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// fewFiles is the number of entries up to which each is flushed by itself. One syncfs is faster for
+// more, but it also waits for the writes of all other programs.
+const fewFiles = 64
+
+// Flush makes the files of a copy that does not run durable.
+func (k *Keeper) Flush(id workload.CopyID) error {
+	root, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if flushEach(root) == nil && flushPath(root.Name()) == nil {
+		return nil
+	}
+	dir, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(dir.Fd())))
+}
+
+// flushEach flushes each file and directory of a small tree. It fails for a large one.
+func flushEach(root *os.Root) error {
+	seen := 0
+	for names := []string{"."}; len(names) > 0; names = names[1:] {
+		f, err := root.OpenFile(names[0], os.O_RDONLY|unix.O_NONBLOCK, 0)
+		if err != nil {
+			return err
+		}
+		entries, _ := f.ReadDir(fewFiles) // a file has none
+		if err := errors.Join(f.Sync(), f.Close()); err != nil {
+			return err
+		}
+		if seen += len(entries); seen >= fewFiles {
+			return unix.E2BIG
+		}
+		for _, e := range entries {
+			if e.IsDir() || e.Type().IsRegular() {
+				names = append(names, filepath.Join(names[0], e.Name()))
+			}
+		}
+	}
+	return nil
+}
+
+// flushPath flushes a directory of a copy, and those above it that a driver may have made.
+func flushPath(dir string) error {
+	const levels = 6 // data_dir/apps/APP/N/volumes/NAME
+	dir, err := filepath.EvalSymlinks(dir)
+	for i := 0; i < levels && err == nil; i++ {
+		err, dir = durable.SyncDir(dir), filepath.Dir(dir)
+	}
+	return err
+}
