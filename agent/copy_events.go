@@ -17,6 +17,7 @@ import (
 // copyEvents records the events of copies with their causes, and passes them to the reflexes.
 type copyEvents struct {
 	assignments *assignmentStore
+	boot        *bootWatch
 	reflexes    *reflexer.Runtime
 	driver      hostDriver
 	redact      func(app, text string) string // masks secrets
@@ -75,8 +76,8 @@ func (c *copyEvents) emitCopy(e copies.Event) (id string, spread func()) {
 	}
 }
 
-// placementCause returns the id of the leader's event that led to the start, reload or stop of a copy,
-// empty if there is none.
+// placementCause returns the id of the boot or the leader's event that led to the start, reload or
+// stop of a copy, empty if there is none.
 func (c *copyEvents) placementCause(e copies.Event) string {
 	stopped := e.Type == string(workload.NoteStopped)
 	if !stopped && e.Type != string(workload.NoteStarted) && e.Type != string(workload.NoteReloaded) {
@@ -91,5 +92,5 @@ func (c *copyEvents) placementCause(e copies.Event) string {
 	if stopped && !p.Stopped && p.Generation == e.Generation {
 		return "" // this host has stopped it by itself
 	}
-	return leader.CauseID(p.Cause, sl.MeshID)
+	return cmp.Or(c.boot.cause(p), leader.CauseID(p.Cause, sl.MeshID))
 }

@@ -80,6 +80,7 @@ type member struct {
 	freeze       *freeze.Keeper
 	cache        *packageCache
 	secrets      hostSecrets
+	boot         *bootWatch
 	data         *data.Keeper
 	stored       *data.Meter
 	copies       *copies.Manager
@@ -173,6 +174,8 @@ func (m *member) run(ctx context.Context) error {
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
 	unlogged := m.events.recorder.Last() + 1
+	m.boot.begin(m.events, m.assignments.Current())
+	defer m.boot.save(true)
 	parts := []service{
 		{"recorder", m.events.recorder.Run},
 		{"log of events", func(ctx context.Context) error { return m.events.logFrom(ctx, unlogged) }},

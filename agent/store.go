@@ -84,6 +84,7 @@ const (
 	fileNames       = "names.json"
 	fileSecrets     = "secrets.json"
 	fileMasks       = "masks.json"
+	fileBoot        = "boot.json"
 
 	fileFreeze = "freeze.json"
 	askFreeze  = "freeze" // its presence requests a freeze
@@ -132,7 +133,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

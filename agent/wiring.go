@@ -79,7 +79,9 @@ func (m *member) openWork() error {
 	if m.data, err = data.New(m.dataConfig()); err != nil {
 		return err
 	}
-	recorded := &copyEvents{assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
+	boot, _ := m.self.Clock()
+	m.boot = &bootWatch{path: m.store.path(fileBoot), boot: boot}
+	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func Catalogue() []Kind {
 		kindOf[HostJoined](host), kindOf[HostSuspect](host), kindOf[HostFailed](host),
 		kindOf[HostRecovered](host), kindOf[HostLeft](host), kindOf[HostDraining](host),
 		kindOf[HostDrained](host), kindOf[HostUndrained](host), kindOf[HostRemoved](host), kindOf[HostVitals](host),
-		kindOf[HostPaused](host), kindOf[HostDiskBlocked](host), kindOf[HostDiskRecovered](host),
+		kindOf[HostBooted](host), kindOf[HostPaused](host), kindOf[HostDiskBlocked](host), kindOf[HostDiskRecovered](host),
 		kindOf[HostCertificateRenewed](host),
 
 		kindOf[AppPlaced](app), kindOf[AppUnplaced](app), kindOf[AppStarted](app),

@@ -60,6 +60,13 @@ type HostVitals struct {
 	Copies   int     `json:"copies"`   // copies on the host
 }
 
+// HostBooted: the agent runs for the first time since the host booted.
+type HostBooted struct {
+	Clean    bool   `json:"clean"`            // whether the agent was stopped in order before
+	Reason   string `json:"reason,omitempty"` // the likely cause, if it was not
+	SilentMS int64  `json:"silent_ms"`        // time since the last event that the host has on disk
+}
+
 // HostPaused: the host noticed that it had not been running for a while.
 type HostPaused struct {
 	GapMS int64 `json:"gap_ms"` // length of the gap between two clock ticks

@@ -73,12 +73,14 @@ func (e Event) before(o Event) bool {
 }
 
 // aspectOf returns whether an event is about its subject's "place" or "state", or is an
-// "operation" on an app. The latest event of each aspect counts. It returns "" for events
-// that explain nothing.
+// "operation" on an app or a "boot". The latest event of each aspect counts. It returns "" for
+// events that explain nothing.
 func aspectOf(e Event) string {
 	switch e.Kind() {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec":
 		return ""
+	case "host.booted":
+		return "boot"
 	case "intent.applied":
 		if isOperation(e) {
 			return "operation"

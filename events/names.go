@@ -15,6 +15,7 @@ func (HostDrained) EventType() string       { return "host.drained" }
 func (HostUndrained) EventType() string     { return "host.undrained" }
 func (HostRemoved) EventType() string       { return "host.removed" }
 func (HostVitals) EventType() string        { return "host.vitals" }
+func (HostBooted) EventType() string        { return "host.booted" }
 func (HostPaused) EventType() string        { return "host.paused" }
 func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }

@@ -27,6 +27,7 @@ var phrases = map[string]string{
 	"host.undrained":      "Host ${it} takes copies again",
 	"host.removed":        "Host ${it} was removed",
 	"host.vitals":         "Host ${it} recorded its vitals",
+	"host.booted":         "Host ${it} has booted, ${silent_ms} after its last event",
 	"host.paused":         "Host ${it} did not run for ${gap_ms}",
 	"host.disk_blocked":   "The disk of host ${it} takes no writes",
 	"host.disk_recovered": "The disk of host ${it} takes writes again",
