@@ -107,6 +107,9 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 		if a.holdsLease(c.host) && c.host.fresh && c.Leaving == "" {
 			return healthy
 		}
+		if !c.host.obs.Alive && a.KeepsData() && !a.Spec.BeginsEmpty() && !p.view.transferring(c) {
+			return "waits for " + c.Host + ", " + hasDataText // the end of the lease changes nothing
+		}
 		why := leaseWaitReason(a)
 		if !c.host.obs.Alive {
 			why = "host " + c.Host + " is lost; " + why

@@ -36,6 +36,7 @@ func failovers(now, planned *topology.State, obs topology.Observations) []topolo
 		list = append(list, topology.Failover{
 			App: e.Spec.Name, WindowMS: t.Window().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
 			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), or(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
+			WaitsForData: e.KeepsData() && !e.Spec.BeginsEmpty(),
 		})
 	}
 	return list

@@ -31,6 +31,12 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		a.markAwaited(st)
 		sb.addData(a, st)
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
+		st.Needs = slices.Clone(a.Spec.After)
+		for _, ref := range a.Spec.References() {
+			if ref.App != st.App && !slices.Contains(st.Needs, ref.App) {
+				st.Needs = append(st.Needs, ref.App)
+			}
+		}
 	}
 	return list
 }

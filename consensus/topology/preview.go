@@ -200,6 +200,8 @@ type Failover struct {
 	// FenceMS, the time between the stop signal and the kill.
 	HoldMS  int64 `json:"hold_ms"`
 	FenceMS int64 `json:"fence_ms"`
+	// WaitsForData is set if the copy waits for the host with its volumes. No window bounds that.
+	WaitsForData bool `json:"waits_for_data,omitempty"`
 }
 
 // WithoutPolicies returns the state without required signatures, image_root=off and reflex stages.

@@ -38,6 +38,8 @@ type AppStatus struct {
 
 	// AwaitedJob is the job that must succeed before any copy gets Version.
 	AwaitedJob string `json:"awaited_job,omitempty"`
+	// Needs lists the apps that this one refers to or starts after.
+	Needs []string `json:"needs,omitempty"`
 
 	// Service is the app's fixed address; nil for an app without ports.
 	Service *ServiceStatus `json:"service,omitempty"`

@@ -54,15 +54,16 @@ func FailureOf(st topology.AppStatus) (Failure, bool) {
 }
 
 func appTroubles(in Input, now time.Time) (out []Trouble) {
+	causes := newCauses(in)
 	for _, st := range in.Apps {
 		level := appLevel(st)
 		f, failed := FailureOf(st)
 		if failed {
-			out = append(out, failedVersion(st, f, in.Outputs[f]))
+			out = append(out, causes.explain(st, failedVersion(st, f, in.Outputs[f])))
 		}
 		switch {
 		case level != Well && (!failed || st.State == topology.AppDegraded):
-			out = append(out, shortApp(st, level))
+			out = append(out, causes.explain(st, shortApp(st, level, in.Hosts)))
 		case level == Well:
 			out = append(out, restartedCopies(st, in.History, now)...)
 		}
@@ -120,7 +121,7 @@ func readyOf(st topology.AppStatus) string {
 }
 
 // shortApp reports an app that lacks copies, or a job whose run failed.
-func shortApp(st topology.AppStatus, level Level) Trouble {
+func shortApp(st topology.AppStatus, level Level, hosts []api.Host) Trouble {
 	t := Trouble{Level: level, App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
@@ -151,14 +152,25 @@ func shortApp(st topology.AppStatus, level Level) Trouble {
 		t.Why = topology.CopyReason(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
 	}
 	switch {
+	case slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == c.WaitsFor && h.Status == hostAlive && drained(h) }):
+		t.Advice, t.Command = "Let host "+c.WaitsFor+" take copies again:", command("undrain", c.WaitsFor)
 	case c.State == topology.CopyLost || c.WaitsFor != "":
 		t.Advice, t.Command = "Bring host "+cmp.Or(c.WaitsFor, c.Host)+" back. The copies:", command("status", st.App)
+	case c.DataWait != "":
+		t.Advice = "Its host is gone for good. Move it with --restore if you have a backup, or else with --empty. The hosts:"
+		t.Command = command("hosts")
 	case c.NoPlace != "":
 		t.Advice, t.Command = "Join a host that fits, or ask for less. The copies:", command("status", st.App)
+	case c.State == topology.CopyFailed && c.Restarts == 0 && !isJob(st):
+		t.Advice, t.Command = "Mend the cause; then apply the app again, or run:", command("restart", c.ID)
 	case c.Host != "":
 		t.Advice, t.Command = "Read its output:", command("logs", c.ID)
 	}
 	return t
+}
+
+func drained(h api.Host) bool {
+	return h.Drain == topology.DrainDraining || h.Drain == topology.DrainDrained
 }
 
 // restartedCopies reports the copies of an app that exited a moment ago and run again.

@@ -136,7 +136,11 @@ func (r *Risks) sentence() string {
 	hosts := slices.SortedFunc(maps.Keys(r.Stops), compareNames)
 	var apps []string
 	for _, host := range hosts {
-		apps = append(apps, r.Stops[host]...)
+		for _, app := range r.Stops[host] {
+			if !slices.Contains(apps, app) {
+				apps = append(apps, app)
+			}
+		}
 	}
 	switch {
 	case len(hosts) == 1:

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
@@ -27,6 +28,24 @@ func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, h
 		return overview.WhatIf{}, err
 	}
 	return overview.Lose(apps, hosts, p), nil
+}
+
+// Answer returns overview.Answer for the present state. It returns nothing if that cannot be read.
+func Answer(ctx context.Context, mesh *client.Client, target string) []string {
+	var in overview.Input
+	leader, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var err error
+	if in.Apps, err = mesh.Apps(leader); err == nil {
+		in.Hosts, err = mesh.Hosts(ctx)
+	} else if leader.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
+		in.Fault = &overview.Fault{NoLeader: true}
+		in.Hosts, err = mesh.Local().Hosts(ctx)
+	}
+	if err != nil {
+		return nil
+	}
+	return overview.Answer(in, target)
 }
 
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host.

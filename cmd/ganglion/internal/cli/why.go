@@ -6,19 +6,22 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func whyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "why APP[/COPY] | HOST", Short: "Show the events that led to the present state",
-		Long: `Prints the events behind the present state of an app, a copy or a host, each
+		Use: "why APP[/COPY] | HOST", Short: "Say what is wrong and why, and show the events that led to it",
+		Long: `Begins with the state of an app or a host, its cause, and the remedy. Then it
+prints the events behind the present state of the app, the copy or the host, each
 cause before its effect, from the recorders of all hosts. It needs no leader.
 For a whole app it covers the last change and the copies: unhealthy ones first,
 and among those the most recent first.`,
@@ -40,8 +43,15 @@ func printWhy(ctx context.Context, c *cli, t target, f *format) error {
 	if err != nil {
 		return err
 	}
+	var verdict []string
+	if !f.json() {
+		verdict = watch.Answer(ctx, c.mesh(), t.String())
+	}
+	if len(verdict) > 0 {
+		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")
+	}
 	printMissing(c, answer.Missing)
-	if len(answer.Events) == 0 {
+	if len(answer.Events)+len(verdict) == 0 {
 		return api.Errorf(api.CodeNotFound, "why %s: no event of an app, a copy or a host of this name is on record (ganglion status, ganglion hosts)", t)
 	}
 	if f.json() {
