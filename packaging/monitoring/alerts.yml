@@ -13,7 +13,7 @@ groups:
       - alert: GanglionAppDown
         expr: |
           max by (mesh, app) (
-            ganglion_app_state{state="degraded"}
+            ganglion_app_state{state=~"degraded|held"}
             and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0)
             or ALERTS{alertname="GanglionAppDown"} and on (mesh) mesh:ganglion_between_leaders:max
           )
@@ -22,6 +22,19 @@ groups:
           severity: critical
         annotations:
           summary: 'No copy of {{ $labels.app }} is ready. See: ganglion why {{ $labels.app }}'
+
+      - alert: GanglionAppNotStarting
+        expr: |
+          max by (mesh, app) (
+            ganglion_app_state{state=~"pending|rolling"}
+            and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0)
+            or ALERTS{alertname="GanglionAppNotStarting"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No copy of {{ $labels.app }} has become ready. See: ganglion why {{ $labels.app }}'
 
       - alert: GanglionAppDegraded
         expr: |

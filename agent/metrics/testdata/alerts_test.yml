@@ -44,6 +44,27 @@ tests:
           - exp_labels: {mesh: m, app: web, severity: critical}
             exp_annotations: {summary: 'No copy of web is ready. See: ganglion why web'}
       - {eval_time: 4m, alertname: GanglionAppDown}
+  - name: an app without a ready copy is critical in any state
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_app_state{mesh="m", app="db", state="held"}', values: 1x30}
+      - {series: 'ganglion_app_copies_ready{mesh="m", app="db"}', values: 0x30}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", app="db"}', values: 1x30}
+      - {series: 'ganglion_app_state{mesh="m", app="new", state="pending"}', values: 1x30}
+      - {series: 'ganglion_app_copies_ready{mesh="m", app="new"}', values: 0x30}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", app="new"}', values: 1x30}
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: GanglionAppDown
+        exp_alerts:
+          - exp_labels: {mesh: m, app: db, severity: critical}
+            exp_annotations: {summary: 'No copy of db is ready. See: ganglion why db'}
+      - {eval_time: 9m, alertname: GanglionAppNotStarting}
+      - eval_time: 10m
+        alertname: GanglionAppNotStarting
+        exp_alerts:
+          - exp_labels: {mesh: m, app: new, severity: critical}
+            exp_annotations: {summary: 'No copy of new has become ready. See: ganglion why new'}
   - name: two leaders at once give one alert
     interval: 30s
     input_series:
