@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"runtime"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -117,6 +118,7 @@ func ParseJSON(data []byte) (Intents, error) {
 		}
 		i += size
 	}
+	data = withoutZeroFractions(data)
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	var in Intents
@@ -135,6 +137,23 @@ func ParseJSON(data []byte) (Intents, error) {
 	return in, nil
 }
 
+// withoutZeroFractions turns each number such as 2.0, as Python writes a computed one, into 2.
+// Spaces take the place of the fraction, so positions stay.
+func withoutZeroFractions(data []byte) []byte {
+	if !bytes.Contains(data, []byte(".0")) || !json.Valid(data) {
+		return data
+	}
+	out, dec := bytes.Clone(data), json.NewDecoder(bytes.NewReader(data))
+	dec.UseNumber()
+	for token, err := dec.Token(); err == nil; token, err = dec.Token() {
+		number, _ := token.(json.Number)
+		if _, fraction, ok := strings.Cut(string(number), "."); ok && strings.Trim(fraction, "0") == "" {
+			copy(out[int(dec.InputOffset())-len(fraction)-1:], strings.Repeat(" ", len(fraction)+1))
+		}
+	}
+	return out
+}
+
 // withoutGoTypes rewords the error for a value of the wrong type in the terms of JSON.
 func withoutGoTypes(err error) error {
 	var wrong *json.UnmarshalTypeError
@@ -142,7 +161,7 @@ func withoutGoTypes(err error) error {
 		return err
 	}
 	want := map[reflect.Kind]string{
-		reflect.Int: "a whole number without quotes or a point", reflect.Float64: "a number without quotes", reflect.Bool: "true or false",
+		reflect.Int: "a whole number without quotes", reflect.Float64: "a number without quotes", reflect.Bool: "true or false",
 		reflect.Slice: "a list", reflect.Map: "an object", reflect.Struct: "an object",
 	}[wrong.Type.Kind()]
 	return fmt.Errorf("%s: unexpected %s; want %s", cmp.Or(wrong.Field, "the top level"), wrong.Value, cmp.Or(want, "a string"))

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -96,7 +97,7 @@ func filesAt(path string) ([]string, error) {
 	}
 	var files []string
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == ".hcl" && !e.IsDir() && !textfile.Hidden(e.Name()) {
+		if strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !textfile.Hidden(e.Name()) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}

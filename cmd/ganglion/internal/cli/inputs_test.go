@@ -1,12 +1,14 @@
 package cli
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/load"
 )
 
 const (
@@ -110,4 +112,20 @@ func TestLikelyMistakesAreWarnedOf(t *testing.T) {
 			t.Errorf("apply and plan do not make the days explicit:\n%s%s", shown.out, again.out)
 		}
 	})
+}
+
+func TestSpellingsOfFilesAndNumbers(t *testing.T) {
+	dir := t.TempDir()
+	for name, app := range map[string]string{"one.hcl": "one", "TWO.HCL": "two"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(`app "`+app+`" {`+"\nrun { command = [\"x\"] }\n}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	l := load.Loader{Stdin: strings.NewReader(`{"apps": [{"name": "a", "count": 20.00, "run": {"command": ["1.0"]}, "resources": {"cpu": 1.05}}]}`)}
+	if in, err := l.Intents(t.Context(), dir); err != nil || len(in.Apps) != 2 {
+		t.Errorf("the directory has %+v: %v", in, err)
+	}
+	if in, err := l.Intents(t.Context(), "-"); err != nil || in.Apps[0].Copies() != 20 || in.Apps[0].Run.Command[0] != "1.0" || in.Apps[0].Resources.CPU != 1.05 {
+		t.Errorf("the JSON has %+v: %v", in, err)
+	}
 }
