@@ -34,6 +34,9 @@ func TestPrivateUserOwnsItsFiles(t *testing.T) {
 				}
 				want := "x"
 				write(want)
+				if got := a.property(a.units(app)[0], "OOMPolicy"); got != "continue" {
+					t.Errorf("a worker that is killed for memory ends all of %s: OOMPolicy=%s", app, got)
+				}
 				// Restored files belong to root, and those of release eba3b67 on systemd 257 to nobody.
 				for _, owner := range []string{"0:0", "65534:65534"} {
 					a.must("ganglion", "stop", app)

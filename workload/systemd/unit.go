@@ -91,6 +91,9 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
+	if !spec.Once { // a job that loses a process must not count as a success
+		p.props = append(p.props, prop("OOMPolicy", "continue"))
+	}
 	p.props = append(p.props, limits(spec)...)
 	p.props = append(p.props, runtimeDir(spec.Settings)...)
 	p.props = append(p.props, restart(spec)...)
