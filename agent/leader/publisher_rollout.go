@@ -15,7 +15,11 @@ func (t *publisher) rollout(f topology.Fact, state *topology.State) events.Paylo
 	case topology.RolloutFailed:
 		return events.RolloutFailed{Version: r.Version, Reason: r.Why}
 	case topology.RolloutHeld:
-		return events.RolloutHeld{Version: r.Version, Reason: r.Why + "; apply a version that works or this one again, or go back: ganglion rollback " + r.App}
+		advice := "; apply a version that works or this one again"
+		if a, _ := state.App(r.App); a.Earlier() != "" {
+			advice += ", or go back: ganglion rollback " + r.App
+		}
+		return events.RolloutHeld{Version: r.Version, Reason: r.Why + advice}
 	case topology.RolloutBack:
 		delete(t.begun, begun)
 		return events.RolloutRolledback{Version: r.Version, To: r.Other, Reason: r.Why}

@@ -91,3 +91,18 @@ func TestSingletonWithDataPromisesNoFailover(t *testing.T) {
 		expect(t, m, 0, "waits for "+home+", which has its data", "", "status db")
 	})
 }
+
+func TestHeldFirstVersionAdvisesNoRollback(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		app := virtual.App("web", 1)
+		app.Run.Command = []string{"exit", "1"}
+		expect(t, m, 1, "is held", declared(t, app, "1"), "apply -")
+		m.Await(time.Minute, "the event", func(context.Context) error {
+			if got, _ := onMesh(t, m, "", "why", "web"); !strings.Contains(got.out, "rollout.web.held") || strings.Contains(got.out, "rollback") {
+				return errors.New(got.out)
+			}
+			return nil
+		})
+	})
+}
