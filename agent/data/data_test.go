@@ -382,3 +382,21 @@ func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 		}
 	})
 }
+
+// A directory in the place of the note stands in for a disk that is full during the move.
+func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
+	n := newNet(t, "a", "b")
+	a, b, first := n.hosts["a"], n.hosts["b"], topology.Data{ID: 5}
+	a.put(t, "one")
+	note := a.cfg.file(db, sentSuffix)
+	if err := errors.Join(a.Settle(t.Context(), db, first), os.MkdirAll(note+"/x", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	n.move(10, first, a, b, "two")
+	waittest.For(t, "make room", func() error { return os.Rename(note, note+".gone") })
+	waittest.Until(t, "the old directory is gone", func() bool {
+		a.Set(slice(topology.Data{}))
+		a.tidy(t.Context())
+		return !exists(a.file(t))
+	})
+}

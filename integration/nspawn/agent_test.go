@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -103,15 +102,39 @@ func (a agent) await(what string, try func() error) {
 	waittest.For(a.t, what, try)
 }
 
+// file writes a declaration to the host, and returns its path there.
+func (a agent) file(text string) string {
+	a.t.Helper()
+	const path = "/tmp/apps.hcl"
+	if err := os.WriteFile(a.Path(path), []byte(text), 0o644); err != nil {
+		a.t.Fatal(err)
+	}
+	return path
+}
+
 // apply declares apps, and does not wait for them.
 func (a agent) apply(text string) {
 	a.t.Helper()
-	from := filepath.Join(a.t.TempDir(), "apps.hcl")
-	if err := os.WriteFile(from, []byte(text), 0o644); err != nil {
-		a.t.Fatal(err)
+	a.must("ganglion", "apply", "--detach", a.file(text))
+}
+
+// says waits until a command of ganglion prints a text, whatever its exit code.
+func (a agent) says(text string, args ...string) {
+	a.t.Helper()
+	a.await(fmt.Sprintf("%v says %q", args, text), func() error {
+		if out, _ := a.try(append([]string{"sh", "-c", `ganglion "$@" 2>&1`, "-"}, args...)...); !strings.Contains(out, text) {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// refuses checks that a command of ganglion fails with a text.
+func (a agent) refuses(text string, args ...string) {
+	a.t.Helper()
+	if out, err := a.try(append([]string{"ganglion"}, args...)...); err == nil || !strings.Contains(err.Error(), text) {
+		a.t.Fatalf("%v: %v, want an error with %q\n%s", args, err, text, out)
 	}
-	a.CopyIn(a.t, from, "/tmp/apps.hcl", 0o644)
-	a.must("ganglion", "apply", "--detach", "/tmp/apps.hcl")
 }
 
 func (a agent) status(app string) (st topology.AppStatus, err error) {

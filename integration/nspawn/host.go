@@ -43,6 +43,9 @@ type Options struct {
 	// Disk is a directory of the host that lies on this machine's file system, outside the
 	// overlay of the root. It can hold the upper layer of another overlay.
 	Disk string
+	// FileSystem gives Disk a device of its own, which CutPower needs: ext4, xfs or btrfs. It starts
+	// with the image's files of that directory.
+	FileSystem string
 }
 
 // Host is a booted host. Its methods may be called from any goroutine.
@@ -53,6 +56,7 @@ type Host struct {
 	dir      string   // holds the overlay
 	root     string   // its root directory, as mounted here
 	disk     string   // Options.Disk
+	fs       string   // Options.FileSystem
 	group    string   // its control group
 	v1       []string // the version 1 hierarchies in which it also has a group
 	ownNetns bool
@@ -78,8 +82,8 @@ func skip(t testing.TB, why string) {
 	t.Skip(why)
 }
 
-// prepare returns the image of a host with these options, and makes it if it is missing.
-func prepare(t testing.TB, opt Options) string {
+// Prepare returns the image of a host with these options, and makes it if it is missing.
+func Prepare(t testing.TB, opt Options) string {
 	t.Helper()
 	tiertest.Slow(t, "boots a host")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(opt.Packages))*time.Minute)
@@ -99,9 +103,12 @@ func prepare(t testing.TB, opt Options) string {
 // GANGLION_TEST_REQUIRE is all: then it fails.
 func Boot(t testing.TB, opt Options) *Host {
 	t.Helper()
-	image := prepare(t, opt)
+	image := Prepare(t, opt)
+	if _, err := exec.LookPath("mkfs." + opt.FileSystem); opt.FileSystem != "" && err != nil {
+		skip(t, "needs mkfs."+opt.FileSystem)
+	}
 	sweep(t)
-	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk}
+	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk, fs: opt.FileSystem}
 	if opt.Quotas {
 		h.v1 = v1Groups()
 	}
@@ -119,6 +126,11 @@ func (h *Host) boot(image string) error {
 	if err := h.mount(image); err != nil {
 		return err
 	}
+	if h.fs != "" {
+		if err := h.makeDevice(); err != nil {
+			return err
+		}
+	}
 	if h.Netns == "" {
 		h.Netns = h.Name
 		h.ownNetns = true
@@ -131,7 +143,7 @@ func (h *Host) boot(image string) error {
 	return h.powerOn()
 }
 
-// PowerOn boots the host again after Crash or PowerOff. No other method may run meanwhile.
+// PowerOn boots the host again after Crash, CutPower or PowerOff. No other method may run meanwhile.
 func (h *Host) PowerOn(t testing.TB) {
 	t.Helper()
 	h.console.Close()
@@ -366,7 +378,7 @@ func (h *Host) PowerOff(ctx context.Context) error {
 	return h.wait(ctx)
 }
 
-// Crash ends the host as a power failure would.
+// Crash kills all processes of the host. Unlike CutPower, it loses no write.
 func (h *Host) Crash(ctx context.Context) error {
 	if h.leader > 1 {
 		_ = syscall.Kill(h.leader, syscall.SIGKILL) // kills the whole pid namespace, and systemd-nspawn then exits

@@ -5,7 +5,6 @@ package nspawn
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -38,10 +37,7 @@ func TestReleaseWaitsForItsMigration(t *testing.T) {
 	t.Parallel()
 	a := startMesh(t)
 	apply := func(version int, migration, afterTimeout string) error {
-		if err := os.WriteFile(a.Path("/tmp/release.hcl"), fmt.Appendf(nil, releaseFile, version, migration, afterTimeout), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		_, err := a.try("ganglion", "apply", "/tmp/release.hcl")
+		_, err := a.try("ganglion", "apply", a.file(fmt.Sprintf(releaseFile, version, migration, afterTimeout)))
 		return err
 	}
 	first := ""

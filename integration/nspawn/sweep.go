@@ -48,9 +48,11 @@ func alive(pid int) bool { return !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH
 
 // removeDisk unmounts and removes a host's directory.
 func removeDisk(dir string) error {
-	err := syscall.Unmount(filepath.Join(dir, "root"), syscall.MNT_DETACH)
-	if err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOENT) { // EINVAL: no mount
-		return err
+	for _, mount := range []string{"root", "disk"} {
+		err := syscall.Unmount(filepath.Join(dir, mount), syscall.MNT_DETACH)
+		if err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOENT) { // EINVAL: no mount
+			return err
+		}
 	}
 	return os.RemoveAll(dir)
 }

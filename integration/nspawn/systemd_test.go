@@ -47,8 +47,8 @@ func TestBuildGuests(t *testing.T) {
 	testBinary(t, "workload/systemd")
 	testBinary(t, "reflexes/senses")
 	_, packages := chosenRecipes()
-	prepare(t, Options{Packages: packages})
-	prepare(t, Options{Debian: Debian13})
+	Prepare(t, Options{Packages: packages})
+	Prepare(t, Options{Debian: Debian13})
 }
 
 // testBinary compiles the tests of a package.

@@ -271,3 +271,23 @@ func hostile(t testing.TB, answer func(encoder)) error {
 	_, err = r.Pass(context.Background())
 	return err
 }
+
+func TestACLsAndCapabilitiesAreCopied(t *testing.T) {
+	// The owner and user 7 may write; the capability is NET_BIND_SERVICE.
+	const none = "\xff\xff\xff\xff"
+	const acl = "\x02\x00\x00\x00" + "\x01\x00\x07\x00" + none + "\x02\x00\x07\x00\x07\x00\x00\x00" + "\x04\x00\x00\x00" + none + "\x10\x00\x07\x00" + none + "\x20\x00\x00\x00" + none
+	want := map[string]xattr{"dir": {"system.posix_acl_default", []byte(acl)}, "dir/shared": {"system.posix_acl_access", []byte(acl)}}
+	if os.Geteuid() == 0 {
+		want["dir/program"] = xattr{"security.capability", append([]byte{1, 0, 0, 2, 0, 4}, make([]byte, 14)...)}
+	}
+	r := newRig(t)
+	r.write(t, "dir/shared", []byte("x"))
+	r.write(t, "dir/program", []byte("x"))
+	for name, x := range want {
+		must(t, unix.Setxattr(r.path(name), x.Name, x.Value, 0))
+		if got := attrs(r.path(name)); len(got) != 1 {
+			t.Errorf("of %s, a pass would take %v", name, got)
+		}
+	}
+	r.pass(t)
+}
