@@ -28,7 +28,7 @@ func names(t *testing.T) []string {
 	}
 	var dirs []string
 	for _, e := range entries {
-		if e.IsDir() && e.Name() != "cookbook" { // it has no Go form; integration/nspawn tests it
+		if e.IsDir() && e.Name() != "cookbook" && e.Name() != "shop" { // they have no Go form, and run in the integration tests
 			dirs = append(dirs, e.Name())
 		}
 	}

@@ -31,10 +31,16 @@ type host struct {
 // the agent's log.
 func boot(t *testing.T, name, addr string) *host {
 	t.Helper()
+	return bootWith(t, nspawn.Options{}, name, addr)
+}
+
+func bootWith(t *testing.T, opt nspawn.Options, name, addr string) *host {
+	t.Helper()
 	ns := fmt.Sprintf("gt%d-%s", os.Getpid(), name)
 	h := &host{t: t, addr: addr}
 	// Boot comes first, because it skips the test where hosts cannot boot.
-	h.Host = nspawn.Boot(t, nspawn.Options{Name: ns})
+	opt.Name = ns
+	h.Host = nspawn.Boot(t, opt)
 	t.Cleanup(func() {
 		if t.Failed() {
 			out, _ := h.try("journalctl", "--no-pager", "-n", "60", "-o", "short-precise", "-u", "ganglion.service", "-u", "ganglion-*")

@@ -1,0 +1,212 @@
+//go:build linux
+
+package install
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/integration/nspawn"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
+)
+
+var shopHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2"}, Disk: "/var/lib", FileSystem: "ext4"}
+
+func TestBuildShopHosts(t *testing.T) { nspawn.Prepare(t, shopHost) }
+
+// shop is examples/shop on three hosts.
+type shop struct {
+	*testing.T
+	hosts     []*host
+	admin     *host  // has the files, and is off only in the power cut
+	lan       string // the network namespace of the switch and the customers
+	customers *customers
+}
+
+const shopDir = "/root/shop"
+
+// TestShop takes the shop through its life under steady writes. After each step it must take
+// orders, and have each one that it has confirmed.
+func TestShop(t *testing.T) {
+	s := openShop(t)
+	for _, step := range []struct {
+		name string
+		do   func()
+	}{
+		{"slow migration", s.slowMigration},
+		{"failing migration and rollback", s.failingMigration},
+		{"new nginx.conf", s.newProxy},
+		{"new password", func() { s.ganglion("secret", "generate", "db-password") }},
+		{"move", s.moveDatabase},
+		{"host off", s.hostOff},
+		{"power cut", s.powerCut},
+	} {
+		begun, failed := time.Now(), s.customers.seen().failed
+		step.do()
+		s.checkOrders()
+		t.Logf("%-31s %v, %d requests failed", step.name, time.Since(begun).Round(time.Second), s.customers.seen().failed-failed)
+		if t.Failed() {
+			t.Fatalf("step %q failed", step.name)
+		}
+	}
+}
+
+func openShop(t *testing.T) *shop {
+	s := &shop{T: t, lan: fmt.Sprintf("gt%d-lan", os.Getpid())}
+	for i := 1; i <= 3; i++ {
+		s.hosts = append(s.hosts, bootWith(t, shopHost, fmt.Sprint("box", i), fmt.Sprint("10.88.7.", i)))
+	}
+	s.admin = s.hosts[0]
+	s.sh("ip netns add $0; ip -n $0 link add br0 up type bridge; ip -n $0 addr add 10.88.7.100/24 dev br0", s.lan)
+	t.Cleanup(func() { s.sh("ip netns del $0", s.lan) })
+	for _, h := range s.hosts {
+		s.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
+			ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, s.lan, h.Netns, h.addr)
+		h.CopyIn(t, build(t, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
+		h.must("rm", "/usr/sbin/policy-rc.d") // it keeps the services of packages from starting
+		h.must("dpkg", "--install", "/tmp/ganglion.deb")
+	}
+	join := strings.Fields(joinCommand.FindString(s.ganglion("init")))
+	for _, h := range s.hosts[1:] {
+		h.must(join...)
+	}
+	s.admin.hostsAlive(3)
+	if err := os.CopyFS(s.admin.Path(shopDir), os.DirFS(repo+"/examples/shop")); err != nil {
+		t.Fatal(err)
+	}
+	s.ganglion("secret", "generate", "db-password")
+	s.ganglion("apply", shopDir)
+	s.customers = startCustomers(s)
+	return s
+}
+
+// sh runs a script outside of the hosts.
+func (s *shop) sh(script string, args ...string) {
+	s.Helper()
+	if out, err := exec.Command("sh", append([]string{"-ec", script}, args...)...).CombinedOutput(); err != nil {
+		s.Fatalf("%s: %v\n%s", script, err, out)
+	}
+}
+
+// ganglion runs a command, which has a timeout of its own.
+func (s *shop) ganglion(args ...string) string {
+	s.Helper()
+	out, err := s.admin.Run(s.Context(), append([]string{"ganglion"}, args...)...)
+	if err != nil {
+		status, _ := s.admin.try("ganglion", "status")
+		s.Fatalf("%v\n%s\n%s", err, out, status)
+	}
+	return string(out)
+}
+
+func (s *shop) edit(file, script string) { s.admin.must("sed", "-i", script, shopDir+"/"+file) }
+
+func (s *shop) query(sql string) []string {
+	return strings.Fields(s.ganglion("exec", "db", "--", "psql", "-At", "-c", sql, "shop"))
+}
+
+// checkOrders waits until each host takes orders, and looks for all confirmed ones in the database.
+func (s *shop) checkOrders() {
+	before := len(s.customers.seen().confirmed)
+	s.admin.await(func() error {
+		if now := s.customers.seen(); min(now.streak, len(now.confirmed)-before) < 2*len(s.hosts) {
+			return fmt.Errorf("the shop takes no orders: %w", now.lastError)
+		}
+		return nil
+	})
+	s.admin.ready("db", 1)
+	confirmed := s.customers.seen().confirmed
+	stored := s.query("SELECT item FROM orders")
+	if lost := slices.DeleteFunc(slices.Clone(confirmed), func(item string) bool { return slices.Contains(stored, item) }); len(lost) > 0 {
+		s.Errorf("%d of %d confirmed orders are lost: %v", len(lost), len(confirmed), lost)
+	}
+}
+
+// slowMigration releases a web that cannot write before the migration has ended.
+func (s *shop) slowMigration() {
+	s.edit("app/schema.sql", "$a SELECT pg_sleep(5); ALTER TABLE orders ADD IF NOT EXISTS note text;")
+	s.edit("app/shop.py", "s/(item) VALUES (%s)/(item, note) VALUES (%s, 'new')/")
+	s.ganglion("apply", shopDir)
+	if s.checkOrders(); len(s.query("SELECT note FROM orders")) == 0 {
+		s.Error("no order comes from the new version")
+	}
+}
+
+func (s *shop) failingMigration() {
+	s.edit("app/schema.sql", "s/pg_sleep(5)/1/; $a ALTER TABLE oders ADD gift text;")
+	s.edit("app/shop.py", "s/item, note/item, gift/")
+	if _, err := s.admin.try("ganglion", "apply", shopDir); !strings.Contains(fmt.Sprint(err), "held until it succeeds: web") {
+		s.Errorf("apply: %v", err)
+	}
+	s.checkOrders()
+	s.ganglion("rollback", "web")
+	s.edit("app/schema.sql", "s/SELECT 1/SELECT pg_sleep(5)/; $d")
+	s.edit("app/shop.py", "s/item, gift/item, note/")
+}
+
+func (s *shop) newProxy() {
+	s.edit("nginx/nginx.conf", "s/listen 80;/& server_tokens off;/")
+	s.ganglion("apply", shopDir)
+	if s.checkOrders(); s.customers.seen().server != "nginx" {
+		s.Errorf("the server still calls itself %s", s.customers.seen().server)
+	}
+}
+
+func (s *shop) databaseHost() *host {
+	pids := s.admin.ready("db", 1)
+	return s.hosts[slices.IndexFunc(s.hosts, func(h *host) bool { return pids[h.Name] != 0 })]
+}
+
+func (s *shop) moveDatabase() {
+	to := s.hosts[1]
+	if to == s.databaseHost() {
+		to = s.hosts[2]
+	}
+	s.ganglion("move", "db", to.Name)
+}
+
+func (s *shop) hostOff() {
+	h, asked := s.databaseHost(), s.customers.seen().asked
+	if err := h.PowerOff(s.Context()); err != nil {
+		s.Fatal(err)
+	}
+	s.unplug(h)
+	s.admin.await(func() error {
+		why, _ := s.admin.try("ganglion", "why", "web")
+		answer, _, _ := strings.Cut(why, "\n\n")
+		if !strings.Contains(answer, "needs db") || !strings.Contains(answer, "Bring host "+h.Name+" back") || s.customers.seen().asked == asked {
+			return fmt.Errorf("why web: %s", answer)
+		}
+		return nil
+	})
+	s.powerOn(h)
+	waittest.Until(s, "the event of a boot after a shutdown", func() bool { return strings.Contains(s.ganglion("why", h.Name), "clean=true") })
+}
+
+func (s *shop) powerCut() {
+	s.customers.asking.Lock()
+	defer s.customers.asking.Unlock()
+	nspawn.CutPower(s, s.hosts[0].Host, s.hosts[1].Host, s.hosts[2].Host)
+	for _, h := range s.hosts {
+		s.unplug(h)
+	}
+	for _, h := range s.hosts {
+		s.powerOn(h)
+	}
+	s.customers.note(func(o *orders) { o.failingSince = time.Time{} }) // no mesh could be asked
+}
+
+// unplug silences and clears the network namespace of a host, which outlives the host.
+func (s *shop) unplug(h *host) {
+	s.sh("ip -n $0 link set to$2 down; ip netns exec $1 nft flush ruleset", s.lan, h.Netns, h.addr)
+}
+
+func (s *shop) powerOn(h *host) {
+	s.sh("ip -n $0 link set to$1 up", s.lan, h.addr)
+	h.PowerOn(s)
+}
