@@ -66,7 +66,7 @@ func (s *Images) unpackLayer(ctx context.Context, d Digest) (string, error) {
 		listing, err := s.scanLayer(ctx, d, temp, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
-				room.w = f
+				room.w = holeWriter{f}
 				_, err := io.CopyBuffer(room, content, buf)
 				return err
 			})

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -310,4 +311,21 @@ func TestCollectImages(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkContent(t, s.disk.path(dirTrees), nil)
+}
+
+func TestZerosOfALayerBecomeHoles(t *testing.T) {
+	tiertest.Slow(t, "compresses large files")
+	s := imageStore(t)
+	layerOf := func(content string) storedImage {
+		return putImage(t, s, zstded(t, makeTar(t, member{name: "lastlog", body: content})))
+	}
+	sparse := strings.Repeat("user"+strings.Repeat("\x00", 44<<20), 2)
+	root := unpackImage(t, s, layerOf(sparse))
+	checkContent(t, root, map[string]string{"lastlog": sparse})
+	if used := lstat(t, root, "lastlog").Blocks * 512; used > 2<<20 {
+		t.Errorf("the file takes %s", Bytes(used))
+	}
+	if _, err := s.Images.List(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "much more than its size") {
+		t.Errorf("other bytes than zeros: %v", err)
+	}
 }

@@ -182,7 +182,8 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func
 	}
 	sum := sha256.New()
 	r := io.TeeReader(contextReader{ctx, f}, sum)
-	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, info.Size()*s.store.cfg.Limits.Ratio+ratioFree), store)
+	data := &dataBound{left: info.Size()*s.store.cfg.Limits.Ratio + ratioFree, next: store}
+	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+freeZeros), data.store)
 	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !intact(f, d) {
 		return 0, errors.Join(ErrCorrupt, s.store.forget(d))
 	}
