@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -104,15 +106,45 @@ func rewrite(path string, old, next []byte) error {
 	if err != nil {
 		return err
 	}
-	if info.Mode().IsRegular() && replace(path, info, next) == nil {
+	if info.Mode().IsRegular() && replace(path, info, old, next) == nil {
 		return nil
+	}
+	if err := checkUntouched(path, old); err != nil {
+		return err
 	}
 	return overwrite(path, old, next)
 }
 
+var errBeingWritten = errors.New("another program is writing the file")
+
+// checkUntouched fails if another program has changed the file or has it open for writing, as a
+// shell has between emptying and filling it. A rewrite would lose that program's lines.
+func checkUntouched(path string, old []byte) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK); errors.Is(err, unix.EAGAIN) && recentlyWritten(f) {
+		return errBeingWritten
+	}
+	defer unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_UNLCK) //nolint:errcheck // a fork may share the descriptor, so closing is not enough
+	now, err := io.ReadAll(f)
+	if err == nil && !bytes.Equal(now, old) {
+		return errBeingWritten
+	}
+	return err
+}
+
+// recentlyWritten bounds the wait for a writer. NFS refuses all leases.
+func recentlyWritten(f *os.File) bool {
+	info, err := f.Stat()
+	return err == nil && time.Since(info.ModTime()).Abs() < 10*time.Second
+}
+
 // replace renames a new file over path. The new file has the owner, mode and SELinux label of
 // the old one.
-func replace(path string, info fs.FileInfo, content []byte) error {
+func replace(path string, info fs.FileInfo, old, content []byte) error {
 	temp := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".ganglion")
 	_ = os.Remove(temp)
 	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -126,7 +158,7 @@ func replace(path string, info fs.FileInfo, content []byte) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	_, err = f.Write(content)
-	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkUntouched(path, old)); err != nil {
 		return err
 	}
 	if err := os.Rename(temp, path); err != nil {

@@ -1,6 +1,8 @@
 package resolver
 
 import (
+	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
@@ -18,5 +20,21 @@ func TestWatchFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		waittest.Until(t, script, func() bool { return changed.Swap(false) })
+	}
+}
+
+func TestLinesOfAnotherWriterAreKept(t *testing.T) {
+	const line, block = "127.0.0.1 localhost\n", blockBegin + ":\n" + blockEnd + "\n"
+	h := HostsFile{Path: filepath.Join(t.TempDir(), "hosts")}
+	other, err := os.Create(h.Path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	early := h.Set([]byte(block))
+	other.WriteString(line)
+	other.Close()
+	err = h.Set([]byte(block))
+	if got, _ := os.ReadFile(h.Path); string(got) != line+block || err != nil || !errors.Is(early, errBeingWritten) {
+		t.Errorf("the file has %q; errors: %v, then %v", got, early, err)
 	}
 }
