@@ -73,10 +73,12 @@ func (r runner) stage(name string, pkgs []pkg) {
 	case pure:
 		each(in(pkgs, pure), 2, test)
 	case realtime:
-		// Most of these tests wait. Those on real hosts have no other kind beside them.
+		// Most of these tests wait. Two packages fill two cores each, so they must not meet:
+		// bootsHosts ends the first group, and the package integration begins the second.
 		waiting := in(pkgs, realtime)
-		each(slices.DeleteFunc(slices.Clone(waiting), pkg.onHosts), 3, test)
-		each(slices.DeleteFunc(waiting, func(p pkg) bool { return !p.onHosts() }), 2, test)
+		booting := slices.DeleteFunc(slices.Clone(waiting), func(p pkg) bool { return p.dir != bootsHosts })
+		each(append(slices.DeleteFunc(slices.Clone(waiting), pkg.onHosts), booting...), 3, test)
+		each(slices.DeleteFunc(waiting, func(p pkg) bool { return !p.onHosts() || p.dir == bootsHosts }), 2, test)
 	case timed:
 		each(in(pkgs, timed), 1, test)
 	case race:

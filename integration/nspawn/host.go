@@ -9,7 +9,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -341,21 +340,9 @@ func (h *Host) Path(inside string) string {
 // CopyIn copies a file of this machine into the host.
 func (h *Host) CopyIn(t testing.TB, from, inside string, mode os.FileMode) {
 	t.Helper()
-	src, err := os.Open(from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer src.Close()
 	to := h.Path(inside)
-	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = io.Copy(dst, src)
-	if err := errors.Join(err, dst.Chmod(mode), dst.Close()); err != nil {
+	// A child writes the file. A fork of this process could inherit the descriptor, and make a program busy.
+	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), command("cp", from, to), os.Chmod(to, mode)); err != nil {
 		t.Fatal(err)
 	}
 }
