@@ -200,7 +200,8 @@ func TestPartitionHeals(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		m.net.Isolate("h1", "h2")
-		m.within(20*time.Second, "both sides see the other fail", func() bool {
+		// Most probes of the minority fail, so memberlist slows them down. Their order is random.
+		m.within(time.Minute, "both sides see the other fail", func() bool {
 			return allSee(hosts[:2], StatusFailed, "h3", "h4", "h5") && allSee(hosts[2:], StatusFailed, "h1", "h2")
 		})
 		pass(5 * time.Minute)
