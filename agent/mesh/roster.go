@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -66,10 +67,15 @@ func (r *Roster) NotEnrolled(name, id string) string {
 	if node == nil || !FreshVoter(node.Status()) {
 		return ""
 	}
-	state := node.State()
+	return notEnrolled(node.State(), r.self.Name, name, id)
+}
+
+// notEnrolled is NotEnrolled at the host self. The roster is empty only while that host founds the
+// mesh, which takes several commits.
+func notEnrolled(state *topology.State, self, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
-	case state.MeshID() == "" || name == r.self.Name && ok:
+	case state.MeshID() == "" || name == self && (ok || len(state.Hosts()) == 0):
 		return ""
 	case !ok:
 		return "host " + name + " is not in mesh " + state.MeshName() + " any more: it left or was removed; run ganglion leave there, then join again"

@@ -1,0 +1,17 @@
+package mesh
+
+import (
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+)
+
+func TestFounderIsNoStrangerBeforeItIsEnrolled(t *testing.T) {
+	w := topologytest.NewWorld(t)
+	if own, other := notEnrolled(w.State, "h1", "h1", ""), notEnrolled(w.State, "h1", "h2", ""); own != "" || other == "" {
+		t.Errorf("during the founding: the founder %q, another host %q", own, other)
+	}
+	if w.Enrol("h2"); notEnrolled(w.State, "h1", "h1", "") == "" {
+		t.Error("a host that is off the roster counts itself as a member")
+	}
+}
