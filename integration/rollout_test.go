@@ -177,6 +177,12 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 					return nil
 				})
 				old.StartAgent()
+				rig.Await(t, func() error { // its first report may precede the checks of the copies that it adopts
+					if st, err := status(h, "web"); err != nil || st.Ready < 6 || slices.ContainsFunc(st.Copies, unknown) {
+						return fmt.Errorf("%+v, %v", st.Copies, err)
+					}
+					return nil
+				})
 			}
 		}
 	}

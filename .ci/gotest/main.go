@@ -73,12 +73,15 @@ func (r runner) stage(name string, pkgs []pkg) {
 	case pure:
 		each(in(pkgs, pure), 2, test)
 	case realtime:
-		// Most of these tests wait. Two packages fill two cores each, so they must not meet:
-		// bootsHosts ends the first group, and the package integration begins the second.
-		waiting := in(pkgs, realtime)
-		booting := slices.DeleteFunc(slices.Clone(waiting), func(p pkg) bool { return p.dir != bootsHosts })
-		each(append(slices.DeleteFunc(slices.Clone(waiting), pkg.onHosts), booting...), 3, test)
-		each(slices.DeleteFunc(waiting, func(p pkg) bool { return !p.onHosts() || p.dir == bootsHosts }), 2, test)
+		// Most of these tests wait. But nspawn and integration fill two cores each: the first runs
+		// beside the idle end of the packages without hosts, and the second alone.
+		const nspawn, alone = "integration/nspawn", "integration"
+		where := func(keep func(pkg) bool) []pkg {
+			return slices.DeleteFunc(in(pkgs, realtime), func(p pkg) bool { return !keep(p) })
+		}
+		each(slices.Concat(where(func(p pkg) bool { return !p.onHosts() }), where(func(p pkg) bool { return p.dir == nspawn })), 3, test)
+		each(where(func(p pkg) bool { return p.onHosts() && p.dir != nspawn && p.dir != alone }), 2, test)
+		each(where(func(p pkg) bool { return p.dir == alone }), 1, test)
 	case timed:
 		each(in(pkgs, timed), 1, test)
 	case race:

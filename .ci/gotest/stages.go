@@ -35,8 +35,6 @@ var purePackages = []string{
 // longPackages begin first in their stage, so that short ones fill its end.
 var longPackages = []string{"integration/virtual", "consensus/planner", "agent", "workload/process", "integration", "integration/install"}
 
-const bootsHosts = "integration/nspawn"
-
 // pkg is a package that has tests.
 type pkg struct {
 	dir   string // below the root of the module

@@ -4,10 +4,11 @@ package nspawn
 
 import "testing"
 
-// None of these programs flushes a file. saver has few files, and job has many.
+// None of these programs flushes a file. saver has few files, and job has many. The stop signal goes
+// to all processes of a unit, so it could also reach the child that saves.
 const unflushedApps = `
 app "saver" {
-  run { command = ["sh", "-c", "cd $STATE_DIR; echo x >>starts; trap 'seq 100000 >saved; exit' TERM; sleep 1000 & wait"] }
+  run { command = ["sh", "-c", "cd $STATE_DIR; echo x >>starts; save() { trap '' TERM; seq 100000 >saved; exit; }; trap save TERM; sleep 1000 & wait"] }
   volume "data" {}
   secret "key" {}
   update { healthy_for = "1s" }
