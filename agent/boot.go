@@ -17,8 +17,9 @@ type bootFile struct {
 
 // bootWatch records that the host has booted. Its file is a hint: without it, one boot has no event.
 type bootWatch struct {
-	path, boot string
-	causes     sync.Map // by bootedCopy, the id of the event
+	store  *store
+	boot   string
+	causes sync.Map // by bootedCopy, the id of the event
 }
 
 // bootedCopy is a copy that starts because its host has booted.
@@ -30,7 +31,7 @@ type bootedCopy struct {
 // begin emits the event if the last agent ran in another boot. It must precede the starts of copies.
 func (b *bootWatch) begin(log *eventLog, assigned topology.HostAssignments) {
 	var last bootFile
-	if durable.Read(b.path, fileFormat, &last) == nil && last.Boot != "" && last.Boot != b.boot && assigned.Host != "" {
+	if durable.Read(b.store.path(fileBoot), fileFormat, &last) == nil && last.Boot != "" && last.Boot != b.boot && assigned.Host != "" {
 		booted := events.HostBooted{Clean: last.Stopped}
 		if !last.Stopped {
 			booted.Reason = "it had lost power or crashed"
@@ -48,9 +49,7 @@ func (b *bootWatch) begin(log *eventLog, assigned topology.HostAssignments) {
 }
 
 func (b *bootWatch) save(stopped bool) {
-	if data, err := durable.Marshal(fileFormat, bootFile{b.boot, stopped}); err == nil {
-		_ = durable.Replace(b.path, data, 0o600)
-	}
+	_ = b.store.save(fileBoot, bootFile{b.boot, stopped})
 }
 
 // cause returns the id of the boot's event for a copy's first start after it, or "".

@@ -232,9 +232,13 @@ func (c *Cache) write(values map[topology.SecretRef][]byte) error {
 		}
 		file.Values = append(file.Values, cached{ref, sealed})
 	}
+	return writeCacheFile(c.cfg.Path, file)
+}
+
+func writeCacheFile[T cacheFile | masksFile](path string, file T) error {
 	b, err := durable.Marshal(fileFormat, file)
 	if err != nil {
 		return err
 	}
-	return durable.Replace(c.cfg.Path, b, 0o600)
+	return durable.Replace(path, b, 0o600)
 }

@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"crypto/rand"
-	"maps"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 )
@@ -34,9 +33,10 @@ func (c *Cache) loadMasks() error {
 	var file masksFile
 	err := durable.ReadOrSetAside(c.cfg.MasksPath, fileFormat, &file, c.cfg.Logger, "logs shows former values of secrets that copies have printed")
 	for app, m := range file.Apps {
-		c.masks[app] = newMask(m.Salt, m.Lines)
+		if c.cfg.HasOutput(app) {
+			c.masks[app] = newMask(m.Salt, m.Lines)
+		}
 	}
-	maps.DeleteFunc(c.masks, func(app string, _ *mask) bool { return !c.cfg.HasOutput(app) })
 	c.unsaved = c.unsaved || len(c.masks) < len(file.Apps)
 	return err
 }
@@ -66,9 +66,5 @@ func (c *Cache) writeMasks(masks map[string]*mask) error {
 	for app, m := range masks {
 		file.Apps[app] = storedMask{m.salt, m.lines}
 	}
-	b, err := durable.Marshal(fileFormat, file)
-	if err != nil {
-		return err
-	}
-	return durable.Replace(c.cfg.MasksPath, b, 0o600)
+	return writeCacheFile(c.cfg.MasksPath, file)
 }
