@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -300,7 +301,7 @@ func printNotSaved(c *cli, apps []topology.App) {
 				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
 			}
 		}
-		if a.Spec.Run.Digest != "" {
+		if run := a.Spec.Run; run.Image != "" || strings.HasPrefix(run.Artifact, "sha256:") { // hosts fetch a URL by themselves
 			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
 		}
 	}

@@ -207,3 +207,21 @@ func TestPlanFromFile(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestRestoreNamesThePackagesThatItLacks(t *testing.T) {
+	for _, tc := range []struct {
+		run   intent.Run
+		named bool
+	}{
+		{intent.Run{}, false},
+		{intent.Run{Artifact: "sha256:1"}, true},
+		{intent.Run{Image: "shop:1", Digest: "sha256:1"}, true},
+		{intent.Run{Artifact: "https://example.org/shop.tgz", Digest: "sha256:1"}, false},
+	} {
+		var errs bytes.Buffer
+		printNotSaved(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}})
+		if strings.Contains(errs.String(), "image of web is not in the snapshot") != tc.named {
+			t.Errorf("%+v: %q", tc.run, &errs)
+		}
+	}
+}
