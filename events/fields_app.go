@@ -41,6 +41,10 @@ type AppExited struct {
 	Code   *int   `json:"code"`             // exit code; null if killed by a signal or not known
 	Signal string `json:"signal,omitempty"` // name of the signal that ended it
 	RanMS  int64  `json:"ran_ms"`           // how long it ran
+
+	OutOfMemory bool   `json:"out_of_memory,omitempty"` // true if the kernel killed it for lack of memory
+	MemoryLimit int64  `json:"memory_limit,omitempty"`  // the limit that it reached, in bytes; absent if the host had no memory left
+	Reason      string `json:"reason,omitempty"`        // the same in words
 }
 
 // AppRestarted: the copy runs again after an exit.

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // CopyID names one copy of an app: "web/2".
@@ -118,9 +120,27 @@ type Exit struct {
 	Ran    time.Duration
 	At     time.Time // carries the monotonic clock: when the driver saw it
 	Fenced bool      // its keeper ended it, because its lease was over
+	OOM    OOM
 	// Successor is set when PID 1, or the copy's keeper, has already restarted
 	// the copy.
 	Successor *Instance
+}
+
+// OOM describes a kill by the kernel for lack of memory.
+type OOM struct {
+	Killed bool
+	Limit  int64 // the copy's limit in bytes, if the copy reached it; 0: the host had no memory left
+}
+
+// String returns the reason for people, or nothing if there was no kill.
+func (o OOM) String() string {
+	switch {
+	case !o.Killed:
+		return ""
+	case o.Limit == 0:
+		return "out of memory on the host"
+	}
+	return "out of memory, limit " + intent.Bytes(o.Limit).String()
 }
 
 // succeeded reports whether the copy exited by itself with code 0.

@@ -20,6 +20,7 @@ type Memory struct {
 	Restarts   []time.Time // the last ones, for the window; not to be changed
 	RetryAt    time.Time   // zero: nothing is waited for
 	Why        string      // why the copy does not run
+	OOM        OOM         // of the exit that Why describes
 	Held       bool        // it has ended, and a hard freeze keeps it from being restarted
 	Completed  uint64      // the last generation that ran to completion; 0: none
 	// ReloadedFrom is the generation that the driver knows the running instance by, if a reload
@@ -39,7 +40,7 @@ func (s *Supervisor) Memory() Memory {
 		Streak: s.backoff.streak, Restarts: s.backoff.history, Completed: s.completed,
 	}
 	if s.inst == nil {
-		m.RetryAt, m.Why, m.Held = s.retryAt, s.why, s.held
+		m.RetryAt, m.Why, m.OOM, m.Held = s.retryAt, s.why, s.oom, s.held
 	} else if l := s.inst.Spec.Lease; l != nil {
 		m.Token = l.Token
 	}
@@ -61,7 +62,7 @@ func (m Memory) Equal(o Memory) bool {
 
 func (m Memory) same(o Memory) bool {
 	return m.Generation == o.Generation && m.Up == o.Up && m.Token == o.Token && m.Starts == o.Starts && m.Tries == o.Tries && m.GaveUp == o.GaveUp &&
-		m.Failed == o.Failed && m.Streak == o.Streak && m.Why == o.Why && m.Held == o.Held && m.Completed == o.Completed &&
+		m.Failed == o.Failed && m.Streak == o.Streak && m.Why == o.Why && m.OOM == o.OOM && m.Held == o.Held && m.Completed == o.Completed &&
 		m.ReloadedFrom == o.ReloadedFrom && m.Version == o.Version
 }
 
@@ -88,7 +89,7 @@ func (s *Supervisor) recall(now time.Time, out *Output) {
 		}
 		return
 	}
-	s.starts, s.why = m.Starts, m.Why
+	s.starts, s.why, s.oom = m.Starts, m.Why, m.OOM
 	switch {
 	case s.hasCompleted():
 	case s.gaveUp:

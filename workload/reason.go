@@ -37,6 +37,9 @@ func describe(e Exit) string {
 	if e.Ran > 10*time.Second {
 		ran = e.Ran.Round(time.Second)
 	}
+	if e.OOM.Killed { // Ended does not match it, so the program's output does not come first
+		return e.OOM.String() + ", after " + ran.String()
+	}
 	return brief(e) + " after " + ran.String()
 }
 

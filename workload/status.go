@@ -18,6 +18,7 @@ type Status struct {
 	Timeouts   int       // how many of the latest failures were timeouts
 	Lapse      Lapse     // the generation's longest since the agent started; zero: none
 	Why        string    // why it does not run, or is not ready; empty if it is
+	OOM        OOM       // of the generation's last run that ended, also while the next one runs
 }
 
 // Lapse records that a ready copy exited by itself or failed its checks.
@@ -49,6 +50,7 @@ func (s *Supervisor) Status() Status {
 		PortTaken:  s.failure.port,
 		Lapse:      s.lapse,
 		Why:        s.why,
+		OOM:        s.oom,
 	}
 	if s.inst != nil {
 		st.Failures, st.Timeouts = s.health.failures()

@@ -51,6 +51,7 @@ type Supervisor struct {
 	gaveUp     bool // the job is not tried again
 	lapse      Lapse
 	why        string
+	oom        OOM // of the last run that ended
 
 	completed uint64 // the last generation that ran to completion
 	recalled  Memory // saved by an earlier agent, for the generation it names
@@ -170,7 +171,7 @@ func (s *Supervisor) SetFreeze(b Freeze) { s.freeze = b }
 func (s *Supervisor) begin(now time.Time, generation uint64) {
 	s.generation, s.born = generation, now
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
-	s.restart, s.failure, s.why = "", failure{}, ""
+	s.restart, s.failure, s.why, s.oom = "", failure{}, "", OOM{}
 	s.held, s.asked, s.fast, s.proved, s.emittedNeedsHuman = false, false, false, false, time.Time{}
 	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, runTimer{}, ""
 }
@@ -220,7 +221,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 
 func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 	s.inFlight, s.asked, s.fast = "", false, false
-	s.why = in.Why
+	s.why, s.oom = in.Why, OOM{}
 	s.failure.port = in.Kind == FailedPort
 	if in.Kind != FailedTaken {
 		s.failure.taken = time.Time{}
@@ -279,7 +280,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		s.inst = exit.Successor
 		return
 	}
-	s.why = describe(exit)
+	s.why, s.oom = describe(exit), exit.OOM
 	if s.want.Policy.Once && exit.succeeded() {
 		s.completed, s.failure, s.restart = s.generation, failure{}, ""
 		return
@@ -345,7 +346,7 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	}
 	sick, overdue := current && s.stopCause == NoteUnhealthy, current && s.stopCause == NoteNeedsHuman
 	s.inst, s.readySince, s.retryAt, s.exitAt = nil, time.Time{}, time.Time{}, now
-	s.stopCause = ""
+	s.stopCause, s.oom = "", OOM{}
 	switch {
 	case overdue:
 		s.restart, s.why = "", s.stopWhy

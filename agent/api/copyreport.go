@@ -27,6 +27,9 @@ type CopyReport struct {
 	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // the longest time of being ready that ended in an exit or a failed check
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
+	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
+	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the limit that it reached
+
 	DataBytes   int64      `json:"data_bytes,omitempty"`   // size of the copy's data, if its app has volumes
 	DataWritten *time.Time `json:"data_written,omitempty"` // time of the last write to that data
 
@@ -42,7 +45,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
 		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why,
 		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts,
-		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy,
+		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes,
 	}
 	if !o.DataWritten.IsZero() {
@@ -61,7 +64,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why,
-		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts,
+		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes,
 	}

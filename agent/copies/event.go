@@ -62,7 +62,7 @@ func fenced(inst workload.Instance, e workload.Exit) events.AppFenced {
 }
 
 func exited(pid int, e workload.Exit) events.AppExited {
-	d := events.AppExited{Pid: pid, RanMS: e.Ran.Milliseconds()}
+	d := events.AppExited{Pid: pid, RanMS: e.Ran.Milliseconds(), Reason: e.OOM.String(), OutOfMemory: e.OOM.Killed, MemoryLimit: e.OOM.Limit}
 	switch {
 	case !e.Known:
 	case e.Signal != 0:

@@ -43,6 +43,8 @@ type memoryFile struct {
 	BeganMS    int64   `json:"began_ms,omitempty"`
 	Tries      int     `json:"tries,omitempty"`
 	GaveUp     bool    `json:"gave_up,omitempty"`
+	OOM        bool    `json:"oom,omitempty"`
+	OOMLimit   int64   `json:"oom_limit,omitempty"`
 	Failed     bool    `json:"failed,omitempty"`
 	Streak     int     `json:"streak,omitempty"`
 	RestartsMS []int64 `json:"restarts_ms,omitempty"`
@@ -75,6 +77,7 @@ func (m *memory) load(now time.Time) (workload.Memory, error) {
 	at := func(ms int64) time.Time { return now.Add(time.Duration(ms)*time.Millisecond - up) }
 	out := workload.Memory{
 		Generation: f.Generation, Up: f.Up, Token: f.Token, Starts: f.Starts, Tries: f.Tries, GaveUp: f.GaveUp, Failed: f.Failed,
+		OOM:    workload.OOM{Killed: f.OOM, Limit: f.OOMLimit},
 		Streak: f.Streak, Why: f.Why, Held: f.Held, Completed: f.Completed, Begun: done.Begun, ReloadedFrom: f.ReloadedFrom, Version: f.Version,
 	}
 	for _, ms := range f.RestartsMS {
@@ -119,6 +122,7 @@ func (m *memory) saveState(now time.Time, mem workload.Memory) error {
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
 	f := memoryFile{
 		Boot: boot, Generation: mem.Generation, Up: mem.Up, Token: mem.Token, Starts: mem.Starts, Tries: mem.Tries, GaveUp: mem.GaveUp, Failed: mem.Failed,
+		OOM: mem.OOM.Killed, OOMLimit: mem.OOM.Limit,
 		Streak: mem.Streak, Why: mem.Why, Held: mem.Held, Completed: mem.Completed, ReloadedFrom: mem.ReloadedFrom, Version: mem.Version,
 	}
 	for _, t := range mem.Restarts {

@@ -172,7 +172,7 @@ func (p *copyHistory) note(e copies.Event, id string, now reflexes.Boot) (exit r
 	exit = reflexes.Exit{Copy: e.Copy.String(), Code: -1, At: now}
 	switch d := e.Data.(type) {
 	case events.AppExited:
-		exit.Signal, exit.Ran = d.Signal, time.Duration(d.RanMS)*time.Millisecond
+		exit.Signal, exit.OOM, exit.Ran = d.Signal, d.OutOfMemory, time.Duration(d.RanMS)*time.Millisecond
 		if exit.Unseen = d.Code == nil && d.Signal == ""; d.Code != nil {
 			exit.Code = int64(*d.Code)
 		}

@@ -187,7 +187,7 @@ func (s *copySense) event(e copies.Event, id string) {
 	if !ended {
 		return
 	}
-	if (exit.Signal == "SIGKILL" || exit.Unseen) && s.rules.reads(reflexes.ExitOOM) {
+	if (exit.Signal == "SIGKILL" || exit.Unseen) && !exit.OOM && s.rules.reads(reflexes.ExitOOM) {
 		time.AfterFunc(oomDelay, func() {
 			killed, ok := s.watched.Killed(exit.Copy)
 			exit.OOM = ok && oomKilled(killed, exit.At)

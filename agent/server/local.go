@@ -97,6 +97,7 @@ func (s *localAPI) localCopy(c copies.CopyReport) topology.CopyStatus {
 	return topology.CopyStatus{
 		ID: c.ID.String(), Host: s.self.Name, Addr: s.self.IP(), Version: c.Version, State: c.State,
 		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinNotes(s.notes.List()),
+		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 	}
 }
 

@@ -147,6 +147,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	if c.known {
 		o := c.obs
 		cs.State, cs.Pid, cs.Restarts, cs.Since = o.State, o.Pid, o.Restarts, o.Since
+		cs.OutOfMemory, cs.MemoryLimit = o.OutOfMemory, o.MemoryLimit
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}

@@ -116,6 +116,9 @@ type CopyObs struct {
 	// For Status alone.
 	Pid   int
 	Since time.Time
+	// OutOfMemory and MemoryLimit are those of CopyStatus.
+	OutOfMemory bool  `json:"-"`
+	MemoryLimit int64 `json:"-"`
 
 	// DataBytes is the size of the copy's volumes, and DataWritten the time of the last write;
 	// zero: unknown. Snapshot files omit both, like HostObs.Disk.

@@ -91,6 +91,11 @@ type CopyStatus struct {
 	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
+	// OutOfMemory is true if the kernel killed the last run that ended for lack of memory. It stays
+	// true while the next run lasts. MemoryLimit is the limit that the copy reached, in bytes, or 0
+	// if the host had no memory left.
+	OutOfMemory bool  `json:"out_of_memory,omitempty"`
+	MemoryLimit int64 `json:"memory_limit,omitempty"`
 }
 
 // CopyRole is the purpose of a copy beyond the count.

@@ -130,7 +130,9 @@ func fieldsOf(e events.Event) map[string]string {
 	}
 	_, f["it"], _ = strings.Cut(e.Subject, "/")
 	f["here"], f["type"], f["how"] = e.Host(), e.Kind(), "exited"
-	if f["signal"] != "" {
+	if data["out_of_memory"] == true {
+		f["how"] = "was killed (" + f["reason"] + ")"
+	} else if f["signal"] != "" {
 		f["how"] = "was killed by " + f["signal"]
 	} else if f["code"] != "" {
 		f["how"] = "exited with code " + f["code"]

@@ -37,6 +37,8 @@ type HandleConfig struct {
 	Process Process
 	// Began is called with each instance that the keeper has started by itself.
 	Began func(workload.Instance)
+	// Explain, if set, adds the driver's knowledge to the exit of the process pid.
+	Explain func(e workload.Exit, pid int) workload.Exit
 }
 
 // Handle is a copy under a keeper: a workload.Handle that is a workload.Leased
@@ -141,7 +143,7 @@ func (h *Handle) see(st Status) (take bool) {
 	if st.Start > h.inst.Start && st.Pid != 0 {
 		e := workload.Exit{At: time.Now()}
 		if st.Last.Start == h.inst.Start {
-			e = exitOf(st.Last)
+			e = h.explain(exitOf(st.Last))
 		}
 		h.inst = h.instance(st)
 		next := h.inst
@@ -162,6 +164,14 @@ func exitOf(e Ended) workload.Exit {
 	return workload.Exit{Known: true, Code: e.Code, Signal: e.Signal, Ran: e.Ran, Fenced: e.Fenced, At: time.Now()}
 }
 
+// explain completes the exit of the current instance. The caller holds the lock.
+func (h *Handle) explain(e workload.Exit) workload.Exit {
+	if h.cfg.Explain == nil {
+		return e
+	}
+	return h.cfg.Explain(e, h.inst.Pid)
+}
+
 // finish delivers the last exit. A keeper that has not reported one was killed
 // with its copy, from outside or by its own timer at the deadline.
 func (h *Handle) finish() {
@@ -171,12 +181,12 @@ func (h *Handle) finish() {
 	case h.cfg.Process.Released():
 		h.released = true
 	case h.last.Last.Start >= h.inst.Start:
-		workload.DeliverExit(h.exited, exitOf(h.last.Last))
+		workload.DeliverExit(h.exited, h.explain(exitOf(h.last.Last)))
 	default:
-		workload.DeliverExit(h.exited, workload.Exit{
+		workload.DeliverExit(h.exited, h.explain(workload.Exit{
 			Known: true, Signal: syscall.SIGKILL, Fenced: bootclock.Now() >= h.last.Lease.Deadline,
 			At: time.Now(), Ran: time.Since(h.inst.Since),
-		})
+		}))
 	}
 	close(h.exited)
 	close(h.ended)

@@ -80,6 +80,7 @@ type Driver struct {
 	users  *users
 	cg     cgroups
 	exits  exitReader
+	kills  *program.OOMLog
 
 	secrets *secretfiles.Store
 
@@ -127,6 +128,7 @@ func New(cfg Config) (*Driver, error) {
 		copies:    map[workload.CopyID]*slot{},
 		displaced: map[workload.CopyID]string{},
 		exits:     exitReader{info: true},
+		kills:     program.OpenOOMLog(),
 		dirs:      dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir)), scratch: container.NewHost(cfg.Dir)},
 		cg:        cgroups{log: cfg.Logger},
 	}
@@ -136,6 +138,9 @@ func New(cfg Config) (*Driver, error) {
 	}
 	return d, nil
 }
+
+// cgroupName is the name of the group that holds the groups of the copies.
+func (d *Driver) cgroupName() string { return "ganglion-" + d.tag }
 
 func (d *Driver) acquire() (err error) {
 	program.CatchIgnored()
@@ -167,7 +172,7 @@ func (d *Driver) acquire() (err error) {
 		}
 	}
 	if !d.cfg.NoCgroups {
-		d.cg = findCgroups("ganglion-"+d.tag, d.log)
+		d.cg = findCgroups(d.cgroupName(), d.log)
 	}
 	return nil
 }
@@ -221,6 +226,7 @@ func (d *Driver) Close() error {
 }
 
 func (d *Driver) release() error {
+	d.kills.Close()
 	var errs []error
 	if d.null != nil {
 		errs = append(errs, d.null.Close())

@@ -161,7 +161,16 @@ func (h *handle) readExitAndClear() (e workload.Exit, child bool) {
 	if !stopping {
 		h.clear()
 	}
+	if !h.check && !h.isKeeper {
+		e = h.explain(e, h.inst.Pid)
+	}
 	return e, child
+}
+
+// explain recognises a kill for memory in the exit of the copy's first process, pid.
+func (h *handle) explain(e workload.Exit, pid int) workload.Exit {
+	d, spec := h.driver, &h.inst.Spec
+	return d.kills.Explain(e, d.cgroupName()+"/"+copyName(spec.ID), spec.Memory, pid)
 }
 
 // clearFor bounds how long a restart waits for the rest of the group to be gone.

@@ -198,7 +198,7 @@ func (d *Driver) follow(s *slot, h *handle, watch *keeper.Watch, st keeper.Statu
 	l := &leased{process: h}
 	l.Handle = keeper.NewHandle(keeper.HandleConfig{
 		Spec: h.inst.Spec, Client: d.keeperClient(h.inst.Spec.ID), Watch: watch, Process: keeperProcess{h},
-		Began: func(i workload.Instance) { s.first.Store(&i) },
+		Began: func(i workload.Instance) { s.first.Store(&i) }, Explain: h.explain,
 	}, st)
 	s.first.Store(new(l.Instance()))
 	if !d.spawn(l.Run) {

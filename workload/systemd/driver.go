@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
@@ -66,6 +67,7 @@ type Driver struct {
 	out        *output.Store
 	ownOut     bool
 	bus        *bus
+	kills      *program.OOMLog
 	wg         sync.WaitGroup // kills of orphans, followers of keepers
 	collecting sync.WaitGroup // collections of ended units, which need the bus
 
@@ -142,6 +144,7 @@ func New(cfg Config) (*Driver, error) {
 			return nil, fmt.Errorf("open systemd driver: %w", err)
 		}
 	}
+	d.kills = program.OpenOOMLog()
 	return d, nil
 }
 
@@ -184,6 +187,7 @@ func (d *Driver) Close() error {
 		s.mu.Unlock()
 	}
 	d.wg.Wait()
+	d.kills.Close()
 	if d.ownOut {
 		return d.out.Close()
 	}

@@ -179,6 +179,12 @@ func (h *handle) properties(iface string, props map[string]dbus.Variant) {
 
 // report passes an exit on. The caller holds the lock.
 func (h *handle) report(r report) {
+	if r.exit.OOM.Killed {
+		r.exit.OOM.Limit = h.spec.Memory // unless the kernel's log knows better
+	}
+	if h.spec.Lease == nil { // else the process is a keeper, whose handle reports the exit
+		r.exit = h.d.kills.Explain(r.exit, h.unit, h.spec.Memory, h.inst.Pid)
+	}
 	if r.successor.pid == 0 {
 		h.finishLocked(&r.exit)
 		return

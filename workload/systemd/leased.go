@@ -129,6 +129,9 @@ func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st k
 	k := keeper.NewHandle(keeper.HandleConfig{
 		Spec: spec, Client: d.keeperClient(h.unit), Watch: watch, Process: keeperUnit{h},
 		Began: func(i workload.Instance) { h.keptCopy.Store(&i) },
+		Explain: func(e workload.Exit, pid int) workload.Exit { // the keeper shares the copy's limit
+			return d.kills.Explain(e, h.unit, spec.Memory, pid, h.Instance().Pid)
+		},
 	}, st)
 	h.keptCopy.Store(new(k.Instance()))
 	d.mu.Lock()

@@ -268,7 +268,7 @@ func TestKilledForMemoryIsNoSuccess(t *testing.T) {
 			state = unitState{active: "failed", sub: "failed", changedUSec: 20}
 		}
 		r := tr.seeUnit(state, now)
-		if r == nil || !r.exit.Known || (r.exit.Signal == syscall.SIGKILL) != oom {
+		if r == nil || !r.exit.Known || (r.exit.Signal == syscall.SIGKILL) != oom || r.exit.OOM.Killed != oom {
 			t.Errorf("oom %v: %+v", oom, fmt.Sprint(r))
 		}
 	}

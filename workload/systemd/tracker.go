@@ -116,6 +116,7 @@ func (t *tracker) seeExit(now time.Time) {
 		return
 	}
 	e := workload.Exit{Known: true, At: now, Ran: time.Duration(t.svc.exitUSec-t.svc.startUSec) * time.Microsecond}
+	e.OOM.Killed = t.svc.oom
 	switch {
 	case t.svc.code != cldExited:
 		e.Signal = syscall.Signal(t.svc.status)

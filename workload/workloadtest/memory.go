@@ -111,6 +111,11 @@ func (h *Host) Kill(id workload.CopyID, sig syscall.Signal) bool {
 	return h.end(id, workload.Exit{Known: true, Signal: sig})
 }
 
+// KillForMemory ends a running copy as the OOM killer does. It reports whether one ran.
+func (h *Host) KillForMemory(id workload.CopyID, limit int64) bool {
+	return h.end(id, workload.Exit{Known: true, Signal: syscall.SIGKILL, OOM: workload.OOM{Killed: true, Limit: limit}})
+}
+
 // Heal ends a copy and has "PID 1" restart it at once, as a driver with SelfHeal
 // reports it.
 func (h *Host) Heal(id workload.CopyID, sig syscall.Signal) bool {

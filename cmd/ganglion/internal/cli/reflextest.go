@@ -228,6 +228,9 @@ func recordedStory(list []events.Event) ([]reflexes.Moment, error) {
 			if d.Signal != "" {
 				how = " signal " + d.Signal
 			}
+			if d.OutOfMemory {
+				how += " oom"
+			}
 			add("exit %s%s ran %s", copy, how, time.Duration(d.RanMS)*time.Millisecond)
 			add("copy:%s app.ready = false", copy)
 			add("copy:%s check.failures = 0", copy)

@@ -1,0 +1,147 @@
+//go:build linux
+
+package program
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// OOMLog recognises exits that the OOM killer has caused. It reads the kernel's log, which names
+// the victim before the victim can exit. The counter of a control group cannot serve: it does not
+// name the victim, and systemd removes the group before it reports the exit.
+//
+// The methods may be called from any goroutine.
+type OOMLog struct {
+	mu    sync.Mutex
+	fd    int       // -1: the log cannot be read
+	buf   []byte    // for one record
+	next  oomKill   // the part that the log has announced before it names the victim
+	kills []oomKill // not yet matched with an exit
+}
+
+type oomKill struct {
+	pid     int
+	at      time.Duration // since boot, by the log's clock, which drifts from the monotonic one
+	group   string        // of the victim; empty if the kernel has left it out, as after 10 kills in 5 s
+	outside bool          // the host or a group above that of the victim had no memory left
+}
+
+const (
+	keptKills   = 256
+	recentKill  = 5 * time.Second            // a kill in an unknown group explains code 137 for so long
+	recordBytes = 8192                       // the most that one read of the log returns
+	killedCode  = 128 + int(syscall.SIGKILL) // of a shell or an init whose child was killed
+)
+
+// OpenOOMLog opens the kernel's log at its end. If this process may not read the log, as in a
+// container, the result recognises nothing.
+func OpenOOMLog() *OOMLog {
+	const path = "/dev/kmsg"
+	l := &OOMLog{fd: -1}
+	var st unix.Stat_t
+	if unix.Stat(path, &st) != nil || st.Rdev != unix.Mkdev(1, 11) { // some containers link it to the console
+		return l
+	}
+	if fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0); err == nil {
+		_, _ = unix.Seek(fd, 0, unix.SEEK_END)
+		l.fd = fd
+	}
+	return l
+}
+
+// Close closes the log.
+func (l *OOMLog) Close() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.fd >= 0 {
+		unix.Close(l.fd)
+		l.fd = -1
+	}
+}
+
+// Explain returns e with its OOM set. group is the end of the path of the copy's control group,
+// limit is its memory limit, and pids are the processes whose death ends the copy. An exit by
+// SIGKILL counts if one of pids was the victim. Code 137 counts if any process of the group was.
+// Other exits cost no system call.
+func (l *OOMLog) Explain(e workload.Exit, group string, limit int64, pids ...int) workload.Exit {
+	byChild := e.OOM.Killed || e.Signal == 0 && e.Code == killedCode
+	if e.Signal != syscall.SIGKILL && !byChild {
+		return e
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.read()
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // never fails
+	l.kills = slices.DeleteFunc(l.kills, func(k oomKill) bool {
+		first, member := slices.Contains(pids, k.pid), strings.HasSuffix(k.group, "/"+group)
+		likely := k.group == "" && time.Duration(now.Nano())-k.at < recentKill
+		if first || byChild && (member || likely) {
+			if e.OOM = (workload.OOM{Killed: true}); !k.outside {
+				e.OOM.Limit = limit
+			}
+		}
+		return first || member
+	})
+	return e
+}
+
+// read reads the records since the last call.
+func (l *OOMLog) read() {
+	if l.buf == nil {
+		l.buf = make([]byte, recordBytes)
+	}
+	for l.fd >= 0 {
+		n, err := unix.Read(l.fd, l.buf)
+		switch {
+		case errors.Is(err, unix.EPIPE), errors.Is(err, unix.EINTR): // EPIPE: records were overwritten
+		case n <= 0:
+			return
+		default:
+			l.add(string(l.buf[:n]))
+		}
+	}
+}
+
+// add takes in a record, "priority,sequence,time,flags;text".
+func (l *OOMLog) add(record string) {
+	head, text, _ := strings.Cut(record, ";")
+	if !strings.HasPrefix(text, "oom-kill:") && !strings.Contains(text, ": Killed process ") {
+		return
+	}
+	var priority, sequence, usec int64
+	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 { // programs write with higher facilities
+		return
+	}
+	if fields, ok := strings.CutPrefix(text, "oom-kill:"); ok {
+		fields, _, _ = strings.Cut(fields, ",task=") // a process chooses its name
+		value := func(key string) string {
+			_, v, _ := strings.Cut(fields, ","+key+"=")
+			v, _, _ = strings.Cut(v, ",")
+			return v
+		}
+		group := value("task_memcg")
+		l.next = oomKill{group: group, outside: group != "" && value("oom_memcg") != group}
+		return
+	}
+	cause, victim, ok := strings.Cut(text, ": Killed process ")
+	victim, _, _ = strings.Cut(victim, " ")
+	pid, err := strconv.Atoi(victim)
+	byGroup := cause == "Memory cgroup out of memory"
+	if !ok || err != nil || !byGroup && !strings.HasPrefix(cause, "Out of memory") {
+		return
+	}
+	k := oomKill{pid: pid, at: time.Duration(usec) * time.Microsecond, group: l.next.group, outside: l.next.outside || !byGroup}
+	l.next, l.kills = oomKill{}, append(l.kills[max(0, len(l.kills)+1-keptKills):], k)
+}
