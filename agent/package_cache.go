@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -31,6 +32,7 @@ type packageCache struct {
 	cfg         *Config
 	store       *store
 	assignments *assignmentStore
+	notes       *mesh.Notes
 	log         *slog.Logger
 	runsImages  bool
 
@@ -45,7 +47,9 @@ type packageCache struct {
 const maxAsked = 24
 
 func (k *packageCache) open() error {
-	store, err := artifact.Open(artifact.Config{Dir: k.store.path(dirArtifacts), Logger: k.log})
+	store, err := artifact.Open(artifact.Config{
+		Dir: k.store.path(dirArtifacts), Logger: k.log, MakeRoom: func(ctx context.Context, need int64) { k.packages.MakeRoom(ctx, need) },
+	})
 	if err != nil {
 		return err
 	}
@@ -55,9 +59,33 @@ func (k *packageCache) open() error {
 	}
 	k.artifacts, k.raftMoved = store, make(chan struct{}, 1)
 	k.packages, err = packages.New(packages.Config{
-		Store: store, Fetcher: fetcher, Sources: k.packageSources, Bound: k.cfg.ArtifactCache, Admit: k.admitPackage, Logger: k.log,
+		Store: store, Fetcher: fetcher, Sources: k.packageSources, Bound: k.cfg.ArtifactCache, Admit: k.admitPackage,
+		Earlier: k.earlierPackages, Short: k.noteShortage, Logger: k.log,
 	})
 	return err
+}
+
+// earlierPackages asks the leader for the packages that only earlier versions use.
+func (k *packageCache) earlierPackages(ctx context.Context) ([]packages.Earlier, error) {
+	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
+	defer cancel()
+	var list []topology.EarlierPackage
+	if err := k.links.Client(k.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
+		return nil, err
+	}
+	out := make([]packages.Earlier, len(list))
+	for i, p := range list {
+		out[i] = packages.Earlier{Digest: artifact.Digest(p.Digest), Applied: p.Applied, Previous: p.Previous}
+	}
+	return out, nil
+}
+
+func (k *packageCache) noteShortage(short bool) {
+	text := ""
+	if short {
+		text = "no space for a package below " + k.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
+	}
+	k.notes.Set("packages", text)
 }
 
 // update gives the keeper the packages that this host needs now. It runs before the copies get
@@ -67,6 +95,7 @@ func (k *packageCache) update() {
 	defer k.updating.Unlock()
 	w := packages.Wanted{Pinned: map[artifact.Digest]bool{}}
 	k.wantAssigned(&w, k.assignments.Current())
+	w.Assigned = maps.Clone(w.Pinned)
 	k.wantShare(&w)
 	k.packages.Want(w)
 }
@@ -111,13 +140,21 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 	for _, image := range topology.ImagesOf(state).Named {
 		all = append(all, image.Packages()...)
 	}
+	earlier := map[artifact.Digest]bool{}
+	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
+		earlier[artifact.Digest(p.Digest)] = true
+	}
 	for _, p := range all {
 		ref, ok, err := packages.RefOf(p.Run())
 		if !ok || err != nil {
 			continue
 		}
 		w.Pinned[ref.Digest] = true
-		if share := packages.Share(ref.Digest, voters); slices.Contains(share[:min(packages.Holders, len(share))], node.ServerID()) {
+		switch share := packages.Share(ref.Digest, voters); {
+		case !slices.Contains(share[:min(packages.Holders, len(share))], node.ServerID()):
+		case earlier[ref.Digest]:
+			w.Spare = append(w.Spare, ref)
+		default:
 			w.Stored = append(w.Stored, ref)
 		}
 	}

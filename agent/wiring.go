@@ -46,7 +46,7 @@ func (m *member) connect() {
 	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, m.log)
 	m.cache = &packageCache{
 		self: m.self, pool: m.pool, links: m.links, raft: m.raft,
-		cfg: m.cfg, store: m.store, assignments: m.assignments, log: m.log, runsImages: m.driver.imageArch != "",
+		cfg: m.cfg, store: m.store, assignments: m.assignments, notes: m.notes, log: m.log, runsImages: m.driver.imageArch != "",
 	}
 	m.nats = m.newNATS()
 }

@@ -42,6 +42,12 @@ func (c *Client) RemovePackage(ctx context.Context, digest string) error {
 	return errOf(remove[ignored](ctx, c, "/v1/artifacts/"+url.PathEscape(digest)))
 }
 
+// PrunePackages has every host remove unused packages, those of earlier versions, and unpacked
+// files that nothing runs from. The result has a line for each host, also for one that failed.
+func (c *Client) PrunePackages(ctx context.Context, req api.ArtifactPrune) ([]api.ArtifactPruned, error) {
+	return post[[]api.ArtifactPruned](ctx, c, "/v1/artifacts/prune", nil, req)
+}
+
 // SignPackage submits a signature that minisign or ssh-keygen has made of a package or its digest.
 func (c *Client) SignPackage(ctx context.Context, digest, signature string) (api.SignatureResponse, error) {
 	return c.submitSignature(ctx, url.PathEscape(digest), signature, "")

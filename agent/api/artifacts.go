@@ -44,6 +44,18 @@ type ArtifactSpread struct {
 	Hosts  []string `json:"hosts"`
 }
 
+// ArtifactPrune is the body of POST /v1/artifacts/prune.
+type ArtifactPrune struct {
+	All bool `json:"all,omitempty"` // also the version that a rollback without a target goes to
+}
+
+// ArtifactPruned is what one host answers to an ArtifactPrune.
+type ArtifactPruned struct {
+	Host  string `json:"host"`
+	Freed int64  `json:"freed"`           // bytes
+	Error string `json:"error,omitempty"` // why the host did not remove all that it could
+}
+
 // HasArtifact asks whether the agent has a package.
 func (c *Client) HasArtifact(ctx context.Context, digest string) (bool, error) {
 	resp, err := c.stream(ctx, http.MethodHead, "/v1/artifacts/"+digest, nil, nil, 0, "")

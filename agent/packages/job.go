@@ -20,6 +20,8 @@ type job struct {
 	state   State // guarded by Keeper.mu
 	updated time.Time
 
+	noSpace bool // the last try failed for lack of space; guarded by Keeper.mu
+
 	failing time.Time // since when no source has an intact package; zero otherwise
 }
 
@@ -31,16 +33,17 @@ const (
 
 func (j *job) run(ctx context.Context) {
 	defer j.end()
+	ctx = context.WithValue(ctx, jobKey{}, j)
 	wait := retryMin
 	for ctx.Err() == nil {
 		err := j.try(ctx)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		j.k.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
-		j.failed(err)
-		if errors.As(err, new(*artifact.SpaceError)) {
-			j.k.makeSpace()
+		if j.failed(err) {
+			j.k.log.Debug("get package of an earlier version", "package", j.ref.Digest.Short(), "error", err)
+		} else {
+			j.k.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
 		}
 		pause.For(ctx, pause.Jitter(wait))
 		wait = min(2*wait, retryMax)
@@ -55,7 +58,9 @@ func (j *job) end() {
 	delete(j.k.running, j.ref)
 	if j.k.have(j.ref) {
 		delete(j.k.asked, j.ref)
+		j.k.short.need = 0 // there was room for a package
 	}
+	j.k.reviewShortage()
 	j.k.announce()
 	j.k.signal()
 }
@@ -126,8 +131,9 @@ func (j *job) set(st State) {
 
 // failed records a failure. An absent or corrupt package fails only after Config.Patience,
 // because it may still be on its way to the sources. Faults of this host or the network never
-// count against a package.
-func (j *job) failed(err error) {
+// count against a package. It reports whether the package is only a spare one. Such a package is
+// given up for a while if it has failed or does not fit.
+func (j *job) failed(err error) (spare bool) {
 	now := time.Now()
 	bad := false
 	switch {
@@ -144,4 +150,19 @@ func (j *job) failed(err error) {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
 	j.set(State{Failed: bad, Stuck: true, Why: err.Error()})
+	j.noSpace = errors.As(err, new(*artifact.SpaceError))
+	spare = j.k.spare[j.ref] && !j.required()
+	if spare && (bad || j.noSpace) {
+		j.k.givenUp[j.ref.Digest] = now
+		j.k.signal()
+	}
+	return spare
+}
+
+// required reports whether other packages may give way to this one: it is wanted, or a push waits
+// for it. The request of a copy is not enough, because it outlasts a rollback. It is called with
+// Keeper.mu held.
+func (j *job) required() bool {
+	_, asked := j.k.asked[j.ref]
+	return j.k.wanted[j.ref] || asked && j.ref.Plain == onlyStored
 }

@@ -66,6 +66,12 @@ type Config struct {
 	// Admit checks a fetched package before it is unpacked; nil admits all. artifact.ErrRefused
 	// marks the package itself as bad.
 	Admit func(context.Context, artifact.Digest) error
+	// Earlier returns the packages that only earlier versions of apps use, the oldest first. It
+	// is called when space is short. Nil: there are none.
+	Earlier func(context.Context) ([]Earlier, error)
+	// Short is called with whether a package lacks space although nothing more can be removed.
+	// It must not block. May be nil.
+	Short func(bool)
 	Bound int64         // size limit in bytes, apart from pinned packages; default 10 GiB
 	Grace time.Duration // minimum time that an unused package is kept; default 1 h
 	// Patience is how long a package may be absent or corrupt at all sources before it counts as
@@ -84,6 +90,12 @@ func (c *Config) validate() error {
 	}
 	if c.Admit == nil {
 		c.Admit = func(context.Context, artifact.Digest) error { return nil }
+	}
+	if c.Earlier == nil {
+		c.Earlier = func(context.Context) ([]Earlier, error) { return nil, nil }
+	}
+	if c.Short == nil {
+		c.Short = func(bool) {}
 	}
 	orElse(&c.Bound, 10<<30)
 	orElse(&c.Grace, time.Hour)
@@ -104,9 +116,15 @@ func orElse[T comparable](v *T, otherwise T) {
 
 // Wanted is the complete list of the packages that a host should have.
 type Wanted struct {
-	Unpacked []Ref                    // for copies, now or soon
-	Stored   []Ref                    // for other hosts
-	Pinned   map[artifact.Digest]bool // not to be removed if they are here, besides all of the above
+	Unpacked []Ref // for copies, now or soon
+	Stored   []Ref // for other hosts
+	Spare    []Ref // of earlier versions: stored only where there is room
+	// Pinned packages stay if they are here, besides all of the above. Those of Config.Earlier
+	// give way when space is short.
+	Pinned map[artifact.Digest]bool
+	// Assigned are the pinned packages of the apps with copies on this host. The unpacked files
+	// of the others give way when space is short.
+	Assigned map[artifact.Digest]bool
 }
 
 // Keeper provides packages. Its methods may be called from any goroutine; it
@@ -118,6 +136,8 @@ type Keeper struct {
 	slots chan struct{} // a slot for each fetch that may run at once
 	jobs  sync.WaitGroup
 
+	freeing chan struct{} // cap 1: held while space is freed
+
 	mu       sync.Mutex
 	informed bool // Want has been called
 	wanted   map[Ref]bool
@@ -126,6 +146,12 @@ type Keeper struct {
 	running  map[Ref]*job
 	idle     map[artifact.Digest]time.Time // since when each package is unused
 	changed  chan struct{}
+
+	spare    map[Ref]bool
+	assigned map[artifact.Digest]bool
+	givenUp  map[artifact.Digest]time.Time // when a spare package was removed, or could not be had
+	offered  map[artifact.Digest]time.Time // when a pinned package was pushed again
+	short    shortage
 }
 
 // ask is a request for a package from Get, Store or Fetch.
@@ -147,7 +173,8 @@ func New(cfg Config) (*Keeper, error) {
 	return &Keeper{
 		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), slots: make(chan struct{}, atOnce),
 		wanted: map[Ref]bool{}, pinned: map[artifact.Digest]bool{}, asked: map[Ref]ask{}, running: map[Ref]*job{},
-		idle: map[artifact.Digest]time.Time{}, changed: make(chan struct{}),
+		idle: map[artifact.Digest]time.Time{}, changed: make(chan struct{}), freeing: make(chan struct{}, 1),
+		spare: map[Ref]bool{}, givenUp: map[artifact.Digest]time.Time{}, offered: map[artifact.Digest]time.Time{},
 	}, nil
 }
 
@@ -160,6 +187,12 @@ func (k *Keeper) Want(w Wanted) {
 	k.pinned = maps.Clone(w.Pinned)
 	if k.pinned == nil {
 		k.pinned = map[artifact.Digest]bool{}
+	}
+	k.assigned = maps.Clone(w.Assigned)
+	clear(k.spare)
+	for _, r := range w.Spare {
+		k.spare[stored(r)] = true
+		k.pinned[r.Digest] = true
 	}
 	for _, r := range w.Stored {
 		k.wanted[stored(r)] = true
@@ -207,6 +240,7 @@ func (k *Keeper) Store(run intent.Run) State {
 
 // Fetch is like Store, for a digest. from is a host that has the package.
 func (k *Keeper) Fetch(d artifact.Digest, from string) State {
+	k.Offer(d)
 	if k.cfg.Store.Has(d) {
 		return State{Ready: true}
 	}
@@ -269,8 +303,14 @@ func (k *Keeper) reconcile(ctx context.Context) {
 	defer k.mu.Unlock()
 	now := time.Now()
 	need := maps.Clone(k.wanted)
+	maps.DeleteFunc(k.givenUp, func(_ artifact.Digest, at time.Time) bool { return now.Sub(at) >= k.cfg.Grace })
+	for ref := range k.spare {
+		if _, given := k.givenUp[ref.Digest]; !given {
+			need[ref] = true
+		}
+	}
 	for ref, a := range k.asked {
-		if now.After(a.until) {
+		if now.After(a.until) || k.have(ref) {
 			delete(k.asked, ref)
 			continue
 		}

@@ -193,3 +193,37 @@ func TestShare(t *testing.T) {
 		}
 	}
 }
+
+func TestOldestFor(t *testing.T) {
+	earlier := []Earlier{{Digest: "a", Applied: 1}, {Digest: "layer", Applied: 2}, {Digest: "image", Applied: 2}, {Digest: "elsewhere", Applied: 3}, {Digest: "b", Applied: 4}}
+	sizes := map[artifact.Digest]int64{"a": 10, "layer": 10, "image": 1, "b": 10}
+	for lacks, want := range map[int64]int{0: 0, 1: 1, 10: 1, 11: 3, 22: 5, 31: 5, 32: 0} {
+		if got := oldestFor(earlier, sizes, lacks); got != want {
+			t.Errorf("to free %d bytes, %d packages go; want %d", lacks, got, want)
+		}
+	}
+}
+
+// A voter fetches earlier versions for rollbacks, but not one that has given way.
+func TestPrunedSpareStaysAway(t *testing.T) {
+	var earlier []Earlier
+	r := newRig(t, func(c *Config, _ *artifact.Config) {
+		c.Earlier = func(context.Context) ([]Earlier, error) { return earlier, nil }
+	})
+	old, newer := put(t, r.store, "old"), put(t, r.other.store, "newer")
+	put(t, r.other.store, "old")
+	earlier = []Earlier{{Digest: old}}
+	r.k.Want(Wanted{Spare: []Ref{{Digest: old}}})
+	if freed, err := r.k.Prune(t.Context(), false); freed != 3 || err != nil {
+		t.Fatalf("freed %d bytes, %v", freed, err)
+	}
+	r.k.Want(Wanted{Spare: []Ref{{Digest: old}, {Digest: newer}}})
+	waittest.Until(t, "the newer one is fetched", func() bool {
+		r.k.mu.Lock()
+		defer r.k.mu.Unlock()
+		return r.store.Has(newer) && len(r.k.running) == 0
+	})
+	if r.store.Has(old) {
+		t.Error("the pruned package is back")
+	}
+}

@@ -2,6 +2,7 @@ package packages
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"path/filepath"
@@ -33,6 +34,7 @@ func newRig(t *testing.T, edit ...func(*Config, *artifact.Config)) *rig {
 	for _, f := range edit {
 		f(&cfg, &stored)
 	}
+	stored.MakeRoom = func(ctx context.Context, need int64) { r.k.MakeRoom(ctx, need) }
 	r.store = open(t, stored)
 	cfg.Store = r.store
 	var err error
@@ -51,7 +53,7 @@ func newRig(t *testing.T, edit ...func(*Config, *artifact.Config)) *rig {
 
 func open(t *testing.T, cfg artifact.Config) *artifact.Store {
 	t.Helper()
-	cfg.Dir = filepath.Join(t.TempDir(), "artifacts")
+	cfg.Dir = cmp.Or(cfg.Dir, filepath.Join(t.TempDir(), "artifacts"))
 	if cfg.Spare == 0 {
 		cfg.Spare = 1
 	}

@@ -18,10 +18,11 @@ func (k *Keeper) tend(ctx context.Context) {
 		k.log.Warn("flush unpacked packages", "error", err)
 	}
 	k.collect(k.cfg.Bound, k.cfg.Grace)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.offered, func(_ artifact.Digest, at time.Time) bool { return time.Since(at) >= settling })
+	k.reviewShortage()
 }
-
-// makeSpace removes all unused packages.
-func (k *Keeper) makeSpace() { k.collect(0, min(settling, k.cfg.Grace)) }
 
 func (k *Keeper) collect(bound int64, grace time.Duration) {
 	pinned, fresh, ok := k.needed(grace)
@@ -32,9 +33,7 @@ func (k *Keeper) collect(bound int64, grace time.Duration) {
 	for _, g := range gone {
 		k.log.Info("removed a package that nobody needs", "package", g.Digest.Short(), "name", g.Name, "bytes", g.Size+g.Unpacked)
 	}
-	if err != nil {
-		k.log.Warn("remove packages", "error", err)
-	}
+	k.warn(err)
 }
 
 // needed returns the pinned packages, and the unused ones within their grace. Ages restart with

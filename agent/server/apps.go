@@ -19,6 +19,8 @@ type appsAPI struct {
 	self *mesh.Self
 	raft *mesh.RaftSlot
 	view *leaderView
+
+	packages *packagesAPI
 }
 
 // postApply declares intents. The command carries the Modified index of each compared app and

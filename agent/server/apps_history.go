@@ -69,6 +69,9 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err := checkSecretsOf(r, before, before.Versions[cmp.Or(req.To, before.Earlier())]); err != nil {
 		return nil, err
 	}
+	if err := s.packages.checkRollback(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
+		return nil, err
+	}
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})
 	if err != nil {

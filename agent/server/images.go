@@ -28,7 +28,7 @@ type imagesAPI struct {
 }
 
 func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := s.reported(r.Context())
+	state, obs, err := reported(r.Context(), s.raft, s.leader)
 	if err != nil {
 		return nil, err
 	}
@@ -43,17 +43,17 @@ func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 	return out, nil
 }
 
-// reportWait is how long a new leader waits for the reports that name the architectures of its hosts.
+// reportWait is how long a new leader waits for the first reports of its hosts.
 const reportWait = 2500 * time.Millisecond
 
 // reported returns the state and the observations, once all live hosts have reported or reportWait is over.
-func (s *imagesAPI) reported(ctx context.Context) (*topology.State, topology.Observations, error) {
+func reported(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
 	for begun := time.Now(); ; pause.For(ctx, 100*time.Millisecond) {
-		state, err := s.raft.Settled(ctx)
+		state, err := raft.Settled(ctx)
 		if err != nil {
 			return nil, topology.Observations{}, err
 		}
-		obs := s.leader.Observations(state)
+		obs := leader.Observations(state)
 		silent := slices.ContainsFunc(slices.Collect(maps.Values(obs.Hosts)), func(h topology.HostObs) bool { return h.Alive && !h.Reported })
 		if !silent && len(obs.Hosts) > 0 || time.Since(begun) >= reportWait || ctx.Err() != nil {
 			return state, obs, nil

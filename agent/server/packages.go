@@ -36,6 +36,7 @@ type packagesAPI struct {
 	pool      *gossip.Pool
 	links     *mesh.Links
 	raft      *mesh.RaftSlot
+	leader    Leader
 	artifacts *artifact.Store
 	packages  *packages.Keeper
 	uploads   chan struct{} // a slot for each push, or check of a signature, under way
@@ -80,7 +81,9 @@ func (s *packagesAPI) take(w http.ResponseWriter, r *http.Request) (artifact.Dig
 		return "", err
 	}
 	defer back()
-	return s.artifacts.Put(r.Context(), &lively{http.NewResponseController(w), r.Body}, artifact.PutOptions{Want: d, Name: r.URL.Query().Get("name")})
+	s.packages.Offer(d)
+	opt := artifact.PutOptions{Want: d, Name: r.URL.Query().Get("name"), Size: r.ContentLength}
+	return s.artifacts.Put(r.Context(), &lively{http.NewResponseController(w), r.Body}, opt)
 }
 
 // lively reads a body that must not stall.

@@ -259,7 +259,7 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 	for _, app := range state.Apps() {
 		for _, p := range app.Packages() {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok && ref.Digest == d {
-				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; delete the app first", d.Short(), app.Spec.Name)
+				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; delete the app first, or remove the packages of earlier versions with ganglion artifact prune", d.Short(), app.Spec.Name)
 			}
 		}
 	}

@@ -2,8 +2,8 @@ package server
 
 import "github.com/ganglion-mesh/ganglion/internal/overload"
 
-func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView) {
-	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view}
+func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *packagesAPI) {
+	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
 	s.mux.HandleFunc("GET /v1/intents", readAny, to.atLeader(apps.getIntents))
@@ -142,13 +142,16 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", execApp, logs.postLocalExec)
 }
 
-func (s *Server) routePackages(cfg *Config, to *dispatcher) {
+func (s *Server) routePackages(cfg *Config, to *dispatcher) *packagesAPI {
 	uploads := make(chan struct{}, maxUploads)
 	pkgs := &packagesAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, artifacts: cfg.Artifacts,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, artifacts: cfg.Artifacts,
 		packages: cfg.Packages, uploads: uploads, log: cfg.Logger, reads: make(chan struct{}, maxReads),
 	}
 	s.mux.HandleFunc("GET /v1/artifacts", readAny, to.atLeader(pkgs.getArtifacts))
+	s.mux.HandleFunc("GET /v1/artifacts/earlier", readMesh, to.atLeader(pkgs.getEarlier))
+	s.mux.HandleFunc("POST /v1/artifacts/prune", writeMesh, to.atLeader(pkgs.postPrune))
+	s.mux.HandleFunc("POST /v1/local/artifacts/prune", asHost, to.here(pkgs.postLocalPrune))
 	s.mux.HandleFunc("PUT /v1/artifacts/{digest}", writeAny, pkgs.putArtifact)
 	s.mux.HandleFunc("GET /v1/artifacts/{digest}", readAny, pkgs.getArtifact)
 	s.mux.HandleFunc("DELETE /v1/artifacts/{digest}", writeMesh, to.atLeader(pkgs.deleteArtifact))
@@ -174,4 +177,5 @@ func (s *Server) routePackages(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/signing", asAdmin, to.atLeader(signing.postSigning))
 	s.mux.HandleFunc("POST /v1/signing/keys", asAdmin, to.atLeader(signing.postSigningKey))
 	s.mux.HandleFunc("DELETE /v1/signing/keys/{name}", asAdmin, to.atLeader(signing.deleteSigningKey))
+	return pkgs
 }

@@ -165,12 +165,12 @@ func New(cfg Config) *Server {
 	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
-	s.routeApps(&cfg, to, view)
+	pkgs := s.routePackages(&cfg, to)
+	s.routeApps(&cfg, to, view, pkgs)
 	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to))
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)
-	s.routePackages(&cfg, to)
 	return s
 }
 

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -59,6 +60,73 @@ func (a App) Packages() []Package {
 		}
 	}
 	return list
+}
+
+// EarlierPackage is a package that only a user's rollback can need.
+type EarlierPackage struct {
+	Digest string `json:"digest"`
+	// Applied is the index at which the newest version that uses the package was applied.
+	Applied uint64 `json:"applied"`
+	// Previous is set if a rollback without a target needs the package.
+	Previous bool `json:"previous,omitempty"`
+}
+
+// EarlierPackages lists the packages that only earlier versions of apps use, the oldest first. It
+// leaves out those of named images, and of every version that runs or can run without a user's
+// rollback.
+func EarlierPackages(s *State, obs Observations) []EarlierPackage {
+	running := map[string][]string{} // a copy runs on in its version while it waits for the next package
+	for _, h := range obs.Hosts {
+		for key, c := range h.Copies {
+			if !slices.Contains(running[key.App], c.Version) {
+				running[key.App] = append(running[key.App], c.Version)
+			}
+		}
+	}
+	earlier := map[string]EarlierPackage{}
+	var needed []string
+	for _, a := range s.Apps() {
+		for _, version := range append(runnableVersions(s, a), running[a.Spec.Name]...) {
+			needed = append(needed, DigestsOf(a.Versions[version].Run)...)
+		}
+		previous := a.Earlier()
+		for _, h := range a.History {
+			for _, d := range DigestsOf(a.Versions[h.Version].Run) {
+				earlier[d] = EarlierPackage{d, max(earlier[d].Applied, h.Index), earlier[d].Previous || h.Version == previous}
+			}
+		}
+	}
+	for _, n := range s.images.Named {
+		needed = append(append(needed, n.Digest), intent.ImageLayers(n.Layers)...)
+	}
+	for _, d := range needed {
+		delete(earlier, d)
+	}
+	return slices.SortedFunc(maps.Values(earlier), func(a, b EarlierPackage) int {
+		return cmp.Or(cmp.Compare(a.Applied, b.Applied), cmp.Compare(a.Digest, b.Digest))
+	})
+}
+
+// DigestsOf returns the package that run names and, for an image, its layers.
+func DigestsOf(run intent.Run) []string {
+	if packageOf(run) == "" {
+		return nil
+	}
+	return append([]string{packageOf(run)}, intent.ImageLayers(run.Layers)...)
+}
+
+// runnableVersions returns the versions of an app that can run without a user's rollback.
+func runnableVersions(s *State, a App) []string {
+	live := []string{a.Version, a.Stable}
+	if a.Job.Active() {
+		live = append(live, a.Job.Run.Version)
+	}
+	for p := range prefixed(s.copies, a.Spec.Name) {
+		if !a.Spent(*p) && !slices.Contains(live, p.Version) {
+			live = append(live, p.Version)
+		}
+	}
+	return live
 }
 
 // sameVersions reports whether two states of an app keep the same versions and signatures.

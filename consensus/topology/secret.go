@@ -290,16 +290,7 @@ func liveVersions(s *State, a App) []string {
 	if !useSecrets(a.Versions) {
 		return nil
 	}
-	live := []string{a.Version, a.Stable}
-	if a.Job.Active() {
-		live = append(live, a.Job.Run.Version)
-	}
-	for p := range prefixed(s.copies, a.Spec.Name) {
-		if !a.Spent(*p) && !slices.Contains(live, p.Version) {
-			live = append(live, p.Version)
-		}
-	}
-	return live
+	return runnableVersions(s, a)
 }
 
 func useSecrets(versions map[string]intent.App) bool {

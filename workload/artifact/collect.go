@@ -70,16 +70,8 @@ func (s *Store) Remove(d Digest) error {
 	if e == nil {
 		return fmt.Errorf("remove package %s: %w", d.Short(), ErrAbsent)
 	}
-	for name := range e.trees {
-		if pid := runsFrom(s.disk.path(dirTrees, name)); pid != 0 {
-			return &InUseError{d, pid}
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(e.trees)) {
-		if err := s.disk.dropTree(name); err != nil {
-			return fmt.Errorf("remove package %s: %w", d.Short(), err)
-		}
-		delete(e.trees, name)
+	if err := s.dropTrees(d, slices.Sorted(maps.Keys(e.trees))); err != nil {
+		return err
 	}
 	var err error
 	for _, name := range []string{d.hex(), d.hex() + metaSuffix} { // the package first: a meta file alone is ignored
@@ -95,6 +87,49 @@ func (s *Store) Remove(d Digest) error {
 	}
 	delete(s.entries, d)
 	return nil
+}
+
+// RemoveTrees removes the unpacked files of a package, and leaves the package. The listing of a
+// layer stays, because it is small and a check may be reading it.
+func (s *Store) RemoveTrees(d Digest) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entries[d]
+	if e == nil {
+		return nil
+	}
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(e.trees)), func(name string) bool { return strings.HasSuffix(name, suffixList) })
+	return s.dropTrees(d, names)
+}
+
+// dropTrees removes trees of a package, or none if a process runs from one. The caller holds mu.
+func (s *Store) dropTrees(d Digest, names []string) error {
+	for _, name := range names {
+		if pid := runsFrom(s.disk.path(dirTrees, name)); pid != 0 {
+			return &InUseError{d, pid}
+		}
+	}
+	for _, name := range names {
+		if err := s.disk.dropTree(name); err != nil {
+			return fmt.Errorf("remove package %s: %w", d.Short(), err)
+		}
+		delete(s.entries[d].trees, name)
+	}
+	return nil
+}
+
+// Lacks returns how many bytes have to be freed before need more bytes fit; 0 if they fit or the
+// file system does not say. With flush, it first flushes the file system: Btrfs and XFS count
+// the blocks of removed files as free only later.
+func (s *Store) Lacks(need int64, flush bool) int64 {
+	if flush {
+		_ = syncAll(s.disk.dir) // the figure is then only older
+	}
+	var short *SpaceError
+	if errors.As(s.disk.fits(need), &short) {
+		return short.Need - short.Free
+	}
+	return 0
 }
 
 // loadOrder reads in what order packages were used. It is a hint: without it all

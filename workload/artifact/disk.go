@@ -1,6 +1,7 @@
 package artifact
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -14,6 +15,8 @@ type disk struct {
 	dir    string
 	spare  int64 // Config.Spare
 	noSync bool  // for the fuzzer, which would spend all its time on flushes
+
+	makeRoom func(context.Context, int64) // Config.MakeRoom
 }
 
 func (d *disk) path(parts ...string) string {
@@ -75,8 +78,18 @@ func (d *disk) syncDir(dir string) error {
 	return errors.Join(d.sync(f), f.Close())
 }
 
-// checkSpace returns a *SpaceError unless need more bytes fit.
-func (d *disk) checkSpace(need int64) error {
+// checkSpace returns a *SpaceError unless need more bytes fit, if necessary after
+// Config.MakeRoom. The caller does not hold Store.mu.
+func (d *disk) checkSpace(ctx context.Context, need int64) error {
+	err := d.fits(need)
+	if d.makeRoom == nil || !errors.As(err, new(*SpaceError)) {
+		return err
+	}
+	d.makeRoom(ctx, need)
+	return d.fits(need)
+}
+
+func (d *disk) fits(need int64) error {
 	free, err := freeSpace(d.dir)
 	if err != nil {
 		return err

@@ -139,7 +139,7 @@ func isLocalFault(err error) bool {
 
 // fromGroup fetches from sources that agree on the package's chunks.
 func (f *Fetcher) fromGroup(ctx context.Context, r Request, g group) error {
-	p, err := f.cfg.Store.parts.open(r.Digest, g.Chunks)
+	p, err := f.cfg.Store.parts.open(ctx, r.Digest, g.Chunks)
 	if err != nil {
 		return err
 	}

@@ -234,7 +234,7 @@ func TestResume(t *testing.T) {
 	}
 	before := ps[0].read.Load()
 	s = openStore(t, s.cfg.Dir)
-	p, err := s.parts.open(d, *chunksOf(data))
+	p, err := s.parts.open(t.Context(), d, *chunksOf(data))
 	if err != nil {
 		t.Fatal(err)
 	}

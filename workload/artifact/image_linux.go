@@ -62,7 +62,7 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 
 func (s *Images) unpackLayer(ctx context.Context, d Digest) (string, error) {
 	return s.build(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
-		room, buf := &spaceWriter{disk: s.store.disk}, make([]byte, 256<<10)
+		room, buf := &spaceWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
 		listing, err := s.scanLayer(ctx, d, temp, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
@@ -140,7 +140,7 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 		if f.Type == tar.TypeDir {
 			dirs = append(dirs, dir{path, f})
 		}
-		if err := errors.Join(ctx.Err(), w.create(path, name, f)); err != nil {
+		if err := errors.Join(ctx.Err(), w.create(ctx, path, name, f)); err != nil {
 			return err
 		}
 	}
@@ -152,10 +152,10 @@ func (w *rootWriter) write(ctx context.Context, t *image.Tree) error {
 	return nil
 }
 
-func (w *rootWriter) create(path, name string, f *image.File) (err error) {
+func (w *rootWriter) create(ctx context.Context, path, name string, f *image.File) (err error) {
 	switch {
 	case f.Type == tar.TypeDir:
-		if err := w.grow(dirBytes); err != nil {
+		if err := w.grow(ctx, dirBytes); err != nil {
 			return err
 		}
 		return os.Mkdir(path, modeUnfinished)
@@ -169,7 +169,7 @@ func (w *rootWriter) create(path, name string, f *image.File) (err error) {
 		w.made[f] = path
 		return createFile(path, f.Entry, func(*os.File) error { return nil })
 	default:
-		return w.share(path, name, f)
+		return w.share(ctx, path, name, f)
 	}
 	if err != nil {
 		return err
@@ -178,17 +178,17 @@ func (w *rootWriter) create(path, name string, f *image.File) (err error) {
 }
 
 // grow counts n more bytes. It returns a *SpaceError if they do not fit.
-func (w *rootWriter) grow(n int64) error {
+func (w *rootWriter) grow(ctx context.Context, n int64) error {
 	if w.bytes += n; w.bytes <= w.checked {
 		return nil
 	}
 	w.checked = w.bytes + checkEvery
-	return w.disk.checkSpace(n)
+	return w.disk.checkSpace(ctx, n)
 }
 
 // share links a file of a layer. It copies those of /etc and /var/spool, because cron and mail
 // servers refuse a file with several links.
-func (w *rootWriter) share(path, name string, f *image.File) error {
+func (w *rootWriter) share(ctx context.Context, path, name string, f *image.File) error {
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
 	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
 		w.lost = f
@@ -197,7 +197,7 @@ func (w *rootWriter) share(path, name string, f *image.File) error {
 	if !strings.HasPrefix(name, "etc/") && !strings.HasPrefix(name, "var/spool/") && os.Link(stored, path) == nil {
 		return nil
 	}
-	if err := w.grow(f.Size); err != nil {
+	if err := w.grow(ctx, f.Size); err != nil {
 		return err
 	}
 	from, err := os.Open(stored) // also where the file has all the links that it can have

@@ -150,7 +150,7 @@ func (f *Fetcher) appendTail(ctx context.Context, file *os.File, have int64, res
 	if have+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}
-	if err := s.disk.checkSpace(max(resp.ContentLength, 0)); err != nil {
+	if err := s.disk.checkSpace(ctx, max(resp.ContentLength, 0)); err != nil {
 		return err
 	}
 	if err := file.Truncate(have); err != nil {
@@ -159,7 +159,7 @@ func (f *Fetcher) appendTail(ctx context.Context, file *os.File, have int64, res
 	if _, err := file.Seek(have, io.SeekStart); err != nil {
 		return &diskError{err}
 	}
-	out := &spaceWriter{disk: s.disk, w: &tailWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
+	out := &spaceWriter{ctx: ctx, disk: s.disk, w: &tailWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
 	n, err := io.Copy(out, io.LimitReader(f.paced(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
 	if err == nil && have+n > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))

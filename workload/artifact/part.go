@@ -64,7 +64,7 @@ func (s *partStore) release(d Digest) {
 
 // open opens the part of d, with the chunks that it already has. The missing
 // chunks must fit on the disk.
-func (s *partStore) open(d Digest, c Chunks) (_ *part, err error) {
+func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *part, err error) {
 	f, err := os.OpenFile(s.disk.path(dirParts, d.hex()), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (s *partStore) open(d Digest, c Chunks) (_ *part, err error) {
 	if err := p.resume(info.Size()); err != nil {
 		return nil, err
 	}
-	return p, s.disk.checkSpace(int64(p.left) * ChunkSize)
+	return p, s.disk.checkSpace(ctx, int64(p.left)*ChunkSize)
 }
 
 // resume finds the chunks that are whole.

@@ -33,8 +33,11 @@ type Config struct {
 	Limits Limits
 	// Spare is how much of the file system is left free for others: nothing is
 	// written beyond it. Default 64 MiB.
-	Spare  int64
-	Logger *slog.Logger // default: none
+	Spare int64
+	// MakeRoom is called before a write of need bytes fails for lack of space. It may remove
+	// packages, and the write goes on if it then fits. May be nil.
+	MakeRoom func(ctx context.Context, need int64)
+	Logger   *slog.Logger // default: none
 }
 
 func (c *Config) validate() error {
@@ -115,7 +118,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare}, entries: index{}}
+	s := &Store{cfg: cfg, disk: &disk{dir: cfg.Dir, spare: cfg.Spare, makeRoom: cfg.MakeRoom}, entries: index{}}
 	s.Images = &Images{store: s}
 	s.parts = &partStore{disk: s.disk, log: cfg.Logger, fetching: map[Digest]chan struct{}{}}
 	if err := s.disk.makeDirs(); err != nil {
@@ -234,11 +237,17 @@ func (s *Store) use(d Digest) {
 type PutOptions struct {
 	Want Digest // refuse other content; empty: accept any
 	Name string // for display
+	Size int64  // expected bytes, so that a lack of space shows before the transfer; 0: unknown
 }
 
 // Put stores a package and returns its digest. It is durable when Put returns, and
 // invisible before. Putting an existing package costs only the reading.
 func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, error) {
+	if opt.Size > 0 && opt.Size <= s.cfg.Limits.Package {
+		if err := s.disk.checkSpace(ctx, opt.Size); err != nil {
+			return "", fmt.Errorf("store package: %w", err)
+		}
+	}
 	f, err := os.CreateTemp(s.disk.path(dirTemp), "put-")
 	if err != nil {
 		return "", fmt.Errorf("store package: %w", err)
@@ -246,7 +255,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	defer os.Remove(f.Name()) //nolint:errcheck // gone if it was put in place
 	defer f.Close()
 	sum := newChunker()
-	room := &spaceWriter{disk: s.disk, w: io.MultiWriter(f, sum)}
+	room := &spaceWriter{ctx: ctx, disk: s.disk, w: io.MultiWriter(f, sum)}
 	n, err := io.Copy(room, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
 	if err == nil && n > s.cfg.Limits.Package {
 		err = refused("larger than %s", Bytes(s.cfg.Limits.Package))
@@ -300,6 +309,7 @@ func keep(now, before string) string {
 
 // spaceWriter stops before the file system is full.
 type spaceWriter struct {
+	ctx   context.Context
 	disk  *disk
 	w     io.Writer
 	since int64 // bytes since the last check
@@ -310,7 +320,7 @@ const checkEvery = 8 << 20
 
 func (r *spaceWriter) Write(p []byte) (int, error) {
 	if r.since == 0 || r.since > checkEvery {
-		if err := r.disk.checkSpace(int64(len(p))); err != nil {
+		if err := r.disk.checkSpace(r.ctx, int64(len(p))); err != nil {
 			return 0, err
 		}
 		r.since = 0

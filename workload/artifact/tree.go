@@ -38,7 +38,8 @@ const (
 // no other, so that no archive can lead a write elsewhere; the os.Root beneath is
 // a second safeguard. Without a root it only checks.
 type tree struct {
-	root   *os.Root // nil: check alone
+	root   *os.Root     // nil: check alone
+	room   *spaceWriter // set with root
 	lim    Limits
 	packed int64 // bytes of the package
 	plain  bool  // the package itself is a file of the tree
@@ -162,7 +163,8 @@ func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	n, err = io.Copy(f, r)
+	t.room.w = f
+	n, err = io.Copy(t.room, r)
 	mode := modeFile
 	if exec {
 		mode = modeExec

@@ -322,7 +322,7 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	if err != nil {
 		return nil, err
 	}
-	if err := s.disk.checkSpace(info.Size()); err != nil {
+	if err := s.disk.checkSpace(ctx, info.Size()); err != nil {
 		return nil, err
 	}
 	root, err := os.OpenRoot(temp)
@@ -331,6 +331,7 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	}
 	defer root.Close()
 	t := newTree(root, s.cfg.Limits, info.Size())
+	t.room = &spaceWriter{ctx: ctx, disk: s.disk}
 	got, err := unpack(ctx, t, f, cleanName(plain))
 	if err != nil {
 		// Only this host's file may be damaged.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -16,13 +17,13 @@ func artifactCommand(c *cli) *cobra.Command {
 		Use: "artifact", Short: "Push, list, remove and sign packages",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usagef("ganglion artifact: unknown command %q; there are push, list, remove, sign, trust, distrust and policy", args[0])
+				return usagef("ganglion artifact: unknown command %q; there are push, list, remove, prune, sign, trust, distrust and policy", args[0])
 			}
-			return usagef("ganglion artifact: want ganglion artifact push PATH, list, remove DIGEST, sign DIGEST, trust NAME KEY, distrust NAME or policy")
+			return usagef("ganglion artifact: want ganglion artifact push PATH, list, remove DIGEST, prune, sign DIGEST, trust NAME KEY, distrust NAME or policy")
 		},
 		Args: cobra.ArbitraryArgs,
 	}
-	cmd.AddCommand(artifactPushCommand(c), artifactListCommand(c), artifactRemoveCommand(c), artifactSignCommand(c), artifactTrustCommand(c), artifactDistrustCommand(c), artifactPolicyCommand(c))
+	cmd.AddCommand(artifactPushCommand(c), artifactListCommand(c), artifactRemoveCommand(c), artifactPruneCommand(c), artifactSignCommand(c), artifactTrustCommand(c), artifactDistrustCommand(c), artifactPolicyCommand(c))
 	return cmd
 }
 
@@ -102,6 +103,46 @@ func artifactRemoveCommand(c *cli) *cobra.Command {
 		}
 		fmt.Fprintf(c.out, "%s: removed\n", digest.Short())
 		return nil
+	}
+	return cmd
+}
+
+func artifactPruneCommand(c *cli) *cobra.Command {
+	var yes bool
+	var req api.ArtifactPrune
+	cmd := &cobra.Command{
+		Use: "prune", Short: "Free disk space: remove earlier versions and unused packages",
+		Long: `Removes from all hosts the packages and images that no app uses, those of earlier
+versions, and unpacked files that nothing runs from. A rollback to a removed version
+is refused until you apply its files again.
+
+These stay: versions that run or that a rollout needs, images pushed under a name, and,
+without --all, the version that ganglion rollback goes to by default.`,
+		Args: args(cobra.NoArgs),
+	}
+	cmd.Flags().BoolVar(&req.All, "all", false, "also remove the version that rollback goes to by default")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := c.confirm(yes, "prune packages", "Remove unused packages and those of earlier versions from all hosts?"); err != nil {
+			return err
+		}
+		hosts, err := c.mesh().PrunePackages(cmd.Context(), req)
+		if err != nil {
+			return err
+		}
+		var failed []error
+		for _, h := range hosts {
+			if h.Error != "" {
+				failed = append(failed, fmt.Errorf("prune packages on %s: %s", h.Host, h.Error))
+			} else if !f.json() {
+				fmt.Fprintf(c.out, "%s: %s freed\n", h.Host, artifact.Bytes(h.Freed))
+			}
+		}
+		if f.json() {
+			failed = append(failed, c.printJSON(hosts))
+		}
+		return errors.Join(failed...)
 	}
 	return cmd
 }

@@ -1,0 +1,85 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// getEarlier lists the packages that a host may remove to make room.
+func (s *packagesAPI) getEarlier(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := reported(r.Context(), s.raft, s.leader)
+	if err != nil {
+		return nil, err
+	}
+	return append([]topology.EarlierPackage{}, topology.EarlierPackages(state, obs)...), nil
+}
+
+// postPrune has every host remove the packages and unpacked files that nothing runs from.
+func (s *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
+	var req api.ArtifactPrune
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	hosts := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(h gossip.Member) bool { return h.Status != gossip.StatusAlive })
+	out := make([]api.ArtifactPruned, len(hosts))
+	var asking sync.WaitGroup
+	for i, h := range hosts {
+		asking.Go(func() {
+			if err := s.links.Client(h.Tags[mesh.TagMesh]).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
+				out[i].Error = err.Error()
+			}
+			out[i].Host = h.Name
+		})
+	}
+	asking.Wait()
+	slices.SortFunc(out, func(a, b api.ArtifactPruned) int { return strings.Compare(a.Host, b.Host) })
+	return out, nil
+}
+
+func (s *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) {
+	var req api.ArtifactPrune
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	freed, err := s.packages.Prune(r.Context(), req.All)
+	out := api.ArtifactPruned{Host: s.self.Name, Freed: freed}
+	if err != nil {
+		out.Error = err.Error()
+	}
+	return out, nil
+}
+
+// checkRollback refuses a rollback to an earlier version if no host has one of its packages.
+func (s *packagesAPI) checkRollback(ctx context.Context, app topology.App, version string) error {
+	run := app.Versions[version].Run
+	if version == app.Version || version == app.Stable || strings.HasPrefix(run.Artifact, "https://") {
+		return nil
+	}
+	missing := slices.DeleteFunc(topology.DigestsOf(run), func(d string) bool { return s.artifacts.Has(artifact.Digest(d)) })
+	if len(missing) == 0 {
+		return nil
+	}
+	for _, list := range s.localLists(ctx) {
+		for _, l := range list {
+			missing = slices.DeleteFunc(missing, func(d string) bool { return d == l.Digest && l.Size > 0 })
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	what := "package " + artifact.Digest(missing[0]).Short()
+	if run.Image != "" {
+		what = "all of its image " + run.Image
+	}
+	return api.Errorf(api.CodeRejected, "roll back app %s to version %s: no host that answers has %s; earlier versions are removed when a disk is short, and by artifact prune; "+
+		"apply the files of that version again; nothing was changed", app.Spec.Name, version, what)
+}
