@@ -38,6 +38,7 @@ type runner struct {
 	named    <-chan struct{} // closed when the latest order may get its dependencies; nil: it has them
 	fetched  <-chan struct{} // likewise for its secrets
 	settled  uint64          // ID of the data that the copy's directory is known to hold
+	hasData  bool            // the copy had volumes when the runner was made; its first order may come later
 	flushed  uint64          // the generation whose start has flushed the volumes
 	prepared bool            // order.spec has its package
 
@@ -56,7 +57,7 @@ type runner struct {
 func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates []workload.Handle) *runner {
 	leased, _ := main.(workload.Leased)
 	r := &runner{
-		m: m, id: id, duplicates: duplicates, handle: main,
+		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0,
 		sup:     workload.NewSupervisor(m.cfg.Jitter),
 		inbox:   mailbox{mu: &m.mu, bell: make(chan struct{}, 1)},
 		lease:   copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.held, leased: leased},
@@ -149,9 +150,10 @@ func (r *runner) run(ctx context.Context) {
 func (r *runner) exited(ctx context.Context, exit workload.Exit) time.Time {
 	if exit.Successor == nil {
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
+		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // an adopted job may have no order yet
 		r.handle, r.held, r.endKept = nil, nil, true
 		r.lease.track(nil)
-		if r.order.spec.Once {
+		if job {
 			r.flushData()
 		}
 	} else {
@@ -210,6 +212,9 @@ func (r *runner) recall(ctx context.Context) {
 	if r.handle != nil { // step would report the adopted copy without its process
 		r.sup.Step(time.Now(), workload.Recalled{Memory: mem})
 		return
+	}
+	if mem.Up || r.end != nil { // it ended while no agent ran
+		r.flushData()
 	}
 	r.step(ctx, workload.Recalled{Memory: mem})
 }

@@ -42,7 +42,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 // flushData makes the copy's volumes durable before the mesh learns of a stop, of a job's end,
 // or of a first start on files that a user may have put there. A restart after a crash skips it.
 func (r *runner) flushData() {
-	if r.order.data.ID == 0 || r.m.cfg.Flush == nil {
+	if r.order.data.ID == 0 && !r.hasData || r.m.cfg.Flush == nil {
 		return
 	}
 	if err := r.m.cfg.Flush(r.id); err != nil {
