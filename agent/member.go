@@ -110,6 +110,8 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
 		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
 	}
+	boot, _ := m.self.Clock()
+	m.boot = newBootWatch(st, boot)
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	var opened closers

@@ -79,8 +79,6 @@ func (m *member) openWork() error {
 	if m.data, err = data.New(m.dataConfig()); err != nil {
 		return err
 	}
-	boot, _ := m.self.Clock()
-	m.boot = &bootWatch{store: m.store, boot: boot}
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err

@@ -5,13 +5,17 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-const memoryDir = "supervision"
+const (
+	memoryDir  = "supervision"
+	doneSuffix = ".done.json"
+)
 
 // memory saves the part of a supervisor's state that the driver does not know: restarts,
 // back-off and the last completed generation of a job. It belongs to the copy's runner.
@@ -59,7 +63,18 @@ type memoryFile struct {
 
 func newMemory(cfg *Config, id workload.CopyID) memory {
 	base := filepath.Join(cfg.Dir, memoryDir, id.App+"."+id.String()[len(id.App)+1:])
-	return memory{path: base + ".json", donePath: base + ".done.json", clock: cfg.BootClock}
+	return memory{path: base + ".json", donePath: base + doneSuffix, clock: cfg.BootClock}
+}
+
+// Unflushed lists the files below dir that matter for one boot only, and are not flushed.
+func Unflushed(dir string) (paths []string) {
+	entries, _ := os.ReadDir(filepath.Join(dir, memoryDir))
+	for _, e := range entries {
+		if !strings.HasSuffix(e.Name(), doneSuffix) {
+			paths = append(paths, filepath.Join(dir, memoryDir, e.Name()))
+		}
+	}
+	return paths
 }
 
 // load reads the state that the previous agent saved. After a reboot it returns only the

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Replace atomically writes data to the file at path, with that mode. On success the
@@ -60,4 +61,14 @@ func SyncDir(dir string) error {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
+}
+
+// RemoveBlank removes a file that is empty or holds only zero bytes, as a loss of power leaves one
+// that was not flushed.
+func RemoveBlank(path string) error {
+	b, err := os.ReadFile(path)
+	if err != nil || slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
+		return err
+	}
+	return os.Remove(path)
 }

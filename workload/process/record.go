@@ -79,6 +79,15 @@ func (d dirs) recordDir(id workload.CopyID) string {
 	return filepath.Join(d.data, privateDir, copiesDir, copyName(id))
 }
 
+// Unflushed lists the records below dir that matter for one boot only, and are not flushed.
+func Unflushed(dir string) (paths []string) {
+	entries, _ := os.ReadDir(filepath.Join(dir, privateDir, copiesDir))
+	for _, e := range entries {
+		paths = append(paths, filepath.Join(dir, privateDir, copiesDir, e.Name(), runFile))
+	}
+	return paths
+}
+
 // writeRun overwrites the record by one write.
 func writeRun(f *os.File, r run) error {
 	b, err := durable.Marshal(recordFormat, r)
