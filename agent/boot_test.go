@@ -2,12 +2,19 @@ package agent
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // logBuffer collects the log of an agent.
@@ -66,5 +73,45 @@ func TestBlankRecordsAfterABoot(t *testing.T) {
 				t.Errorf("%+v, %s: the log is\n%s", c, name, said)
 			}
 		}
+	}
+}
+
+// A power cut leaves zero bytes in place of output, and the list of a job's starts empty.
+func TestOutputAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	h := startMesh(t, 1)[0]
+	h.apply(t, intent.App{Name: "job", Once: true, Run: intent.Run{Command: []string{"sh", "-c", "echo kept; echo gone"}}})
+	waittest.Until(t, "the job is done", func() bool {
+		var st topology.AppStatus
+		return h.Get(t.Context(), "/v1/status?app=job", nil, &st) == nil && st.Last != nil
+	})
+	dir := filepath.Join(h.cfg.DataDir, "output/job/0")
+	waittest.Until(t, "the output is in its file", func() bool {
+		b, _ := os.ReadFile(filepath.Join(dir, "stdout.log"))
+		return string(b) == "kept\ngone\n"
+	})
+	runs := func() (list []api.Run) {
+		waittest.For(t, "one run that is done", func() error {
+			if err := h.Get(t.Context(), "/v1/runs/job", nil, &list); err != nil || len(list) != 1 || list[0].Exit != "0" {
+				return fmt.Errorf("%+v, %w", list, err)
+			}
+			return nil
+		})
+		return list
+	}
+	before := runs()[0]
+	h.stop(t)
+	for name, content := range map[string]string{"stdout.log": "kept\n\x00\x00\x00\x00\x00", "starts.log": "", "order.log": ""} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	h.run(t)
+	if r := runs()[0]; before.Starts != 1 || r.Starts != 0 || r.Copy != before.Copy || r.Host != before.Host || r.Version != before.Version {
+		t.Errorf("%+v; before the cut %+v", r, before)
+	}
+	var chunk api.LogChunk
+	if err := h.Get(t.Context(), "/v1/local/logs/job/0", url.Values{"from": {"5,0"}}, &chunk); err != nil || chunk.Data != "ganglion: some output is lost here, as after a power cut\n" {
+		t.Errorf("%+v, %v", chunk, err)
 	}
 }

@@ -541,7 +541,7 @@ type Run struct {
 	Copy    string    `json:"copy"`
 	Host    string    `json:"host"`
 	Version string    `json:"version"`
-	Starts  int       `json:"starts"`
+	Starts  int       `json:"starts"` // 0: only the mesh knows of the run, and its output cannot be selected
 	Began   time.Time `json:"began"`
 	Ended   time.Time `json:"ended,omitzero"`
 	// Exit is how the last start ended: the exit code, the name of a signal, or stopped, fenced or

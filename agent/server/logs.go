@@ -102,7 +102,11 @@ func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt outp
 	if s.outputs == nil {
 		return nil // this driver keeps none
 	}
+	var gaps output.Gaps
 	err := s.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
+		if c.Data = gaps.Mark(c); len(c.Data) == 0 {
+			return nil
+		}
 		if !yield(api.LogChunk{
 			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(id.App, string(c.Data)), Next: formatPlace(c.Next),
 			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,

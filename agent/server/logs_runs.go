@@ -86,18 +86,65 @@ func newestFirst(list []api.Run) []api.Run {
 	return list
 }
 
-// getRuns lists the last runs of an app on all hosts. It needs no leader.
+// getRuns lists the last runs of an app on all hosts, and the last run of a job that the mesh has
+// recorded. It works without a leader.
 func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
+	var st topology.AppStatus
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		ctx, cancel := context.WithTimeout(r.Context(), askTime)
+		defer cancel()
+		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}}, &st) // without it, the lists of the hosts stand
+	})
 	list, missing := s.runsOf(r.Context(), q)
+	asking.Wait()
+	if q.copy == nil || *q.copy == 0 {
+		list = withRecordedRun(list, st)
+	}
 	for _, host := range missing {
 		w.Header().Add(api.HeaderMissing, host)
 	}
 	api.WriteJSON(w, http.StatusOK, list[:min(len(list), q.last)])
+}
+
+// runSkew is how far the clock of a host may be behind the leader's for their runs to match.
+const runSkew = 30 * time.Second
+
+// withRecordedRun completes the runs of a job, the newest first, with the last one that the mesh has
+// recorded. Hosts do not flush their lists, so a power cut loses a run or its end.
+func withRecordedRun(list []api.Run, st topology.AppStatus) []api.Run {
+	last := st.Last
+	if last == nil || last.Host == "" {
+		return list
+	}
+	exit := "stopped"
+	switch last.Outcome {
+	case topology.RunDone:
+		exit = "0"
+	case topology.RunFailed:
+		exit = "unknown"
+	case topology.RunReplaced, topology.RunStopped:
+	}
+	same := func(r api.Run) bool {
+		return r.Host == last.Host && r.Version == last.Version && r.Began.After(last.Began.Add(-runSkew))
+	}
+	i := slices.IndexFunc(list, same)
+	if i < 0 {
+		nothing := formatPlace(output.Cursor{})
+		return newestFirst(append(list, api.Run{
+			Copy: workload.CopyID{App: st.App}.String(), Host: last.Host, Version: last.Version,
+			Began: last.Began.UTC(), Ended: last.Ended.UTC(), Exit: exit, From: nothing, Until: nothing,
+		}))
+	}
+	if r := &list[i]; r.Exit == "" && st.Began.IsZero() { // otherwise it may be the run that is under way
+		r.Exit, r.Ended = exit, last.Ended.UTC()
+	}
+	return list
 }
 
 // runsOf asks all hosts for the last runs of each copy, and names the hosts that give no list.

@@ -42,8 +42,11 @@ func (v *logsCmd) printRuns(ctx context.Context) error {
 		if !r.Ended.IsZero() {
 			took = r.Ended.Sub(r.Began).Round(100 * time.Millisecond).String()
 		}
-		t.row(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version,
-			strconv.Itoa(r.Starts), took, bytesText(r.Bytes), exitText(r.Exit))
+		starts, size := strconv.Itoa(r.Starts), bytesText(r.Bytes)
+		if r.Starts == 0 {
+			starts, size = "-", "-"
+		}
+		t.row(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
 	}
 	v.cli.printTable(t)
 	return nil
@@ -59,6 +62,9 @@ func (v *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
 		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", v.nth, v.target, len(list), v.target)
 	}
 	r := list[v.nth-1]
+	if r.Starts == 0 {
+		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", v.nth, v.target, r.Host)
+	}
 	query.Run = &r
 	logs := v.cli.mesh().Logs
 	if v.local {

@@ -1,0 +1,51 @@
+package output
+
+import "bytes"
+
+// gapLine stands for output that did not reach the disk.
+const gapLine = "ganglion: some output is lost here, as after a power cut\n"
+
+// leastGap is the shortest run of zero bytes within a line that counts as a gap. Programs such as
+// find -print0 write shorter ones.
+const leastGap = 4
+
+// Gaps replaces the runs of zero bytes that a loss of power leaves in place of the last writes. It
+// takes the chunks of one copy in their order. The zero value is ready.
+type Gaps struct {
+	streams map[string]gapState
+}
+
+type gapState struct {
+	inLine bool // the last line has not ended
+	inGap  bool // the last chunk ended within a gap
+}
+
+// Mark returns the data of a chunk with one line for each gap. It is empty for a chunk that only
+// continues a gap.
+func (g *Gaps) Mark(c Chunk) []byte {
+	st := g.streams[c.Stream]
+	var out []byte
+	for rest := c.Data; len(rest) > 0; {
+		zeros := len(rest) - len(bytes.TrimLeft(rest, "\x00"))
+		if zeros >= leastGap || zeros > 0 && !st.inLine {
+			if st.inLine {
+				out = append(out, '\n')
+			}
+			if !st.inGap {
+				out = append(out, gapLine...)
+			}
+			rest, st = rest[zeros:], gapState{inGap: true}
+			continue
+		}
+		n := len(rest)
+		if i := bytes.IndexByte(rest[zeros:], 0); i >= 0 {
+			n = zeros + i
+		}
+		out, rest, st = append(out, rest[:n]...), rest[n:], gapState{inLine: rest[n-1] != '\n'}
+	}
+	if g.streams == nil {
+		g.streams = map[string]gapState{}
+	}
+	g.streams[c.Stream] = st
+	return out
+}
