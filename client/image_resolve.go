@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -95,6 +96,9 @@ func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(i
 		if in.Apps[i], err = s.complete(app, im); err != nil {
 			return api.Invalidf("app.%s.%w", app.Name, err)
 		}
+		if before := s.used(app); before.App == app.Name && before.Digest == im.digest {
+			in.Apps[i].Run.Image = before.Name // the name is part of the version, and another path to the same content is no change
+		}
 		im.apps = append(im.apps, in.Apps[i])
 	}
 	if err := in.Validate(); err != nil {
@@ -143,10 +147,12 @@ func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage,
 }
 
 // used returns the image that the mesh has for an app's run.image: that of the app itself, or else
-// that of another app. It returns the zero value if there is none.
+// that of another app. An app's own image counts under any path. It returns the zero value if there
+// is none.
 func (s *imageSet) used(app intent.App) (found api.Image) {
 	for _, im := range s.mesh.Images {
-		if im.App != "" && im.Name == app.Run.Image && (found.App == "" || im.App == app.Name) {
+		moved := im.App == app.Name && intent.IsImagePath(im.Name) && intent.IsImagePath(app.Run.Image)
+		if moved || im.App != "" && im.Name == app.Run.Image && (found.App == "" || im.App == app.Name) {
 			found = im
 		}
 	}
@@ -192,7 +198,7 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image) (*resolvedImage, error) {
 	defer s.client.progress("")
 	s.client.progress("reading " + textfile.AsTyped(name))
-	archs := s.archsFor(name)
+	archs := s.archsFor(cmp.Or(before.Name, name))
 	var src *source.Source
 	var err error
 	if intent.IsImagePath(name) {
