@@ -146,6 +146,7 @@ var endpoints = []struct {
 	{"POST /v1/local/artifacts/prune", "", api.ArtifactPrune{}, "host handed-on-agent local"},
 	{"PUT /v1/artifacts/{digest}", "/v1/artifacts/" + noPackage, nil, anyMember},
 	{"GET /v1/artifacts/{digest}", "/v1/artifacts/" + noPackage, nil, anyMember},
+	{"GET /v1/artifacts/{digest}/files", "/v1/artifacts/none/files", nil, anyMember},
 	{"DELETE /v1/artifacts/{digest}", "/v1/artifacts/" + noPackage, nil, anyMember},
 	{"POST /v1/artifacts/{digest}/spread", "/v1/artifacts/none/spread", nil, anyMember}, // a valid digest would wait for its package
 	{"POST /v1/artifacts/{digest}/signatures", "/v1/artifacts/" + noPackage + "/signatures", api.SignatureRequest{}, anyMember},

@@ -25,10 +25,14 @@ func (c *Client) Plan(ctx context.Context, d Declaration, what WhatIf) (Preview,
 		return Preview{}, err
 	}
 	defer dep.Close()
-	return dep.Plan(ctx, what)
+	p, err := dep.Plan(ctx, what)
+	if err == nil {
+		p.Packages = dep.packages.compare(ctx, p.Changes)
+	}
+	return p, err
 }
 
-// Plan is Client.Plan for a prepared declaration.
+// Plan is Client.Plan for a prepared declaration, without Preview.Packages.
 func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	if err := dep.beginPlan(); err != nil {
 		return Preview{}, err

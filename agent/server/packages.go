@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/url"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -130,6 +132,37 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Etag", `"`+string(d)+`"`)
 	http.ServeContent(w, r, "", time.Time{}, f)
+}
+
+// getFiles lists the files of a package. Unless ?local=true, it asks a host that has the package
+// if this one lacks it.
+func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
+	d, err := digestIn(r)
+	if err != nil {
+		return nil, err
+	}
+	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
+		for host, list := range s.localLists(r.Context()) {
+			if slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
+				var files map[string]string
+				addr := mesh.ByName(s.pool.Members())[host].Tags[mesh.TagMesh]
+				err := s.links.Client(addr).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}}, &files)
+				return files, err
+			}
+		}
+	}
+	back, err := acquireSlot(r, s.uploads)
+	if err != nil {
+		return nil, err
+	}
+	defer back()
+	f, err := s.artifacts.Open(d)
+	if err != nil {
+		return nil, artifactError(err)
+	}
+	defer f.Close()
+	files, err := artifact.Files(r.Context(), f)
+	return files, artifactError(err)
 }
 
 // getLocalArtifact describes a local package to a host that fetches it.

@@ -154,6 +154,7 @@ func (s *Server) routePackages(cfg *Config, to *dispatcher) *packagesAPI {
 	s.mux.HandleFunc("POST /v1/local/artifacts/prune", asHost, to.here(pkgs.postLocalPrune))
 	s.mux.HandleFunc("PUT /v1/artifacts/{digest}", writeAny, pkgs.putArtifact)
 	s.mux.HandleFunc("GET /v1/artifacts/{digest}", readAny, pkgs.getArtifact)
+	s.mux.HandleFunc("GET /v1/artifacts/{digest}/files", readAny, to.here(pkgs.getFiles))
 	s.mux.HandleFunc("DELETE /v1/artifacts/{digest}", writeMesh, to.atLeader(pkgs.deleteArtifact))
 	s.mux.HandleFunc("POST /v1/artifacts/{digest}/spread", writeAny, to.here(pkgs.postSpread))
 	s.mux.HandleFunc("GET /v1/local/artifacts", readMesh, to.here(pkgs.getLocalArtifacts))

@@ -38,9 +38,24 @@ type Preview struct {
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. An apply then needs consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
+	// Packages compares the files of changed packages. The client adds it where it can read both.
+	Packages []PackageChange `json:"packages,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
 	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
+}
+
+// PackageChange lists the files in which the new package of an app differs from the present one.
+type PackageChange struct {
+	App   string       `json:"app"`
+	Files []FileChange `json:"files"`          // by path
+	More  int          `json:"more,omitempty"` // further files that differ
+}
+
+// FileChange is a file or link that differs between two packages.
+type FileChange struct {
+	Op   string `json:"op"` // intent.OpAdd, OpChange or OpRemove
+	Path string `json:"path"`
 }
 
 // PartedVolume is a volume with files that a change removes, or covers in part. The files stay on

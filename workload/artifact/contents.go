@@ -1,14 +1,43 @@
 package artifact
 
 import (
+	"context"
 	"fmt"
+	"io"
 	"maps"
+	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
 )
+
+// maxListed is the size of the largest package that Files reads, because somebody waits for it.
+const maxListed = 256 << 20
+
+// Files maps the files and links of an archive to texts that are equal if hosts unpack them alike.
+func Files(ctx context.Context, f *os.File) (map[string]string, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if info.Size() > maxListed {
+		return nil, refused("the files of a package above %s are not listed", Bytes(maxListed))
+	}
+	t := newTree(nil, Limits{}.withDefaults(), info.Size())
+	t.sums = map[string]string{}
+	if _, err := unpack(ctx, t, io.NewSectionReader(f, 0, info.Size()), ""); err != nil {
+		return nil, err
+	}
+	for name, target := range t.links {
+		t.sums[name] = "-> " + target
+	}
+	return t.sums, nil
+}
+
+// Files is the function Files for this package.
+func (l *Local) Files(ctx context.Context) (map[string]string, error) { return Files(ctx, l.file) }
 
 // CheckProgram returns why no host could execute a path in a package from Prepare, or nil.
 func (l *Local) CheckProgram(name string) error {

@@ -1,6 +1,7 @@
 package artifact
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -50,6 +51,7 @@ type tree struct {
 	bytes int64
 
 	unfit map[string]string // when checking: why the kernel could not execute a file
+	sums  map[string]string // when listing: see Files
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
@@ -157,7 +159,13 @@ func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 		if t.unfit[name] = textfile.ScriptFault(head); t.unfit[name] == "" && !exec {
 			t.unfit[name] = "is not executable; chmod +x it before you pack it"
 		}
-		return io.Copy(io.Discard, body)
+		if t.sums == nil {
+			return io.Copy(io.Discard, body)
+		}
+		sum := sha256.New()
+		n, err = io.Copy(sum, body)
+		t.sums[name] = fmt.Sprintf("%x %t", sum.Sum(nil)[:12], exec)
+		return n, err
 	}
 	f, err := t.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -216,7 +224,9 @@ func (t *tree) hardlink(name, target string) error {
 		return err
 	}
 	if t.root == nil {
-		t.unfit[name] = t.unfit[target]
+		if t.unfit[name] = t.unfit[target]; t.sums != nil {
+			t.sums[name] = t.sums[target]
+		}
 		return nil
 	}
 	return t.root.Link(target, name)

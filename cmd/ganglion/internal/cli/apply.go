@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
 // applyCmd is one apply command.
@@ -178,8 +179,8 @@ func applySummary(versions map[string]string, in intent.Intents) string {
 	return fmt.Sprintf("all %d apps run and are ready", len(versions))
 }
 
-// printChanges shows a diff for people.
-func printChanges(c *cli, changes []intent.Change) {
+// printChanges shows a diff for people. The files of packages replace their long digests.
+func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageChange) {
 	if len(changes) == 0 {
 		fmt.Fprintln(c.out, "nothing to change")
 		return
@@ -199,12 +200,31 @@ func printChanges(c *cli, changes []intent.Change) {
 				fmt.Fprintf(c.out, "    %-*s  %s\n", width, "secret", line)
 				continue
 			}
+			if i := slices.IndexFunc(packages, func(p topology.PackageChange) bool { return p.App == ch.Name }); i >= 0 && f.Path == "run.artifact" {
+				fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, artifact.Digest(fmt.Sprint(f.From)).Short(), artifact.Digest(fmt.Sprint(f.To)).Short())
+				printFiles(c, packages[i])
+				continue
+			}
 			if f.From == nil {
 				fmt.Fprintf(c.out, "    %-*s  %s\n", width, f.Path, valueText(f.To))
 				continue
 			}
 			fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, valueText(f.From), valueText(f.To))
 		}
+	}
+}
+
+// printFiles lists the files in which two packages differ.
+func printFiles(c *cli, p topology.PackageChange) {
+	word := map[string]string{intent.OpAdd: "added", intent.OpChange: "changed", intent.OpRemove: "removed"}
+	for _, f := range p.Files {
+		fmt.Fprintf(c.out, "      %-7s  %s\n", word[f.Op], textfile.Escaped(textfile.AsTyped(f.Path)))
+	}
+	switch {
+	case p.More > 0:
+		fmt.Fprintf(c.out, "      and %d more\n", p.More)
+	case len(p.Files) == 0:
+		fmt.Fprintln(c.out, "      no file differs; the packing, the times or empty directories do")
 	}
 }
 

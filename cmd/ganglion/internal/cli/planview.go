@@ -15,7 +15,7 @@ import (
 func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	printWarnings(c, p.Warnings...)
 	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
-		printChanges(c, p.Changes)
+		printChanges(c, p.Changes, p.Packages...)
 	}
 	printData(c.out, p.Data)
 	for _, v := range p.Parted {

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// mostFileChanges is how many differing files of one package a plan names.
+const mostFileChanges = 20
+
+// compare lists the differing files for each change of run.artifact. It leaves out a package that
+// cannot be listed: the change itself still shows.
+func (b *packageSet) compare(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
+	for _, ch := range changes {
+		i := slices.IndexFunc(ch.Fields, func(f intent.FieldChange) bool { return f.Path == "run.artifact" })
+		if ch.Kind != intent.ChangeApp || i < 0 {
+			continue
+		}
+		was, ok := b.files(ctx, ch.Fields[i].From)
+		if !ok {
+			continue
+		}
+		if is, ok := b.files(ctx, ch.Fields[i].To); ok {
+			list = append(list, compareFiles(ch.Name, was, is))
+		}
+	}
+	return list
+}
+
+// files lists the package that a value of run.artifact names, from this machine or from the mesh.
+func (b *packageSet) files(ctx context.Context, value any) (_ map[string]string, ok bool) {
+	digest, _ := value.(string)
+	if !strings.HasPrefix(digest, "sha256:") {
+		return nil, false
+	}
+	for _, l := range b.local {
+		if string(l.Digest) == digest {
+			files, err := l.Files(ctx)
+			return files, err == nil
+		}
+	}
+	files, err := get[map[string]string](ctx, b.client, "/v1/artifacts/"+digest+"/files", nil)
+	return files, err == nil
+}
+
+func compareFiles(app string, was, is map[string]string) topology.PackageChange {
+	out := topology.PackageChange{App: app, Files: []topology.FileChange{}}
+	both := map[string]string{}
+	maps.Copy(both, was)
+	maps.Copy(both, is)
+	for _, path := range slices.Sorted(maps.Keys(both)) {
+		op := intent.OpChange
+		switch {
+		case was[path] == is[path]:
+			continue
+		case len(out.Files) == mostFileChanges:
+			out.More++
+			continue
+		case was[path] == "":
+			op = intent.OpAdd
+		case is[path] == "":
+			op = intent.OpRemove
+		}
+		out.Files = append(out.Files, topology.FileChange{Op: op, Path: path})
+	}
+	return out
+}
