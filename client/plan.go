@@ -54,6 +54,11 @@ func (c *Client) PlanFrom(ctx context.Context, snapshot io.Reader, d Declaration
 	if err != nil {
 		return Preview{}, api.Invalid(err)
 	}
+	return c.PlanFromBackup(ctx, b, d, what)
+}
+
+// PlanFromBackup is PlanFrom for a snapshot that topology.ReadBackup has read.
+func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declaration, what WhatIf) (Preview, error) {
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
 		return Preview{}, err

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -97,7 +96,7 @@ func filesAt(path string) ([]string, error) {
 	}
 	var files []string
 	for _, e := range entries {
-		if strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !textfile.Hidden(e.Name()) {
+		if textfile.IsHCL(e) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}

@@ -1,6 +1,7 @@
 package inotify
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -30,6 +31,26 @@ func New() (*Watcher, error) {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}
 	return &Watcher{f: os.NewFile(uintptr(fd), "inotify")}, nil
+}
+
+// Follow calls step with a new Watcher and no events, and then with each batch of events. It returns
+// the first error, or nil when ctx ends.
+func Follow(ctx context.Context, step func(*Watcher, []Event) error) error {
+	w, err := New()
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	defer context.AfterFunc(ctx, w.Close)()
+	for events := []Event(nil); err == nil && ctx.Err() == nil; {
+		if err = step(w, events); err == nil {
+			events, err = w.Read()
+		}
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
 }
 
 // Add watches a path and returns the number by which its events are known. A path

@@ -123,7 +123,7 @@ func kindOf(path string) (string, error) {
 		if textfile.Hidden(name) {
 			continue
 		}
-		inHCL = inHCL || !e.IsDir() && strings.HasSuffix(strings.ToLower(name), ".hcl")
+		inHCL = inHCL || textfile.IsHCL(e)
 		inGo = inGo || !e.IsDir() && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
 	}
 	switch {

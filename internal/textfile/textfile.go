@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,6 +50,11 @@ func fromUTF16(b []byte, order binary.ByteOrder) []byte {
 // Hidden reports whether a file in a directory is skipped. macOS and Emacs leave ._web.hcl and
 // .#web.hcl beside web.hcl.
 func Hidden(name string) bool { return strings.HasPrefix(name, ".") }
+
+// IsHCL reports whether an entry is one of the *.hcl files that its directory stands for.
+func IsHCL(e fs.DirEntry) bool {
+	return strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !Hidden(e.Name())
+}
 
 // Unexpected names the character at the start of b, which a parser has refused, and the remedy.
 // It returns "" for visible ASCII.

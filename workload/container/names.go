@@ -67,31 +67,17 @@ func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	case <-ctx.Done():
 		return
 	}
-	if err := h.followNames(ctx); err != nil {
-		log.Warn("copies of images see a change of /etc/hosts only when one of them starts", "error", err)
-	}
-}
-
-func (h *Host) followNames(ctx context.Context) error {
-	w, err := inotify.New()
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	defer context.AfterFunc(ctx, w.Close)()
 	var watched []string
-	for changed := true; ctx.Err() == nil; {
-		if changed {
+	err := inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) error {
+		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) }) {
 			watched = h.watchNames(w)
 			_ = h.copyNames() // the next start reports it
 		}
-		events, err := w.Read()
-		if err != nil && ctx.Err() == nil {
-			return fmt.Errorf("watch %s: %w", h.etc, err)
-		}
-		changed = slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) })
+		return nil
+	})
+	if err != nil {
+		log.Warn("copies of images see a change of /etc/hosts only when one of them starts", "dir", h.etc, "error", err)
 	}
-	return nil
 }
 
 // maxLinks bounds the chain of links that is followed.

@@ -18,28 +18,20 @@ const writerRest = 200 * time.Millisecond
 // WatchFile calls changed once it watches, and then whenever a file has been written, replaced or
 // removed, until ctx ends.
 func WatchFile(ctx context.Context, path string, changed func()) error {
-	w, err := inotify.New()
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	defer context.AfterFunc(ctx, w.Close)()
-	dir, err := w.Add(filepath.Dir(path), unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_MOVED_FROM|unix.IN_DELETE)
-	if err != nil {
-		return err
-	}
-	rest := time.AfterFunc(writerRest, changed)
+	rest := time.AfterFunc(time.Hour, changed)
+	rest.Stop()
 	defer rest.Stop()
-	for {
-		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // it may be a link or a mount; the directory reports a missing file's return
-		events, err := w.Read()
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err != nil:
-			return err
-		case slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Watch != dir || e.Name == filepath.Base(path) }):
+	var dir int32
+	return inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) (err error) {
+		if events == nil {
+			if dir, err = w.Add(filepath.Dir(path), unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_MOVED_FROM|unix.IN_DELETE); err != nil {
+				return err
+			}
+		}
+		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Watch != dir || e.Name == filepath.Base(path) }) {
 			rest.Reset(writerRest)
 		}
-	}
+		_, _ = w.Add(path, unix.IN_CLOSE_WRITE) // it may be a link or a mount; the directory reports a missing file's return
+		return nil
+	})
 }

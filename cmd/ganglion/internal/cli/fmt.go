@@ -65,7 +65,7 @@ func hclFiles(path string) ([]string, error) {
 	}
 	var files []string
 	for _, e := range entries {
-		if strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !textfile.Hidden(e.Name()) {
+		if textfile.IsHCL(e) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}

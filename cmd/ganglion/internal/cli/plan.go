@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -104,12 +103,11 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 	if from == "" {
 		return c.mesh().Plan(ctx, d, what)
 	}
-	var snapshot bytes.Buffer
-	b, err := teeBackup(c, from, &snapshot)
+	b, err := readBackup(c, from)
 	if err != nil {
 		return preview, err
 	}
-	if preview, err = c.mesh().PlanFrom(ctx, &snapshot, d, what); preview.Err != nil {
+	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {
 		return preview, fmt.Errorf("plan from %s: %w", from, err)
 	} else if err == nil {
 		fmt.Fprintf(c.errs, "as of %s\n", describeBackup(from, b))

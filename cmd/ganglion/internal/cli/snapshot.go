@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -200,11 +199,6 @@ func writeWhole(path string, data []byte) error {
 
 // readBackup reads a file of snapshot save; - is the standard input.
 func readBackup(c *cli, path string) (topology.Backup, error) {
-	return teeBackup(c, path, io.Discard)
-}
-
-// teeBackup is readBackup, and copies the file's bytes to w.
-func teeBackup(c *cli, path string, w io.Writer) (topology.Backup, error) {
 	in := c.in
 	if path != "-" {
 		f, err := os.Open(path)
@@ -214,7 +208,7 @@ func teeBackup(c *cli, path string, w io.Writer) (topology.Backup, error) {
 		defer f.Close()
 		in = f
 	}
-	b, err := topology.ReadBackup(io.TeeReader(in, w))
+	b, err := topology.ReadBackup(in)
 	if err != nil {
 		return b, usagef("%s: %w", path, err)
 	}
