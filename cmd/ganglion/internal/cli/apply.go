@@ -218,7 +218,7 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 func printFiles(c *cli, p topology.PackageChange) {
 	word := map[string]string{intent.OpAdd: "added", intent.OpChange: "changed", intent.OpRemove: "removed"}
 	for _, f := range p.Files {
-		fmt.Fprintf(c.out, "      %-7s  %s\n", word[f.Op], textfile.Escaped(textfile.AsTyped(f.Path)))
+		fmt.Fprintf(c.out, "      %-7s  %s\n", word[f.Op], textfile.AsTyped(f.Path))
 	}
 	switch {
 	case p.More > 0:

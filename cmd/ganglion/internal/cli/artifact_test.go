@@ -2,14 +2,19 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -154,4 +159,52 @@ func TestArtifactCommands(t *testing.T) {
 			t.Errorf("%s: %+v", bad, r)
 		}
 	}
+}
+
+func TestPlanAndPruneOfAChangingPackage(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 4, Seed: 21}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		dir := t.TempDir()
+		web := fmt.Sprintf("app \"web\" {\n count = 0\n run {\n artifact = %q\n command = [\"/bin/nginx\"]\n}\n}\n", dir)
+		write := func(text string, names ...string) {
+			for _, name := range names {
+				writeFile(t, filepath.Join(dir, name), text)
+			}
+		}
+		apply := func() (version, digest string) {
+			expect(t, m, 0, "web", web, "apply -")
+			virtual.Sleep(10 * time.Second)
+			var in intent.Intents
+			if err := m.Up()[0].Client.Get(t.Context(), "/v1/intents", nil, &in); err != nil {
+				t.Fatal(err)
+			}
+			return in.Apps[0].Version(), in.Apps[0].Run.Artifact
+		}
+		write("one", "nginx.conf", "same", "old", "tool")
+		first, digest := apply()
+		for _, h := range m.Up() { // at least one lacks the package
+			var files map[string]string
+			if err := h.Client.Get(t.Context(), "/v1/artifacts/"+digest+"/files", nil, &files); err != nil || len(files) != 4 {
+				t.Errorf("%s: %v, %v", h.Name, files, err)
+			}
+		}
+		write("two", "nginx.conf", "new\x1b")
+		if err := errors.Join(os.Remove(filepath.Join(dir, "old")), os.Chmod(filepath.Join(dir, "tool"), 0o755)); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, m, exitChanges, "run.artifact  "+digest[:19]+" -> ", web, "plan -")
+		expect(t, m, exitChanges, "\n      added    \"new\\x1b\"\n      changed  nginx.conf\n      removed  old\n      changed  tool\n", web, "plan -")
+		second, _ := apply()
+		for i := range 23 {
+			write("x", fmt.Sprint("page", 10+i))
+		}
+		expect(t, m, exitChanges, "added    page29\n      and 3 more\n", web, "plan -")
+		apply()
+
+		expect(t, m, exitUsage, "--yes", "", "artifact prune")
+		expect(t, m, 0, " B freed", "", "artifact prune --yes")
+		virtual.Sleep(2 * time.Minute)
+		expect(t, m, exitFailed, "no host that answers has package "+digest[:19], "", "rollback web --to "+first)
+		expect(t, m, 0, second, "", "rollback web")
+	})
 }

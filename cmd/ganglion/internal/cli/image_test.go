@@ -114,6 +114,12 @@ func TestImageCommands(t *testing.T) {
 		expect(t, m, 0, "app b", "", "image list")
 		expect(t, m, 0, "+ app c", imageApp("c", second, ""), "apply - --detach")
 		expect(t, m, exitFailed, "push it again", imageApp("d", sumOf("none"), ""), "apply -")
+
+		here, there := writeFile(t, filepath.Join(t.TempDir(), "wiki.tar"), one), writeFile(t, filepath.Join(t.TempDir(), "wiki.tar"), one)
+		expect(t, m, 0, "+ app wiki", imageApp("wiki", here, ""), "apply - --detach")
+		expect(t, m, 0, "nothing to change", imageApp("wiki", there, ""), "plan -")
+		expect(t, m, 0, "nothing to change", imageApp("wiki", there, ""), "apply - --detach")
+		expect(t, m, exitChanges, "run.image", imageApp("wiki", writeFile(t, there, two), ""), "plan -")
 	})
 }
 
