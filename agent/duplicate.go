@@ -8,12 +8,14 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -24,6 +26,9 @@ import (
 // of an agent proves the duplicate. The asking host then gives way: it stops its copies and
 // ends its membership. A host that is only cut off, or has changed its address, gets no such
 // answer.
+//
+// Gossip can admit both machines, each through a host that has not heard of the other. Then the
+// leader decides: it hears the machine that reported first, and names it to the other.
 
 const (
 	// duplicateRetry is how often a host whose name is taken asks who has it.
@@ -57,7 +62,32 @@ type identityGuard struct {
 	decommission *decommission
 	events       *eventLog
 
-	twin twin
+	twin      twin
+	holder    atomic.Value  // string: see heldAt
+	outranked chan struct{} // cap 1: holder was set
+	givesWay  atomic.Bool
+}
+
+// heldAt records the IP address of the machine that the leader hears in place of this one. It is
+// empty if the leader hears this one.
+func (g *identityGuard) heldAt(ip string) {
+	if g.holder.Store(ip); ip != "" {
+		notify.Send(g.outranked)
+	}
+}
+
+// witnesses returns the hosts to ask for another machine with this identity, none if there is no
+// sign of one.
+func (g *identityGuard) witnesses() []string {
+	if _, err := g.pool.JoinState(); refusedName(err) {
+		return holders(g.self.Name, g.pool.Listed())
+	}
+	ip, _ := g.holder.Load().(string)
+	if ip == "" {
+		return nil
+	}
+	others := slices.DeleteFunc(holders(g.self.Name, g.pool.Members()), func(addr string) bool { return addr == g.self.Addr() })
+	return slices.Insert(others, 0, withPort(ip, g.self.Port))
 }
 
 // run gives way to another machine that works with the same identity, until
@@ -66,10 +96,10 @@ func (g *identityGuard) run(ctx context.Context) error {
 	for {
 		changed := g.pool.Changed()
 		var again <-chan time.Time
-		_, err := g.pool.JoinState()
-		if refusedName(err) {
-			d := duplicate{HostID: g.self.ID(), Addr: g.self.Addr(), Peers: holders(g.self.Name, g.pool.Listed())}
-			if d.Other = askHolder(ctx, g.links, g.self.Life, g.self.Name, d, false); d.Other != "" {
+		if peers := g.witnesses(); len(peers) > 0 {
+			d := duplicate{HostID: g.self.ID(), Addr: g.self.Addr(), Peers: peers}
+			d.Other = askHolder(ctx, g.links, g.self.Life, g.self.Name, d, false)
+			if d.Other != "" && len(g.witnesses()) > 0 { // asking takes seconds, in which this machine may have become the holder
 				return g.giveWay(ctx, d)
 			}
 			again = time.After(duplicateRetry)
@@ -78,6 +108,7 @@ func (g *identityGuard) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
+		case <-g.outranked:
 		case <-again:
 		}
 		if !pause.For(ctx, 100*time.Millisecond) { // changes come in bursts
@@ -185,6 +216,7 @@ func (t *twin) gone() bool {
 
 // giveWay records the conflict, stops all copies and ends this host's membership.
 func (g *identityGuard) giveWay(ctx context.Context, d duplicate) error {
+	g.givesWay.Store(true)
 	text := d.explain(g.self.Identity)
 	g.notes.Set("identity", text)
 	g.events.emit(events.New(events.HostSubject(g.self.Name), events.HostSuspect{Reason: text}))

@@ -35,6 +35,8 @@ func (h *hostInfo) Leave(ctx context.Context) error { return h.decommission.leav
 
 func (h *hostInfo) NoteDuplicate(addr string, over bool) { h.guard.noteDuplicate(addr, over) }
 
+func (h *hostInfo) GivesWay() bool { return h.guard.givesWay.Load() }
+
 func (h *hostInfo) NoLeader() error {
 	if why := h.room.Why(); why != "" {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",

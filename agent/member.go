@@ -167,7 +167,7 @@ func (m *member) run(ctx context.Context) error {
 	m.keys = newKeyKeeper(m, watch.accept)
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
-		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, log: m.log,
+		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, stored: m.stored,

@@ -38,8 +38,9 @@ type reporter struct {
 	keys      *keys.Keeper
 	notes     *mesh.Notes
 	prober    *mesh.PortProber
-	reportNow chan struct{} // cap 1: a report would say something new
-	elected   func()        // called when gossip names a later leader
+	reportNow chan struct{}   // cap 1: a report would say something new
+	elected   func()          // called when gossip names a later leader
+	held      func(ip string) // called with api.ReportAck.Holder of each answer
 	log       *slog.Logger
 
 	seq    uint64
@@ -174,6 +175,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 		r.checkClock(ack.Clock)
 	}
 	r.keys.Acknowledged(ack)
+	r.held(ack.Holder)
 	if ack.TryAgain {
 		r.prober.Recheck()
 	}

@@ -120,7 +120,7 @@ func (m *member) openAPI() {
 	}
 	m.guard = &identityGuard{
 		self: m.self, pool: m.pool, links: m.links,
-		store: m.store, notes: m.notes, decommission: m.decommission, events: m.events,
+		store: m.store, notes: m.notes, decommission: m.decommission, events: m.events, outranked: make(chan struct{}, 1),
 	}
 	host := &hostInfo{
 		self: m.self, cfg: m.cfg, store: m.store, prober: m.prober, driver: m.driver,

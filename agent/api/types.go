@@ -490,6 +490,9 @@ type ReportAck struct {
 	// EveryMS is when the leader expects the next report at the latest. If it is set, the leader
 	// takes ReportChanges.
 	EveryMS int64 `json:"every_ms,omitempty"`
+	// Holder is the IP address of another machine that reports with the same identity, and did so
+	// first. The leader has dropped this report.
+	Holder string `json:"holder,omitempty"`
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs

@@ -45,7 +45,7 @@ func (l *Leader) Reports() *HostReports { return l.reports }
 func (l *Leader) Names() *NamesTable { return l.names }
 
 // Report stores the report of a host and returns the answer to it. The two exchange their
-// freeze records if those differ.
+// freeze records if those differ. Of two machines with one identity, only the first is heard.
 func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if err := l.cfg.Freeze.Merge(rep.Freezes); err != nil {
 		l.log.Debug("merge freeze records", "host", rep.Host, "error", err)
@@ -55,7 +55,10 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	if rep.Host == l.cfg.Mesh.Self.Name {
 		l.reports.noteRunning(now)
 	}
-	ack := api.ReportAck{EveryMS: l.reports.report(rep, now).Milliseconds()}
+	ack := api.ReportAck{Holder: l.reports.holder(rep, now)}
+	if ack.Holder == "" {
+		ack.EveryMS = l.reports.report(rep, now).Milliseconds()
+	}
 	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
 		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()

@@ -144,6 +144,16 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 	return every
 }
 
+// holder returns the address of another machine that currently reports with the identity of r,
+// empty if there is none.
+func (o *HostReports) holder(r api.Report, now time.Time) string {
+	last, silence, ok := o.Last(r.Host, now)
+	if !ok || silence >= mesh.MissedReport || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr {
+		return ""
+	}
+	return last.Addr
+}
+
 // Complete returns the report that the changes of a host make of its last one, current or not.
 // It reports false if the host has to send a complete report: its last one is another, or the sizes
 // of its changes add up to api.MaxReport, which bounds the report.

@@ -195,7 +195,7 @@ func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
 	if req.Host != s.self.Name {
 		return s.relayDuplicate(r, c, req)
 	}
-	if joined, err := s.pool.JoinState(); !joined && err != nil {
+	if joined, err := s.pool.JoinState(); !joined && err != nil || s.host.GivesWay() {
 		return nil, api.Errorf(api.CodeRejected, "look for a duplicate of host %s: this one is not in the mesh either", s.self.Name)
 	}
 	if at, err := netip.ParseAddrPort(req.Addr); err == nil && req.ID == s.self.ID() && req.Life != s.self.Life {

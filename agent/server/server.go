@@ -77,6 +77,8 @@ type Host interface {
 	Leave(ctx context.Context) error
 	// NoteDuplicate records that the machine at addr has this host's identity, or had it.
 	NoteDuplicate(addr string, over bool)
+	// GivesWay reports whether this machine is leaving its identity to another.
+	GivesWay() bool
 }
 
 // Leader is the leader role of this host. Its answers are current only while it leads.

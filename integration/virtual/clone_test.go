@@ -2,6 +2,9 @@ package virtual
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,4 +111,56 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 		clone.Renewed(20 * time.Second)
 		m.AwaitMembers(time.Minute, 5)
 	})
+}
+
+// TestOriginalEntersThroughAHostThatMissedItsClone: gossip refuses neither machine, because each
+// meets only hosts that know the name at its own address. The clone was first, and continues.
+func TestOriginalEntersThroughAHostThatMissedItsClone(t *testing.T) {
+	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		leader, original := m.Leader(), m.Hosts[3]
+		unaware := m.Hosts[(indexOf(m, leader)+1)%3]
+		original.Crash()
+		clone := original.Clone()
+		m.Isolate(unaware, original)
+		clone.Start()
+		awaitStatus(m, leader, "h4", "alive at "+clone.Addr)
+
+		original.Start()
+		m.Await(time.Minute, "the original is in gossip", func(ctx context.Context) error {
+			var hosts []api.Host
+			if err := original.Get(ctx, "/v1/local/hosts", nil, &hosts); err != nil || len(hosts) > 1 {
+				return err
+			}
+			return errors.New("it is alone")
+		})
+		m.Heal()
+		original.Renewed(20 * time.Second)
+		explains(t, original, clone)
+		m.Await(2*time.Minute, "all hosts know the clone", func(ctx context.Context) error {
+			for _, h := range []*Host{leader, unaware, clone} {
+				if err := hasStatus(ctx, h, "/v1/local/hosts", "h4", "alive at "+clone.Addr); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	})
+}
+
+// hasStatus returns an error unless the list at path has the host as "STATUS at ADDRESS".
+func hasStatus(ctx context.Context, from *Host, path, host, want string) error {
+	var hosts []api.Host
+	if err := from.Get(ctx, path, nil, &hosts); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == host && h.Status+" at "+h.Addr == want }) {
+		return fmt.Errorf("%s lists %+v", from.Name, hosts)
+	}
+	return nil
+}
+
+func awaitStatus(m *Mesh, from *Host, host, want string) {
+	m.t.Helper()
+	m.Await(2*time.Minute, host+" is "+want, func(ctx context.Context) error { return hasStatus(ctx, from, "/v1/hosts", host, want) })
 }

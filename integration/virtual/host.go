@@ -102,7 +102,11 @@ func (h *Host) Start() {
 	}
 	l := &life{driver: newLifeDriver(h.kernel), done: make(chan struct{})}
 	l.driver.program = h.program
-	a, err := agent.New(h.config(l, local))
+	cfg := h.config(l, local)
+	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
+		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
+	}
+	a, err := agent.New(cfg)
 	if err != nil {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
