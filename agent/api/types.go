@@ -106,7 +106,7 @@ type FreezeState struct {
 type Host struct {
 	Name   string            `json:"name"`
 	Addr   string            `json:"addr"`
-	Status string            `json:"status"` // alive, suspect, failed or left
+	Status string            `json:"status"` // joining, alive, suspect, failed or left
 	Drain  topology.Drain    `json:"drain"`
 	Role   string            `json:"role"` // leader, voter or agent
 	Labels map[string]string `json:"labels"`

@@ -178,6 +178,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.ports.calls.Wait()
 	defer over()
 	l.reports.takeOffice(time.Now())
+	l.reports.inherited.Store(node.State().Revision())
 	l.lessor.takeOffice()
 	l.lender.takeOffice()
 	l.ages.takeOffice()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -31,6 +32,9 @@ const (
 // only the leader. It is safe for concurrent use.
 type HostReports struct {
 	pace mesh.Pace
+	// inherited is the revision at which this host took office. The hosts enrolled until then are
+	// not joining, even if this agent has just met them.
+	inherited atomic.Uint64
 
 	mu     sync.Mutex
 	byHost map[string]received
@@ -297,8 +301,9 @@ func (o *HostReports) watch(hosts []topology.Host, members []gossip.Member, now 
 	obs.Hosts = make(map[string]topology.HostObs, len(hosts))
 	for _, h := range hosts {
 		o.meet(h, now)
-		alive := o.alive(h, all[h.Name], now)
-		early = early || alive && all[h.Name].Name == ""
+		m := mesh.MemberOf(all, h)
+		alive := o.alive(h, m, now)
+		early = early || alive && m.Name == ""
 		obs.Hosts[h.Name] = topology.HostObs{Alive: alive}
 	}
 	return obs, early
@@ -315,9 +320,13 @@ func (o *HostReports) meet(h topology.Host, now time.Time) {
 // arriveTime: several new hosts at once must not close the failure gate (S9).
 func (o *HostReports) alive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
-		return mesh.Silence(now.Sub(o.met[h.ID]), o.pace.Heartbeat()) < arriveTime
+		return o.arriving(h, now)
 	}
 	return m.Status == gossip.StatusAlive
+}
+
+func (o *HostReports) arriving(h topology.Host, now time.Time) bool {
+	return mesh.Silence(now.Sub(o.met[h.ID]), o.pace.Heartbeat()) < arriveTime
 }
 
 // observe puts reports and gossip together for planner.Decide.
@@ -329,8 +338,10 @@ func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, no
 	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: o.clock(now)}
 	for _, h := range hosts {
 		o.meet(h, now)
-		ho := o.hostObs(h, all[h.Name], now)
-		if all[h.Name].Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.since), o.paced) < settleTime {
+		m := mesh.MemberOf(all, h)
+		ho := o.hostObs(h, m, now)
+		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.arriving(h, now) && (m.Name == "" || !ho.Reported)
+		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.since), o.paced) < settleTime {
 			obs.Settled = false
 		}
 		obs.Hosts[h.Name] = ho

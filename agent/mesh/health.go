@@ -25,7 +25,9 @@ func Silence(age, every time.Duration) time.Duration {
 
 // Suspect reports whether gossip calls a host alive although its reports are missing.
 // memberlist does not expose its own suspicions.
-func Suspect(o topology.HostObs) bool { return o.Alive && !o.Left && o.ReportAge >= MissedReport }
+func Suspect(o topology.HostObs) bool {
+	return o.Alive && !o.Left && !o.Joining && o.ReportAge >= MissedReport
+}
 
 // FailureGate is the state of the failure gate (S9) between observations: whether it is shut,
 // and for how long it could have opened. It outlives leadership terms.

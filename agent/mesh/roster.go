@@ -109,3 +109,13 @@ func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
 	}
 	return consensus.Peer{}, false
 }
+
+// MemberOf returns what gossip knows of a host; the zero value if nothing. Gossip remembers a host
+// that is gone for a day, and a new host may have taken its name.
+func MemberOf(members map[string]gossip.Member, h topology.Host) gossip.Member {
+	m := members[h.Name]
+	if id := m.Tags[TagHostID]; m.Status != gossip.StatusAlive && id != "" && id != h.ID {
+		return gossip.Member{}
+	}
+	return m
+}

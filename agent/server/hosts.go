@@ -51,11 +51,8 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
 	out := []api.Host{}
 	for _, h := range state.Hosts() {
-		line := s.hostLine(state, h, members[h.Name], roles[h.Name], now)
-		if line.Status == string(gossip.StatusAlive) && mesh.Suspect(obs.Hosts[h.Name]) {
-			line.Status = statusSuspect
-		}
-		if ports := mesh.JoinNotes(closed[h.Name]); ports != "" {
+		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
+		if ports := mesh.JoinNotes(closed[h.Name]); ports != "" && line.Status != statusJoining {
 			line.Note = strings.TrimSuffix(ports+"; "+line.Note, "; ")
 		}
 		if r.URL.Query().Get("data") == "true" {
@@ -66,9 +63,23 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	return out, nil
 }
 
-// statusSuspect is the status of a host that gossip calls alive and that does
-// not report to the leader.
-const statusSuspect = "suspect"
+// The values of api.Host.Status besides those of gossip.
+const (
+	statusSuspect = "suspect" // gossip calls the host alive, and it does not report to the leader
+	statusJoining = "joining" // see topology.HostObs.Joining
+)
+
+func hostStatus(m gossip.Member, o topology.HostObs) string {
+	switch {
+	case o.Joining:
+		return statusJoining
+	case m.Name == "":
+		return string(gossip.StatusFailed)
+	case m.Status == gossip.StatusAlive && mesh.Suspect(o):
+		return statusSuspect
+	}
+	return string(m.Status)
+}
 
 // copiesOn counts the copies placed on a host, except finished runs of jobs.
 func copiesOn(state *topology.State, host string) (n int) {
@@ -80,16 +91,13 @@ func copiesOn(state *topology.State, host string) (n int) {
 	return n
 }
 
-func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, role string, now time.Time) api.Host {
+func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
 	line := api.Host{
-		Name: h.Name, Addr: m.Addr, Status: string(m.Status), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
+		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
 		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name),
 	}
 	if role == "" {
 		line.Role = roleAgent
-	}
-	if m.Name == "" {
-		line.Status = string(gossip.StatusFailed)
 	}
 	var notes []string
 	r, age, ok := s.reports.Last(h.Name, now)
@@ -108,7 +116,7 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	if h.Removing {
 		notes = append(notes, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
 	}
-	if m.Status == gossip.StatusAlive && (!ok || age > mesh.MissedReport) {
+	if m.Status == gossip.StatusAlive && !o.Joining && (!ok || age > mesh.MissedReport) {
 		notes = append(notes, "gossips, but does not report to the leader")
 	}
 	if m.Status == gossip.StatusFailed && ok && age <= mesh.MissedReport {

@@ -59,6 +59,9 @@ type HostObs struct {
 	Ports     []int  // ports that cannot be assigned: found taken by something else, never by the copy they are assigned to
 	CanUser   bool   // whether it can run copies as another user (root)
 	Boot      string // the kernel's boot id
+	// Joining says that the host has just been enrolled, and has yet to gossip or to report. It
+	// counts as Alive meanwhile.
+	Joining bool `json:"-"`
 	// Disk is the reason why the host's disk rejects writes, or "". Such a host gets no new
 	// copies. Snapshot files omit the field, because the first release could not read them
 	// otherwise.

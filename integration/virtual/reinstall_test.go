@@ -27,13 +27,7 @@ func TestReinstalledHostCostsNoOtherVote(t *testing.T) {
 		h.Crash()
 		Sleep(20 * time.Second)
 		h.rest()
-		m.Await(time.Minute, "it is removed", func(ctx context.Context) error {
-			var out api.Removal
-			if err := m.Hosts[0].Post(ctx, "/v1/hosts/"+h.Name+"/remove", nil, api.RemoveRequest{Force: true}, &out); err != nil || out.Done {
-				return err
-			}
-			return errors.New(out.Waiting)
-		})
+		forceRemove(m, h)
 		if err := os.RemoveAll(h.dataDir()); err != nil {
 			t.Fatal(err)
 		}
@@ -42,5 +36,17 @@ func TestReinstalledHostCostsNoOtherVote(t *testing.T) {
 		if after := servers(); after != before {
 			t.Errorf("the other hosts had the servers %q, and have %q", before, after)
 		}
+	})
+}
+
+// forceRemove removes a host that does not answer.
+func forceRemove(m *Mesh, h *Host) {
+	m.t.Helper()
+	m.Await(time.Minute, "it is removed", func(ctx context.Context) error {
+		var out api.Removal
+		if err := m.Up()[0].Post(ctx, "/v1/hosts/"+h.Name+"/remove", nil, api.RemoveRequest{Force: true}, &out); err != nil || out.Done {
+			return err
+		}
+		return errors.New(out.Waiting)
 	})
 }

@@ -67,6 +67,8 @@ func Waits(cp topology.CopyStatus, hosts []api.Host) string {
 // awayText says why a host runs nothing.
 func awayText(h api.Host) string {
 	switch {
+	case h.Status == "joining":
+		return h.Status
 	case h.Status != "alive" && h.Status != "suspect":
 		if h.Vitals.AgeMS <= 0 {
 			return "off"

@@ -182,7 +182,7 @@ func (c *cli) painter(on bool) func(string) string {
 		switch cell {
 		case "steady", "running", "alive", "drained":
 			return c.colour(on, green, cell)
-		case "pending", "rolling", "starting", "fetching", "stopping", "suspect", "draining", "backoff", "degraded":
+		case "pending", "rolling", "starting", "fetching", "stopping", "joining", "suspect", "draining", "backoff", "degraded":
 			return c.colour(on, yellow, cell)
 		case "held", "failed", "lost":
 			return c.colour(on, red, cell)
