@@ -132,7 +132,7 @@ func (l *Leader) Run(ctx context.Context) error {
 			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
 			}
 		} else {
-			l.updateGate(false, false, time.Now()) // a host outside the quorum knows no roster
+			l.updateGate(false, false, nil, topology.Observations{}, time.Now()) // a host outside the quorum knows no roster
 		}
 		select {
 		case <-ctx.Done():
@@ -152,9 +152,10 @@ func (l *Leader) Run(ctx context.Context) error {
 func (l *Leader) watch(state *topology.State, members []gossip.Member, now time.Time) (again bool) {
 	l.ages.watch(state, now)
 	obs, again := l.reports.watch(state.Hosts(), members, now)
+	l.pardonRemoved(state)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
 	shut, calm := planner.Gate(state, obs)
-	l.updateGate(shut, calm, now)
+	l.updateGate(shut, calm, state, obs, now)
 	return again
 }
 
@@ -236,6 +237,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	members := l.cfg.Mesh.Pool.Members()
 	l.publisher.members(members, state)
 	frozen := l.cfg.Freeze.View()
+	l.pardonRemoved(state)
 	obs := l.observe(state, members, frozen, now)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
 		l.thawExpired(ctx, node, state, frozen)
@@ -245,7 +247,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.publisher.obs = obs
 	l.publisher.suspects(obs, l.reports, state.Revision())
 	d := planner.Decide(state, obs)
-	l.updateGate(d.GateShut, d.Calm, now)
+	l.updateGate(d.GateShut, d.Calm, state, obs, now)
 	// Every new leader holds until the hosts have reported, which needs no warning.
 	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)

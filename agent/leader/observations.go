@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -32,10 +33,30 @@ func (l *Leader) readGate(now time.Time) (shut bool, calmFor time.Duration) {
 	return l.gate.Shut, l.gate.CalmFor(now)
 }
 
-func (l *Leader) updateGate(shut, calm bool, now time.Time) {
+// updateGate records the verdict on the hosts of state that were observed as obs.
+func (l *Leader) updateGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
-	l.gate.Update(shut, calm, now)
+	if l.gate.Update(shut, calm, now); !shut {
+		return
+	}
+	for h := range state.EachHost() {
+		if planner.Unhealthy(obs.Hosts[h.Name]) {
+			l.gate.Blame(h.ID)
+		}
+	}
+}
+
+// pardonRemoved opens the failure gate if it is shut because of hosts that were removed since.
+func (l *Leader) pardonRemoved(state *topology.State) {
+	l.gateMu.Lock()
+	defer l.gateMu.Unlock()
+	if l.gate.Shut {
+		l.gate.Pardon(len(state.Hosts()), func(id string) bool {
+			_, removed := state.Revoked(id)
+			return removed
+		})
+	}
 }
 
 // Reports returns the last report of each host.

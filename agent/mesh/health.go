@@ -1,8 +1,10 @@
 package mesh
 
 import (
+	"maps"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -32,8 +34,30 @@ func Suspect(o topology.HostObs) bool {
 // FailureGate is the state of the failure gate (S9) between observations: whether it is shut,
 // and for how long it could have opened. It outlives leadership terms.
 type FailureGate struct {
-	Shut bool
-	calm time.Time // since when it has been calm; zero: it is not
+	Shut   bool
+	calm   time.Time       // since when it has been calm; zero: it is not
+	blamed map[string]bool // ids of the hosts that have looked unhealthy since the gate shut
+}
+
+// Blame records that a host looks unhealthy. Call it after Update.
+func (g *FailureGate) Blame(hostID string) {
+	if !g.Shut {
+		return
+	}
+	if g.blamed == nil {
+		g.blamed = map[string]bool{}
+	}
+	g.blamed[hostID] = true
+}
+
+// Pardon forgets the blamed hosts that were removed from the mesh, which now has so many hosts.
+// A person has confirmed their loss, so the gate opens at once if few enough others were blamed.
+func (g *FailureGate) Pardon(hosts int, removed func(hostID string) bool) {
+	before := len(g.blamed)
+	maps.DeleteFunc(g.blamed, func(id string, _ bool) bool { return removed(id) })
+	if len(g.blamed) < before && planner.Calm(hosts, len(g.blamed)) {
+		g.Shut, g.blamed = false, nil
+	}
 }
 
 // CalmFor returns for how long few enough hosts have looked unhealthy.
@@ -46,7 +70,9 @@ func (g *FailureGate) CalmFor(now time.Time) time.Duration {
 
 // Update records the result of one observation.
 func (g *FailureGate) Update(shut, calm bool, now time.Time) {
-	g.Shut = shut
+	if g.Shut = shut; !shut {
+		g.blamed = nil
+	}
 	switch {
 	case !calm:
 		g.calm = time.Time{}

@@ -22,10 +22,12 @@ type failureGate struct {
 		Members() []gossip.Member
 		Changed() <-chan struct{}
 	}
+	revoked func(hostID string) bool // reports whether a host was removed from the mesh
 
 	mu       sync.Mutex
 	gate     mesh.FailureGate
 	roster   int
+	removed  int // hosts in gossip that were removed, at the last look
 	rosterAt time.Time
 }
 
@@ -38,22 +40,46 @@ func (c *failureGate) heard(roster int, now time.Time) {
 
 // shut reports whether mesh-wide actions are blocked.
 func (c *failureGate) shut(now time.Time) bool {
-	alive, hosts := c.count()
-	return c.judge(alive, hosts, now)
+	seen := c.count()
+	c.pardon(seen)
+	shut := c.judge(seen.alive, seen.alive+len(seen.failed), now)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, id := range seen.failed {
+		c.gate.Blame(id)
+	}
+	return shut
 }
 
-// count returns how many hosts gossip calls alive, and how many it knows.
-func (c *failureGate) count() (alive, hosts int) {
+// census counts the hosts in gossip.
+type census struct {
+	alive   int
+	failed  []string // ids
+	removed int      // failed hosts that were removed from the mesh; gossip keeps them for a day
+}
+
+func (c *failureGate) count() (seen census) {
 	for _, m := range c.pool.Members() {
-		switch m.Status {
-		case gossip.StatusLeft:
-			continue
-		case gossip.StatusAlive:
-			alive++
+		switch id := m.Tags[mesh.TagHostID]; {
+		case m.Status == gossip.StatusAlive:
+			seen.alive++
+		case m.Status == gossip.StatusLeft:
+		case c.revoked(id):
+			seen.removed++
+		default:
+			seen.failed = append(seen.failed, id)
 		}
-		hosts++
 	}
-	return alive, hosts
+	return seen
+}
+
+// pardon takes the hosts that were removed since the last look off the roster and the gate.
+func (c *failureGate) pardon(seen census) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.roster -= max(seen.removed-c.removed, 0)
+	c.removed = seen.removed
+	c.gate.Pardon(seen.alive+len(seen.failed), c.revoked)
 }
 
 // judge updates the gate from the counts of gossip, and reports whether it is shut.

@@ -3,6 +3,9 @@ package reflexer
 import (
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // TestCrowd: a host judges by the share of hosts that look alive whether the fault may be its
@@ -36,5 +39,31 @@ func TestCrowd(t *testing.T) {
 		if got := at(step.at, step.alive, step.known); got != step.want {
 			t.Errorf("%s: %d of %d alive: shut %t", step.at, step.alive, step.known, got)
 		}
+	}
+}
+
+type gossiped []gossip.Member
+
+func (g gossiped) Members() []gossip.Member { return g }
+func (gossiped) Changed() <-chan struct{}   { return nil }
+
+// Gossip calls a removed host failed for a day.
+func TestRemovedHostsDoNotShutTheGate(t *testing.T) {
+	var pool gossiped
+	for _, id := range []string{"a", "b", "c", "d", "e"} {
+		pool = append(pool, gossip.Member{Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagHostID: id}})
+	}
+	pool[0].Status, pool[1].Status = gossip.StatusAlive, gossip.StatusAlive
+	removed, now := map[string]bool{}, time.Now()
+	c := failureGate{pool: pool, revoked: func(id string) bool { return removed[id] }}
+	c.heard(5, now)
+	for _, id := range []string{"c", "d"} {
+		if !c.shut(now) {
+			t.Errorf("open before %s is removed", id)
+		}
+		removed[id] = true
+	}
+	if c.shut(now) {
+		t.Error("shut with one failed host of three")
 	}
 }

@@ -137,7 +137,7 @@ func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequ
 	boot, now := q.self.Clock()
 	try := q.attemptFor(o, now)
 	req := api.PermitRequest{Action: action, Boot: boot, Key: try.key}
-	req.Alive, _ = q.gate.count()
+	req.Alive = q.gate.count().alive
 	var permit api.Permit
 	unsure := false // a request may have arrived although its answer did not
 	settled := func(p api.Permit, err error) (bool, error) {

@@ -178,7 +178,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 	if err := r.claims.open(filepath.Join(cfg.DataDir, Dir, AddressesFile)); err != nil {
 		return err
 	}
-	gate := &failureGate{pool: cfg.Mesh.Pool}
+	gate := &failureGate{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked}
 	budget := &disruptionBudget{
 		pool: cfg.Mesh.Pool, assignments: cfg.Assignments, copies: cfg.Copies, rules: r.rules,
 		wants: map[string]budgetRequest{}, taken: map[workload.CopyID]bool{},

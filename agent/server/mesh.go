@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"log/slog"
 	"net/http"
 	"time"
@@ -69,10 +70,11 @@ func (s *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
 // heldWhy says why the copies of lost hosts stay where they are, or would.
 func heldWhy(d planner.Decision) string {
 	switch {
+	case d.OpensIn > 0:
+		why := cmp.Or(d.Held, "too many hosts looked unhealthy a moment ago: lost hosts would keep their copies")
+		return why + "; the failure gate opens in " + max(d.OpensIn.Round(time.Second), time.Second).String()
 	case d.Held != "":
 		return d.Held
-	case d.GateShut && d.Calm:
-		return "too many hosts looked unhealthy a moment ago: until it has been calm for a while, lost hosts would keep their copies"
 	case d.GateShut:
 		return "too many hosts look unhealthy to believe it: lost hosts would keep their copies"
 	}

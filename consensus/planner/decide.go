@@ -131,5 +131,6 @@ type Decision struct {
 	Balance  string              // the current rebalancing move, or why it waits; empty: none
 	GateShut bool                // the failure gate is shut; pass it back in Observations
 	Calm     bool                // few enough hosts are unhealthy for the gate to open in time
+	OpensIn  time.Duration       // when a shut gate opens if the mesh stays calm; 0: it is open, or the mesh is not calm
 	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
 }

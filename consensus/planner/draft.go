@@ -35,7 +35,8 @@ func newDraft(view *meshView, gate *failureGate) *draft {
 		d.wake(reportLate)
 	}
 	if gate.shut && gate.calm {
-		d.wake(calmBefore - view.obs.CalmFor)
+		d.out.OpensIn = calmBefore - view.obs.CalmFor
+		d.wake(d.out.OpensIn)
 	}
 	return d
 }

@@ -36,12 +36,18 @@ func newFailureGate(view *meshView) *failureGate {
 // blocks reports whether automatic moves have to wait.
 func (g *failureGate) blocks() bool { return g.shut || g.wary }
 
-func (h *hostPlan) unhealthy() bool { return !h.obs.Alive || h.obs.ReportAge >= reportMissed }
+func (h *hostPlan) unhealthy() bool { return Unhealthy(h.obs) }
+
+// Unhealthy reports whether a host counts toward the failure gate.
+func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= reportMissed }
+
+// Calm reports whether few enough hosts are unhealthy for the failure gate to open.
+func Calm(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }
 
 // judgeGate reports whether the failure gate is shut, and whether few enough hosts are
 // unhealthy for it to open after calmBefore.
 func judgeGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
-	calm = unhealthy*10 <= max(10, hosts*2)
+	calm = Calm(hosts, unhealthy)
 	opens := calm && obs.CalmFor >= calmBefore
 	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
 }
@@ -65,14 +71,24 @@ func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shu
 	return judgeGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
 }
 
-// gateWhy is the reason shown for a copy that the failure gate keeps in place.
-const gateWhy = "too many hosts look unhealthy to believe it"
+// The reasons shown for a copy that the failure gate keeps in place.
+const (
+	gateWhy = "too many hosts look unhealthy to believe it"
+	calmWhy = "too many hosts looked unhealthy a moment ago; the failure gate opens after two calm minutes (ganglion mesh shows the time left)"
+)
+
+func (g *failureGate) why() string {
+	if g.calm {
+		return calmWhy
+	}
+	return gateWhy
+}
 
 // withholdByGate records that the failure gate keeps copies on a lost host.
 func (d *draft) withholdByGate(lost *hostPlan, copies ...*copyPlan) {
 	if d.gate.shut { // the wary state is too short to report
 		for _, c := range copies {
-			d.withhold(c, gateWhy)
+			d.withhold(c, d.gate.why())
 		}
 	}
 	if d.out.Held != "" {

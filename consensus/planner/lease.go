@@ -201,6 +201,9 @@ func (p *leasePlanner) firstWaitReason(a *appPlan) string {
 		if h := p.view.byName[l.Host]; h != nil {
 			p.draft.withholdByGate(h)
 		}
+		if p.gate.shut && p.gate.calm {
+			return "the lease of " + l.Host + " is over, but " + calmWhy
+		}
 		return "the lease of " + l.Host + " is over, but too many hosts look unhealthy to move what they ran"
 	case !l.had:
 		return p.orphanWaitReason(a)

@@ -67,7 +67,7 @@ func (p *movePlanner) postpone(a *appPlan, c *copyPlan, reason string) bool {
 	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "":
 		return false // a user requested the move
 	case p.gate.shut:
-		why = gateWhy
+		why = p.gate.why()
 	case p.gate.wary:
 		return true // too short to report
 	case c.Evicted != "" || p.mayGiveUp(c.Host): // an Evict has paid for itself

@@ -49,7 +49,7 @@ func (sc *scheduler) placelessReason(a *appPlan, c *copyPlan) string {
 	case a.frozen:
 		return away + "; " + frozenWhy
 	case sc.gate.shut:
-		return away + "; " + gateWhy
+		return away + "; " + sc.gate.why()
 	}
 	version := c.versionElsewhere()
 	why, known := a.nowhere[version]

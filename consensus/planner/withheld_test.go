@@ -17,7 +17,7 @@ func TestNothingMovesByItselfWhileHeld(t *testing.T) {
 		hold func(*Observations)
 		why  string
 	}{
-		"gate":   {func(o *Observations) { o.GateShut = true }, gateWhy},
+		"gate":   {func(o *Observations) { o.GateShut = true }, calmWhy},
 		"freeze": {func(o *Observations) { o.Freeze.All = true }, frozenWhy},
 	} {
 		t.Run(name, func(t *testing.T) {
