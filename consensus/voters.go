@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // Thresholds of the voter policy, similar to those of Raft autopilots.
@@ -153,19 +155,6 @@ func (m member) lost(now time.Time, stability time.Duration) bool {
 	return !m.self && !m.cand.Alive && now.Sub(m.cand.Since) >= stability && m.silence >= stability
 }
 
-// targetVoters is the number of voters for a number of hosts. Two voters are
-// worse than one: either one's death would stop changes.
-func targetVoters(hosts int) int {
-	switch {
-	case hosts >= 7:
-		return 5
-	case hosts >= 3:
-		return 3
-	default:
-		return 1
-	}
-}
-
 // quorum is the majority of n voters.
 func quorum(n int) int { return n/2 + 1 }
 
@@ -198,7 +187,7 @@ func newVoterPolicy(e policyInput) voterPolicy {
 			byID[c.ID] = c
 		}
 	}
-	b.target = targetVoters(len(hosts))
+	b.target = topology.TargetVoters(len(hosts))
 	for _, s := range e.servers {
 		m := member{server: s, contact: e.contacts[s.id], cand: byID[s.id], self: s.id == e.self}
 		b.members = append(b.members, m)

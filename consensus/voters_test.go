@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 const stable = 10 * time.Second
@@ -361,7 +363,7 @@ func (w *world) roster() (n int) {
 // settle ends all faults except closed ports. The mesh must converge to the right number of
 // voters, all healthy, and all reachable if enough hosts are.
 func (w *world) settle(t *rapid.T) {
-	if reachable := w.open(); reachable < targetVoters(w.roster()) {
+	if reachable := w.open(); reachable < topology.TargetVoters(w.roster()) {
 		for _, h := range w.hosts {
 			h.shut = time.Time{}
 		}
@@ -385,7 +387,7 @@ func (w *world) settle(t *rapid.T) {
 			break
 		}
 	}
-	want := targetVoters(w.roster())
+	want := topology.TargetVoters(w.roster())
 	all, up := w.voters(func(id string) bool { return w.up(id) && w.holder(id).open() })
 	if quiet <= 30 || all != want || up != want || len(w.conf) != want {
 		t.Fatalf("at rest: %v; %d voters, %d well, %d servers; want %d of each\n%+v", quiet > 30, all, up, len(w.conf), want, w.conf)

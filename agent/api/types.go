@@ -115,6 +115,8 @@ type Host struct {
 	// Version is that of the host's agent. It is empty if that agent, or the one that answers, is of an
 	// earlier release.
 	Version string `json:"version,omitempty"`
+	// NeverVoter says that the host has voter = "never".
+	NeverVoter bool `json:"never_voter,omitempty"`
 	// Addresses are those that the host has taken over, by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "

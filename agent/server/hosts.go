@@ -106,6 +106,7 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 			line.Vitals = sent
 		}
 	}
+	line.NeverVoter = r.Voter == "never"
 	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && age <= mesh.MissedReport)
 	switch {
 	case ok && r.HostID != h.ID:

@@ -134,3 +134,16 @@ func (ed *hostEditor) revoke(r Revocation) {
 		ed.tx.touched[e.Name] = true
 	}
 }
+
+// TargetVoters is the number of voters for a number of hosts. Two voters are
+// worse than one: either one's death would stop changes.
+func TargetVoters(hosts int) int {
+	switch {
+	case hosts >= 7:
+		return 5
+	case hosts >= 3:
+		return 3
+	default:
+		return 1
+	}
+}

@@ -115,7 +115,7 @@ func leaveCommand(c *cli) *cobra.Command {
 			printStays(c.errs, data)
 		}
 		stops, _ := drainStops(cmd.Context(), c, v.Host)
-		fmt.Fprint(c.errs, stopsText(stops, "from then on"))
+		fmt.Fprint(c.errs, stopsText(stops, "from then on"), quorumWarning(cmd.Context(), c, v.Host))
 		if err := c.confirm(yes, "leave", fmt.Sprintf("Move the copies off host %s, leave mesh %s and forget its identity?", v.Host, v.Mesh)); err != nil {
 			return err
 		}

@@ -39,7 +39,7 @@ func removeCommand(c *cli) *cobra.Command {
 			printData(c.errs, data)
 		}
 		stops, _ := drainStops(cmd.Context(), c, host)
-		fmt.Fprint(c.errs, stopsText(stops, "from then on"))
+		fmt.Fprint(c.errs, stopsText(stops, "from then on"), quorumWarning(cmd.Context(), c, host))
 		question := fmt.Sprintf("Move the copies off host %s, remove all that they keep there, and refuse it from then on?", host)
 		if err := c.confirm(yes, "remove "+host, question); err != nil {
 			return err
