@@ -84,6 +84,28 @@ type addressFollower struct {
 	log      *slog.Logger
 
 	moveTo func(ip string)
+
+	network netip.Prefix // of the mesh, see fileNetwork; belongs to run
+	settles chan *settlement
+}
+
+// settlement asks an addressFollower to advertise addr, and to keep to its network.
+type settlement struct {
+	addr    netip.Addr
+	network netip.Prefix
+	done    chan struct{}
+}
+
+// settle returns when addr is advertised, or ctx has ended.
+func (f *addressFollower) settle(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
+	s := &settlement{addr: addr, network: network, done: make(chan struct{})}
+	select {
+	case f.settles <- s:
+		<-s.done
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // run advertises another address when the current one leaves this host's interfaces, until ctx ends.
@@ -106,7 +128,7 @@ func (f *addressFollower) run(ctx context.Context) error {
 			f.log.Warn("list the addresses of this host", "error", err)
 		} else {
 			var next net.IP
-			next, again = w.observe(f.withoutClaimed(found), time.Now())
+			next, again = w.observe(within(f.withoutClaimed(found), f.network), time.Now())
 			if next != nil {
 				f.moveTo(next.String())
 			}
@@ -116,6 +138,10 @@ func (f *addressFollower) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
+		case s := <-f.settles:
+			f.network, w.ip = s.network, s.addr.AsSlice()
+			f.moveTo(s.addr.String())
+			close(s.done)
 		case <-news:
 			pause.For(ctx, coalesceDelay)
 		}
@@ -151,9 +177,9 @@ func (f *addressFollower) withoutClaimed(found []iface) []iface {
 }
 
 // currentIP finds the address to advertise anew: it may have changed since the agent was configured.
-func (c *Config) currentIP() string {
+func (c *Config) currentIP(network netip.Prefix) string {
 	if c.roams {
-		if ip, err := advertised(c.Bind); err == nil {
+		if ip, err := advertised(c.Bind, network); err == nil {
 			return ip
 		}
 	}

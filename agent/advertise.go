@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 
@@ -11,8 +12,8 @@ import (
 )
 
 // advertised picks the address that others reach this host by: the bound one if it
-// is specific, else the likeliest.
-func advertised(bind string) (string, error) {
+// is specific, else the likeliest, in the network of the mesh if possible.
+func advertised(bind string, network netip.Prefix) (string, error) {
 	if ip := net.ParseIP(bind); ip != nil && !ip.IsUnspecified() {
 		return bind, nil
 	}
@@ -20,7 +21,7 @@ func advertised(bind string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("list addresses: %w; set advertise", err)
 	}
-	ip, _ := likeliest(found)
+	ip, _ := likeliest(within(found, network))
 	if ip == nil {
 		return "", errors.New("find an address to advertise: this host has none but loopback; set advertise")
 	}
@@ -31,8 +32,9 @@ func advertised(bind string) (string, error) {
 type iface struct {
 	name    string
 	addrs   []net.IP
-	outward bool // the default route leads through it
-	bridge  bool // a bridge to local containers or virtual machines, unless outward
+	nets    []netip.Prefix // the addresses with their prefix lengths
+	outward bool           // the default route leads through it
+	bridge  bool           // a bridge to local containers or virtual machines, unless outward
 }
 
 // The ranks of addresses by which others may reach this host. One that is not above
@@ -81,7 +83,7 @@ func interfaces() ([]iface, error) {
 	if err != nil {
 		return nil, err
 	}
-	outward := outwardIP()
+	outward := sourceTo(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // TEST-NET-1
 	var out []iface
 	for _, dev := range all {
 		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName {
@@ -94,7 +96,8 @@ func interfaces() ([]iface, error) {
 		i := iface{name: dev.Name}
 		for _, a := range addrs {
 			if ipnet, ok := a.(*net.IPNet); ok {
-				i.addrs = append(i.addrs, ipnet.IP)
+				bits, _ := ipnet.Mask.Size()
+				i.addrs, i.nets = append(i.addrs, ipnet.IP), append(i.nets, netip.PrefixFrom(addrOf(ipnet.IP), bits))
 			}
 		}
 		_, err = os.Stat("/sys/class/net/" + dev.Name + "/bridge")
@@ -104,13 +107,57 @@ func interfaces() ([]iface, error) {
 	return out, nil
 }
 
-// outwardIP returns the source address of the default route, nil if there is none. It sends
+// sourceTo returns the source address of the route to an address, nil if there is none. It sends
 // nothing: connecting a UDP socket only looks up the route.
-func outwardIP() net.IP {
-	conn, err := net.DialUDP("udp4", nil, &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 9}) // TEST-NET-1
+func sourceTo(to netip.Addr) net.IP {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, 9)))
 	if err != nil {
 		return nil
 	}
 	defer conn.Close()
 	return conn.LocalAddr().(*net.UDPAddr).IP
+}
+
+func addrOf(ip net.IP) netip.Addr {
+	addr, _ := netip.AddrFromSlice(ip)
+	return addr.Unmap()
+}
+
+// within keeps only the addresses in a network, unless the host has none there.
+func within(found []iface, network netip.Prefix) []iface {
+	var out []iface
+	for _, i := range found {
+		i.addrs = slices.DeleteFunc(slices.Clone(i.addrs), func(ip net.IP) bool { return !network.Contains(addrOf(ip)) })
+		if len(i.addrs) > 0 {
+			out = append(out, i)
+		}
+	}
+	if out == nil {
+		return found
+	}
+	return out
+}
+
+// networkOf returns the network of one of this host's addresses, and its interface.
+func networkOf(found []iface, addr netip.Addr) (netip.Prefix, iface) {
+	for _, i := range found {
+		for _, n := range i.nets {
+			if n.Addr() == addr {
+				return n.Masked(), i
+			}
+		}
+	}
+	return netip.Prefix{}, iface{}
+}
+
+// addrsFrom lists the addresses that have at least a rank.
+func addrsFrom(found []iface, rank int) (out []netip.Addr) {
+	for _, i := range found {
+		for _, ip := range i.addrs {
+			if i.rank(ip) >= rank {
+				out = append(out, addrOf(ip))
+			}
+		}
+	}
+	return out
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"net"
+	"net/netip"
 	"testing"
 )
 
@@ -33,7 +34,7 @@ func TestAdvertisedAddress(t *testing.T) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
-	if ip, err := advertised("0.0.0.0"); err != nil {
+	if ip, err := advertised("0.0.0.0", netip.Prefix{}); err != nil {
 		t.Log(err) // this machine has no network
 	} else if net.ParseIP(ip) == nil {
 		t.Errorf("advertises %q", ip)

@@ -70,6 +70,9 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 		if err := a.store.save(filePeers, peers); err != nil {
 			return err
 		}
+		if err := a.cfg.keepNetwork(a.store, peers); err != nil {
+			return err
+		}
 		if err := a.store.remove(fileFounding); err != nil { // left by an interrupted init
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -227,7 +228,7 @@ func (c *Config) defaults() error {
 	}
 	if c.Advertise == "" {
 		c.roams = net.ParseIP(c.Bind).IsUnspecified()
-		c.Advertise, err = advertised(c.Bind)
+		c.Advertise, err = advertised(c.Bind, netip.Prefix{})
 	}
 	return err
 }

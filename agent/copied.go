@@ -158,6 +158,9 @@ func (c *copied) enrolAs(ctx context.Context, name string) error {
 	if err := st.save(filePeers, peers); err != nil {
 		return err
 	}
+	if err := cfg.keepNetwork(st, peers); err != nil {
+		return err
+	}
 	if err := trust.SaveIdentity(st.path(dirIdentity), id); err != nil {
 		return err
 	}

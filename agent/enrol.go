@@ -80,11 +80,12 @@ func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token 
 		return nil, nil, err
 	}
 	req := trust.JoinRequest{TokenID: t.ID, Secret: t.Secret, Host: cfg.Name, HostID: hostID, CSR: key.CSR, Renews: true}
+	req.Addrs, req.Advertise = cfg.joinAddrs()
 	var failures []error
 	for _, seed := range seeds {
 		resp, err := trust.JoinVia(ctx, cfg.network().Dial, withPort(seed, DefaultPorts().Mesh), t, req)
 		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", seed, err))
+			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, ownSeedHint(seed, req.Addrs, err)))
 			var refused *trust.JoinRefused
 			if errors.As(err, &refused) && !refused.Retry || errors.Is(err, trust.ErrOtherMesh) {
 				break

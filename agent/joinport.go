@@ -16,9 +16,10 @@ import (
 
 // joinPort accepts hosts that join, and forwards their requests to the leader.
 type joinPort struct {
-	self  *mesh.Self
-	links *mesh.Links
-	log   *slog.Logger
+	self   *mesh.Self
+	links  *mesh.Links
+	shared *sharedAddresses
+	log    *slog.Logger
 
 	listener net.Listener
 	joins    sync.WaitGroup // under way
@@ -40,7 +41,7 @@ func (p *joinPort) run(ctx context.Context) error {
 		}
 		p.joins.Go(func() {
 			err := trust.ServeJoin(conn.(*tls.Conn), func(req trust.JoinRequest) (trust.JoinResponse, error) {
-				return p.admit(ctx, req)
+				return p.shared.admit(ctx, conn, req, p.admit)
 			})
 			if err != nil {
 				p.log.Warn("a host did not join", "from", conn.RemoteAddr(), "error", err)

@@ -58,6 +58,7 @@ type member struct {
 	// Connections to the other hosts.
 	self      *mesh.Self
 	ports     Ports
+	network   netip.Prefix // see fileNetwork; as it was at the start
 	mux       *trust.Mux
 	links     *mesh.Links
 	pool      *gossip.Pool
@@ -158,8 +159,13 @@ func (m *member) run(ctx context.Context) error {
 		ReadHeaderTimeout: 10 * time.Second,
 		ErrorLog:          slog.NewLogLogger(m.log.Handler(), slog.LevelDebug),
 	}
-	joins := &joinPort{self: m.self, links: m.links, log: m.log, listener: m.mux.Listener(trust.ALPNJoin)}
-	address := &addressFollower{self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.moveTo}
+	address := &addressFollower{
+		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.moveTo, network: m.network, settles: make(chan *settlement),
+	}
+	joins := &joinPort{
+		self: m.self, links: m.links, log: m.log, listener: m.mux.Listener(trust.ALPNJoin),
+		shared: &sharedAddresses{self: m.self, cfg: m.cfg, raft: m.raft, store: m.store, follower: address, gossipPort: m.ports.Gossip},
+	}
 	watch := &assignmentWatch{
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,

@@ -17,7 +17,12 @@ import (
 
 // openPorts takes the mesh port and the gossip port.
 func (m *member) openPorts(opened *closers) error {
-	m.self.SetIP(m.cfg.currentIP())
+	if m.cfg.roams {
+		if err := durable.ReadOrSetAside(m.store.path(fileNetwork), fileFormat, &m.network, m.log, "the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
+			return err
+		}
+	}
+	m.self.SetIP(m.cfg.currentIP(m.network))
 	m.ports = m.cfg.Ports
 	kept := Ports{}
 	if err := durable.ReadOrSetAside(m.store.path(filePorts), fileFormat, &kept, m.log, "ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {

@@ -108,7 +108,7 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), Token: token.Token, Expires: token.Expires}, nil
+	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), OtherSeeds: a.cfg.otherSeeds(m.self), Token: token.Token, Expires: token.Expires}, nil
 }
 
 // postJoin enrols this host.

@@ -81,6 +81,7 @@ const (
 	fileWatermark   = "watermark.json"
 	filePorts       = "ports.json"
 	filePeers       = "peers.json"
+	fileNetwork     = "network.json" // the network in which the agent prefers to choose its address
 	fileNames       = "names.json"
 	fileSecrets     = "secrets.json"
 	fileMasks       = "masks.json"
@@ -133,7 +134,7 @@ func (s *store) orphaned() bool {
 func (s *store) forgetMesh() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, dirEvents, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

@@ -80,3 +80,73 @@ func knownAt(from, h *rig.Host) error {
 	}
 	return nil
 }
+
+// natAddr is the address that each desktop virtual machine has on its default route.
+const natAddr = "10.0.2.15"
+
+// desktopMachines returns hosts that reach each other only through their second interface.
+func desktopMachines(t *testing.T, n int) *rig.Rig {
+	r := rig.New(t, n)
+	for _, h := range r.Hosts {
+		h.IP("link", "add", "nat0", "type", "veth", "peer", "name", "nat1")
+		h.IP("addr", "add", natAddr+"/24", "dev", "nat0")
+		h.IP("link", "set", "nat0", "up")
+		h.IP("link", "set", "nat1", "up")
+		h.IP("route", "add", "default", "via", "10.0.2.2")
+		h.Flags = []string{"--advertise", ""}
+	}
+	return r
+}
+
+// foundOn creates a mesh on h, and returns the arguments of the join command that it prints.
+func foundOn(h *rig.Host) []string {
+	_, command, _ := strings.Cut(h.Must("init"), "  ganglion ")
+	return strings.Fields(command)
+}
+
+func TestDesktopMachinesFormAMesh(t *testing.T) {
+	t.Parallel()
+	r := desktopMachines(t, 3)
+	for _, h := range r.Hosts {
+		h.StartAgent()
+	}
+	join := foundOn(r.Hosts[0])
+	if _, errs, _ := r.Hosts[1].CLI("join", natAddr, "--token", join[3]); !strings.Contains(errs, natAddr+" is an address of this host too") {
+		t.Errorf("a join through the shared address says: %s", errs)
+	}
+	for _, h := range r.Hosts[1:] {
+		h.Must(join...)
+	}
+	r.AwaitHosts(3)
+	awaitVoters(t, r, 3)
+	for _, h := range r.Hosts[:2] { // the first host and one that joined both keep their choice
+		h.StopAgent()
+		h.StartAgent()
+	}
+	r.AwaitHosts(3)
+	var hosts []api.Host
+	if err := r.Hosts[2].Get("/v1/local/hosts", &hosts); err != nil {
+		t.Fatal(err)
+	}
+	for i, h := range hosts {
+		if h.Addr != r.Hosts[i].Addr {
+			t.Errorf("%s is known at %s", h.Name, h.Addr)
+		}
+	}
+}
+
+func TestJoinIsRefusedOverASharedAddress(t *testing.T) {
+	t.Parallel()
+	r := desktopMachines(t, 2)
+	first, second := r.Hosts[0], r.Hosts[1]
+	first.StartAgent("--advertise", natAddr)
+	second.StartAgent()
+	join := []string{"join", first.Addr, "--token", foundOn(first)[3]}
+	if _, errs, code := second.CLI(join...); code == 0 || !strings.Contains(errs, fmt.Sprintf("on h1, set advertise = %q", first.Addr)) {
+		t.Fatalf("exit %d: %s", code, errs)
+	}
+	first.StopAgent()
+	first.StartAgent("--advertise", first.Addr)
+	second.Must(join...)
+	r.AwaitHosts(2)
+}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"time"
 )
 
@@ -37,6 +38,10 @@ type JoinRequest struct {
 	CSR     []byte `json:"csr"` // PEM or DER
 	// Renews says that the host renews its certificate, which may therefore be short-lived.
 	Renews bool `json:"renews,omitempty"`
+	// Addrs are addresses of the host's interfaces, and Advertise is the one that it is configured
+	// to advertise. The seed looks for addresses that both have.
+	Addrs     []netip.Addr `json:"addrs,omitempty"`
+	Advertise netip.Addr   `json:"advertise,omitzero"`
 }
 
 // Token returns the part of the token that the request carries, for Verify.

@@ -257,6 +257,8 @@ type InitResponse struct {
 	Seed    string     `json:"seed"`
 	Token   string     `json:"token"`
 	Expires *time.Time `json:"expires,omitempty"` // of the token
+	// OtherSeeds are the host's addresses in other private networks, for hosts that do not reach Seed.
+	OtherSeeds []string `json:"other_seeds,omitempty"`
 }
 
 // JoinRequest is the body of POST /v1/join. Name alone gives a machine that is a copy

@@ -32,7 +32,8 @@ func initCommand(c *cli) *cobra.Command {
 		if f.json() {
 			return c.printJSON(resp)
 		}
-		fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, resp.Seed, resp.Token)
+		seeds := strings.Join(append([]string{resp.Seed}, resp.OtherSeeds...), ",")
+		fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, seeds, resp.Token)
 		if resp.Expires != nil {
 			fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
 		}
