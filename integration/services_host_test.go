@@ -2,11 +2,14 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // neighbours is a mesh of three hosts. The app db runs on b, and shop on a and c. The agent of
@@ -173,9 +177,32 @@ func (n *neighbours) loopback() {
 
 // flush replaces the ruleset, the routes and /etc/hosts, as other programs do.
 func (n *neighbours) flush() {
+	n.flushUnderAReader()
 	n.sh(n.a, "ip route flush proto 71; echo '127.0.0.1 localhost' >"+n.a.HostsFile()+"; nft flush ruleset")
 	n.reach(n.a, "tcp", n.db)
 	awaitFile(n.T, n.a.HostsFile(), "198.19.0.1 db.test.internal\n")
+}
+
+// flushUnderAReader has a copy answer while the table of the client's host is missing.
+func (n *neighbours) flushUnderAReader() {
+	conn, err := n.a.Dial(n.Context(), "tcp", n.db)
+	if err != nil {
+		n.Fatal(err)
+	}
+	defer conn.Close()
+	// The copy repeats its answer, which its host drops until the table is gone.
+	n.sh(n.b, fmt.Sprintf("nft 'add table ip hold; add chain ip hold out { type filter hook output priority 0; }; add rule ip hold out tcp dport %d tcp flags & psh == psh counter drop'", conn.LocalAddr().(*net.TCPAddr).Port))
+	fmt.Fprintln(conn)
+	waittest.Until(n.T, "the copy has answered", func() bool { return !strings.Contains(n.sh(n.b, "nft list table ip hold"), "packets 0 ") })
+	n.a.Signal(syscall.SIGSTOP)
+	n.sh(n.a, "nft flush ruleset")
+	n.sh(n.b, "nft delete table ip hold")
+	waittest.Until(n.T, "the copy's end is reset", func() bool { return n.sh(n.b, "ss -Htn dst "+conn.LocalAddr().String()) == "" })
+	n.a.Signal(syscall.SIGCONT)
+	conn.SetDeadline(time.Now().Add(waittest.Patience))
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+		n.Errorf("a client that only reads gets %v", err)
+	}
 }
 
 // dockerRules are those that Docker sets for its default bridge, with port 80 published.

@@ -22,8 +22,16 @@ import (
 // copies are ended.
 const deadAfter = 400 * time.Millisecond
 
-// sweeper ends the flows to copies that have left the view. It has a goroutine of its own,
-// because a sweep reads the whole conntrack table.
+// After the table was replaced, clients are prompted so often, with a pause between: a prompt may
+// be lost, and a socket answers only one in 500 ms.
+const (
+	prompts     = 3
+	promptPause = time.Second
+)
+
+// sweeper ends the flows to copies that have left the view, and the connections that broke while the
+// table was missing. It has a goroutine of its own, because a sweep reads the whole conntrack
+// table.
 type sweeper struct {
 	pool *gossip.Pool
 	log  *slog.Logger
@@ -33,9 +41,20 @@ type sweeper struct {
 }
 
 func (w *sweeper) run(ctx context.Context, d *Directory) {
+	var again <-chan time.Time
+	owed := 0 // prompts
 	for last := (&snapshot{}); ; {
 		s, changed := d.watch()
 		if s.mode == api.ServicesKernel && len(s.view.Services) > 0 && s.err == nil {
+			if s.replaced != last.replaced {
+				owed, again = prompts, nil
+			}
+			if owed > 0 && again == nil {
+				owed, again = owed-1, time.After(promptPause)
+				if err := kernel.Prompt(s.view.Range); err != nil && owed == 0 {
+					w.log.Warn("connections that broke while the nftables table was missing may hang", "error", err)
+				}
+			}
 			if needsSweep(last, s) {
 				w.sweep(ctx, s.view)
 			}
@@ -46,6 +65,8 @@ func (w *sweeper) run(ctx context.Context, d *Directory) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-again:
+			again = nil
 		}
 	}
 }

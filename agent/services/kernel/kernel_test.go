@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -420,5 +421,92 @@ func TestRemovedRoutesAreNoticed(t *testing.T) {
 	waittest.Until(t, "a notification", func() bool {
 		h.sh("ip route flush proto 71")
 		return h.Mend() == nil && ctx.Err() != nil
+	})
+}
+
+// firewall replaces the ruleset with one that drops invalid packets, even on lo.
+func (h *host) firewall() {
+	h.sh(`nft -f - <<END
+flush ruleset
+table inet filter {
+	chain input { type filter hook input priority 0; ct state invalid drop; }
+}
+END`)
+	<-h.changed
+}
+
+// stream returns both ends of a connection to the service in slot 1.
+func (h *host) stream(l net.Listener) (client, server net.Conn) {
+	client, err := h.dial("tcp", 1)
+	if err == nil {
+		server, err = l.Accept()
+	}
+	if err != nil {
+		h.Fatal(err)
+	}
+	h.Cleanup(func() { server.Close() })
+	server.SetDeadline(time.Now().Add(20 * time.Second))
+	return client, server
+}
+
+func (h *host) streamService() (net.Listener, names.Service) {
+	l, err := net.Listen("tcp", netip.AddrPortFrom(h.self, 0).String())
+	if err != nil {
+		h.Fatal(err)
+	}
+	h.Cleanup(func() { l.Close() })
+	return l, h.service(1, netip.MustParseAddrPort(l.Addr().String()))
+}
+
+func read(conn net.Conn) error {
+	_, err := conn.Read(make([]byte, 1))
+	return err
+}
+
+func TestPromptResetsOnlyBrokenConnections(t *testing.T) {
+	bothFamilies(t, func(t *testing.T, h *host) {
+		l, service := h.streamService()
+		h.apply(service)
+		broken, sender := h.stream(l)
+		idle, idleServer := h.stream(l)
+		h.sh("nft flush ruleset")
+		fmt.Fprint(sender, "x")
+		if err := read(sender); !errors.Is(err, syscall.ECONNRESET) {
+			t.Fatalf("a copy that sends while the table is missing gets %v", err)
+		}
+		h.firewall()
+		h.damaged.Store(true)
+		h.apply(service)
+		if err := Prompt(h.prefix); err != nil {
+			t.Fatal(err)
+		}
+		if err := read(broken); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("its client gets %v", err)
+		}
+		fmt.Fprint(idleServer, "x")
+		fmt.Fprint(idle, "x")
+		if err := errors.Join(read(idle), read(idleServer)); err != nil {
+			t.Errorf("a connection that was idle: %v", err)
+		}
+	})
+}
+
+// The kernel translates tracked connections as long as any table has a NAT chain.
+func TestConnectionsSurviveAFirewallWithANATChain(t *testing.T) {
+	docs, err := os.ReadFile("../../../docs/services.md")
+	lines := regexp.MustCompile(`(?s)table inet keep-nat \{.*?\n    \}`).Find(docs)
+	if lines == nil {
+		t.Fatalf("the documented table is not found: %v", err)
+	}
+	bothFamilies(t, func(t *testing.T, h *host) {
+		l, service := h.streamService()
+		h.apply(service)
+		client, server := h.stream(l)
+		h.sh("nft -f - <<END\nflush ruleset\n" + string(lines) + "\nEND")
+		fmt.Fprint(server, "x")
+		fmt.Fprint(client, "x")
+		if err := errors.Join(read(client), read(server)); err != nil {
+			t.Error(err)
+		}
 	})
 }

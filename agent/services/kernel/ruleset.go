@@ -19,6 +19,7 @@ const (
 	mapName   = "services" // from a service address to the chain of its app
 
 	// Priorities. Addresses are translated before Docker (-100) and firewalld (-90) see them.
+	priorityUntracked = -300 // before conntrack
 	priorityTranslate = -110
 	priorityRefuse    = -50
 	prioritySource    = 110
@@ -34,11 +35,13 @@ const (
 
 // Bits of a TCP header and of a conntrack entry.
 const (
-	tcpFlagsOffset = 13
-	tcpSYN         = 0x02
-	tcpRST         = 0x04
-	tcpACK         = 0x10
-	tcpOptionMSS   = 2
+	tcpFlagsOffset  = 13
+	tcpWindowOffset = 14
+	tcpSumOffset    = 16
+	tcpSYN          = 0x02
+	tcpRST          = 0x04
+	tcpACK          = 0x10
+	tcpOptionMSS    = 2
 
 	ctReply   = 1
 	ctAssured = 1 << 2 // the handshake is complete
@@ -113,6 +116,7 @@ func (r *ruleset) addBase(self netip.Addr) {
 			&expr.Masq{},
 		}))
 	r.base("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments())
+	r.base("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.untrackPrompts())
 	// A copy would answer a container of its own host from the bridge's address, which UDP drops.
 	r.base("masquerade-input", nftables.ChainTypeNAT, nftables.ChainHookInput, prioritySource, slices.Concat(
 		notLoopback(expr.MetaKeyIIFNAME), r.wasToService(), protocol(unix.IPPROTO_UDP), []expr.Any{
@@ -129,6 +133,17 @@ func (r *ruleset) clampSegments() []expr.Any {
 		&expr.Byteorder{SourceRegister: reg, DestRegister: reg, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: reg, Op: expr.ExthdrOpTcpopt, Type: tcpOptionMSS, Offset: 2, Len: 2},
 	})
+}
+
+// untrackPrompts hides the segments of Prompt from conntrack, which would call them invalid. Many
+// firewalls drop invalid packets even on lo.
+func (r *ruleset) untrackPrompts() []expr.Any {
+	size := r.family.addrType.Bytes
+	return slices.Concat(
+		one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset - size, Len: size}), r.inRange(),
+		tcpFlags(tcpSYN|tcpACK),
+		one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpWindowOffset, Len: 2}), equals([]byte{0, 0}),
+		one(&expr.Notrack{}))
 }
 
 // retryRefused drops the reset with which a copy that has just ended refuses a connection. The

@@ -1,0 +1,83 @@
+package kernel
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// Prompt makes the client of each open TCP connection to a service address send an ACK. Call it
+// after the table was missing: meanwhile this host has reset the copy's end of each connection on
+// which a packet arrived, and the client has not noticed. The ACK gets it a reset. A sound
+// connection is not affected.
+//
+// The prompt is a SYN in the name of the service address. TCP never accepts one on an open
+// connection, and answers it with an ACK (RFC 5961).
+func Prompt(prefix netip.Prefix) error {
+	family := addressFamily(prefix.Addr())
+	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(family))
+	if err := uninterrupted(err); err != nil {
+		return fmt.Errorf("list conntrack entries: %w", err)
+	}
+	flows = slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
+		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
+		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(addrOf(f.Forward.DstIP))
+	})
+	if len(flows) == 0 {
+		return nil
+	}
+	fd, err := unix.Socket(int(family), unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
+	if err != nil {
+		return fmt.Errorf("open raw socket: %w; the agent needs CAP_NET_RAW", err)
+	}
+	defer unix.Close(fd)
+	// Older kernels answer about 1,000 prompts a second. Each call reaches other connections.
+	rand.Shuffle(len(flows), func(i, j int) { flows[i], flows[j] = flows[j], flows[i] })
+	for _, f := range flows {
+		client := netip.AddrPortFrom(addrOf(f.Forward.SrcIP), f.Forward.SrcPort)
+		var to unix.Sockaddr = &unix.SockaddrInet6{Addr: client.Addr().As16()}
+		if client.Addr().Is4() {
+			to = &unix.SockaddrInet4{Addr: client.Addr().As4()}
+		}
+		packet := promptPacket(netip.AddrPortFrom(addrOf(f.Forward.DstIP), f.Forward.DstPort), client)
+		if failed := unix.Sendto(fd, packet, unix.MSG_DONTWAIT, to); failed != nil {
+			err = cmp.Or(err, fmt.Errorf("send to client %s: %w", client, failed))
+		}
+	}
+	return err
+}
+
+// promptPacket returns an IP packet with an empty TCP segment that has SYN, ACK and no window.
+func promptPacket(from, to netip.AddrPort) []byte {
+	const tcpSize, hops = 20, 64
+	tcp := make([]byte, tcpSize)
+	binary.BigEndian.PutUint16(tcp, from.Port())
+	binary.BigEndian.PutUint16(tcp[2:], to.Port())
+	tcp[tcpFlagsOffset-1], tcp[tcpFlagsOffset] = tcpSize/4<<4, tcpSYN|tcpACK
+	addrs := slices.Concat(from.Addr().AsSlice(), to.Addr().AsSlice())
+	binary.BigEndian.PutUint16(tcp[tcpSumOffset:], checksum(slices.Concat(addrs, []byte{0, unix.IPPROTO_TCP, 0, tcpSize}, tcp)))
+	header := []byte{6 << 4, 0, 0, 0, 0, tcpSize, unix.IPPROTO_TCP, hops}
+	if from.Addr().Is4() { // the kernel fills in the length, the id and the checksum
+		header = []byte{4<<4 | 5, 0, 0, 0, 0, 0, 0, 0, hops, unix.IPPROTO_TCP, 0, 0}
+	}
+	return slices.Concat(header, addrs, tcp)
+}
+
+// checksum returns the Internet checksum of an even number of bytes.
+func checksum(b []byte) uint16 {
+	var sum uint32
+	for pair := range slices.Chunk(b, 2) {
+		sum += uint32(binary.BigEndian.Uint16(pair))
+	}
+	for sum > 0xffff {
+		sum = sum&0xffff + sum>>16
+	}
+	return ^uint16(sum)
+}
