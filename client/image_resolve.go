@@ -183,7 +183,8 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 		return s.fromMesh(ctx, run.Image, run.Image)
 	}
 	if run.Digest != "" && s.online {
-		if im, err := s.fromMesh(ctx, run.Image, run.Digest); api.CodeOf(err) != api.CodeNotFound || err == nil {
+		im, err := s.fromMesh(ctx, run.Image, run.Digest)
+		if err == nil && !s.lostLayer(ctx, im) || err != nil && api.CodeOf(err) != api.CodeNotFound {
 			return im, err
 		}
 	}
@@ -193,6 +194,16 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 		return nil, api.Invalidf("it is %s now, and the mesh does not have %s; remove run.digest to take it", im.digest, run.Digest)
 	}
 	return im, err
+}
+
+// lostLayer reports whether an image of an earlier version has a layer that all hosts have removed.
+func (s *imageSet) lostLayer(ctx context.Context, im *resolvedImage) bool {
+	if slices.ContainsFunc(s.mesh.Images, func(kept api.Image) bool { return kept.Digest == im.digest }) {
+		return false
+	}
+	list, _ := s.client.Packages(ctx) // without it, the push reports the layer
+	layers := intent.ImageLayers(im.image.Layers())
+	return slices.ContainsFunc(list, func(a api.Artifact) bool { return len(a.Hosts) == 0 && slices.Contains(layers, a.Digest) })
 }
 
 func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image) (*resolvedImage, error) {

@@ -168,10 +168,10 @@ func TestValidateReadsOnlyLocalImages(t *testing.T) {
 }
 
 // imageAgent is an agent that takes any image and any apply.
-func imageAgent(t *testing.T, mesh api.Images) *fakeAgent {
+func imageAgent(t *testing.T, mesh api.Images, packages ...api.Artifact) *fakeAgent {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/images", mesh)
-	f.answer("GET /v1/artifacts", []api.Artifact{})
+	f.answer("GET /v1/artifacts", packages)
 	f.answer("PUT /v1/artifacts/{digest}", api.ArtifactSpread{})
 	f.answer("POST /v1/artifacts/{digest}/spread", api.ArtifactSpread{})
 	f.answer("POST /v1/images/{digest}/check", api.ImageChecked{})
@@ -206,6 +206,22 @@ func TestAppsKeepTheirImagesWithoutTheRegistry(t *testing.T) {
 		got[app.Name] = app.Run.Digest
 	}
 	want(t, "images", fmt.Sprint(got), fmt.Sprint(map[string]string{"a": sumOf("a"), "b": sumOf("b"), "new": sumOf("a")}))
+}
+
+// A short disk may leave the package of an earlier image without its layers. Its files must still
+// bring that version back, also with run.digest.
+func TestPinnedImageWithoutItsLayerIsPushedAgain(t *testing.T) {
+	file := writeFile(t, filepath.Join(t.TempDir(), "shop.tar"), savedImage(t, native(image.Config{})))
+	mesh := api.Images{Architectures: []string{runtime.GOARCH}}
+	first := imageAgent(t, mesh)
+	run := first.applied(imageApp("a", file, "")).Intents.Apps[0].Run
+	_, content := first.request("/v1/artifacts/" + run.Digest)
+	layer := run.Layers[runtime.GOARCH][0]
+
+	f := imageAgent(t, mesh, api.Artifact{Digest: run.Digest, Hosts: []string{"h1"}}, api.Artifact{Digest: layer})
+	f.answer("GET /v1/images/{digest}", api.ImageContent{Image: content})
+	f.applied(imageApp("a", file, fmt.Sprintf("digest = %q", run.Digest)))
+	want(t, "pushes of the layer", fmt.Sprint(f.count("/v1/artifacts/"+layer)), "1")
 }
 
 // The mesh lists the platforms of an image by architecture. An app must get the same defaults from
