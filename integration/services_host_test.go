@@ -190,6 +190,7 @@ func (n *neighbours) flushUnderAReader() {
 		n.Fatal(err)
 	}
 	defer conn.Close()
+	conn.(*net.TCPConn).SetKeepAlive(false) // a probe would find the break too
 	// The copy repeats its answer, which its host drops until the table is gone.
 	n.sh(n.b, fmt.Sprintf("nft 'add table ip hold; add chain ip hold out { type filter hook output priority 0; }; add rule ip hold out tcp dport %d tcp flags & psh == psh counter drop'", conn.LocalAddr().(*net.TCPAddr).Port))
 	fmt.Fprintln(conn)

@@ -45,8 +45,9 @@ func TestGateSaysHowLongItWaits(t *testing.T) {
 			}
 			return err
 		})
-		if took := m.AwaitReady(3*time.Minute, "web", 5); took < time.Minute {
-			t.Errorf("the gate opened after %s", took)
+		Sleep(time.Minute)
+		if about, err := m.About(t.Context()); err != nil || !about.GateShut || !regexp.MustCompile(`opens in (1m0|5\d)s`).MatchString(about.Held) {
+			t.Errorf("a minute later: %q, %v", about.Held, err)
 		}
 	})
 }
