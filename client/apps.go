@@ -81,9 +81,15 @@ func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.
 }
 
 // Rollback takes an app back to a version of its History, or for "" to the last one that was
-// proved. Unplaced copies do not fail its Wait.
+// proved. Unplaced copies do not fail its Wait. If a path would no longer show the files of a
+// volume, the error is an *api.Error with Parted.
 func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api.RollbackResponse], error) {
-	resp, err := postOnce[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: version})
+	return c.RollbackWith(ctx, app, api.RollbackRequest{To: version})
+}
+
+// RollbackWith is Rollback with a request that may give the consent PartVolumes.
+func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
+	resp, err := postParting[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
 	g := rollout(resp.Versions, 2*time.Minute)
 	g.judge = func(_ context.Context, list []AppStatus) verdict {
 		v := applied(resp.Versions, list)

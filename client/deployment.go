@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -91,7 +92,10 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err := dep.Push(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := dep.commit(ctx)
+	req := dep.request(WhatIf{})
+	agreed := req
+	agreed.PartVolumes = true
+	resp, err := postParting[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
 	resp.KeptImages = dep.images.kept()
 	// A rollout of many copies takes many deadlines, as each copy has its own.
 	g := rollout(resp.Versions, longestDeadline(dep.decl.Intents))
@@ -100,22 +104,20 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	return newChange(dep.client, resp, err, g)
 }
 
-// commit gives the consent of PartVolumes only to a leader that needs it, because those of earlier
-// releases refuse the field.
-func (dep *Deployment) commit(ctx context.Context) (api.ApplyResponse, error) {
-	req := dep.request(WhatIf{})
-	resp, err := postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
-	if !isCode(err, api.CodeRejected) || !dep.decl.PartVolumes {
+// postParting posts plain. If the leader asks for the consent PartVolumes and the caller agrees, it
+// posts agreed. It cannot begin with that one, because leaders of earlier releases refuse the field.
+func postParting[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
+	resp, err := postOnce[T](ctx, c, path, plain)
+	refusal, ok := errors.AsType[*api.Error](err)
+	if !ok || len(refusal.Parted) == 0 || !agrees {
 		return resp, err
 	}
-	preview, _ := dep.Plan(ctx, WhatIf{}) // without it, the refusal stands
-	if req.PartVolumes = len(preview.Parted) > 0; !req.PartVolumes {
-		return resp, err
+	for _, p := range refusal.Parted {
+		if p.MovedTo == "" {
+			c.notifyf(NoticeWarning, "app %s is parted from files of its volume %q; they stay on its hosts", p.App, p.Volume)
+		}
 	}
-	for _, p := range preview.Parted {
-		dep.client.notifyf(NoticeWarning, "app %s is parted from files of its volume %q; they stay on its hosts", p.App, p.Volume)
-	}
-	return postOnce[api.ApplyResponse](ctx, dep.client, "/v1/apply", req)
+	return postOnce[T](ctx, c, path, agreed)
 }
 
 // Intents returns the intents as Apply commits them: with digests, and with the defaults of images.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // Code sorts errors by what the caller can do about them.
@@ -41,6 +43,8 @@ type Error struct {
 	// Missing is "app" or "host" if a change names one that does not exist, and Message does not
 	// say how to list them.
 	Missing string `json:"missing,omitempty"`
+	// Parted is set if a change is rejected only because it lacks the consent part_volumes.
+	Parted []topology.PartedVolume `json:"parted,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -63,7 +67,7 @@ func CodeOf(err error) Code {
 func WriteError(w http.ResponseWriter, err error) {
 	answer := &Error{Code: CodeInternal, Message: err.Error()}
 	if e, ok := errors.AsType[*Error](err); ok {
-		answer.Code, answer.Missing = e.Code, e.Missing
+		answer.Code, answer.Missing, answer.Parted = e.Code, e.Missing, e.Parted
 	}
 	WriteJSON(w, statusOf[answer.Code], answer)
 }

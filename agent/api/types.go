@@ -189,6 +189,8 @@ type ApplyResponse struct {
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
+	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.
+	Parted []topology.PartedVolume `json:"parted,omitempty"`
 	// KeptImages is set by the client, which alone asks registries.
 	KeptImages []KeptImage `json:"kept_images,omitempty"`
 }
@@ -215,6 +217,8 @@ type AppVersion struct {
 // RollbackRequest is the body of POST /v1/apps/{app}/rollback.
 type RollbackRequest struct {
 	To string `json:"to,omitempty"` // a version of the history; empty: the last one that was proved
+	// PartVolumes is the consent to a version that no longer shows the files of a volume at its path.
+	PartVolumes bool `json:"part_volumes,omitempty"`
 }
 
 // RollbackResponse describes a rollback. Changes lists the differences between the two

@@ -88,7 +88,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if _, res := state.Apply(state.Revision()+1, cmd); res.Err == nil && !res.Changed {
 		return resp, nil
 	} else if parted := planner.PartedVolumes(state, in); res.Err == nil && len(parted) > 0 && !req.PartVolumes {
-		return nil, api.Errorf(api.CodeRejected, "apply: %v; to go on anyway, see ganglion plan and say --yes", parted[0])
+		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "apply: " + parted[0].String() + "; to go on anyway, see ganglion plan and say --yes"}
 	}
 	res, err := commit(r, s.raft, cmd)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -66,11 +67,15 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 			return out, nil
 		}
 	}
-	if err := checkSecretsOf(r, before, before.Versions[cmp.Or(req.To, before.Earlier())]); err != nil {
+	made, kept := before.Versions[cmp.Or(req.To, before.Earlier())]
+	if err := checkSecretsOf(r, before, made); err != nil {
 		return nil, err
 	}
 	if err := s.packages.checkRollback(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
 		return nil, err
+	}
+	if parted := planner.PartedBy(before, before.Spec.WithVolumesOf(made)); kept && len(parted) > 0 && !req.PartVolumes {
+		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].Loss() + "; the files stay on their hosts; to go on anyway, say --yes"}
 	}
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})

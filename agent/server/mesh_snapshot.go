@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -81,6 +82,8 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	resp.Data = s.view.removedData(state, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version
+		present, _ := state.App(a.Spec.Name)
+		resp.Parted = append(resp.Parted, planner.PartedBy(present, a.Spec)...)
 	}
 	if req.Check {
 		if _, res := state.Apply(state.Revision()+1, cmd); res.Err != nil {

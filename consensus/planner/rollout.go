@@ -150,6 +150,7 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 		}
 		return
 	case a.OnTrial() && on != intent.OnFailureHold:
+		r.Reason = topology.Clip(r.Reason) + leftByRevert(a.App)
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Revert: true})
 	default:
 		r.Outcome, r.Waits = topology.OutcomeHeld, 0

@@ -11,25 +11,67 @@ import (
 )
 
 // PartedVolumes returns the volumes with files that the apps in a declaration would no longer see.
+// It leaves out a volume that only gets another path, because the declaration names that path.
 func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.PartedVolume) {
 	for _, next := range in.Apps {
 		a, _ := s.App(next.Name)
-		for _, name := range filledVolumes(a) {
-			parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
-			dirs := next.VolumeDirs()
-			if !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0) { // any volume keeps STATE_DIR
-				list = append(list, parted)
-				continue
-			}
-			for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
-				outer, inner := next.Volumes[name].Path, next.Volumes[other].Path
-				if outer != "" && strings.HasPrefix(inner, outer+"/") && a.Spec.Volumes[other].Path != parted.Path+inner[len(outer):] {
-					list = append(list, topology.PartedVolume{App: next.Name, Volume: name, Path: inner, CoveredBy: other})
-				}
-			}
+		list = append(list, PartedBy(a, next)...)
+	}
+	return slices.DeleteFunc(list, func(p topology.PartedVolume) bool { return p.MovedTo != "" })
+}
+
+// PartedBy returns the volumes with files that their paths would no longer show if an app had the
+// specification next.
+func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
+	dirs := next.VolumeDirs()
+	_, hasFirst := a.Home(0)
+	for _, name := range filledVolumes(a) {
+		parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
+		covered := coveredParts(parted, a.Spec, next)
+		switch {
+		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // any volume keeps STATE_DIR
+		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
+			parted.Copy = topology.CopyKey{App: next.Name, N: a.Homes[0].N}.String()
+		case len(covered) == 0 && parted.Path != "" && next.Volumes[name].Path != parted.Path:
+			parted.MovedTo = next.Volumes[name].Path
+		default:
+			list = append(list, covered...)
+			continue
+		}
+		list = append(list, parted)
+	}
+	return list
+}
+
+// coveredParts returns the paths at which another volume would hide files of volume v: a new one
+// inside it, or a new one at its former path.
+func coveredParts(v topology.PartedVolume, before, next intent.App) (list []topology.PartedVolume) {
+	outer := next.Volumes[v.Volume].Path
+	for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
+		inner, was := next.Volumes[other].Path, before.Volumes[other].Path
+		inside := outer != "" && strings.HasPrefix(inner, outer+"/") && was != v.Path+inner[len(outer):]
+		if inside || v.Path != "" && inner == v.Path && was == "" {
+			list = append(list, topology.PartedVolume{App: v.App, Volume: v.Volume, Path: inner, CoveredBy: other})
 		}
 	}
 	return list
+}
+
+// leftByRevert returns a suffix for the reason of an automatic rollback that names the files which
+// the stable version does not see. The rollback goes ahead, because that version never needed them.
+func leftByRevert(a topology.App) string {
+	var left []string
+	for _, p := range PartedBy(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
+		for _, h := range a.Homes {
+			if dir := a.Spec.VolumeDir(p.Volume); p.MovedTo == "" && p.CoveredBy == "" && h.Checkpoint.Filled.Has(dir) {
+				left = append(left, fmt.Sprintf("apps/%s/%d/%s on %s", p.App, h.N, dir, h.Host))
+			}
+		}
+	}
+	if len(left) == 0 {
+		return ""
+	}
+	return topology.Clip("; version " + a.Stable + " does not see the files of a new volume, which stay in " + strings.Join(left, ", "))
 }
 
 // filledVolumes returns the names of the volumes that hold files in any copy.

@@ -29,6 +29,8 @@ func TestPartedVolumes(t *testing.T) {
 		{"own", "", `keep volume "own" {}`},
 		{"data=/d", "", `keep volume "data" { path = "/d" }`},
 		{"data=/d", "data=/d logs=/d/logs", `volume "logs" would cover /d/logs`},
+		{"data=/d", "data=/e image=/d", `volume "image" would cover /d`},
+		{"data=/d other=/e", "data=/e other=/d", "[]"},
 	} {
 		w := NewWorld(t)
 		w.Enrol("h1")
@@ -39,5 +41,28 @@ func TestPartedVolumes(t *testing.T) {
 		if got := fmt.Sprint(PartedVolumes(w.State, intent.Intents{Apps: []intent.App{db(c.after)}})); !strings.Contains(got, c.want) {
 			t.Errorf("from %q to %q: %s, want %s", c.before, c.after, got, c.want)
 		}
+	}
+}
+
+func TestJobIsPartedFromTheFilesOfAnotherCopy(t *testing.T) {
+	for n, want := range []string{"[]", "the files that db/1 has"} {
+		w := NewWorld(t)
+		w.Enrol("h1")
+		db := NewApp("db", 1, withData(intent.OnLossWait))
+		w.Put(db)
+		w.Must(Command{Place: &Place{Put: []Placement{{App: "db", N: n, Host: "h1", Version: w.App("db").Version}}}})
+		recordFiles(w, "db")
+		db.Count, db.Once = nil, true
+		if got := fmt.Sprint(PartedVolumes(w.State, intent.Intents{Apps: []intent.App{db}})); !strings.Contains(got, want) {
+			t.Errorf("copy %d: %s, want %s", n, got, want)
+		}
+	}
+}
+
+// recordFiles records that each copy of an app has files in STATE_DIR.
+func recordFiles(w *World, app string) {
+	for _, h := range w.App(app).Homes {
+		filled := CopyCheckpoint{Copy: CopyKey{App: app, N: h.N}, Data: h.Data.ID, Checkpoint: Checkpoint{Serial: 1, Filled: "state"}}
+		w.Must(Command{RecordData: &RecordData{Checkpoints: []CopyCheckpoint{filled}}})
 	}
 }

@@ -58,23 +58,41 @@ type FileChange struct {
 	Path string `json:"path"`
 }
 
-// PartedVolume is a volume with files that a change removes, or covers in part. The files stay on
-// their hosts.
+// PartedVolume is a volume with files that a path would no longer show after a change. The files
+// stay on their hosts.
 type PartedVolume struct {
 	App       string `json:"app"`
 	Volume    string `json:"volume"`
 	Path      string `json:"path,omitempty"`       // that no longer shows the files; empty: STATE_DIR
 	CoveredBy string `json:"covered_by,omitempty"` // the volume that takes Path
+	MovedTo   string `json:"moved_to,omitempty"`   // the path that shows the files after a rollback or restore
+	Copy      string `json:"copy,omitempty"`       // the copy that has the files, if the app becomes a job with another number
 }
 
-func (p PartedVolume) String() string {
+// Loss describes what the app would no longer see.
+func (p PartedVolume) Loss() string {
 	switch {
 	case p.CoveredBy != "":
 		return fmt.Sprintf("app %s: volume %q would cover %s, and hide the files that volume %q has there", p.App, p.CoveredBy, p.Path, p.Volume)
+	case p.MovedTo != "":
+		return fmt.Sprintf("app %s would see its files in %s, and no longer in %s", p.App, p.MovedTo, p.Path)
+	case p.Copy != "":
+		return fmt.Sprintf("app %s would no longer see the files that %s has in volume %q, because a job runs as copy 0", p.App, p.Copy, p.Volume)
 	case p.Path == "":
-		return fmt.Sprintf("app %s would no longer stay with its files in STATE_DIR; keep volume %q {} in the app", p.App, p.Volume)
+		return fmt.Sprintf("app %s would no longer stay with its files in STATE_DIR", p.App)
 	}
-	return fmt.Sprintf("app %s would no longer see its files in %s; keep volume %q { path = %[2]q } in the app", p.App, p.Path, p.Volume)
+	return fmt.Sprintf("app %s would no longer see its files in %s", p.App, p.Path)
+}
+
+// String is Loss, with the block that a declaration needs to keep a removed volume.
+func (p PartedVolume) String() string {
+	switch {
+	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "":
+		return p.Loss()
+	case p.Path == "":
+		return fmt.Sprintf("%s; keep volume %q {} in the app", p.Loss(), p.Volume)
+	}
+	return fmt.Sprintf("%s; keep volume %q { path = %q } in the app", p.Loss(), p.Volume, p.Path)
 }
 
 // AppData is the data that an app's copies have stored on one host.

@@ -114,6 +114,25 @@ func holdVersion(t *testing.T, b *browser, h *rig.Host) {
 	}
 }
 
+func TestPageAsksBeforeARollbackPartsFiles(t *testing.T) {
+	t.Parallel()
+	agent, b := newSimulation(t, 3, 1), newBrowser(t)
+	b.open(startUI(t, at(agent.socket), "--write").url)
+	b.click("#apps", "app-0/0")
+	b.click("dialog", "Roll back")
+	b.click("dialog", "Yes")
+	b.await("dialog", "app-0 would no longer see its files in /srv/data.")
+	if got := agent.changes(); len(got) > 0 {
+		t.Fatalf("before the consent, the agent took %v", got)
+	}
+	b.click("dialog", "Yes")
+	b.await("dialog", "The mesh has accepted it.")
+	b.leave()
+	if console := b.takeConsole(); !strings.Contains(console, "409") || len(agent.changes()) != 1 {
+		t.Errorf("the agent took %v, and the console has %q", agent.changes(), console)
+	}
+}
+
 // TestPageRefuses counts the changes that reach a simulated agent.
 func TestPageRefuses(t *testing.T) {
 	t.Parallel()

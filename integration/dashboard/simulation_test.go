@@ -129,6 +129,11 @@ func (s *simulation) answer(w http.ResponseWriter, r *http.Request) {
 	case "logs":
 		out.Encode(api.LogChunk{Copy: "app-0/0", Data: hostile + "\n"})
 	case "apps":
+		var req api.RollbackRequest
+		if strings.HasSuffix(r.URL.Path, "/rollback") && json.NewDecoder(r.Body).Decode(&req) == nil && !req.PartVolumes {
+			api.WriteError(w, &api.Error{Code: api.CodeRejected, Message: "say --yes", Parted: []topology.PartedVolume{{App: "app-0", Path: "/srv/data"}}})
+			return
+		}
 		s.writes = append(s.writes, r.URL.RequestURI())
 		fallthrough
 	default:

@@ -134,6 +134,9 @@ func (h *Host) Start() {
 // dataDir is the data directory of the host's agent.
 func (h *Host) dataDir() string { return filepath.Join(h.dir, "data") }
 
+// CopyDir returns the directory of a copy such as "db/0". Tests write there in the program's place.
+func (h *Host) CopyDir(id string) string { return filepath.Join(h.dataDir(), "apps", id) }
+
 // rest waits until the last agent has ended completely.
 func (h *Host) rest() {
 	if h.life == nil {

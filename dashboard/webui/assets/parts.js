@@ -71,20 +71,25 @@ export function useAnswer(path, again) {
 // outcome puts the agent's answer to a change into words.
 const outcome = (answer) => (answer.given_up ? `Nothing was changed: version ${answer.given_up} was already rolled back.` : 'The mesh has accepted it.');
 
+// partingQuestion asks for the consent that the agent needs to part an app from files of its volumes.
+const partingQuestion = (parted) => `${parted[0].app} would no longer see its files in ${parted.map((p) => p.path ?? 'STATE_DIR').join(', ')}. They stay on their hosts. Go on?`;
+
 // Action is a button that asks its question before it changes the mesh.
 export function Action({ action }) {
-  const [{ asking, busy, said, failed }, set] = useState({});
+  const [{ asking, parted, busy, said, failed }, set] = useState({});
   const button = useRef();
   const answered = useRef(false);
-  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking]);
+  useEffect(() => { if (asking || answered.current) button.current.focus(); }, [asking, parted]);
   const end = (state) => { answered.current = true; set(state); };
+  const refused = (error) => (error.parted ? set({ asking, parted: error.parted }) : end({ said: error.message, failed: true }));
   const run = () => {
-    set({ asking, busy: true });
-    post(action.path, action.body).then((answer) => end({ said: outcome(answer) }), (error) => end({ said: error.message, failed: true }));
+    set({ asking, parted, busy: true });
+    post(action.path, parted ? { ...action.body, part_volumes: true } : action.body).then((answer) => end({ said: outcome(answer) }), refused);
   };
   if (asking) {
-    return html`<span class="action" role="group" aria-label=${action.question}>
-      <strong>${action.question}</strong>
+    const question = parted ? partingQuestion(parted) : action.question;
+    return html`<span class="action" role="group" aria-label=${question}>
+      <strong>${question}</strong>
       <button class="primary" disabled=${busy} onClick=${run}>Yes, ${action.label.toLowerCase()}</button>
       <button ref=${button} disabled=${busy} onClick=${() => end({})}>Cancel</button>
     </span>`;

@@ -14,8 +14,8 @@ async function request(path, options = {}) {
     throw new Error('ganglion ui does not answer', { cause });
   }
   if (response.ok) return response;
-  const { message } = await response.json().catch(() => ({ message: response.statusText }));
-  throw response.status === 403 ? new Denied(message) : new Error(message);
+  const { message, parted } = await response.json().catch(() => ({ message: response.statusText }));
+  throw response.status === 403 ? new Denied(message) : Object.assign(new Error(message), { parted });
 }
 
 export const get = async (path, signal) => (await request(path, { signal })).json();

@@ -55,7 +55,7 @@ func printHistory(c *cli, list []api.AppVersion, whole bool) {
 // rollbackCmd is one rollback command.
 type rollbackCmd struct {
 	cli     *cli
-	to      string
+	req     api.RollbackRequest
 	detach  bool
 	timeout time.Duration
 }
@@ -65,14 +65,15 @@ func rollbackCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rollback APP", Short: "Take an app back to an earlier version",
 		Long: `Takes an app back to the last version that was proved, or with --to to another
-one of its history. These fields go back: run, ports, resources,
-checks and secrets. count, place, update and the like stay as they were last applied.
+one of its history. These fields go back: run, ports, resources, checks, secrets and
+the volumes with a path. count, place, update and the like stay as they were last applied.
 
 A version that failed and was rolled back by the mesh is gone already: then nothing
 is changed, unless --to names an earlier one.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
-	cmd.Flags().StringVar(&b.to, "to", "", "a version of ganglion history APP")
+	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP")
+	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "agree to a version that lacks a volume with files, or has it at another path")
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -85,7 +86,7 @@ is changed, unless --to names an earlier one.`,
 }
 
 func (b *rollbackCmd) run(ctx context.Context, app string) error {
-	change, err := b.cli.mesh().Rollback(ctx, app, b.to)
+	change, err := b.cli.mesh().RollbackWith(ctx, app, b.req)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func snapshotCommand(c *cli) *cobra.Command {
@@ -261,6 +262,9 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRe
 		fmt.Fprintln(c.out, line)
 		printChanges(c, resp.Changes)
 		printData(c.out, resp.Data)
+	}
+	for _, v := range resp.Parted {
+		fmt.Fprintln(c.errs, textfile.Escaped(v.Loss())+"; the files stay on their hosts")
 	}
 	if req.NewMesh {
 		printNotSaved(c, req.Restore.Apps)

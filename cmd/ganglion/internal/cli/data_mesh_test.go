@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// filesApp has the volume "files" at path, or no volume for "".
+func filesApp(path string) intent.App {
+	db := virtual.App("db", 1)
+	db.Update.HealthyFor = intent.Second
+	if path != "" {
+		db.Volumes = map[string]intent.Volume{"files": {Path: path}}
+	}
+	return db
+}
+
+// putRows writes a file into the volume "files" of a copy on a host, and returns its path.
+func putRows(t *testing.T, h *virtual.Host, id string) string {
+	t.Helper()
+	path := filepath.Join(h.CopyDir(id), "volumes/files/rows")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte("1"), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// fillVolumes writes a file for each running copy of db, and waits until a snapshot knows of the
+// files. It returns the snapshot's file.
+func fillVolumes(t *testing.T, m *virtual.Mesh) (snapshot string) {
+	t.Helper()
+	for _, s := range m.History().Running("db") {
+		putRows(t, m.Host(s.Host), s.Copy.String())
+	}
+	snapshot = filepath.Join(t.TempDir(), "mesh.snap")
+	m.Await(time.Minute, "checkpoints with files", func(context.Context) error {
+		expect(t, m, 0, "", "", "snapshot save "+snapshot)
+		b, err := readBackup(&cli{}, snapshot)
+		if err != nil {
+			return err
+		}
+		db, _ := b.State.App("db")
+		for _, h := range db.Homes {
+			if h.Checkpoint.Filled == "" {
+				return errors.New("no files on " + h.Host)
+			}
+		}
+		return nil
+	})
+	return snapshot
+}
+
+// findsRows checks that the running copy of db has the file of putRows.
+func findsRows(t *testing.T, m *virtual.Mesh) {
+	t.Helper()
+	s := m.History().Running("db")[0]
+	if _, err := os.Stat(filepath.Join(m.Host(s.Host).CopyDir(s.Copy.String()), "volumes/files/rows")); err != nil {
+		t.Error(err)
+	}
+}
+
+func awaitOutput(t *testing.T, m *virtual.Mesh, text, line string) {
+	t.Helper()
+	m.Await(3*time.Minute, line+" says "+text, func(context.Context) error {
+		if got, _ := onMesh(t, m, "", strings.Fields(line)...); !strings.Contains(got.out+got.errs, text) {
+			return errors.New(got.out + got.errs)
+		}
+		return nil
+	})
+}
+
+func TestGoingBackNamesPartedFiles(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		status := func() topology.AppStatus {
+			st, err := m.Status(t.Context(), "db")
+			if err != nil {
+				t.Fatal(err)
+			}
+			return st
+		}
+		m.Apply(filesApp(""))
+		expect(t, m, 0, "is ready", declared(t, filesApp(""), "1"), "apply -")
+		bare, snapshot := status().Version, filepath.Join(t.TempDir(), "bare.snap")
+		expect(t, m, 0, "", "", "snapshot save "+snapshot)
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "2"), "apply -")
+		expect(t, m, 0, "is ready", "", "rollback db") // the volume has no files yet
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "2"), "apply -")
+		fillVolumes(t, m)
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/b"), "3"), "apply -")
+
+		latest := status().Version
+		expect(t, m, 1, "would see its files in /srv/a, and no longer in /srv/b", "", "rollback db")
+		expect(t, m, 1, "would no longer see its files in /srv/b", "", "rollback db --to "+bare)
+		expect(t, m, 1, "is not kept", "", "rollback db --to 0123456789ab")
+		if now := status().Version; now != latest {
+			t.Fatalf("a refused rollback went from version %s to %s", latest, now)
+		}
+		expect(t, m, 0, "is ready", "", "rollback db --yes")
+		expect(t, m, 0, `parted from files of its volume "files"`, "", "rollback db --yes --to "+bare)
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "2"), "apply -")
+		findsRows(t, m)
+
+		fillVolumes(t, m)
+		expect(t, m, 1, "say --yes", declared(t, filesApp(""), "4"), "apply -")
+		expect(t, m, 0, "would no longer see its files in /srv/a", "", "snapshot restore --yes "+snapshot)
+	})
+}
+
+func TestAutomaticRollbackNamesTheFilesThatItLeaves(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(filesApp(""))
+		expect(t, m, 0, "is ready", declared(t, filesApp(""), "1"), "apply -")
+		s := m.History().Running("db")[0]
+		putRows(t, m.Host(s.Host), s.Copy.String())
+		failing := filesApp("/srv/a")
+		failing.Checks, failing.Update.Deadline = []intent.Check{{Type: intent.CheckExec, Command: []string{"exit", "1"}}}, 20*intent.Second
+		stays := "which stay in apps/" + s.Copy.String() + "/volumes/files on " + s.Host
+		expect(t, m, 1, stays, declared(t, failing, "2"), "apply -")
+		expect(t, m, 0, stays, "", "status db -o json")
+		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "3"), "apply -")
+		findsRows(t, m)
+	})
+}
