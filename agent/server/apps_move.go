@@ -53,18 +53,20 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 	if n != nil {
 		return topology.CopyKey{App: app, N: *n}, nil
 	}
-	if a.Spec.PerHost {
+	if a.Spec.PerHost && !slices.ContainsFunc(a.Homes, state.Stranded) {
 		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has a copy on every host (per_host)", app)
 	}
 	numbers := map[int]bool{}
 	for _, p := range state.PlacementsOf(app) {
-		if !p.Surge {
+		if !p.Surge && !a.Spec.PerHost {
 			numbers[p.N] = true
 		}
 	}
 	if len(numbers) == 0 {
 		for _, h := range a.Homes { // copies that wait for a removed host
-			numbers[h.N] = true
+			if !a.Spec.PerHost || state.Stranded(h) {
+				numbers[h.N] = true
+			}
 		}
 	}
 	var names []string

@@ -17,6 +17,16 @@ func (v *meshView) homeHost(h *topology.Home) *hostPlan {
 	return nil
 }
 
+// strandedCopies returns the copies of an app that wait for files on a host outside the mesh.
+func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
+	for i, h := range a.Homes {
+		if h.Checkpoint.Filled != "" && v.homeHost(&a.Homes[i]) == nil && !a.Spec.BeginsEmpty() {
+			keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: h.N})
+		}
+	}
+	return keys
+}
+
 // mayHaveData reports whether the copy's data allows it to run on a host.
 func (n *need) mayHaveData(h *hostPlan) bool { return n.home == nil || n.home.IsOn(h.Host) }
 

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -140,5 +141,36 @@ func TestStalledMoveNamesTheLostHost(t *testing.T) {
 	w.settle()
 	if _, st := w.why("db"); !strings.Contains(st.Data[0].Moving.Why, "waits for "+home+", which has its data and is off") {
 		t.Errorf("%+v", st.Data[0].Moving)
+	}
+}
+
+// The saved mesh has one host more than the new one, and the same names.
+func TestRestoredPerHostAppBeginsEmptyOnlyWithConsent(t *testing.T) {
+	for onLoss, waits := range map[string]bool{intent.OnLossWait: true, intent.OnLossEmpty: false} {
+		old := newHomeWorld(t, NewApp("agent", 1, withData(onLoss), func(a *intent.App) { a.Count, a.PerHost = nil, true }))
+		recordFiles(old.World, "agent")
+		saved := old.State.Restoration()
+		saved.MeshID, saved.Apps[0].Homes = "another", slices.Clone(saved.Apps[0].Homes)
+		for i := range saved.Apps[0].Homes {
+			saved.Apps[0].Homes[i].HostID = "of another mesh"
+		}
+		w := newHomeWorld(t)
+		w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+		w.Must(Command{Restore: new(saved.Into(w.State))})
+		w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
+		w.settle()
+		if why, st := w.why("agent"); waits != (st.Ready == 0 && len(st.Copies) == 3 && st.State != AppSteady && strings.Contains(why, "move agent/0 HOST --empty")) {
+			t.Fatalf("on_loss = %s: %+v", onLoss, st)
+		}
+		for n := 0; waits && n < 3; n++ {
+			if on := w.State.PlacementsOn("box3"); len(on) > 0 {
+				t.Errorf("%v began before the choice for agent/%d", on, n)
+			}
+			w.Must(Command{MoveCopy: &MoveCopy{App: "agent", N: n, Host: "box2", Empty: true}})
+			w.settle()
+		}
+		if _, st := w.why("agent"); st.State != AppSteady || st.Ready != 2 || len(st.Data) != 2 {
+			t.Errorf("on_loss = %s: %+v", onLoss, st)
+		}
 	}
 }

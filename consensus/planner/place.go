@@ -189,12 +189,16 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 	for _, c := range a.copies {
 		has[c.host] = true
 	}
-	next := 0
+	next, stranded, waits := 0, p.view.strandedCopies(a), false
 	for _, h := range p.view.hosts {
 		if has[h] || !h.fresh || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
 			continue
 		}
 		number, kept := p.numberOn(a, h)
+		if !kept && len(stranded) > 0 {
+			waits = true // only a user knows which host gets the data
+			continue
+		}
 		for !kept && (a.has(next) || a.homed(next) || p.view.orphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
 			next++
 		}
@@ -215,6 +219,9 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 			continue
 		}
 		p.draft.add(a, need.placeOn(h, version))
+	}
+	for i := 0; waits && i < len(stranded); i++ {
+		p.draft.unplaced(stranded[i], p.scheduler.dataWaitReason(a.need(stranded[i], a.Version, nil)))
 	}
 }
 

@@ -71,6 +71,10 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 			st.Want-- // a user stopped it
 		}
 	}
+	var stranded []topology.CopyKey
+	if a.Spec.PerHost {
+		stranded = sb.view.strandedCopies(a)
+	}
 	for _, key := range unplacedKeys(a, reasons) {
 		if a.Spec.PerHost {
 			st.Want++
@@ -79,11 +83,11 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 			ID: key.String(), Version: a.Version, State: topology.CopyPending,
 			Ports: map[string]int{}, Why: cmp.Or(why[key.N], cmp.Or(held, "waiting to be placed")), NoPlace: a.unplaceableWhy,
 		}
-		if a.unplaceable > 0 && a.KeepsData() {
+		if a.unplaceable > 0 && a.KeepsData() || slices.Contains(stranded, key) {
 			cs.NoPlace = sb.scheduler.unplacedReason(a, key.N)
 		}
 		if cs.NoPlace != "" {
-			cs.HadPlace = a.Placed >= a.want
+			cs.HadPlace = a.Placed >= a.want && !a.Spec.PerHost
 			cs.WaitsFor = sb.scheduler.awaitedHost(a.need(key, a.provedVersion(), nil))
 		}
 		a.showLease(&cs)

@@ -68,7 +68,7 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 		ed.tx.unplace(p.Key())
 	}
 	ed.state.orphans.forgetHost(c.Name)
-	ed.homes.forgetHost(c.Name)
+	ed.homes.forgetHost(e.Host)
 	ed.state.hosts = remove(ed.state.hosts, c.Name)
 	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Unproved: c.Unproved, Secrets: ed.state.secrets.seenBy(e.Host)}
 	ed.revoke(revoked)

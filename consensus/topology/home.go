@@ -208,15 +208,22 @@ func (ed *homeEditor) followSpec(next *App, before App) {
 }
 
 // forgetHost drops the homes of per-host copies on a removed host, because no copy waits for
-// them.
-func (ed *homeEditor) forgetHost(host string) {
+// them. From RetentionLevel on, it keeps those on another mesh's host of the same name.
+func (ed *homeEditor) forgetHost(host Host) {
+	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
 	for _, a := range ed.state.Apps() {
-		if !a.Spec.PerHost || !slices.ContainsFunc(a.Homes, func(h Home) bool { return h.Host == host }) {
+		if !a.Spec.PerHost || !slices.ContainsFunc(a.Homes, there) {
 			continue
 		}
 		e, _ := ed.state.apps.Get([]byte(a.Spec.Name))
-		ed.set(e, slices.DeleteFunc(slices.Clone(a.Homes), func(h Home) bool { return h.Host == host }))
+		ed.set(e, slices.DeleteFunc(slices.Clone(a.Homes), there))
 	}
+}
+
+// Stranded reports whether the host that has the data of h is not in the mesh.
+func (s *State) Stranded(h Home) bool {
+	host, ok := s.Host(h.Host)
+	return !ok || !h.IsOn(host)
 }
 
 // EmptyReason returns why a copy begins without its data, and where that is.

@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -102,7 +104,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	case !ok:
 		return reject(RejectUnknown, "move copy %s: there is no host %q", key, Clip(c.Host))
 	case e.Spec.PerHost:
-		return reject(RejectInvalid, "move copy %s: its app has a copy on every host", key)
+		return ed.movePerHost(e, host.Host, c)
 	case c.N < 0 || c.N >= intent.MaxCopies:
 		return unknownCopy("move", key)
 	case c.Empty && !e.KeepsData():
@@ -116,10 +118,8 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 		return unknownCopy("move", key)
 	case placed && p.Host == c.Host:
 		ed.cancelMove(*p)
-		if h, _ := e.Home(c.N); c.Empty && h.Checkpoint.Missing != "" { // never discards intact data
-			h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
-			ed.homes.set(e, e.withHome(h))
-			ed.tx.putPlacement(*p)
+		if c.Empty {
+			ed.giveUpMissing(e, key)
 		}
 		return nil
 	case host.Drain != DrainNone:
@@ -141,6 +141,45 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	return nil
 }
 
+// movePerHost gives a per-host copy whose data is stranded, as after a restore into a new mesh, a
+// host. An empty start on a host that has a copy only gives the data up.
+func (ed *transferEditor) movePerHost(e *AppEntry, host Host, c MoveCopy) *Rejected {
+	key := CopyKey{c.App, c.N}
+	old, had := e.Home(c.N)
+	own := slices.IndexFunc(e.Homes, func(h Home) bool { return h.IsOn(host) })
+	switch {
+	case ed.state.level < RetentionLevel: // earlier releases reject each such command
+	case had && old.IsOn(host) && c.Empty:
+		ed.giveUpMissing(e, key)
+		return nil
+	case !had || !ed.state.Stranded(old):
+	case c.Restore && own >= 0:
+		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[own].N})
+	case c.Restore:
+		return ed.awaitRestore(e, host, key)
+	case c.Empty && own >= 0:
+		ed.homes.set(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
+		return nil
+	default:
+		return ed.moveUnplaced(e, host, c)
+	}
+	return reject(RejectInvalid, "move copy %s: its app has a copy on every host", key)
+}
+
+// giveUpMissing lets a copy whose data is missing begin empty at its home. It never discards
+// intact data.
+func (ed *transferEditor) giveUpMissing(e *AppEntry, key CopyKey) {
+	h, _ := e.Home(key.N)
+	if h.Checkpoint.Missing == "" {
+		return
+	}
+	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
+	ed.homes.set(e, e.withHome(h))
+	if p, ok := ed.state.Placement(key); ok {
+		ed.tx.putPlacement(p)
+	}
+}
+
 // cancelMove ends the move of a copy that is to stay where it is.
 func (ed *transferEditor) cancelMove(p Placement) {
 	if ed.end(p.Key()); p.Goal != "" {
@@ -155,7 +194,7 @@ func (ed *transferEditor) awaitRestore(e *AppEntry, host Host, key CopyKey) *Rej
 	if !ok {
 		return reject(RejectInvalid, "move copy %s: it has no data to restore", key)
 	}
-	if home, ok := ed.state.Host(old.Host); ok && old.IsOn(home) {
+	if !ed.state.Stranded(old) {
 		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
 	}
 	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
@@ -171,7 +210,7 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 	case !ok:
 		return unknownCopy("move", key)
 	case !c.Empty:
-		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty)", key, old.Host)
+		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty) or, if that host was removed, with a backup of it (--restore)", key, old.Host)
 	}
 	ed.homes.set(e, e.withHome(Home{
 		N: c.N, Host: host.Name, HostID: host.ID,

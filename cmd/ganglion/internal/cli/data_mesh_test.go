@@ -132,3 +132,45 @@ func TestAutomaticRollbackNamesTheFilesThatItLeaves(t *testing.T) {
 		findsRows(t, m)
 	})
 }
+
+func TestPerHostAppWaitsForItsDataInANewMesh(t *testing.T) {
+	db := filesApp("/srv/a")
+	db.Count, db.PerHost = nil, true
+	var saved []byte
+	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(db)
+		m.AwaitReady(time.Minute, "db", 2)
+		var err error
+		if saved, err = os.ReadFile(fillVolumes(t, m)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 2}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(db)
+		expect(t, m, 0, "", "", "delete db --yes")
+		starts := len(m.History().Spans)
+		expect(t, m, 0, "it waits for ganglion move db/1 HOST --restore", string(saved), "snapshot restore --new-mesh --yes -")
+		awaitOutput(t, m, "ganglion move db/1 HOST --empty", "status db -o json")
+		awaitOutput(t, m, "which has its data", "why db")
+		expect(t, m, exitUsage, "name one of db/0, db/1", "", "move db h3 --restore")
+		expect(t, m, 1, "--restore", "", "move db/0 h3")
+
+		expect(t, m, 0, "waits on h3", "", "move db/0 h3 --restore")
+		expect(t, m, 1, "host h3 has db/0", "", "move db/1 h3 --restore")
+		awaitOutput(t, m, "its data is missing", "status db -o json")
+		if got, took := onMesh(t, m, "", "restart", "db/0"); got.code != 1 || !strings.Contains(got.errs, "its data is missing") || took > 10*time.Second {
+			t.Errorf("restart without the data: %+v after %s", got, took)
+		}
+		if spans := m.History().Spans; len(spans) != starts {
+			t.Fatalf("started without its data: %v", spans[starts:])
+		}
+		putRows(t, m.Host("h3"), "db/0")
+		expect(t, m, 0, "restarted", "", "restart db/0")
+		findsRows(t, m)
+
+		expect(t, m, 0, "db/1: runs on h1", "", "move db/1 h1 --empty --yes")
+		m.AwaitReady(time.Minute, "db", 3)
+	})
+}

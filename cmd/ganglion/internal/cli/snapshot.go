@@ -292,7 +292,7 @@ func printNotSaved(c *cli, apps []topology.App) {
 		for _, h := range a.Homes {
 			id := topology.CopyKey{App: a.Spec.Name, N: h.N}
 			next := fmt.Sprintf("it waits for ganglion move %s HOST --restore, or --empty", id)
-			if a.Spec.PerHost || a.Spec.BeginsEmpty() {
+			if a.Spec.BeginsEmpty() {
 				next = "it begins empty"
 			}
 			if h.Checkpoint.Filled != "" {
