@@ -174,3 +174,40 @@ func TestRestoredPerHostAppBeginsEmptyOnlyWithConsent(t *testing.T) {
 		}
 	}
 }
+
+// A drain gives a copy without data another number, which it keeps when it gets a volume.
+func TestNoCopyBeginsEmptyUnderALowerNumber(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1))
+	w.Must(Command{SetDrain: &SetDrain{Host: w.hostOf("db"), Drain: DrainDraining}})
+	w.settle()
+	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
+	w.settle()
+	home := w.App("db").Homes[0]
+	if home.N != 1 {
+		t.Fatalf("the test needs a copy with the number 1: %+v", home)
+	}
+	for _, count := range []int{0, 1} {
+		w.Put(NewApp("db", count, withData(intent.OnLossWait)))
+		w.settle()
+	}
+	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != 1 || on[0].Host != home.Host {
+		t.Errorf("after count = 0 it runs as %+v, and its data is %+v", on, home)
+	}
+	w.Must(Command{RemoveHost: &RemoveHost{Name: home.Host, ID: home.HostID}})
+	w.settle()
+	if why, st := w.why("db"); st.Ready != 0 || st.Copies[0].NoPlace == "" || !strings.Contains(why, "ganglion move db/1 HOST --empty") {
+		t.Errorf("after the removal of its host: %+v", st)
+	}
+}
+
+func TestSmallerCountKeepsTheFirstCopyWithData(t *testing.T) {
+	for onLoss, want := range map[string]int{intent.OnLossWait: 0, intent.OnLossEmpty: 1} {
+		w := newHomeWorld(t, NewApp("db", 2, withData(onLoss)))
+		w.lose(w.hostOf("db"))
+		w.Put(NewApp("db", 1, withData(onLoss)))
+		w.settle()
+		if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != want {
+			t.Errorf("on_loss = %s: %+v stays, want number %d", onLoss, on, want)
+		}
+	}
+}

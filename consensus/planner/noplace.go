@@ -162,14 +162,10 @@ func (sc *scheduler) countUnplaceable(a *appPlan) {
 	if sc.view.countOrphans(a) > 0 {
 		return // the copy may fit once the orphan has stopped
 	}
-	for n := 0; missing > 0; n++ {
-		if a.has(n) {
-			continue
-		}
+	for _, n := range a.vacancies() {
 		why := sc.unplacedReason(a, n)
 		switch {
 		case a.KeepsData(): // each may have its data elsewhere
-			missing--
 			if why != "" {
 				a.unplaceable, a.unplaceableWhy = a.unplaceable+1, why
 			}

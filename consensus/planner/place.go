@@ -30,6 +30,9 @@ func (p *placementPlanner) trim(a *appPlan) {
 	}
 	order := slices.Clone(a.copies)
 	slices.SortFunc(order, func(x, y *copyPlan) int {
+		if a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
+			return cmp.Compare(y.N, x.N)
+		}
 		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(y.N, x.N))
 	})
 	for _, c := range order[:surplus] {
@@ -121,7 +124,7 @@ func (p *placementPlanner) fill(a *appPlan) {
 	}
 	if a.awaited != nil && a.Stable == "" { // there is no other version to place
 		if !a.Spec.PerHost {
-			p.restUnplaced(a, 0, a.want-len(a.copies), a.awaitedWhy())
+			p.allUnplaced(a, a.vacancies(), a.awaitedWhy())
 		}
 		return
 	}
@@ -130,19 +133,17 @@ func (p *placementPlanner) fill(a *appPlan) {
 		return
 	}
 	var ranks *ranking
-	for n, missing := 0, a.want-len(a.copies); missing > 0 && n < intent.MaxCopies; n++ {
-		if a.has(n) {
-			continue
-		}
+	vacant := a.vacancies()
+	for i, n := range vacant {
 		if p.draft.full() {
 			return
 		}
-		missing--
+		rest := vacant[i+1:]
 		version := a.fillVersion()
 		if ranks != nil && ranks.version != version {
 			ranks = nil
 		}
-		if ranks == nil && missing >= rankFrom {
+		if ranks == nil && len(rest) >= rankFrom {
 			ranks = newRanking(p.view, a, version)
 		}
 		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
@@ -161,8 +162,8 @@ func (p *placementPlanner) fill(a *appPlan) {
 			} else {
 				p.draft.lacksRoom(a, need, why)
 			}
-			if missing > 0 && p.view.orphans[need.key] == nil {
-				p.restUnplaced(a, n+1, missing, why)
+			if len(rest) > 0 && p.view.orphans[need.key] == nil {
+				p.allUnplaced(a, rest, why)
 				return // no host would take the remaining copies either
 			}
 			continue
@@ -174,13 +175,27 @@ func (p *placementPlanner) fill(a *appPlan) {
 	}
 }
 
-// restUnplaced records the same reason for all remaining copies.
-func (p *placementPlanner) restUnplaced(a *appPlan, n, missing int, why string) {
-	for ; missing > 0 && n < intent.MaxCopies; n++ {
-		if !a.has(n) {
-			p.draft.unplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
-			missing--
+// vacancies returns the numbers of the copies that an app lacks. Those with a home come first, or
+// a copy would begin empty under a lower number.
+func (a *appPlan) vacancies() (numbers []int) {
+	missing := a.want - len(a.copies)
+	for i := 0; len(numbers) < missing && i < len(a.Homes); i++ {
+		if n := a.Homes[i].N; !a.has(n) {
+			numbers = append(numbers, n)
 		}
+	}
+	for n := 0; len(numbers) < missing && n < intent.MaxCopies; n++ {
+		if !a.has(n) && !a.homed(n) {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers
+}
+
+// allUnplaced records the same reason for several copies.
+func (p *placementPlanner) allUnplaced(a *appPlan, numbers []int, why string) {
+	for _, n := range numbers {
+		p.draft.unplaced(topology.CopyKey{App: a.Spec.Name, N: n}, why)
 	}
 }
 

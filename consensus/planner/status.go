@@ -120,10 +120,8 @@ func unplacedKeys(a *appPlan, reasons []topology.Unplaced) (keys []topology.Copy
 		}
 		return keys
 	}
-	for n := 0; len(keys) < a.want-len(a.copies); n++ {
-		if !a.has(n) {
-			keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: n})
-		}
+	for _, n := range a.vacancies() {
+		keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: n})
 	}
 	return keys
 }
