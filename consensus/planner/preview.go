@@ -22,7 +22,7 @@ func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topol
 		}
 		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
-		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), ownerChanges(s, w.Put.Intents)
+		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
 		preview.Staged = wouldStage(s, *w.Put)
 	}
 	if why := leaderless(obs, w); why != "" {

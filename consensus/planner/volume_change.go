@@ -81,11 +81,20 @@ func filledVolumes(a topology.App) []string {
 	})
 }
 
-// ownerChanges describes the apps whose files would go to another user.
-func ownerChanges(s *topology.State, in intent.Intents) (lines []string) {
+// fileWarnings describes the changes that affect files without parting an app from its volumes.
+func fileWarnings(s *topology.State, in intent.Intents) (lines []string) {
 	for _, next := range in.Apps {
-		if a, _ := s.App(next.Name); a.Spec.Run.User != next.Run.User && len(filledVolumes(a)) > 0 {
+		a, exists := s.App(next.Name)
+		if a.Spec.Run.User != next.Run.User && len(filledVolumes(a)) > 0 {
 			lines = append(lines, fmt.Sprintf("app %s gets another user, who becomes the owner of the former user's files in its volumes", next.Name))
+		}
+		if !exists || next.Run.Image != "" { // an image fills its volumes
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(next.Volumes)) {
+			if path := next.Volumes[name].Path; path != "" && a.Spec.Volumes[name].Path == "" {
+				lines = append(lines, fmt.Sprintf("app %s gets volume %q, which hides the files that its hosts have in %q", next.Name, name, path))
+			}
 		}
 	}
 	return lines

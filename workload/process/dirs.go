@@ -83,8 +83,11 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 		return err
 	}
 	own := filepath.Join(id.App, strconv.Itoa(id.N))
+	if target, err := filepath.EvalSymlinks(d.copyDir(id)); err == nil && isLink(root, own) {
+		return fmt.Errorf("%s is a link, as the systemd driver makes one; set driver back to systemd, or make sure that the copy does not run, and run: rm %[1]s && mv %s %[1]s", d.copyDir(id), target)
+	}
 	if former, ok := program.OwnerIn(root, own); ok && a != nil && former != a.uid {
-		if err := program.HandOver(root, own, a.uid, a.gid, former); err != nil {
+		if err := program.HandOver(root, own, a.uid, a.gid, formerUsers(root, own, former, spec)...); err != nil {
 			return fmt.Errorf("give its files to user %d: %w", a.uid, err)
 		}
 	}
@@ -113,6 +116,26 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 		f.Close()
 	}
 	return nil
+}
+
+func isLink(root *os.Root, name string) bool {
+	_, err := root.Readlink(name)
+	return err == nil
+}
+
+// formerUsers returns the users whose files go to a copy's new user. The directory of an image's
+// copy belongs to root, and its STATE_DIR and volumes to the image's users.
+func formerUsers(root *os.Root, own string, owner uint32, spec workload.Spec) []uint32 {
+	users, dirs := []uint32{owner}, []string{stateDir}
+	for _, v := range spec.Volumes {
+		dirs = append(dirs, filepath.Join(workload.VolumesDir, v.Name))
+	}
+	for _, dir := range dirs {
+		if uid, ok := program.OwnerIn(root, filepath.Join(own, dir)); ok && owner == 0 {
+			users = append(users, uid)
+		}
+	}
+	return users
 }
 
 // ownedDir makes a directory in parent, if there is none, and gives it to a. It

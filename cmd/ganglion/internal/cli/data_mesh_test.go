@@ -92,6 +92,7 @@ func TestGoingBackNamesPartedFiles(t *testing.T) {
 		expect(t, m, 0, "is ready", declared(t, filesApp(""), "1"), "apply -")
 		bare, snapshot := status().Version, filepath.Join(t.TempDir(), "bare.snap")
 		expect(t, m, 0, "", "", "snapshot save "+snapshot)
+		expect(t, m, 2, `hides the files that its hosts have in "/srv/a"`, declared(t, filesApp("/srv/a"), "2"), "plan -")
 		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "2"), "apply -")
 		expect(t, m, 0, "is ready", "", "rollback db") // the volume has no files yet
 		expect(t, m, 0, "is ready", declared(t, filesApp("/srv/a"), "2"), "apply -")
