@@ -156,10 +156,18 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 // seenSecrets returns the secrets that a removed host could read, as far as they still exist.
 func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret) {
 	r, _ := state.Revoked(hostID)
+	withData := map[string][]string{}
+	for a := range state.AppEntries() {
+		for name := range a.Spec.Secrets { // order does not matter
+			if a.KeepsData() {
+				withData[name] = append(withData[name], a.Spec.Name)
+			}
+		}
+	}
 	for _, name := range r.Secrets {
 		if x, ok := topology.SecretsOf(state).Get(name); ok {
 			v, _ := x.Value(x.Current)
-			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated})
+			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated, WithData: withData[name]})
 		}
 	}
 	return seen
