@@ -2,8 +2,9 @@
 
 app "db" {
   run {
-    artifact    = "./db"
+    artifact    = "../cookbook/postgresql"
     command     = ["sh", "start.sh"]
+    env         = { DATABASE = "shop", PASSWORD_FILE = "${secret.db-password}" }
     user        = "postgres"
     runtime_dir = "postgresql"
   }

@@ -28,7 +28,7 @@ type shop struct {
 	customers *customers
 }
 
-const shopDir = "/root/shop"
+const shopDir = "/root/examples/shop"
 
 // TestShop takes the shop through its life under steady writes. After each step it must take
 // orders, and have each one that it has confirmed.
@@ -76,7 +76,7 @@ func openShop(t *testing.T) *shop {
 		h.must(join...)
 	}
 	s.admin.hostsAlive(3)
-	if err := os.CopyFS(s.admin.Path(shopDir), os.DirFS(repo+"/examples/shop")); err != nil {
+	if err := os.CopyFS(s.admin.Path("/root/examples"), os.DirFS(repo+"/examples")); err != nil {
 		t.Fatal(err)
 	}
 	s.ganglion("secret", "generate", "db-password")

@@ -13,6 +13,7 @@ type recipe struct {
 	answer   string // succeeds if the daemon answers
 	write    string // stores data
 	read     string // succeeds if the data is there
+	rotate   string // changes the password, and succeeds if the old one is refused
 	reload   string // makes a copy, $COPY with the process $PID, read its configuration
 	reloaded string // succeeds once that is done; $LOG has the copy's output
 	seamless bool   // answer never fails during an update
@@ -21,7 +22,8 @@ type recipe struct {
 const (
 	hello   = `curl -fsS -m 30 http://$HOST/ | grep -q hello`
 	hangUp  = `kill -HUP $PID`
-	psql    = `ganglion exec postgresql -- psql -At -c `
+	psql    = `psql -w -h $HOST -U app -At -c `
+	pgLogin = `export PGPASSWORD=$(ganglion exec postgresql -- sh -c 'cat $PASSWORD_FILE'); `
 	mariadb = `ganglion exec mariadb -- mariadb -N -e `
 	redis   = `REDISCLI_AUTH=change-me redis-cli -h $HOST `
 	s3      = `curl -fsS -m 30 --aws-sigv4 aws:amz:us-east-1:s3 -u admin:change-me -H x-amz-content-sha256:UNSIGNED-PAYLOAD `
@@ -38,8 +40,9 @@ var recipes = []recipe{
 		reload: `kill -USR2 $PID`, reloaded: `test $(grep -c 'Loading success' $LOG) = 2`, seamless: true,
 	},
 	{
-		app: "postgresql", packages: "postgresql", answer: `pg_isready -h $HOST`,
-		write: psql + `'create table kept as select 42'`, read: psql + `'table kept' | grep -qx 42`,
+		app: "postgresql", packages: "postgresql", setup: `ganglion secret generate postgresql-password`, answer: pgLogin + psql + `'select 1'`,
+		write: pgLogin + psql + `'create table kept as select 42'`, read: `ganglion exec postgresql -- psql -At -c 'table kept' app | grep -qx 42`,
+		rotate: pgLogin + `ganglion secret generate postgresql-password; ` + psql + `'select 1' 2>&1 | grep -q 'password authentication failed'`,
 		reload: hangUp, reloaded: `grep -q 'reloading configuration files' $LOG`,
 	},
 	{

@@ -139,6 +139,10 @@ func (d daemon) test() {
 	d.until(d.answer)
 	d.reloadCopies()
 	d.until(d.write)
+	if d.rotate != "" {
+		d.until(d.rotate)
+		d.until(d.answer)
+	}
 
 	// Another check makes another version.
 	d.must("sed", "-i", `$s/^}/check "process" {}\n}/`, file)
