@@ -175,3 +175,25 @@ func TestPerHostAppWaitsForItsDataInANewMesh(t *testing.T) {
 		m.AwaitReady(time.Minute, "db", 3)
 	})
 }
+
+// A restart that fails for missing data holds the app. The status then has the old error for a
+// moment after each start.
+func TestStartOfAHeldAppWaitsForThatStart(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		m.Apply(filesApp("/srv/a"))
+		m.AwaitReady(time.Minute, "db", 1)
+		fillVolumes(t, m)
+		if err := os.RemoveAll(filepath.Join(m.Host("h1").CopyDir("db/0"), "volumes")); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, m, 1, "its data is missing", "", "restart db")
+		awaitOutput(t, m, `"held"`, "status db -o json")
+		expect(t, m, 0, "stopped", "", "stop db")
+		expect(t, m, 1, "its data is missing", "", "start db")
+		expect(t, m, 0, "stopped", "", "stop db")
+		putRows(t, m.Host("h1"), "db/0")
+		expect(t, m, 0, "db: started", "", "start db")
+		findsRows(t, m)
+	})
+}
