@@ -89,6 +89,7 @@ func TestSingletonWithDataPromisesNoFailover(t *testing.T) {
 			return nil
 		})
 		expect(t, m, 0, "waits for "+home+", which has its data", "", "status db")
+		expect(t, m, 0, "waits for "+home+", which has its data", "", "why db")
 	})
 }
 
