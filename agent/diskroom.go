@@ -1,9 +1,14 @@
 package agent
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
@@ -44,4 +49,16 @@ func diskRemedy(why, dir string) string {
 		remedy = "remove files"
 	}
 	return why + " below " + dir + ": " + remedy + ""
+}
+
+// scratchNotes names the app with the most scratch files, if the disk is full.
+func scratchNotes(why string, stored []api.Stored) []string {
+	if !strings.Contains(why, "full") || len(stored) == 0 {
+		return nil
+	}
+	most := slices.MaxFunc(stored, func(a, b api.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })
+	if most.Scratch == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: ganglion restart %[1]s deletes them", most.App, topology.DataSize(most.Scratch), most.ScratchDir)}
 }

@@ -71,7 +71,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Kernel, _ = r.self.Clock()
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
-	rep.Stages, rep.Notes = r.reflexes.Stages(), r.notes.List()
+	rep.Stages, rep.Notes = r.reflexes.Stages(), append(r.notes.List(), scratchNotes(rep.Disk, rep.Stored)...)
 	rep.Copies = make([]api.CopyReport, 0, len(all))
 	for _, c := range all {
 		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)
