@@ -44,7 +44,7 @@ func findCgroups(name string, log *slog.Logger) cgroups {
 	}
 	c := cgroups{log: log}
 	for _, m := range parseMounts(mounts) {
-		dir := filepath.Join(m.under(ownPath(own, m.controllers)), name)
+		dir := filepath.Join(m.under(serviceGroup(ownPath(own, m.controllers))), name)
 		switch {
 		case m.controllers == nil:
 			c.v2 = tryV2(dir, log)
@@ -113,6 +113,15 @@ func ownPath(procCgroup []byte, controllers map[string]bool) string {
 	return "/"
 }
 
+// serviceGroup returns the group of the agent's unit if that has DelegateSubgroup=agent, and else
+// own. The unit's group then has no process, and can hand controllers down.
+func serviceGroup(own string) string {
+	if strings.HasSuffix(own, ".service/agent") {
+		return filepath.Dir(own)
+	}
+	return own
+}
+
 // tryV2 makes the base and returns it, if processes can be started in groups below it.
 func tryV2(dir string, log *slog.Logger) string {
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -152,14 +161,21 @@ func probe(base string) error {
 	return err
 }
 
-// enableV2 hands the controllers down to the groups. In the usual cgroup of a
-// service this is refused, since processes live in it.
+// enableV2 hands the controllers down to the groups, unless processes live in the group above
+// the base, as in the usual group of a service. The kernel refuses memory there. It accepts cpu,
+// but makes the group threaded, and then no process can start in the groups below.
 func (c *cgroups) enableV2() {
+	parent := filepath.Dir(c.v2)
+	if _, err := os.Stat(filepath.Join(parent, "cgroup.type")); err == nil { // the root group has none, and may have processes
+		if procs, _ := os.ReadFile(filepath.Join(parent, "cgroup.procs")); len(procs) > 0 {
+			return
+		}
+	}
 	for _, ctl := range []struct {
 		name string
 		on   *bool
 	}{{"memory", &c.v2memory}, {"cpu", &c.v2cpu}} {
-		for _, dir := range []string{filepath.Dir(c.v2), c.v2} {
+		for _, dir := range []string{parent, c.v2} {
 			*ctl.on = os.WriteFile(filepath.Join(dir, "cgroup.subtree_control"), []byte("+"+ctl.name), 0) == nil
 			if !*ctl.on {
 				break

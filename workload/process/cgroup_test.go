@@ -3,6 +3,7 @@
 package process
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,5 +33,22 @@ func TestNextAgentKeepsItsCgroups(t *testing.T) {
 	}
 	if next := findCgroups(filepath.Base(first.cg.v2), first.log); next.v2 != first.cg.v2 {
 		t.Errorf("the next driver has the base %q, want %q", next.v2, first.cg.v2)
+	}
+}
+
+// TestNoControllerIsEnabledBesideProcesses: cpu would make such a group threaded, and no copy could
+// start below it.
+func TestNoControllerIsEnabledBesideProcesses(t *testing.T) {
+	for procs, want := range map[string]bool{"": true, "7\n": false} {
+		unit := t.TempDir()
+		c := cgroups{v2: filepath.Join(unit, "base")}
+		err := errors.Join(os.Mkdir(c.v2, 0o700),
+			os.WriteFile(filepath.Join(c.v2, "cgroup.subtree_control"), nil, 0o600),
+			os.WriteFile(filepath.Join(unit, "cgroup.subtree_control"), nil, 0o600),
+			os.WriteFile(filepath.Join(unit, "cgroup.type"), []byte("domain\n"), 0o600),
+			os.WriteFile(filepath.Join(unit, "cgroup.procs"), []byte(procs), 0o600))
+		if c.enableV2(); err != nil || c.v2cpu != want {
+			t.Errorf("processes %q: cpu is enabled: %v, want %v (%v)", procs, c.v2cpu, want, err)
+		}
 	}
 }
