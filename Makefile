@@ -15,10 +15,10 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants daemons images package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants daemons images qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak package packages
+SHARED := vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -103,6 +103,11 @@ daemons: deps
 # All nine container images, with both drivers; make test runs five of them.
 images: deps
 	$(GO) test -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
+
+# Limits under cgroup version 2, on a Debian kernel in an emulator.
+qemu:
+	@packaging/test-deps.sh qemu
+	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # and of what holds reflexes back, each of which tests must catch; about ten minutes.

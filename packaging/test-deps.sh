@@ -2,16 +2,19 @@
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
 # registry, and what users sign packages with; with the argument "bench" also the
-# supervisors and the container runtime that benchmarks are set beside.
+# supervisors and the container runtime that benchmarks are set beside; with "qemu"
+# also the emulator.
 # Does nothing where it may not, or where everything is there; the tests
 # that need more than there is skip by name.
 set -eu
 
 want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap systemd-nspawn:systemd-container cc:gcc minisign:minisign ssh-keygen:openssh-client lintian:lintian
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
-want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry"
+want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun"
+elif [ "${1-}" = qemu ]; then
+	want="$want qemu-system-x86_64:qemu-system-x86"
 fi
 missing=
 for pair in $want; do
