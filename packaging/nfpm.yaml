@@ -28,6 +28,14 @@ contents:
   - src: packaging/lib/stop-copies.sh
     dst: /usr/lib/ganglion/stop-copies
     file_info: {mode: 0755}
+  - src: packaging/lib/selinux.sh
+    dst: /usr/lib/ganglion/selinux
+    packager: rpm
+    file_info: {mode: 0755}
+  - src: packaging/selinux/ganglion.cil
+    dst: /usr/lib/ganglion/ganglion.cil
+    packager: rpm
+    file_info: {mode: 0644}
   - src: packaging/systemd/ganglion.service
     dst: /usr/lib/systemd/system/ganglion.service
     file_info: {mode: 0644}

@@ -18,6 +18,7 @@ func TestRPM(t *testing.T) {
 	t.Parallel()
 	h := boot(t, "r", "10.88.9.3")
 	lonely(t, h)
+	selinuxCalls := fakeSELinux(h)
 	before := h.everything()
 	rpm := func(flag, file string) {
 		t.Helper()
@@ -59,6 +60,9 @@ func TestRPM(t *testing.T) {
 	same("upgrade")
 
 	h.must("rpm", rpmDB, "-e", "ganglion")
+	if got, want := selinuxCalls(), "install label install remove label"; got != want {
+		t.Errorf("the scripts did this to SELinux: %s; want: %s", got, want)
+	}
 	if left := h.running("ganglion|86420"); left != "" {
 		t.Errorf("processes are left:\n%s", left)
 	}

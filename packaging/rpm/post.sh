@@ -1,6 +1,7 @@
 #!/bin/sh
 # rpm: 1 for an installation, 2 for an upgrade, which restarts the agent; the
 # copies do not notice.
+/usr/lib/ganglion/selinux install || :
 if command -v systemd-sysusers >/dev/null; then
 	systemd-sysusers ganglion.conf || :
 fi

@@ -8,4 +8,5 @@ else
 fi
 # The package goes, so what it ran goes too. Data stays: rpm knows no purge.
 /usr/lib/ganglion/stop-copies || :
+/usr/lib/ganglion/selinux remove || :
 exit 0

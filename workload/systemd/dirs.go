@@ -65,10 +65,24 @@ func makeDirs(dir string) (dirs, error) {
 	d.apps = appsBelowVarLib(dir)
 	apps := filepath.Join(varLib, d.apps)
 	d.removed = removed.Open(apps, filepath.Join(dir, appsDir))
+	if err := os.MkdirAll(filepath.Dir(apps), 0o711); err != nil {
+		return d, err
+	}
+	shareLabel(dir, filepath.Dir(apps))
 	if err := os.MkdirAll(apps, 0o711); err != nil {
 		return d, err
 	}
 	return d, errors.Join(os.Chmod(filepath.Dir(apps), 0o711), os.Chmod(apps, 0o711)) // the umask may have cut both
+}
+
+// shareLabel gives a directory the SELinux label of data_dir, if that is the label of the package's
+// module. A new directory inherits the label of /var/lib, under which PID 1 may not move its content.
+func shareLabel(dataDir, dir string) {
+	const name = "security.selinux"
+	label := make([]byte, 256)
+	if n, err := syscall.Getxattr(dataDir, name, label); err == nil && strings.Contains(string(label[:n]), ":ganglion_var_lib_t:") {
+		_ = syscall.Setxattr(dir, name, label[:n], 0) // a start that PID 1 refuses reports the rest
+	}
 }
 
 // findTags collects the tags of earlier paths of data_dir from the recorded units.
