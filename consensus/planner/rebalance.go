@@ -152,6 +152,20 @@ func (p *balancePlanner) bestShift() *shift {
 	return best
 }
 
+// crowdedHost returns the host that runs all copies of an app, if rebalancing is off and would move
+// one of them; otherwise "".
+func (v *meshView) crowdedHost(a *appPlan) string {
+	if len(a.copies) < 2 || a.copies[0].host.perApp[a.Spec.Name] < len(a.copies) || v.state.Rebalance().Moves > 0 || !a.movable() {
+		return ""
+	}
+	c := a.copies[0]
+	n := a.freeNeed(c)
+	if slices.ContainsFunc(v.hosts, func(to *hostPlan) bool { return to.accepts(n) && a.shift(c, n, to, false) != nil }) {
+		return c.Host
+	}
+	return ""
+}
+
 // movable reports whether an app may be rebalanced: it is at rest, and its copies are healthy
 // and not bound to their hosts.
 func (a *appPlan) movable() bool {

@@ -30,6 +30,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		st := &list[len(list)-1]
 		a.markAwaited(st)
 		sb.addData(a, st)
+		st.OneHost = view.crowdedHost(a)
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 		st.Needs = slices.Clone(a.Spec.After)
 		for _, ref := range a.Spec.References() {

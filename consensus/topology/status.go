@@ -40,6 +40,8 @@ type AppStatus struct {
 	AwaitedJob string `json:"awaited_job,omitempty"`
 	// Needs lists the apps that this one refers to or starts after.
 	Needs []string `json:"needs,omitempty"`
+	// OneHost is the host that runs all of several copies, although rebalancing would spread them.
+	OneHost string `json:"one_host,omitempty"`
 
 	// Service is the app's fixed address; nil for an app without ports.
 	Service *ServiceStatus `json:"service,omitempty"`

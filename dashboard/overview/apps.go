@@ -61,11 +61,12 @@ type Address struct {
 	URL  string `json:"url,omitempty"` // only of a port that is named http or https
 }
 
-func apps(in Input, now time.Time) []App {
+func (v Verdicts) apps(now time.Time) []App {
+	in := v.in
 	out := make([]App, 0, len(in.Apps))
 	for _, st := range in.Apps {
 		a := App{
-			Name: st.App, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: appLevel(st), Why: st.Why,
+			Name: st.App, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: AppLevel(st), Why: v.Reason(st),
 			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
 		}
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,12 @@ type History struct {
 	vitals   map[string]*[minutes]sample
 	restarts map[string][]restart // by copy
 	exits    map[string]string    // the last exit of each copy, until its restart
+	boots    map[string]boot      // the last one of each host
+}
+
+type boot struct {
+	at    time.Time
+	clean bool // an orderly shutdown came before it
 }
 
 // sample is the CPU, memory and disk of a host in one minute of Unix time.
@@ -45,7 +52,9 @@ type restart struct {
 
 // NewHistory returns an empty History.
 func NewHistory() *History {
-	return &History{seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]restart{}, exits: map[string]string{}}
+	return &History{
+		seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]restart{}, exits: map[string]string{}, boots: map[string]boot{},
+	}
 }
 
 // Add records an event.
@@ -75,6 +84,11 @@ func (h *History) Add(e events.Event) {
 		}
 	case "app.unplaced":
 		delete(h.exits, id)
+	case "host.booted":
+		var b events.HostBooted
+		if json.Unmarshal(e.Data, &b) == nil && e.Time.After(h.boots[e.Host()].at) {
+			h.boots[e.Host()] = boot{e.Time, b.Clean}
+		}
 	}
 }
 
@@ -104,13 +118,14 @@ func (h *History) tidy() {
 	h.lines, h.untidy = lines[extra:], false
 }
 
-// Forget drops the restarts and vitals that are older than Past.
+// Forget drops the restarts, boots and vitals that are older than Past.
 func (h *History) Forget(now time.Time) {
 	for id := range h.restarts {
 		if h.restarts[id] = h.restartsSince(id, now.Add(-Past)); len(h.restarts[id]) == 0 {
 			delete(h.restarts, id)
 		}
 	}
+	maps.DeleteFunc(h.boots, func(_ string, b boot) bool { return now.Sub(b.at) > Past })
 	for host, ring := range h.vitals {
 		if !slices.ContainsFunc(ring[:], func(s sample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
 			delete(h.vitals, host)
@@ -131,6 +146,11 @@ func (h *History) restartsSince(id string, since time.Time) []restart {
 		return all[i:]
 	}
 	return nil
+}
+
+// ownRestarts returns the restarts of a copy in its present place and version.
+func (h *History) ownRestarts(id string, since time.Time) []restart {
+	return slices.DeleteFunc(slices.Clone(h.restartsSince(id, since)), func(r restart) bool { return r.former })
 }
 
 func (h *History) restartsByMinute(id string, now time.Time) (counts []int) {

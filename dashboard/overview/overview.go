@@ -1,6 +1,7 @@
 // Package overview turns the answers of the API into what a person on call wants to see: the
 // troubles of a mesh in plain sentences, its apps, its hosts and its events. The page and the
-// terminal view both draw an Overview, so they use the same words.
+// terminal view draw an Overview. status, why, plan --lose and the alerts take their verdicts from
+// here too, so that no two of them disagree.
 package overview
 
 import (
@@ -79,17 +80,16 @@ func (l Level) compare(other Level) int {
 
 // Build returns the overview at now.
 func Build(in Input, now time.Time) Overview {
-	if in.History == nil {
-		in.History = NewHistory()
-	}
+	v := Judge(in)
+	in = v.in
 	o := Overview{
 		Summary: Summary{Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Level: Well, Stale: in.Fault != nil},
 		Story:   in.History.story(),
 	}
-	if o.Troubles = troubles(in, now); len(o.Troubles) > 0 {
+	if o.Troubles = v.troubles(now); len(o.Troubles) > 0 {
 		o.Level = o.Troubles[0].Level
 	}
-	o.Apps, o.Hosts = apps(in, now), hosts(in, now)
+	o.Apps, o.Hosts = v.apps(now), hosts(in, now)
 	o.Headline = headline(in)
 	if in.Calm() && in.Risks.Cover(in) {
 		o.Headline += " " + in.Risks.sentence()
@@ -115,7 +115,7 @@ type appCounts struct{ well, unwell, changing, stopped int }
 func countApps(apps []topology.AppStatus) (n appCounts) {
 	for _, st := range apps {
 		switch {
-		case appLevel(st) != Well:
+		case AppLevel(st) != Well:
 			n.unwell++
 		case st.State == topology.AppSteady:
 			n.well++

@@ -94,14 +94,30 @@ warning: Job a0 failed or cannot run. The last run: failed. Read its output: gan
 		"hung job": {func(in *Input) {
 			in.Apps[0] = topology.AppStatus{App: "a0", Kind: "schedule", State: topology.AppDegraded, Skipped: 2, Why: "it runs for 2h; 2 due runs skipped"}
 		}, `1 of 3 apps is not well.
-warning: Job a0 hangs, or runs longer than its schedule allows. It runs for 2h; 2 due runs skipped. See what led to it: ganglion why a0`},
+warning: Job a0 hangs, or runs longer than its schedule allows. It runs for 2h; 2 due runs skipped. End this run and begin another: ganglion restart a0 --detach`},
+		"no host has the package": {func(in *Input) { fail(&in.Apps[0], 1, topology.CopyFetching, "no such package") }, `1 of 3 apps is not well.
+warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: no such package. If no host has the package, apply the app again or push the package. The packages: ganglion artifact list`},
+		"the host is the cause": {func(in *Input) {
+			fail(&in.Apps[0], 1, topology.CopyBackoff, "exit 1")
+			in.Apps[0].Copies[1].HostNote = "disk full: free some room"
+		}, `1 of 3 apps is not well.
+warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. Host h2: disk full: free some room. Read its output: ganglion logs a0/1`},
+		"needs a stopped app": {func(in *Input) {
+			in.Apps[0].Needs, in.Apps[1] = []string{"a1"}, topology.AppStatus{App: "a1", State: topology.AppStopped}
+		}, `2 of 3 apps are well; 1 is stopped. Any one host may be lost.
+notice: App a0 may not work. It needs a1, which is stopped. Start it: ganglion start a1`},
+		"power cut": {func(in *Input) {
+			in.History.boots["h1"], in.History.boots["h2"] = boot{at: now.Add(-time.Minute)}, boot{at: now, clean: true}
+			in.History.boots["h3"] = boot{at: now.Add(-recently)}
+		}, `All 3 apps are well. Any one host may be lost.
+notice: Host h1 booted in the last 5 minutes. No orderly shutdown came before the boot, so writes that were not flushed may be lost. See the events: ganglion why h1`},
 		"lost voter": {func(in *Input) {
 			in.Hosts[0].Status = hostFailed
 			fail(&in.Apps[0], 0, topology.CopyLost, "host h1 does not answer")
 		}, `1 of 3 apps is not well.
 warning: Host h1 is lost. a0/0 waits for it. Bring it back. If it is gone for good: ganglion remove h1 --force
 warning: Voter h1 is missing. 2 of 3 voters are left. If one more is lost, the mesh has no leader. Bring the host back, or join another. The voters: ganglion peers
-warning: App a0 is below its count: 1 of 2 copies is ready. a0/0 on h1: host h1 does not answer. Bring host h1 back. The copies: ganglion status a0`},
+warning: App a0 is below its count: 1 of 2 copies is ready. a0/0 on h1: host h1 does not answer. Bring host h1 back. If it is gone for good: ganglion remove h1 --force`},
 		"gate": {func(in *Input) {
 			in.Mesh.Held, in.Mesh.GateShut = "too many hosts look unhealthy to believe it", true
 			for i := 4; i < 10; i++ {
@@ -169,6 +185,19 @@ func TestNoTroubleIsHidden(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestReasonOfAList(t *testing.T) {
+	in := wellMesh(3, 3)
+	in.Apps[0].Needs, in.Apps[2].Why = []string{"a1"}, "next due at noon"
+	fail(&in.Apps[0], 0, topology.CopyRunning, "its check fails")
+	fail(&in.Apps[1], 0, topology.CopyBackoff, "exit 1")
+	fail(&in.Apps[1], 1, topology.CopyBackoff, "exit 2")
+	for i, want := range []string{"needs a1, which is down; a0/0 on h1: its check fails", "a1/0 on h2: exit 1", "next due at noon"} {
+		if got := Judge(in).Reason(in.Apps[i]); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 func TestUsageAndAddresses(t *testing.T) {

@@ -44,13 +44,14 @@ const fullDisk = 0.95
 
 // troubles lists the troubles, the worst first. Within a level, causes stand before effects:
 // the mesh, hosts, voters, then apps.
-func troubles(in Input, now time.Time) []Trouble {
+func (v Verdicts) troubles(now time.Time) []Trouble {
+	in := v.in
 	if in.Fault != nil && !in.Fault.NoLeader {
 		return []Trouble{{Level: Critical, Text: "The agent does not answer.", Why: sentence(in.Fault.Error), Advice: "Apps run on without it. This view goes on when the agent is back."}}
 	}
-	all := slices.Concat(lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts))
+	all := slices.Concat(lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts), powerCuts(in, now))
 	if in.Fault == nil {
-		all = slices.Concat(meshTroubles(in.Mesh), all, appTroubles(in, now))
+		all = slices.Concat(meshTroubles(in.Mesh), all, v.appTroubles(now))
 	}
 	slices.SortStableFunc(all, func(a, b Trouble) int { return a.Level.compare(b.Level) })
 	return append([]Trouble{}, all...)
@@ -107,7 +108,7 @@ func meshTroubles(m api.Mesh) (out []Trouble) {
 	if f := m.Frozen; f != nil {
 		t := Trouble{
 			Level: Warning, Text: "The mesh is frozen.", Why: "No copy is moved and no reflex acts; copies that exit are still restarted.",
-			Advice: "End the freeze:", Command: command("thaw"),
+			Advice: endFreeze, Command: command("thaw"),
 			Action: &Action{Label: "Thaw", Question: "End the freeze?", Path: "/v1/thaw", Body: api.ThawRequest{}},
 		}
 		if n := len(f.Apps); n > 0 {
@@ -199,3 +200,20 @@ func fullDisks(hosts []api.Host) []Trouble {
 		Advice: "Free some space.",
 	}}
 }
+
+// powerCuts reports the hosts that have just booted without an orderly shutdown.
+func powerCuts(in Input, now time.Time) []Trouble {
+	names := hostsWith(in.Hosts, func(h api.Host) bool {
+		b, ok := in.History.boots[h.Name]
+		return ok && !b.clean && now.Sub(b.at) < recently
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	return []Trouble{{
+		Level: Notice, Text: fmt.Sprintf("%s booted in the last %.0f minutes.", hostsNamed(names), recently.Minutes()),
+		Why: noShutdown, Advice: "See the events:", Command: command("why", names[0]),
+	}}
+}
+
+const noShutdown = "No orderly shutdown came before the boot, so writes that were not flushed may be lost."

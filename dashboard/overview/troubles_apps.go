@@ -16,27 +16,6 @@ import (
 // recently is for how long the restart of a copy stays a notice.
 const recently = 5 * time.Minute
 
-// appLevel is Well for an app that is as declared, or on its way there without an obstacle.
-func appLevel(st topology.AppStatus) Level {
-	switch st.State {
-	case topology.AppSteady, topology.AppStopped:
-		return Well
-	case topology.AppPending, topology.AppRolling:
-		if st.Rollout.Failed == "" && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, stuck) {
-			return Well
-		}
-	}
-	if st.Ready == 0 && st.Want > 0 && !isJob(st) {
-		return Critical
-	}
-	return Warning
-}
-
-// stuck reports whether a copy is failing or has no host, as opposed to starting.
-func stuck(c topology.CopyStatus) bool {
-	return c.NoPlace != "" || c.State == topology.CopyBackoff || c.State == topology.CopyFailed || c.State == topology.CopyLost
-}
-
 // Failure identifies a failed version of an app.
 type Failure struct {
 	App, Version string
@@ -53,27 +32,51 @@ func FailureOf(st topology.AppStatus) (Failure, bool) {
 	return f, f.Version != "" && f.Reason != "" && st.State != topology.AppStopped
 }
 
-func appTroubles(in Input, now time.Time) (out []Trouble) {
-	causes := newCauses(in)
-	for _, st := range in.Apps {
-		level := appLevel(st)
-		f, failed := FailureOf(st)
-		if failed {
-			out = append(out, causes.explain(st, failedVersion(st, f, in.Outputs[f])))
+func (v Verdicts) appTroubles(now time.Time) (out []Trouble) {
+	for _, st := range v.in.Apps {
+		out = append(out, v.troublesOf(st, now)...)
+	}
+	return append(out, appNotes(v.in.Apps)...)
+}
+
+// troublesOf returns the troubles of one app, apart from its notes.
+func (v Verdicts) troublesOf(st topology.AppStatus, now time.Time) (out []Trouble) {
+	for _, t := range v.faults(st) {
+		if t.Level != Notice {
+			t = v.explain(st, t)
 		}
-		switch {
-		case level != Well && (!failed || st.State == topology.AppDegraded):
-			out = append(out, causes.explain(st, shortApp(st, level, in.Hosts)))
-		case level == Well:
-			out = append(out, restartedCopies(st, in.History, now)...)
+		out = append(out, t)
+	}
+	if AppLevel(st) == Well {
+		if text, last := v.follow(st); text != "" && AppLevel(last) == Well { // an app that is down has a trouble of its own
+			out = append(out, v.explain(st, Trouble{Level: Notice, App: st.App, Text: "App " + st.App + " may not work."}))
 		}
-		for _, d := range st.Data {
-			if d.Loss != "" {
-				out = append(out, Trouble{Level: Notice, App: st.App, Copy: d.Copy, Text: d.Copy + " may have lost writes.", Why: sentence(d.Loss), Advice: "Check its data."})
-			}
+		out = append(out, restartedCopies(st, v.in.History, now)...)
+	}
+	for _, d := range st.Data {
+		if d.Loss != "" {
+			out = append(out, Trouble{Level: Notice, App: st.App, Copy: d.Copy, Text: d.Copy + " may have lost writes.", Why: sentence(d.Loss), Advice: "Check its data."})
 		}
 	}
-	return append(out, appNotes(in.Apps)...)
+	if st.OneHost != "" {
+		out = append(out, Trouble{
+			Level: Notice, App: st.App, Text: "All copies of " + st.App + " run on " + st.OneHost + ".", Why: "The app is down for a while if that host fails, and other hosts have room.",
+			Advice: "Let the mesh spread them:", Command: command("mesh", "set", "rebalance=on"),
+		})
+	}
+	return out
+}
+
+// faults returns the failed version and the missing copies of an app, with their own causes.
+func (v Verdicts) faults(st topology.AppStatus) (out []Trouble) {
+	f, failed := FailureOf(st)
+	if failed {
+		out = append(out, v.failedVersion(st, f))
+	}
+	if AppLevel(st) != Well && (!failed || st.State == topology.AppDegraded) {
+		out = append(out, v.shortApp(st))
+	}
+	return out
 }
 
 // appNotes reports the limits on how apps are reached or reach others, each note once.
@@ -86,16 +89,16 @@ func appNotes(apps []topology.AppStatus) (out []Trouble) {
 	}
 	for _, note := range slices.Sorted(maps.Keys(byNote)) {
 		names := byNote[note]
-		out = append(out, Trouble{Level: Notice, App: names[0], Text: "Some connections to or from " + list(names) + " may fail.", Why: sentence(note)})
+		out = append(out, Trouble{Level: Notice, App: names[0], Text: "Some connections to or from " + list(names) + " may fail.", Why: note + "."})
 	}
 	return out
 }
 
 // failedVersion reports a version that is held, is being rolled back, or was rolled back.
-func failedVersion(st topology.AppStatus, f Failure, output []string) Trouble {
+func (v Verdicts) failedVersion(st topology.AppStatus, f Failure) Trouble {
 	version := "Version " + f.Version + " of " + st.App
 	t := Trouble{
-		Level: appLevel(st), App: st.App, Copy: f.Copy, Why: sentence(f.Reason), Output: output,
+		Level: AppLevel(st), App: st.App, Copy: f.Copy, Why: sentence(f.Reason), Output: v.in.Outputs[f],
 		Advice: "Mend it and apply it again. Its output:", Command: command("logs", st.App, "--version", f.Version),
 	}
 	switch {
@@ -121,18 +124,23 @@ func readyOf(st topology.AppStatus) string {
 }
 
 // shortApp reports an app that lacks copies, or a job whose run failed.
-func shortApp(st topology.AppStatus, level Level, hosts []api.Host) Trouble {
-	t := Trouble{Level: level, App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
+func (v Verdicts) shortApp(st topology.AppStatus) Trouble {
+	t := Trouble{Level: AppLevel(st), App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
 		t.Text = "Version " + st.Version + " of " + st.App + " is held by job " + st.AwaitedJob + "; " + readyOf(st) + "."
 		t.Advice, t.Command = "Mend the job and apply it again. Its output:", command("logs", st.AwaitedJob)
+		if slices.ContainsFunc(v.in.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
+			t.Advice, t.Command = "Start the job:", command("start", st.AwaitedJob)
+		}
 		return t
 	case st.Skipped > 0:
 		t.Text = "Job " + st.App + " hangs, or runs longer than its schedule allows."
+		t.Advice, t.Command = "End this run and begin another:", command("restart", st.App, "--detach")
+		return t
 	case isJob(st):
 		t.Text = "Job " + st.App + " failed or cannot run."
-	case level == Critical:
+	case t.Level == Critical:
 		t.Text = "App " + st.App + " is down: no copy is ready."
 	case st.Ready < st.Want:
 		t.Text = "App " + st.App + " is below its count: " + readyOf(st) + "."
@@ -151,26 +159,11 @@ func shortApp(st topology.AppStatus, level Level, hosts []api.Host) Trouble {
 	if !isJob(st) {
 		t.Why = topology.CopyReason(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
 	}
-	switch {
-	case slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == c.WaitsFor && h.Status == hostAlive && drained(h) }):
-		t.Advice, t.Command = "Let host "+c.WaitsFor+" take copies again:", command("undrain", c.WaitsFor)
-	case c.State == topology.CopyLost || c.WaitsFor != "":
-		t.Advice, t.Command = "Bring host "+cmp.Or(c.WaitsFor, c.Host)+" back. The copies:", command("status", st.App)
-	case c.DataWait != "":
-		t.Advice = "Its host is gone for good. Move it with --restore if you have a backup, or else with --empty. The hosts:"
-		t.Command = command("hosts")
-	case c.NoPlace != "":
-		t.Advice, t.Command = "Join a host that fits, or ask for less. The copies:", command("status", st.App)
-	case c.State == topology.CopyFailed && c.Restarts == 0 && !isJob(st):
-		t.Advice, t.Command = "Mend the cause; then apply the app again, or run:", command("restart", c.ID)
-	case c.Host != "":
-		t.Advice, t.Command = "Read its output:", command("logs", c.ID)
+	if c.HostNote != "" && c.State != topology.CopyLost {
+		t.Why = sentences(t.Why, sentence("Host "+c.Host+": "+c.HostNote))
 	}
+	t.Advice, t.Command = v.remedy(st, c)
 	return t
-}
-
-func drained(h api.Host) bool {
-	return h.Drain == topology.DrainDraining || h.Drain == topology.DrainDrained
 }
 
 // restartedCopies reports the copies of an app that exited a moment ago and run again.
@@ -179,13 +172,14 @@ func restartedCopies(st topology.AppStatus, h *History, now time.Time) []Trouble
 	var last restart
 	times, t := 0, Trouble{Level: Notice, App: st.App}
 	for _, c := range st.Copies {
-		recent := slices.DeleteFunc(slices.Clone(h.restartsSince(c.ID, now.Add(-recently))), func(r restart) bool { return r.former })
+		recent := h.ownRestarts(c.ID, now.Add(-recently))
 		if len(recent) == 0 || isJob(st) {
 			continue
 		}
 		ids, times = append(ids, c.ID), times+len(recent)
 		if r := recent[len(recent)-1]; r.at.After(last.at) {
 			last, t.Copy = r, c.ID
+			t.Advice, t.Command = exitRemedy(st.App, c)
 		}
 	}
 	if times == 0 {
@@ -196,7 +190,7 @@ func restartedCopies(st topology.AppStatus, h *History, now time.Time) []Trouble
 		t.Text += fmt.Sprintf(", %d times", times)
 	}
 	t.Text += fmt.Sprintf(" in the last %.0f minutes.", recently.Minutes())
-	t.Why, t.Advice, t.Command = last.exit, "Read its output:", command("logs", t.Copy)
+	t.Why = last.exit
 	return []Trouble{t}
 }
 

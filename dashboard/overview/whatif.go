@@ -55,7 +55,7 @@ func Lose(apps []topology.AppStatus, lost []string, p topology.Preview) WhatIf {
 		w.Level, w.Text = Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
 	}
 	if n := len(w.Down); n > 0 {
-		w.Level, w.Text = Critical, w.Text+". "+plural(n, "App ", "Apps ")+list(w.Down)+" would stop."
+		w.Level, w.Text = Critical, w.Text+". "+plural(n, "App ", "Apps ")+list(w.Down)+" would stop."+dependents(apps, w.Down)
 	} else {
 		w.Text += ". No app would stop."
 	}
@@ -63,6 +63,20 @@ func Lose(apps []topology.AppStatus, lost []string, p topology.Preview) WhatIf {
 		w.Text += " The plan is incomplete."
 	}
 	return w
+}
+
+// dependents returns a sentence about the apps that would run on without one that they need, or "".
+func dependents(apps []topology.AppStatus, down []string) string {
+	var names []string
+	for _, st := range apps {
+		if len(live(st)) > 0 && !slices.Contains(down, st.App) && slices.ContainsFunc(st.Needs, func(app string) bool { return slices.Contains(down, app) }) {
+			names = append(names, st.App)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return plural(len(names), " App ", " Apps ") + list(names) + plural(len(names), " needs ", " need ") + plural(len(down), "it.", "them.")
 }
 
 // live returns the ready copies of an app that is no job.

@@ -70,12 +70,15 @@ func sentence(s string) string {
 	return strings.TrimSuffix(s, ".") + "."
 }
 
+// sentences joins two sentences, of which either may be empty.
+func sentences(first, second string) string { return strings.TrimSpace(first + " " + second) }
+
 // command returns a command line for a shell. Arguments come from other hosts, so it quotes
 // those that are not plain names.
 func command(args ...string) string {
 	line := "ganglion"
 	for _, arg := range args {
-		if arg == "" || strings.Trim(arg, "abcdefghijklmnopqrstuvwxyz0123456789-/.") != "" {
+		if arg == "" || strings.Trim(arg, "abcdefghijklmnopqrstuvwxyz0123456789-/.=") != "" {
 			arg = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
 		}
 		line += " " + arg

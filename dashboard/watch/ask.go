@@ -1,14 +1,18 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/events"
 )
 
 // WhatIf asks the leader what the loss of hosts would do. It changes nothing.
@@ -30,13 +34,15 @@ func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, h
 	return overview.Lose(apps, hosts, p), nil
 }
 
-// Answer returns overview.Answer for the present state. It returns nothing if that cannot be read.
-func Answer(ctx context.Context, mesh *client.Client, target string) []string {
-	var in overview.Input
+// Answer returns overview.Answer for the present state and the events that led to it. It returns
+// nothing if the state cannot be read.
+func Answer(ctx context.Context, mesh *client.Client, target string, causes []events.Event) []string {
+	in := overview.Input{History: overview.NewHistory()}
 	leader, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var err error
 	if in.Apps, err = mesh.Apps(leader); err == nil {
+		in.Mesh, _ = mesh.Mesh(ctx) // only for the remedy
 		in.Hosts, err = mesh.Hosts(ctx)
 	} else if leader.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {
 		in.Fault = &overview.Fault{NoLeader: true}
@@ -45,7 +51,26 @@ func Answer(ctx context.Context, mesh *client.Client, target string) []string {
 	if err != nil {
 		return nil
 	}
-	return overview.Answer(in, target)
+	if id := lastInterrupted(in.Apps, target); id != "" { // the causes of an app leave out its healthy copies
+		more, _ := mesh.Why(ctx, id)
+		causes = slices.Concat(causes, more.Events)
+	}
+	for _, e := range slices.SortedStableFunc(slices.Values(causes), func(a, b events.Event) int { return a.Time.Compare(b.Time) }) {
+		in.History.Add(e)
+	}
+	return overview.Answer(in, target, time.Now())
+}
+
+// lastInterrupted returns the copy of a steady app that was restarted last, or else started last.
+func lastInterrupted(apps []topology.AppStatus, app string) string {
+	for _, st := range apps {
+		if st.App == app && st.State == topology.AppSteady && len(st.Copies) > 0 {
+			return slices.MaxFunc(st.Copies, func(a, b topology.CopyStatus) int {
+				return cmp.Or(min(a.Restarts, 1)-min(b.Restarts, 1), a.Since.Compare(b.Since))
+			}).ID
+		}
+	}
+	return ""
 }
 
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host.

@@ -199,6 +199,12 @@ func (s *shop) powerCut() {
 		s.powerOn(h)
 	}
 	s.customers.note(func(o *orders) { o.failingSince = time.Time{} }) // no mesh could be asked
+	s.admin.await(func() error {
+		if why, _ := s.admin.try("ganglion", "why", "box2"); !strings.Contains(why, "No orderly shutdown came before the boot") {
+			return fmt.Errorf("why box2: %s", why)
+		}
+		return nil
+	})
 }
 
 // unplug silences and clears the network namespace of a host, which outlives the host.

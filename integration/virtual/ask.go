@@ -96,6 +96,9 @@ func (m *Mesh) copies(a intent.App) int {
 	if a.PerHost {
 		return len(m.Hosts)
 	}
+	if a.Schedule != "" {
+		return 1
+	}
 	return a.Copies()
 }
 

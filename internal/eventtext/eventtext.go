@@ -131,7 +131,7 @@ func fieldsOf(e events.Event) map[string]string {
 	_, f["it"], _ = strings.Cut(e.Subject, "/")
 	f["here"], f["type"], f["how"] = e.Host(), e.Kind(), "exited"
 	if data["out_of_memory"] == true {
-		f["how"] = "was killed (" + f["reason"] + ")"
+		f["how"] = "was killed" // the reason follows
 	} else if f["signal"] != "" {
 		f["how"] = "was killed by " + f["signal"]
 	} else if f["code"] != "" {

@@ -126,7 +126,7 @@ func (f *Fetcher) Fetch(ctx context.Context, r Request) error {
 	if silent > 0 { // one of them may have it
 		errs = append(errs, fmt.Errorf("%d of %d hosts could not be asked", silent, len(r.Sources)))
 	} else if len(errs) == 0 {
-		errs = append(errs, fmt.Errorf("%w at any of %d hosts", ErrAbsent, len(r.Sources)))
+		errs = append(errs, fmt.Errorf("%w at any of %d hosts; apply the app again, or push the package", ErrAbsent, len(r.Sources)))
 	}
 	return fmt.Errorf("fetch package %s: %w", r.Digest.Short(), errors.Join(errs...))
 }

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -15,9 +14,6 @@ func TestWhatJobsSayOfThemselves(t *testing.T) {
 	}
 	in.Apps = append(in.Apps, intent.App{Name: "web"})
 	if got := applySummary(map[string]string{"job": "v1", "web": "v2"}, in); !strings.Contains(got, "or are done") {
-		t.Errorf("%q", got)
-	}
-	if got := appWhy(topology.AppStatus{State: topology.AppSteady, Why: "next due at noon"}); got != "next due at noon" {
 		t.Errorf("%q", got)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 )
 
 // errChanges ends a plan that found changes. It prints nothing.
@@ -56,6 +57,9 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 		err = c.printJSON(preview)
 	} else {
 		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.wide())
+		if len(req.Lose) > 0 && len(args)+len(req.Drain) == 0 && from == "" {
+			printLoss(ctx, c, req.Lose, preview)
+		}
 	}
 	switch {
 	case err != nil:
@@ -65,6 +69,13 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 		err = &exitError{exitChanges, errChanges}
 	}
 	return err
+}
+
+// printLoss ends the plan for a loss of hosts with the verdict that the page gives.
+func printLoss(ctx context.Context, c *cli, lost []string, p topology.Preview) {
+	if apps, err := c.mesh().Apps(ctx); err == nil { // the plan stands without it
+		fmt.Fprintln(c.out, overview.Lose(apps, lost, p).Text)
+	}
 }
 
 // changes reports whether the request would change anything.

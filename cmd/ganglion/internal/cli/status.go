@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
@@ -45,7 +46,7 @@ func statusCommand(c *cli) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return v.show(list)
+		return v.show(cmd.Context(), list)
 	}
 	return cmd
 }
@@ -65,7 +66,7 @@ func (c *cli) readStatus(ctx context.Context, app string, local bool) ([]topolog
 }
 
 // show prints one answer.
-func (v *statusCmd) show(list []topology.AppStatus) error {
+func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	for i := range list {
 		list[i] = complete(list[i])
 	}
@@ -75,7 +76,7 @@ func (v *statusCmd) show(list []topology.AppStatus) error {
 	case v.format.json():
 		return v.cli.printJSON(list)
 	case v.app != "":
-		v.printApp(list[0])
+		v.printApp(ctx, list[0])
 	case len(list) == 0:
 		fmt.Fprintln(v.cli.errs, "No app is declared; try ganglion apply.")
 	default:
@@ -101,8 +102,9 @@ func complete(st topology.AppStatus) topology.AppStatus {
 func (v *statusCmd) printApps(list []topology.AppStatus) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
 	t.whole = v.format.wide()
+	verdicts := overview.Judge(overview.Input{Apps: list})
 	for _, st := range list {
-		t.row(st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want), appWhy(st))
+		t.row(st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want), textfile.OneLine(verdicts.Reason(st)))
 	}
 	v.cli.printTable(t)
 	for _, note := range hostNotes(list) {
@@ -153,26 +155,7 @@ func frozenApps(list []topology.AppStatus) string {
 	return "Frozen: no automatic action is taken on " + strings.Join(apps, ", ") + "; ganglion thaw ends it (see ganglion mesh)."
 }
 
-// appWhy returns why an app is not steady: the reason of a halted rollout, or else that of
-// the first unready copy.
-func appWhy(st topology.AppStatus) string {
-	switch st.State {
-	case topology.AppSteady: // of a job: how its last run ended, and when the next is due
-		return textfile.OneLine(st.Why)
-	case topology.AppStopped:
-		return ""
-	case topology.AppHeld:
-		return textfile.OneLine(st.Why)
-	}
-	for _, cp := range st.Copies {
-		if !cp.Ready && cp.Why != "" {
-			return textfile.OneLine(topology.CopyReason(cp.ID, cp.Host, cp.Why))
-		}
-	}
-	return textfile.OneLine(st.Why)
-}
-
-func (v *statusCmd) printApp(st topology.AppStatus) {
+func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	paint := v.cli.painter(v.cli.outTerm)
 	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outTerm, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
 	if st.Frozen {
@@ -182,6 +165,12 @@ func (v *statusCmd) printApp(st topology.AppStatus) {
 		line += "  " + textfile.OneLine(st.Why)
 	}
 	fmt.Fprintln(v.cli.out, line)
+	if len(st.Needs) > 0 && !v.local {
+		all, _ := v.cli.mesh().Apps(ctx) // the status stands without the other apps
+		if needs := overview.Judge(overview.Input{Apps: all}).Needs(st); needs != "" {
+			fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
+		}
+	}
 	if len(st.Copies) > 0 {
 		v.cli.printTable(copyTable(st, v.format.wide()))
 	}
@@ -248,7 +237,7 @@ func (v *statusCmd) run(ctx context.Context) error {
 	seen := changed{}
 	for list, err := range answers {
 		if err == nil {
-			err = v.step(list, seen)
+			err = v.step(ctx, list, seen)
 		}
 		if err != nil && ctx.Err() == nil {
 			return err
@@ -257,7 +246,7 @@ func (v *statusCmd) run(ctx context.Context) error {
 	return nil
 }
 
-func (v *statusCmd) step(list []topology.AppStatus, seen changed) error {
+func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen changed) error {
 	var news []topology.AppStatus
 	gone := map[string]bool{}
 	for app := range seen {
@@ -279,12 +268,13 @@ func (v *statusCmd) step(list []topology.AppStatus, seen changed) error {
 		}
 	case v.cli.outTerm && (len(news) > 0 || len(gone) > 0):
 		fmt.Fprint(v.cli.out, "\x1b[H\x1b[2J")
-		return v.show(list)
+		return v.show(ctx, list)
 	case len(news) > 0 && v.app != "":
-		v.printApp(news[0])
+		v.printApp(ctx, news[0])
 	default:
+		verdicts := overview.Judge(overview.Input{Apps: list})
 		for _, st := range news {
-			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, appWhy(st))))
+			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
 		}
 		for _, st := range ended {
 			fmt.Fprintln(v.cli.out, st.App+"  deleted")

@@ -45,7 +45,7 @@ func printWhy(ctx context.Context, c *cli, t target, f *format) error {
 	}
 	var verdict []string
 	if !f.json() {
-		verdict = watch.Answer(ctx, c.mesh(), t.String())
+		verdict = watch.Answer(ctx, c.mesh(), t.String(), answer.Events)
 	}
 	if len(verdict) > 0 {
 		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")
