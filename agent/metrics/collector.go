@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -39,6 +40,7 @@ const (
 	appWanted
 	appReady
 	appState
+	appLevel
 	appRollout
 )
 
@@ -81,6 +83,7 @@ var families = [...]struct {
 	appWanted:  {"ganglion_app_copies_wanted", gauge, []string{"app"}, "Copies that the app should have."},
 	appReady:   {"ganglion_app_copies_ready", gauge, []string{"app"}, "Copies of the app that are ready."},
 	appState:   {"ganglion_app_state", gauge, []string{"app", "state"}, "1, with the present state of the app."},
+	appLevel:   {"ganglion_app_level", gauge, []string{"app", "level"}, "1, with the level that the page gives the app: well, warning or critical."},
 	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
 }
 
@@ -185,6 +188,7 @@ func collectMesh(put sink, m *Mesh) {
 		put(appWanted, float64(a.Want), a.App)
 		put(appReady, float64(a.Ready), a.App)
 		put(appState, 1, a.App, string(a.State))
+		put(appLevel, 1, a.App, string(overview.AppLevel(a)))
 		switch {
 		case a.Rollout == topology.Rollout{}:
 		case a.Rollout.Outcome == "":

@@ -10,11 +10,23 @@ groups:
           max by (mesh) (last_over_time(ganglion_failure_gate_closed[2m]))
           unless on (mesh) ganglion_failure_gate_closed
 
+      # The level of each app, as the page shows it. A leader of release eba3b67 has no such series,
+      # so the rule derives the level from the state there.
+      - record: mesh_app:ganglion_app_level:max
+        expr: |
+          max by (mesh, app, level) (
+            ganglion_app_level
+            or on (mesh, app) label_replace(
+              ganglion_app_state{state=~"degraded|held"}
+              and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0),
+              "level", "critical", "", "")
+            or on (mesh, app) label_replace(ganglion_app_state{state=~"degraded|held"}, "level", "warning", "", "")
+          )
+
       - alert: GanglionAppDown
         expr: |
           max by (mesh, app) (
-            ganglion_app_state{state=~"degraded|held"}
-            and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0)
+            mesh_app:ganglion_app_level:max{level="critical"}
             or ALERTS{alertname="GanglionAppDown"} and on (mesh) mesh:ganglion_between_leaders:max
           )
         for: 5s # with the usual intervals: at two evaluations in a row
@@ -28,6 +40,7 @@ groups:
           max by (mesh, app) (
             ganglion_app_state{state=~"pending|rolling"}
             and ignoring (state) (ganglion_app_copies_ready == 0 and ganglion_app_copies_wanted > 0)
+            unless on (mesh, app) mesh_app:ganglion_app_level:max{level="critical"}
             or ALERTS{alertname="GanglionAppNotStarting"} and on (mesh) mesh:ganglion_between_leaders:max
           )
         for: 10m
@@ -39,7 +52,8 @@ groups:
       - alert: GanglionAppDegraded
         expr: |
           max by (mesh, app) (
-            ganglion_app_state{state="degraded"}
+            mesh_app:ganglion_app_level:max{level=~"warning|critical"}
+            unless on (mesh, app) ganglion_app_state{state="held"}
             or ALERTS{alertname="GanglionAppDegraded"} and on (mesh) mesh:ganglion_between_leaders:max
           )
         for: 2m

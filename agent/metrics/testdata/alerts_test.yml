@@ -65,6 +65,31 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, app: new, severity: critical}
             exp_annotations: {summary: 'No copy of new has become ready. See: ganglion why new'}
+  - name: the level of the leader decides, whatever the state is
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_app_state{mesh="m", app="db", state="rolling"}', values: 1x30}
+      - {series: 'ganglion_app_level{mesh="m", app="db", level="critical"}', values: 1x30}
+      - {series: 'ganglion_app_copies_ready{mesh="m", app="db"}', values: 0x30}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", app="db"}', values: 1x30}
+      - {series: 'ganglion_app_state{mesh="m", app="job", state="degraded"}', values: 1x30}
+      - {series: 'ganglion_app_level{mesh="m", app="job", level="warning"}', values: 1x30}
+      - {series: 'ganglion_app_copies_ready{mesh="m", app="job"}', values: 0x30}
+      - {series: 'ganglion_app_copies_wanted{mesh="m", app="job"}', values: 1x30}
+    alert_rule_test:
+      - eval_time: 30s
+        alertname: GanglionAppDown
+        exp_alerts:
+          - exp_labels: {mesh: m, app: db, severity: critical}
+            exp_annotations: {summary: 'No copy of db is ready. See: ganglion why db'}
+      - {eval_time: 11m, alertname: GanglionAppNotStarting}
+      - eval_time: 2m
+        alertname: GanglionAppDegraded
+        exp_alerts:
+          - exp_labels: {mesh: m, app: db, severity: warning}
+            exp_annotations: {summary: 'db is degraded. See: ganglion why db'}
+          - exp_labels: {mesh: m, app: job, severity: warning}
+            exp_annotations: {summary: 'job is degraded. See: ganglion why job'}
   - name: two leaders at once give one alert
     interval: 30s
     input_series:
