@@ -33,8 +33,6 @@ type SecretUse struct {
 type SeenSecret struct {
 	Name      string `json:"name"`
 	Generated bool   `json:"generated"` // its current value was made by the mesh
-	// WithData names the apps that have the secret and volumes. Their data may depend on the value.
-	WithData []string `json:"with_data,omitempty"`
 }
 
 // SetSecretRequest is the body of POST /v1/secrets/{name}. Exactly one of Value, Generate and

@@ -300,6 +300,8 @@ type Removal struct {
 	Data []topology.AppData `json:"data,omitempty"`
 	// Secrets lists the secrets that the host could read.
 	Secrets []SeenSecret `json:"secrets,omitempty"`
+	// WithData names, by secret of Secrets, its apps that have volumes. Their data may depend on the value.
+	WithData map[string][]string `json:"with_data,omitempty"`
 }
 
 // Why is the answer of GET /v1/why/{name}: the events that led to the current state.

@@ -148,18 +148,19 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	out.Done, out.Revision = true, res.Revision
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
 	if node := s.raft.Node(); node != nil {
-		out.Secrets = seenSecrets(node.State(), rm.ID)
+		out.Secrets, out.WithData = seenSecrets(node.State(), rm.ID)
 	}
 	return out, nil
 }
 
-// seenSecrets returns the secrets that a removed host could read, as far as they still exist.
-func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret) {
+// seenSecrets returns the secrets that a removed host could read, as far as they still exist, and
+// for each the apps with volumes that use it.
+func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret, withData map[string][]string) {
 	r, _ := state.Revoked(hostID)
-	withData := map[string][]string{}
+	withData = map[string][]string{}
 	for a := range state.AppEntries() {
 		for name := range a.Spec.Secrets { // order does not matter
-			if a.KeepsData() {
+			if a.KeepsData() && slices.Contains(r.Secrets, name) {
 				withData[name] = append(withData[name], a.Spec.Name)
 			}
 		}
@@ -167,10 +168,10 @@ func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret) {
 	for _, name := range r.Secrets {
 		if x, ok := topology.SecretsOf(state).Get(name); ok {
 			v, _ := x.Value(x.Current)
-			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated, WithData: withData[name]})
+			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated})
 		}
 	}
-	return seen
+	return seen, withData
 }
 
 // removedBefore answers for a host that is off the roster already, so that asking twice is harmless.
@@ -179,7 +180,8 @@ func removedBefore(state *topology.State, name string) (any, error) {
 	if !ok || r.Left {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
-	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index, Secrets: seenSecrets(state, r.ID)}
+	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
+	out.Secrets, out.WithData = seenSecrets(state, r.ID)
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }

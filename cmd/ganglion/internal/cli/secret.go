@@ -291,8 +291,8 @@ func printSeenSecrets(c *cli, r api.Removal) {
 	}
 	fmt.Fprintf(c.out, "host %s could read these secrets; renew them if you do not trust its disk:\n", r.Host)
 	for _, x := range r.Secrets {
-		if len(x.WithData) > 0 {
-			fmt.Fprintf(c.out, "  %s: the data of %s may depend on it; change it there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(x.WithData, ", "))
+		if apps := r.WithData[x.Name]; len(apps) > 0 {
+			fmt.Fprintf(c.out, "  %s: the data of %s may depend on it; change it there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(apps, ", "))
 			continue
 		}
 		verb := "set"
