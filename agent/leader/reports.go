@@ -152,7 +152,7 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 // empty if there is none.
 func (o *HostReports) holder(r api.Report, now time.Time) string {
 	last, silence, ok := o.Last(r.Host, now)
-	if !ok || silence >= mesh.MissedReport || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr {
+	if !ok || silence >= mesh.MissedReport || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
 	}
 	return last.Addr
