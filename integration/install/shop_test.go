@@ -200,8 +200,8 @@ func (s *shop) powerCut() {
 	}
 	s.customers.note(func(o *orders) { o.failingSince = time.Time{} }) // no mesh could be asked
 	s.admin.await(func() error {
-		if why, _ := s.admin.try("ganglion", "why", "box2"); !strings.Contains(why, "No orderly shutdown came before the boot") {
-			return fmt.Errorf("why box2: %s", why)
+		if why, _ := s.admin.try("ganglion", "why", s.hosts[1].Name); !strings.Contains(why, "No orderly shutdown came before the boot") {
+			return fmt.Errorf("why of a host: %s", why)
 		}
 		return nil
 	})
