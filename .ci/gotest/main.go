@@ -129,6 +129,11 @@ func (r runner) test(p pkg, s stage) {
 	if r.race {
 		flags = append(flags, "-short")
 	}
+	if r.race && p.virtual {
+		// The timers of a synctest bubble share one context of the race detector, which crashes
+		// if two threads fire timers at once (go.dev/issue/78156).
+		flags = append(flags, "-cpu=1")
+	}
 	argv := append(r.goTest(p), "-json", "-fullpath", "-timeout=30m", p.selection(s))
 	if s == realtime && p.onHosts() {
 		argv = append(argv, "-parallel=6")

@@ -37,8 +37,9 @@ var longPackages = []string{"integration/virtual", "consensus/planner", "agent",
 
 // pkg is a package that has tests.
 type pkg struct {
-	dir   string // below the root of the module
-	tests map[stage][]string
+	dir     string // below the root of the module
+	tests   map[stage][]string
+	virtual bool // some tests run in virtual time
 }
 
 func (p pkg) onHosts() bool { return strings.HasPrefix(p.dir, "integration") }
@@ -68,7 +69,7 @@ func in(pkgs []pkg, s stage) []pkg {
 // list returns the packages with tests that match the patterns in the module at root.
 func list(root string, patterns []string) ([]pkg, error) {
 	var errs strings.Builder
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=Dir,Module,TestGoFiles,XTestGoFiles,Error"}, patterns...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=Dir,Module,TestGoFiles,XTestGoFiles,TestImports,XTestImports,Error"}, patterns...)...)
 	cmd.Dir, cmd.Stderr = root, &errs
 	out, err := cmd.Output()
 	if err != nil {
@@ -80,6 +81,7 @@ func list(root string, patterns []string) ([]pkg, error) {
 			Dir                       string
 			Module                    struct{ Dir string }
 			TestGoFiles, XTestGoFiles []string
+			TestImports, XTestImports []string
 			Error                     struct{ Err string }
 		}
 		if err := listed.Decode(&l); err != nil {
@@ -89,6 +91,9 @@ func list(root string, patterns []string) ([]pkg, error) {
 			return nil, fmt.Errorf("list packages: %s", l.Error.Err)
 		}
 		p := pkg{dir: cmp.Or(strings.TrimPrefix(l.Dir[len(l.Module.Dir):], "/"), "."), tests: map[stage][]string{}}
+		p.virtual = slices.ContainsFunc(slices.Concat(l.TestImports, l.XTestImports, []string{"/" + p.dir}), func(path string) bool {
+			return path == "testing/synctest" || strings.HasSuffix(path, "/integration/virtual")
+		})
 		files := slices.Concat(l.TestGoFiles, l.XTestGoFiles)
 		for _, name := range files {
 			if err := p.scan(filepath.Join(l.Dir, name)); err != nil {
