@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -148,8 +149,12 @@ func (h *Host) rest() {
 	}
 }
 
+// movesVoter keeps every test in which a host changes its address from the race detector.
+const movesVoter = "may move a voter, which races inside hashicorp/raft"
+
 // Move gives a host that is switched off another address, and its agent seeds.
 func (h *Host) Move(addr string, seeds ...string) {
+	tiertest.Slow(h.mesh.t, movesVoter)
 	h.rest()
 	h.Addr, h.seeds = addr, seeds
 }
@@ -159,6 +164,7 @@ func (h *Host) Move(addr string, seeds ...string) {
 func (h *Host) Clone() *Host {
 	t := h.mesh.t
 	t.Helper()
+	tiertest.Slow(t, movesVoter)
 	if h.Up() {
 		t.Fatalf("clone %s: its agent runs", h.Name)
 	}

@@ -5,13 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // TestAllHostsComeBackAtNewAddresses: after a power cut, the router gives each of three hosts
 // a new address. All stored addresses are outdated; only one seed is valid.
 func TestAllHostsComeBackAtNewAddresses(t *testing.T) {
-	tiertest.Slow(t, "moves voters, which races inside hashicorp/raft")
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()
