@@ -147,3 +147,25 @@ func TestMeshIsFoundHoweverEarlyItIsAskedFor(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestRequestsWaitForTheFounding: an agent with Init answers before the mesh has its level and
+// its first host. A request that needs them must wait, and not be refused.
+func TestRequestsWaitForTheFounding(t *testing.T) {
+	for range 5 {
+		h := startHost(t, "h1", func(c *Config) { c.Init = true })
+		var asking sync.WaitGroup
+		for range 4 {
+			asking.Go(func() {
+				var hosts []api.Host
+				if err := h.Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil || len(hosts) != 1 {
+					t.Errorf("hosts: %v, %v", hosts, err)
+				}
+			})
+		}
+		if err := h.Post(t.Context(), "/v1/secrets/key", nil, api.SetSecretRequest{Generate: true}, new(api.SetSecretResponse)); err != nil {
+			t.Error(err)
+		}
+		asking.Wait()
+		h.stop(t)
+	}
+}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -33,9 +32,6 @@ func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
-	}
-	if len(state.Hosts()) == 0 { // founding takes three commits, and the level is the second
-		return nil, &consensus.NotLeaderError{} // the dispatcher tries again
 	}
 	req.Intents = topology.SecretsOf(state).Bind(state.ExplicitDays(req.Intents))
 	return s.declare(r, state, req)

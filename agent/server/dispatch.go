@@ -90,6 +90,9 @@ func (s *dispatcher) awaitLeader(ctx context.Context) bool {
 // tryLeader answers r if a leader can be reached now.
 func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) bool {
 	if node := s.raft.Node(); node != nil && node.Status().Leader {
+		if node.State().Founding() {
+			return false
+		}
 		v, err := h(r, body)
 		var moved *consensus.NotLeaderError
 		if errors.As(err, &moved) {

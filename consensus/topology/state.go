@@ -114,6 +114,10 @@ func (s *State) MeshID() string { return s.meshID }
 // MeshName returns the mesh's name; empty before the mesh is founded.
 func (s *State) MeshName() string { return s.meshName }
 
+// Founding reports whether the mesh has yet to enrol its first host. That is the last of the
+// commands that create a mesh.
+func (s *State) Founding() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
+
 // Trust returns the mesh's secrets.
 func (s *State) Trust() Trust { return s.trust }
 
