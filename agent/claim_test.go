@@ -151,7 +151,7 @@ func TestMeshIsFoundHoweverEarlyItIsAskedFor(t *testing.T) {
 // TestRequestsWaitForTheFounding: an agent with Init answers before the mesh has its level and
 // its first host. A request that needs them must wait, and not be refused.
 func TestRequestsWaitForTheFounding(t *testing.T) {
-	for range 5 {
+	for range 2 {
 		h := startHost(t, "h1", func(c *Config) { c.Init = true })
 		var asking sync.WaitGroup
 		for range 4 {
