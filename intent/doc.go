@@ -11,5 +11,5 @@
 // its field. Only normalized, validated intents are stored.
 //
 // The package depends on the standard library alone and holds no clock, no
-// randomness and no input or output besides Main.
+// randomness and no input or output besides Main and Live.
 package intent

@@ -21,12 +21,16 @@ type Mesh struct {
 	in       Intents
 	apps     []string // where in the user's source each was declared
 	reflexes []string
+	live     *evaluation // nil outside of Live
 }
 
 // App declares an app. Other apps refer to it through the result.
 func (m *Mesh) App(a App) AppRef {
 	m.in.Apps = append(m.in.Apps, a)
 	m.apps = append(m.apps, caller())
+	if m.live != nil {
+		m.live.declare(a)
+	}
 	return AppRef(a.Name)
 }
 
@@ -108,33 +112,38 @@ func (m *Mesh) problems() []string {
 // zero that would become a default are refused. The result is as written: neither
 // normalized nor validated.
 func ParseJSON(data []byte) (Intents, error) {
+	var in Intents
+	if err := decodeStrictly(data, &in, &in); err != nil {
+		return Intents{}, err
+	}
+	return in, nil
+}
+
+// decodeStrictly reads data into whole, which holds in.
+func decodeStrictly[T Intents | Output](data []byte, whole *T, in *Intents) error {
 	if len(data) > MaxIntents {
-		return Intents{}, fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
+		return fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
 	}
 	for i := 0; i < len(data); {
 		r, size := utf8.DecodeRune(data[i:])
 		if r == utf8.RuneError && size == 1 {
-			return Intents{}, fmt.Errorf("read intents: the byte 0x%02X is not UTF-8%s; save the file as UTF-8", data[i], lineAndColumn(data[:i]))
+			return fmt.Errorf("read intents: the byte 0x%02X is not UTF-8%s; save the file as UTF-8", data[i], lineAndColumn(data[:i]))
 		}
 		i += size
 	}
 	data = withoutZeroFractions(data)
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
-	var in Intents
-	if err := dec.Decode(&in); err != nil {
+	if err := dec.Decode(whole); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = errors.New("nothing was written")
 		}
-		return Intents{}, fmt.Errorf("read intents: %w%s", withoutGoTypes(err), position(data, err))
+		return fmt.Errorf("read intents: %w%s", withoutGoTypes(err), position(data, err))
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return Intents{}, errors.New("read intents: there is more after the JSON value")
+		return errors.New("read intents: there is more after the JSON value")
 	}
-	if err := checkZeros(data, in); err != nil {
-		return Intents{}, err
-	}
-	return in, nil
+	return checkZeros(data, *in)
 }
 
 // withoutZeroFractions turns each number such as 2.0, as Python writes a computed one, into 2.

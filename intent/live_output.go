@@ -1,0 +1,111 @@
+package intent
+
+import (
+	"cmp"
+	"strings"
+)
+
+// The limits of an Output.
+const (
+	MaxReads   = 2000 // entries of Reads
+	MaxPins    = 100  // images and packages of one program
+	MaxReasons = 3    // values in one entry of Because, and entries of Missing that Live prints
+)
+
+// Output is the JSON that a live program prints: the intents of its whole set, and how it came
+// to them. The output of Main is an Output too.
+type Output struct {
+	Intents
+	// Reads lists the values that the program has used or looked for. If it is left out, they are
+	// all values but the time, the vitals and those that hosts measure.
+	Reads []Read `json:"reads"`
+	// Missing lists values that the program needs and the view lacks. The intents are then only
+	// those that do not depend on them, and nothing is removed.
+	Missing []Read `json:"missing,omitempty"`
+	// Because gives the reason for each app, as in "jobs_waiting was 912".
+	Because map[string]string `json:"because,omitempty"`
+	// Pins and Limits count only in the run of `apply --live`.
+	Pins   []Run      `json:"pins,omitempty"`
+	Limits LiveLimits `json:"limits,omitzero"`
+}
+
+// LiveLimits bound what a live program does by itself. Zero means the default.
+type LiveLimits struct {
+	Changes    int      `json:"changes,omitempty"`     // in ten minutes; default 10
+	LowerAfter Duration `json:"lower_after,omitempty"` // a count goes down, or an app away, after its reason has held so long; default 5m
+	MaxRemoved int      `json:"max_removed,omitempty"` // percent of the copies that one change may remove; default 50
+}
+
+// WithDefaults returns the limits with all defaults filled in.
+func (l LiveLimits) WithDefaults() LiveLimits {
+	return LiveLimits{Changes: cmp.Or(l.Changes, 10), LowerAfter: cmp.Or(l.LowerAfter, 5*Minute), MaxRemoved: cmp.Or(l.MaxRemoved, 50)}
+}
+
+// Validate reports the limits that are out of bounds.
+func (l LiveLimits) Validate() error { return Output{Limits: l}.validate() }
+
+// Source returns the image or package of r as it is written, or "". It is the name of a pin.
+func (r Run) Source() string {
+	switch {
+	case r.Image != "":
+		return strings.TrimSpace("image " + r.Image + " " + r.Digest)
+	case r.Artifact != "":
+		return "package " + r.Artifact
+	}
+	return ""
+}
+
+// ParseOutput reads and validates the output of a live program, by the rules of ParseJSON.
+func ParseOutput(data []byte) (Output, error) {
+	var out Output
+	if err := decodeStrictly(data, &out, &out.Intents); err != nil {
+		return Output{}, err
+	}
+	if out.Reads == nil {
+		out.Reads = []Read{{Topic: TopicState}, {Topic: TopicLabel}, {Topic: TopicWanted}, {Topic: TopicReady}, {Topic: TopicRollout}}
+	}
+	return out, cmp.Or(out.Validate(), out.validate())
+}
+
+func (o Output) validate() error { return asError(o.ownProblems()) }
+
+// ownProblems returns those beside the problems of the intents.
+func (o Output) ownProblems() []Problem {
+	var sc scope
+	f := sc.root()
+	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins) > MaxPins {
+		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins), MaxReads, MaxPins)
+		return sc.problems
+	}
+	for i, r := range o.Reads {
+		r.check(f.at("reads").item(i))
+	}
+	for i, r := range o.Missing {
+		r.check(f.at("missing").item(i))
+	}
+	for i, run := range o.Pins {
+		if run.Image != "" {
+			run.checkImageSource(f.at("pins").item(i))
+		} else if f.at("pins").item(i).text(run.Artifact, MaxText); run.Artifact == "" {
+			f.at("pins").item(i).fail("an image or an artifact is required")
+		}
+	}
+	for _, a := range o.Apps {
+		if a.TTLAfterFinished != 0 {
+			f.at("app").key(a.Name).at("ttl_after_finished").fail("a live program would declare the deleted job again and again; leave the job out of the output instead")
+		}
+	}
+	limits := f.at("limits")
+	if l := o.Limits; l.Changes < 0 || l.Changes > maxLiveChanges {
+		limits.at("changes").fail("%d is out of bounds; want 1 to %d", l.Changes, maxLiveChanges)
+	}
+	if l := o.Limits; l.LowerAfter != 0 && (l.LowerAfter < Second || l.LowerAfter > 24*Hour) {
+		limits.at("lower_after").fail("%s is out of bounds; want 1s to 24h", l.LowerAfter)
+	}
+	if l := o.Limits; l.MaxRemoved < 0 || l.MaxRemoved > 100 {
+		limits.at("max_removed").fail("%d is out of bounds; want 1 to 100 percent", l.MaxRemoved)
+	}
+	return sc.problems
+}
+
+const maxLiveChanges = 150

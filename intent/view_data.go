@@ -1,0 +1,151 @@
+package intent
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"time"
+)
+
+// ViewData is the mesh at one instant: the JSON that a live program reads on its standard input.
+// A value that is missing or stale is left out. Tests build one, or read one with ParseView.
+type ViewData struct {
+	Time  time.Time           `json:"time,omitzero"`
+	Hosts map[string]HostData `json:"hosts,omitempty"`
+	Apps  map[string]AppData  `json:"apps,omitempty"`
+	// Senses has one sample for each host on which a sense has a reading.
+	Senses map[string][]Sample `json:"senses,omitempty"`
+}
+
+// HostState is the state of a host in a view.
+type HostState string
+
+// The states of a host.
+const (
+	HostUp       HostState = "up"
+	HostDraining HostState = "draining"
+	HostDrained  HostState = "drained"
+	HostLost     HostState = "lost" // it has neither labels nor vitals
+)
+
+// HostData is one host of a view.
+type HostData struct {
+	State  HostState         `json:"state,omitempty"` // empty: up
+	Labels map[string]string `json:"labels,omitempty"`
+	Vitals *Vitals           `json:"vitals,omitempty"`
+}
+
+// Vitals are the shares of a host's resources that are in use, from 0 to 1.
+type Vitals struct {
+	CPU      float64 `json:"cpu"`
+	Memory   float64 `json:"memory"`
+	Disk     float64 `json:"disk"`     // below data_dir
+	Pressure float64 `json:"pressure"` // time in which tasks wait for CPU, memory or I/O
+}
+
+// AppData is one app of a view.
+type AppData struct {
+	Wanted int `json:"wanted"`
+	Ready  int `json:"ready"`
+	// Rollout is the state that ganglion status shows: pending, rolling, steady, degraded, held or stopped.
+	Rollout string              `json:"rollout,omitempty"`
+	CPU     []Sample            `json:"cpu,omitempty"`    // cores, for each ready copy
+	Memory  []Sample            `json:"memory,omitempty"` // bytes, for each ready copy
+	Metrics map[string][]Sample `json:"metrics,omitempty"`
+}
+
+// Sample is one measured value. Its labels are "host", for an app also "copy", and for a metric
+// also those of its series.
+type Sample struct {
+	Labels map[string]string `json:"labels,omitempty"`
+	Value  float64           `json:"value"`
+	Rate   *float64          `json:"rate,omitempty"` // of a metric: its growth in a second; nil until it was read twice
+	Text   string            `json:"text,omitempty"` // of a sense whose output is not a number; it then has no Value
+}
+
+// ParseView reads a view, such as a fixture that ganglion live view has written.
+func ParseView(data []byte) (view ViewData, err error) {
+	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
+	if err := json.Unmarshal(data, &view); err != nil {
+		return ViewData{}, fmt.Errorf("read view: %w%s", withoutGoTypes(err), position(data, err))
+	}
+	return view, nil
+}
+
+// Topic is a kind of value in a view.
+type Topic string
+
+// The topics, with the fields of Read that each takes.
+const (
+	TopicTime    Topic = "time"    // Every
+	TopicHosts   Topic = "hosts"   // which hosts there are, and which are lost; Host
+	TopicState   Topic = "state"   // Host
+	TopicLabel   Topic = "label"   // Host, Name
+	TopicVitals  Topic = "vitals"  // Host
+	TopicSense   Topic = "sense"   // Host, Name
+	TopicApps    Topic = "apps"    // which apps there are; App
+	TopicWanted  Topic = "wanted"  // App
+	TopicReady   Topic = "ready"   // App
+	TopicRollout Topic = "rollout" // App
+	TopicCPU     Topic = "cpu"     // App
+	TopicMemory  Topic = "memory"  // App
+	TopicMetric  Topic = "metric"  // App, Name
+	TopicRate    Topic = "rate"    // App, Name
+)
+
+// Read names a part of a view that a live program has used. The program runs again when that part
+// changes. An empty Host stands for all hosts, and an empty Name of a label for all labels. An empty
+// App stands for all apps, except in the topics that hosts measure.
+type Read struct {
+	Topic Topic    `json:"topic"`
+	Host  string   `json:"host,omitempty"`
+	App   string   `json:"app,omitempty"`
+	Name  string   `json:"name,omitempty"`
+	Every Duration `json:"every,omitempty"` // the time is rounded down to a multiple of it
+}
+
+// Measured reports whether hosts collect the value only while some program reads it.
+func (r Read) Measured() bool {
+	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate
+}
+
+// String names the value, as in "metric jobs_waiting of app queue".
+func (r Read) String() string {
+	text := string(r.Topic)
+	if r.Name != "" {
+		text += " " + r.Name
+	}
+	switch {
+	case r.App != "":
+		text += " of app " + r.App
+	case r.Host != "":
+		text += " of host " + r.Host
+	case r.Every != 0:
+		text += " every " + r.Every.String()
+	}
+	return text
+}
+
+// Validate reports what is wrong with r.
+func (r Read) Validate() error { return Output{Reads: []Read{r}}.validate() }
+
+func (r Read) check(f field) {
+	f.at("topic").word(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate")
+	if r.Host != "" {
+		f.at("host").failIf(CheckName(r.Host))
+	}
+	if r.App != "" || r.Measured() && r.Topic != TopicSense {
+		f.at("app").failIf(CheckName(r.App))
+	}
+	switch name := f.at("name"); {
+	case r.Topic == TopicSense:
+		name.failIf(CheckName(r.Name))
+	case (r.Topic == TopicMetric || r.Topic == TopicRate) && (len(r.Name) > MaxText || !metricForm.MatchString(r.Name)):
+		name.fail("%s is not the name of a metric; select labels with Where", quote(r.Name))
+	case r.Topic != TopicMetric && r.Topic != TopicRate && r.Name != "" && !labelForm.MatchString(r.Name):
+		name.fail("%s is not the name of a label", quote(r.Name))
+	}
+	if r.Topic == TopicTime && (r.Every < Second || r.Every%Second != 0) {
+		f.at("every").fail("%s is not a whole number of seconds, from 1s", r.Every)
+	}
+}
