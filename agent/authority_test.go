@@ -190,6 +190,7 @@ var endpoints = []struct {
 	{"GET /v1/prometheus", "", nil, anyMember},
 	{"GET /v1/usage", "", nil, anyMember},
 	{"GET /v1/local/usage", "", nil, anyMember},
+	{"POST /v1/local/samples", "", api.SampleRequest{}, "host handed-on-agent"},
 	{"GET /v1/local/hosts", "", nil, anyMember},
 	{"GET /v1/local/reach", "", nil, anyMember},
 	{"POST /v1/local/apps/{app}/{verb}", "/v1/local/apps/none/stop", nil, "local"},

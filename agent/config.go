@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
@@ -104,6 +105,8 @@ type Seams struct {
 	CertificateLife time.Duration
 	// ClockError is added to the wall clock that this host reports and checks certificates by.
 	ClockError time.Duration
+	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
+	Sample func(api.SampleRequest) api.Samples
 }
 
 func (s *Seams) fstab() string { return cmp.Or(s.Fstab, "/etc/fstab") }

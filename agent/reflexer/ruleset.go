@@ -31,6 +31,8 @@ type ruleSet struct {
 	guards   []reflexes.VarID  // read by the engine itself
 	watching bool              // every variable is sensed, because a user looks
 	unwatch  *time.Timer
+
+	requested map[string]senseRequest // the users' senses that live programs read, by name
 }
 
 // replace gives the engine new rules.

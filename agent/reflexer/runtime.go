@@ -99,7 +99,7 @@ type Runtime struct {
 
 // New restores the state of an earlier run of the agent. It starts nothing.
 func New(cfg Config) (_ *Runtime, err error) {
-	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{}}
+	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseRequest{}}}
 	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActID]string{}}
 	r.history.found(cfg.Assignments.Current().Assignments)
 	// The loop calls back only once it runs, when the other parts exist.

@@ -97,6 +97,8 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage}
 	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
 	s.mux.HandleFunc("GET /v1/local/usage", readAny, to.here(usage.getLocalUsage))
+	samples := &samplesAPI{host: cfg.Mesh.Self.Name, sample: cfg.Sample}
+	s.mux.HandleFunc("POST /v1/local/samples", asAgent, to.here(samples.postSamples))
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,

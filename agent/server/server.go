@@ -47,7 +47,8 @@ type Config struct {
 
 	Copies    Copies
 	Usage     Usage
-	Outputs   *output.Store // nil: the driver keeps no output
+	Sample    func(context.Context, api.SampleRequest) api.Samples // measures for live programs
+	Outputs   *output.Store                                        // nil: the driver keeps no output
 	Data      *data.Keeper
 	Artifacts *artifact.Store
 	Packages  *packages.Keeper

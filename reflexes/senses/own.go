@@ -27,7 +27,7 @@ type OwnConfig struct {
 
 // Own combines the user-declared senses into one, so that they can change while a Set
 // runs. Each fails independently. They share their variables, so one runs only if a rule
-// reads its target. All run while something other than a rule reads those variables.
+// reads its target or it is requested. All run while something other than a rule reads those variables.
 type Own struct {
 	cfg OwnConfig
 
@@ -35,6 +35,7 @@ type Own struct {
 	list    []Targeted
 	readers []*reflexes.Rule
 	others  bool
+	named   []string      // see Request
 	changed chan struct{} // closed when the wanted senses may have changed
 }
 
@@ -56,6 +57,22 @@ func (o *Own) Set(list []Targeted) {
 	o.change()
 }
 
+// Request replaces the names of the senses that run although no rule reads them. Call
+// Set.NeedFor afterwards.
+func (o *Own) Request(names []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.named = names
+	o.change()
+}
+
+// requested reports whether Request names a sense.
+func (o *Own) requested() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.named) > 0
+}
+
 // attend implements attentive. Until it is called all senses run.
 func (o *Own) attend(readers []*reflexes.Rule, others bool) {
 	o.mu.Lock()
@@ -74,7 +91,7 @@ func (o *Own) wanted() (list []Targeted, changed <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, s := range o.list {
-		if o.others || slices.ContainsFunc(o.readers, func(r *reflexes.Rule) bool { return r.About(s.Target()) }) {
+		if o.others || slices.Contains(o.named, s.Target().Name) || slices.ContainsFunc(o.readers, func(r *reflexes.Rule) bool { return r.About(s.Target()) }) {
 			list = append(list, s)
 		}
 	}

@@ -128,7 +128,8 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 		if a, ok := j.sense.(attentive); ok {
 			a.attend(readers, others)
 		}
-		j.want(len(readers) > 0 || others)
+		own, isOwn := j.sense.(*Own)
+		j.want(len(readers) > 0 || others || isOwn && own.requested())
 	}
 }
 

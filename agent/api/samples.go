@@ -1,0 +1,37 @@
+package api
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// SampleRequest is the body of POST /v1/local/samples.
+type SampleRequest struct {
+	// Reads have the topics sense, cpu, memory and metric. The host ignores others.
+	Reads []intent.Read `json:"reads"`
+	// KeepMS is how long the named senses keep running after this request.
+	KeepMS int64 `json:"keep_ms,omitempty"`
+}
+
+// Samples is what a host has measured for a SampleRequest.
+type Samples struct {
+	Host   string                 `json:"host,omitempty"`
+	Copies map[string]CopySamples `json:"copies,omitempty"` // the ready copies of the named apps, by id, as in "queue/0"
+	Senses map[string]SenseSample `json:"senses,omitempty"` // by name; a sense that awaits its first reading is left out
+}
+
+// CopySamples is what a host has measured of one copy.
+type CopySamples struct {
+	Since   time.Time                  `json:"since,omitzero"`    // when its process started
+	Usage   *CopyUsage                 `json:"usage,omitempty"`   // nil: not asked for, or not measurable
+	Metrics map[string][]intent.Sample `json:"metrics,omitempty"` // by name; a name that the copy does not export is left out
+	Failed  map[string]string          `json:"failed,omitempty"`  // why a metric could not be read, by name
+}
+
+// SenseSample is the reading of a user's sense on one host.
+type SenseSample struct {
+	Value  float64 `json:"value,omitempty"`
+	Text   string  `json:"text,omitempty"`   // output that is not a number
+	Failed string  `json:"failed,omitempty"` // why there is neither
+}

@@ -1,0 +1,103 @@
+package reflexer
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/reflexes"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+)
+
+// maxKeep bounds how long one request keeps a sense running.
+const maxKeep = 10 * time.Minute
+
+// Sample returns the readings of the named senses that have a command, and keeps them running for
+// keep, whether or not a rule reads them. It leaves out a sense that awaits its first reading.
+func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.SenseSample {
+	facts := map[string]map[reflexes.VarID]reflexes.Fact{}
+	for _, name := range names {
+		facts[name] = map[reflexes.VarID]reflexes.Fact{}
+	}
+	for _, f := range r.rules.set.Known() {
+		if of := facts[f.Target.Name]; of != nil && f.Target.Scope == reflexes.ScopeSense {
+			of[f.Var] = f
+		}
+	}
+	out := map[string]api.SenseSample{}
+	now := r.cfg.Mesh.Self.Uptime()
+	for _, spec := range r.cfg.Assignments.Current().Senses {
+		switch of := facts[spec.Name]; {
+		case of == nil || len(spec.Command) == 0:
+		case !r.cfg.AllowRun:
+			out[spec.Name] = api.SenseSample{Failed: errNoRun.Error()}
+		default:
+			began := r.rules.request(r.userSenses.own, spec, now, min(keep, maxKeep))
+			if s, ok := sampleOf(spec, of, now, began); ok {
+				out[spec.Name] = s
+			}
+		}
+	}
+	return out
+}
+
+// sampleOf returns the reading in the facts of a sense that has run since began. It reports false
+// while the first reading may still come.
+func sampleOf(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, began reflexes.Boot) (_ api.SenseSample, ok bool) {
+	status, value, text := facts[reflexes.SenseOK], facts[reflexes.SenseValue].Value, facts[reflexes.SenseText].Value
+	patience := spec.Timeout.Std() + firstReading
+	switch {
+	case !status.Value.Known():
+		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-began > patience
+	case now-status.At > 2*spec.Every.Std()+patience:
+		return api.SenseSample{Failed: "its last reading is outdated"}, true
+	case status.Value != reflexes.Bool(true):
+		return api.SenseSample{Failed: "its command failed or timed out"}, true
+	case value.Known():
+		return api.SenseSample{Value: value.AsFloat()}, true
+	case text.Known():
+		return api.SenseSample{Text: text.AsString()}, true
+	}
+	return api.SenseSample{Failed: "its command printed nothing"}, true
+}
+
+// senseRequest keeps a sense running without a rule.
+type senseRequest struct {
+	spec         intent.Sense
+	began, until reflexes.Boot
+	end          *time.Timer
+}
+
+// request runs a user's sense for at least keep from now. It returns the time of the first request
+// for this declaration.
+func (s *ruleSet) request(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := func() {
+		own.Request(slices.Collect(maps.Keys(s.requested)))
+		s.need()
+	}
+	last, running := s.requested[spec.Name]
+	next := senseRequest{spec: spec, began: now, until: max(last.until, now+keep)}
+	if reflect.DeepEqual(last.spec, spec) {
+		next.began = last.began
+	}
+	until := next.until
+	next.end = time.AfterFunc(until-now, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.requested[spec.Name].until == until { // else a later request came as the timer fired
+			delete(s.requested, spec.Name)
+			changed()
+		}
+	})
+	if s.requested[spec.Name] = next; running {
+		last.end.Stop()
+	} else {
+		changed()
+	}
+	return next.began
+}

@@ -1,0 +1,212 @@
+package samples
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const (
+	minInterval     = 2 * time.Second
+	intervalPerHost = 10 * time.Millisecond
+	minValidity     = 15 * time.Second // of a reading; at least three intervals
+	askTimeout      = 1500 * time.Millisecond
+	asksAtOnce      = 64
+	// askWindow is how long one Collect begins requests. The next one asks the remaining hosts first.
+	askWindow = 500 * time.Millisecond
+)
+
+// Collector keeps the measured values of one program. It is not safe for concurrent use, and
+// starts no goroutine that outlives a call.
+type Collector struct {
+	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
+	readings map[source]*reading // only those that the last Collect needed
+}
+
+// NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently.
+// An error with api.CodeNotFound means that the host lacks the route.
+func NewCollector(ask func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)) *Collector {
+	return &Collector{ask: ask}
+}
+
+// Collect asks the hosts concerned, unless it has done so for these reads within the interval, and
+// returns the current values. It takes at most two seconds. The caller must not change the samples.
+//
+// A measured read is in values or in why. A rate is in both while none of its samples has a Rate.
+// The samples of a metric have a Rate only if reads also has its rate.
+func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, why map[intent.Read]string) {
+	sources, why := locate(reads, state, obs)
+	needed := map[source]bool{} // true: with its rates
+	for read, list := range sources {
+		for _, s := range list {
+			needed[s] = needed[s] || read.Topic == intent.TopicRate || read.Topic == intent.TopicCPU
+		}
+	}
+	readings, hosts := map[source]*reading{}, map[string][]*reading{}
+	for s, rated := range needed {
+		r := cmp.Or(c.readings[s], &reading{source: s})
+		if rated && !r.rated {
+			r.asked = time.Time{}
+		}
+		r.rated, readings[s], hosts[s.host] = rated, r, append(hosts[s.host], r)
+	}
+	c.readings = readings
+	interval := max(minInterval, time.Duration(len(hosts))*intervalPerHost)
+	validity := max(minValidity, 3*interval)
+	c.askDue(ctx, hosts, interval, validity)
+
+	values = map[intent.Read][]intent.Sample{}
+	oldest := time.Now().Add(-validity)
+	for read, list := range sources {
+		samples, reason := combine(read, list, readings, oldest)
+		if len(samples) > 0 {
+			values[read] = samples
+		}
+		if reason != "" {
+			why[read] = reason
+		}
+	}
+	return values, why
+}
+
+// askDue asks each host with a reading that is due for all its readings, the longest waiting first.
+func (c *Collector) askDue(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
+	begun := time.Now()
+	var due []*reading // the longest waiting of each host
+	for _, list := range hosts {
+		if r := slices.MinFunc(list, byAsked); begun.Sub(r.asked) >= interval {
+			due = append(due, r)
+		}
+	}
+	slices.SortFunc(due, byAsked)
+	slots := make(chan struct{}, asksAtOnce)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	for _, first := range due {
+		if slots <- struct{}{}; time.Since(begun) > askWindow {
+			return
+		}
+		asking.Go(func() {
+			defer func() { <-slots }()
+			ctx, cancel := context.WithTimeout(ctx, askTimeout)
+			defer cancel()
+			list := hosts[first.host]
+			answer, err := c.ask(ctx, first.host, request(list, 2*validity))
+			now := time.Now()
+			for _, r := range list {
+				r.asked = begun
+				r.record(answer, err, now, max(rateSpan, validity))
+			}
+		})
+	}
+}
+
+func byAsked(a, b *reading) int { return cmp.Or(a.asked.Compare(b.asked), cmp.Compare(a.host, b.host)) }
+
+func request(list []*reading, keep time.Duration) api.SampleRequest {
+	var reads []intent.Read
+	for _, r := range list {
+		reads = append(reads, r.read)
+	}
+	slices.SortFunc(reads, func(a, b intent.Read) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.App, b.App), cmp.Compare(a.Name, b.Name))
+	})
+	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
+}
+
+// locate returns the sources of each measured read in a fixed order, or the reason why it has none.
+func locate(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
+	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
+	ready := sync.OnceValue(func() map[string][]source { return readyCopies(obs) })
+	for _, read := range reads {
+		var list []source
+		var reason string
+		switch {
+		case !read.Measured():
+			continue
+		case read.Topic == intent.TopicSense:
+			list, reason = senseSources(read, state, obs)
+		default:
+			list, reason = appSources(read, state, ready()[read.App])
+		}
+		if reason != "" {
+			why[read] = reason
+		} else {
+			sources[read] = list
+		}
+	}
+	return sources, why
+}
+
+// readyCopies returns the ready copies on alive hosts, by app.
+func readyCopies(obs topology.Observations) map[string][]source {
+	ready := map[string][]source{}
+	for name, host := range obs.Hosts {
+		for key, c := range host.Copies {
+			if host.Alive && c.Ready {
+				ready[key.App] = append(ready[key.App], source{host: name, n: key.N, pid: c.Pid})
+			}
+		}
+	}
+	return ready
+}
+
+func appSources(read intent.Read, state *topology.State, ready []source) (list []source, why string) {
+	asked := intent.Read{Topic: read.Topic, App: read.App, Name: read.Name}
+	if read.Topic == intent.TopicRate {
+		asked.Topic = intent.TopicMetric
+	}
+	app, ok := state.App(read.App)
+	scraped := false
+	for _, port := range app.Spec.Ports {
+		scraped = scraped || port.Scrape != ""
+	}
+	switch {
+	case !ok:
+		return nil, "there is no app " + read.App
+	case asked.Topic == intent.TopicMetric && !scraped:
+		return nil, fmt.Sprintf("app %s has no port with scrape", read.App)
+	case len(ready) == 0:
+		return nil, fmt.Sprintf("no copy of %s is ready", read.App)
+	}
+	for _, s := range ready {
+		s.read = asked
+		list = append(list, s)
+	}
+	slices.SortFunc(list, func(a, b source) int { return cmp.Or(cmp.Compare(a.n, b.n), cmp.Compare(a.host, b.host)) })
+	return list, ""
+}
+
+func senseSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
+	asked := intent.Read{Topic: intent.TopicSense, Name: read.Name}
+	sense, declared := state.Sense(read.Name)
+	_, enrolled := state.Host(read.Host)
+	switch {
+	case !declared:
+		return nil, fmt.Sprintf("no sense %s is declared", read.Name)
+	case len(sense.Spec.Command) == 0:
+		return nil, fmt.Sprintf("sense %s watches files or events; only a sense with a command has a value", read.Name)
+	case read.Host != "" && !enrolled:
+		return nil, "there is no host " + read.Host
+	case read.Host != "" && !obs.Hosts[read.Host].Alive:
+		return nil, fmt.Sprintf("host %s is not alive", read.Host)
+	case read.Host != "":
+		return []source{{read: asked, host: read.Host}}, ""
+	}
+	for host := range state.EachHost() {
+		if obs.Hosts[host.Name].Alive {
+			list = append(list, source{read: asked, host: host.Name})
+		}
+	}
+	if len(list) == 0 {
+		return nil, "no host is alive"
+	}
+	return list, ""
+}

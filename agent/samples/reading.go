@@ -1,0 +1,162 @@
+package samples
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const (
+	rateSpan  = 30 * time.Second // at least the validity of a reading
+	maxPoints = 32               // of one series, however often its host is asked
+	mebibyte  = 1 << 20
+)
+
+// source is one value at one place: a sense on a host, or a metric, the CPU or the memory of a copy.
+type source struct {
+	read   intent.Read // as the host is asked: without Host, and a metric in place of its rate
+	host   string
+	n, pid int // of the copy; a new process is a new source
+}
+
+func (s source) copyID() string { return s.read.App + "/" + strconv.Itoa(s.n) }
+
+func (s source) String() string {
+	if s.read.Topic == intent.TopicSense {
+		return "sense " + s.read.Name + " on " + s.host
+	}
+	return s.copyID() + " on " + s.host
+}
+
+// reading is the state of a source. Its methods read no clock.
+type reading struct {
+	source
+	rated   bool      // some read needs its rates
+	asked   time.Time // the last request
+	failure string    // why the last request gave no reading
+
+	at      time.Time // the last reading; the fields below belong to it
+	since   time.Time // the start of the copy's process
+	samples []intent.Sample
+	empty   string             // why there are no samples
+	points  map[string][]point // the recent values of each series, if rated
+}
+
+type point struct {
+	at    time.Time
+	value float64
+}
+
+// record takes a host's answer. A failure leaves the last reading in place.
+func (r *reading) record(answer api.Samples, err error, now time.Time, span time.Duration) {
+	c, ready := answer.Copies[r.copyID()]
+	sense, sensed := answer.Senses[r.read.Name]
+	var list []intent.Sample
+	r.failure = ""
+	switch topic := r.read.Topic; {
+	case api.CodeOf(err) == api.CodeNotFound:
+		r.failure = fmt.Sprintf("host %s runs an earlier release; upgrade it", r.host)
+	case err != nil, cmp.Or(answer.Host, r.host) != r.host: // another host may have taken over the address
+		r.failure = fmt.Sprintf("host %s does not answer", r.host)
+	case topic == intent.TopicSense && !sensed:
+		r.failure = fmt.Sprintf("%s has no reading yet", r.source)
+	case topic == intent.TopicSense && sense.Failed != "":
+		r.empty = fmt.Sprintf("%s: %s", r.source, sense.Failed)
+	case topic == intent.TopicSense:
+		list = []intent.Sample{{Value: sense.Value, Text: sense.Text}}
+	case !ready:
+		r.failure = fmt.Sprintf("%s is not ready", r.source)
+	case topic == intent.TopicMetric && c.Failed[r.read.Name] != "":
+		r.failure = fmt.Sprintf("%s: %s", r.source, c.Failed[r.read.Name])
+	case topic == intent.TopicMetric:
+		list, r.empty = c.Metrics[r.read.Name], fmt.Sprintf("%s has no series %s", r.source, r.read.Name)
+	case c.Usage == nil:
+		r.failure = fmt.Sprintf("%s: its host cannot measure its processes", r.source)
+	case topic == intent.TopicCPU:
+		list = []intent.Sample{{Value: c.Usage.CPUSeconds}}
+	default:
+		list = []intent.Sample{{Value: max(1, math.Round(float64(c.Usage.Memory)/mebibyte)) * mebibyte}}
+	}
+	if r.failure != "" {
+		return
+	}
+	if !c.Since.Equal(r.since) {
+		r.points = nil
+	}
+	r.at, r.since = now, c.Since
+	r.store(list, now.Add(-span))
+}
+
+// store sorts and labels the samples of a reading, and gives them their rates since oldest.
+func (r *reading) store(list []intent.Sample, oldest time.Time) {
+	series := map[string]intent.Sample{}
+	for _, s := range list {
+		key := fmt.Sprintf("%q", s.Labels)
+		for _, taken := series[key]; taken; _, taken = series[key] { // two ports may export the same series
+			key += "+"
+		}
+		series[key] = s
+	}
+	earlier := r.points
+	r.samples, r.points = nil, map[string][]point{}
+	for _, key := range slices.Sorted(maps.Keys(series)) {
+		s := intent.Sample{Labels: map[string]string{}, Value: series[key].Value, Text: series[key].Text}
+		maps.Copy(s.Labels, series[key].Labels)
+		if s.Labels["host"] = r.host; r.read.App != "" {
+			s.Labels["copy"] = strconv.Itoa(r.n)
+		}
+		if r.rated {
+			r.points[key], s.Rate = extend(earlier[key], point{r.at, s.Value}, oldest)
+		}
+		r.samples = append(r.samples, s)
+	}
+}
+
+// extend adds p to the points of a counter, and returns their rate to four significant digits.
+func extend(points []point, p point, oldest time.Time) (_ []point, rate *float64) {
+	if len(points) > 0 && p.value < points[len(points)-1].value {
+		points = nil
+	}
+	for len(points) >= maxPoints || len(points) > 0 && points[0].at.Before(oldest) {
+		points = points[1:]
+	}
+	points = append(points, p)
+	exact := (p.value - points[0].value) / p.at.Sub(points[0].at).Seconds() // NaN with one point
+	if rounded, err := strconv.ParseFloat(strconv.FormatFloat(exact, 'g', 4, 64), 64); err == nil && finite(rounded) {
+		rate = &rounded
+	}
+	return points, rate
+}
+
+// combine returns the value of a read, or why it is missing. Readings before oldest are stale.
+func combine(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
+	found, rated := false, false
+	for _, from := range sources {
+		r := readings[from]
+		if r.at.Before(oldest) {
+			return nil, cmp.Or(r.failure, fmt.Sprintf("host %s is yet to be asked", r.host))
+		}
+		for _, s := range r.samples {
+			found, rated = true, rated || s.Rate != nil
+			if read.Topic != intent.TopicCPU {
+				list = append(list, s)
+			} else if s.Rate != nil {
+				list = append(list, intent.Sample{Labels: s.Labels, Value: math.Round(*s.Rate*100) / 100})
+			}
+		}
+	}
+	switch {
+	case !found:
+		return nil, readings[sources[0]].empty
+	case !rated && (read.Topic == intent.TopicCPU || read.Topic == intent.TopicRate):
+		return list, fmt.Sprintf("the %s needs a second reading", read)
+	}
+	return list, ""
+}

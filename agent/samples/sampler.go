@@ -1,0 +1,83 @@
+// Package samples measures the values that live programs read: metrics, CPU and memory of apps,
+// and the senses of users. A Sampler measures on each host, and only on request. A Collector asks
+// the hosts from the leader and keeps their readings.
+package samples
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Sampler measures on one host. It has no state, and is safe for concurrent use.
+type Sampler struct {
+	HostAddr    func() string
+	Assignments func() topology.HostAssignments
+	Reports     func() []copies.CopyReport
+	Measure     func([]copies.CopyReport) []api.CopyUsage
+	// Senses returns the readings of senses, and keeps those senses running for a time.
+	Senses func(names []string, keep time.Duration) map[string]api.SenseSample
+}
+
+// Sample measures what req names. It returns within about scrapeTimeout.
+func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples {
+	var senses []string
+	metrics, metered := map[string][]string{}, map[string]bool{} // by app
+	for _, r := range req.Reads {
+		switch r.Topic {
+		case intent.TopicSense:
+			senses = append(senses, r.Name)
+		case intent.TopicCPU, intent.TopicMemory:
+			metered[r.App] = true
+		case intent.TopicMetric:
+			metrics[r.App] = append(metrics[r.App], r.Name)
+		default:
+		}
+	}
+	out := api.Samples{Copies: map[string]api.CopySamples{}}
+	if len(senses) > 0 {
+		out.Senses = s.Senses(senses, time.Duration(req.KeepMS)*time.Millisecond)
+	}
+	ctx, cancel := context.WithTimeout(ctx, scrapeTimeout)
+	defer cancel()
+	reports, usage := s.Reports(), map[string]*api.CopyUsage{}
+	if len(metered) > 0 {
+		for _, u := range s.Measure(reports) { // all of them: the meter forgets the others
+			usage[u.ID] = &u
+		}
+	}
+	// A scrape path changes without a new version, and so without a new report.
+	declared := map[topology.CopyKey]map[string]intent.Port{}
+	for _, a := range s.Assignments().Assignments {
+		declared[a.Placement.Key()] = a.Spec.Ports
+	}
+	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // as checks try them
+	var mu sync.Mutex
+	var scraping sync.WaitGroup
+	for _, r := range reports {
+		app := r.ID.App
+		if !r.Ready || !metered[app] && metrics[app] == nil {
+			continue
+		}
+		scraping.Go(func() {
+			c := api.CopySamples{Since: r.Since}
+			if metered[app] {
+				c.Usage = usage[r.ID.String()]
+			}
+			if metrics[app] != nil {
+				c.Metrics, c.Failed = scrapeCopy(ctx, addrs, r.Ports, declared[topology.CopyKey{App: app, N: r.ID.N}], metrics[app])
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			out.Copies[r.ID.String()] = c
+		})
+	}
+	scraping.Wait()
+	return out
+}

@@ -1,0 +1,24 @@
+package server
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// samplesAPI measures the values that live programs read.
+type samplesAPI struct {
+	host   string
+	sample func(context.Context, api.SampleRequest) api.Samples
+}
+
+func (s *samplesAPI) postSamples(r *http.Request, body []byte) (any, error) {
+	var req api.SampleRequest
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	answer := s.sample(r.Context(), req)
+	answer.Host = s.host
+	return answer, nil
+}
