@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -122,7 +121,7 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 		return nil, err
 	}
 	pid := cmd.Process.Pid
-	resetOOMScore(pid)
+	program.ResetOOMScore(pid)
 	ended := make(chan struct{})
 	go func() {
 		awaitEnd(pid)
@@ -162,14 +161,6 @@ func (c *Command) start(out *output, group *group, who *account) (*exec.Cmd, err
 	group.take(cmd.SysProcAttr)
 	cmd.WaitDelay = time.Second // for a process that has left the group and holds the pipe
 	return cmd, cmd.Start()
-}
-
-// resetOOMScore removes the agent's protection from the OOM killer from a command.
-func resetOOMScore(pid int) {
-	const file = "/oom_score_adj"
-	if b, err := os.ReadFile("/proc/self" + file); err == nil && len(b) > 0 && b[0] == '-' {
-		_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+file, []byte("0"), 0)
-	}
 }
 
 // awaitEnd waits until a child has ended, and leaves it to be reaped.

@@ -5,6 +5,7 @@ package program
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,14 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
+
+// ResetOOMScore removes the agent's protection from the OOM killer from a child.
+func ResetOOMScore(pid int) {
+	const file = "/oom_score_adj"
+	if b, err := os.ReadFile("/proc/self" + file); err == nil && len(b) > 0 && b[0] == '-' {
+		_ = os.WriteFile("/proc/"+strconv.Itoa(pid)+file, []byte("0"), 0)
+	}
+}
 
 // OOMLog recognises exits that the OOM killer has caused. It reads the kernel's log, which names
 // the victim before the victim can exit. The counter of a control group cannot serve: it does not

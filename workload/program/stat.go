@@ -32,9 +32,12 @@ type Stat struct {
 	// CodeStart is where in its memory its program is: 0 in the middle of an exec,
 	// until all of its memory is in place.
 	CodeStart uint64
+	// Resident is its resident memory in bytes. It is 0 before the first exec, when the memory
+	// may be the parent's.
+	Resident int64
 }
 
-const flagExiting = 4 // PF_EXITING of the kernel
+const flagExiting, flagBeforeExec = 4, 0x40 // PF_EXITING and PF_FORKNOEXEC of the kernel
 
 // Running reports whether the process has not ended: a zombie has.
 func (s Stat) Running() bool { return s.State != 'Z' && s.State != 'X' }
@@ -67,6 +70,10 @@ func parseStat(b []byte) (Stat, error) {
 	s.Start, errs[3] = strconv.ParseUint(f[19], 10, 64)
 	if flags, err := strconv.ParseUint(f[6], 10, 64); err == nil { // field 9
 		s.Exiting = flags&flagExiting != 0
+		if len(f) > 21 && flags&flagBeforeExec == 0 { // field 24
+			pages, _ := strconv.ParseInt(f[21], 10, 64)
+			s.Resident = pages * int64(os.Getpagesize())
+		}
 	}
 	if len(f) > 48 { // fields 26, 50 and 51
 		s.CodeStart, _ = strconv.ParseUint(f[23], 10, 64)

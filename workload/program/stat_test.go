@@ -16,7 +16,7 @@ func TestParseStat(t *testing.T) {
 	if err != nil || st.State != 'S' || st.Parent != 7 || st.Group != 42 || st.Session != 41 || st.Start != 98765 {
 		t.Errorf("%+v, %v", st, err)
 	}
-	if !st.Running() || !st.ExitKnown || st.Exit.Signal() != syscall.SIGKILL {
+	if !st.Running() || st.Resident != 2*int64(os.Getpagesize()) || !st.ExitKnown || st.Exit.Signal() != syscall.SIGKILL {
 		t.Errorf("%+v", st)
 	}
 	for _, bad := range []string{"", "42", "42 (a) S 1", "42 (a) S x 42 41 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 98765"} {
