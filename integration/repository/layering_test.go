@@ -73,6 +73,7 @@ var house = map[string]room{
 	"workload/bootclock":              {why: "one clock, for drivers, keepers, packages and the agent"},
 	"workload/program":                {may: []string{"workload", "internal/durable", "internal/textfile"}, why: "what drivers share about a copy's program; knows no driver"},
 	"workload/hook":                   {may: []string{"workload/program"}, why: "runs one command of a user's, bounded: knows no copy and no reflex"},
+	"workload/sandbox":                {may: []string{"internal/spawn", "internal/textfile", "workload/program"}, why: "runs a user's static program once, isolated: knows no mesh and no format of its input"},
 	"workload/keeper":                 {may: []string{"internal/priority", "internal/resident", "workload", "workload/bootclock", "workload/container", "workload/program"}, why: "the process that ends a singleton with its lease; knows no driver, no agent"},
 	"workload/process":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},

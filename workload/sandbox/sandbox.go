@@ -1,0 +1,149 @@
+// Package sandbox runs a user's static program once: it writes the input to the program's standard
+// input, and returns its standard output. The program has no network, no files, and limits on time,
+// memory and output. DESIGN.md says how each is enforced.
+//
+// Errors are one line about the program, such as "it ran for more than 1s".
+package sandbox
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// MaxProgram is the size of the largest program, in bytes.
+const MaxProgram = 64 << 20
+
+// Limits bounds one run.
+type Limits struct {
+	Time   time.Duration // elapsed; zero: 1 s
+	Memory int64         // resident, in bytes; zero: 256 MiB
+	Output int           // in bytes, of standard output and of standard error each; zero: 2 MiB
+}
+
+// The phrases of Unenforced.
+const (
+	ownUser     = "an unprivileged user of its own"
+	emptyRoot   = "an empty root directory"
+	ownPIDs     = "a PID namespace of its own"
+	noAccess    = "the ban on network, files and new processes"
+	memoryLimit = "the limit on memory"
+)
+
+// Program is a private copy of an executable.
+type Program struct {
+	mu   sync.RWMutex // each run holds it for reading
+	file *executable  // nil after Close
+}
+
+// Load copies a program. It refuses one that is larger than MaxProgram, or that this machine cannot run.
+func Load(r io.Reader) (*Program, error) {
+	file, err := newExecutable()
+	if err != nil {
+		return nil, fmt.Errorf("it cannot be loaded: %w", err)
+	}
+	if err := file.fill(r); err != nil {
+		file.close()
+		return nil, err
+	}
+	return &Program{file: file}, nil
+}
+
+func (e *executable) fill(r io.Reader) error {
+	n, err := io.Copy(e.file, io.LimitReader(r, MaxProgram+1))
+	if err != nil {
+		return fmt.Errorf("it cannot be loaded: %w", err)
+	}
+	if n > MaxProgram {
+		return fmt.Errorf("it is larger than %s; strip it (Go: -ldflags='-s -w')", size(MaxProgram))
+	}
+	arch, err := Arch(e.file)
+	switch {
+	case err != nil && runtime.GOOS == "linux": // other systems have formats of their own
+		return err
+	case err == nil && (runtime.GOOS != "linux" || arch != runtime.GOARCH):
+		return fmt.Errorf("it is built for linux/%s; build it for this machine, %s/%s", arch, runtime.GOOS, runtime.GOARCH)
+	}
+	if err := e.seal(); err != nil {
+		return fmt.Errorf("it cannot be loaded: %w", err)
+	}
+	return nil
+}
+
+// Close waits for the runs in progress, and frees the copy.
+func (p *Program) Close() (err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.file != nil {
+		err, p.file = p.file.close(), nil
+	}
+	return err
+}
+
+// Run runs the program, and returns its output if it exits with status 0 within the limits. The
+// process has been reaped when Run returns. Run is safe for concurrent use.
+func (p *Program) Run(ctx context.Context, input []byte, limits Limits) (output []byte, err error) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if p.file == nil {
+		return nil, errors.New("it is closed")
+	}
+	limits = Limits{cmp.Or(limits.Time, time.Second), cmp.Or(limits.Memory, 256<<20), cmp.Or(limits.Output, 2<<20)}
+	running, kill := context.WithTimeoutCause(ctx, limits.Time, fmt.Errorf("it ran for more than %s", limits.Time))
+	defer kill()
+	stdout, stderr := &capture{limit: limits.Output, kill: kill}, &capture{limit: limits.Output, kill: kill}
+	status, err := p.file.run(running, bytes.NewReader(input), stdout, stderr, limits)
+	switch {
+	case stdout.full || stderr.full: // perhaps with the trace that follows a fatal error
+		return nil, cmp.Or(exhausted(string(stderr.data), limits), fmt.Errorf("it printed more than %s", size(int64(limits.Output))))
+	case err == nil && status.ExitStatus() == 0:
+		return stdout.data, nil
+	case ctx.Err() != nil:
+		return nil, fmt.Errorf("it was stopped: %w", context.Cause(ctx))
+	case err != nil:
+		return nil, err
+	}
+	return nil, explain(status, string(stderr.data), limits)
+}
+
+// environment returns the whole environment of a program. It makes Go collect garbage before the limit.
+func (l Limits) environment() []string {
+	return []string{"GOMAXPROCS=1", "GOMEMLIMIT=" + strconv.FormatInt(l.Memory/4*3, 10)}
+}
+
+func (l Limits) memoryError() error {
+	return fmt.Errorf("it used more than %s of memory", size(l.Memory))
+}
+
+// capture keeps one stream of a program, and kills the program when the stream exceeds the limit.
+type capture struct {
+	data  []byte
+	limit int
+	full  bool
+	kill  func()
+}
+
+// Write implements io.Writer.
+func (c *capture) Write(p []byte) (int, error) {
+	if len(p) > c.limit-len(c.data) {
+		c.full = true
+		c.kill()
+		return 0, io.ErrShortWrite
+	}
+	c.data = append(c.data, p...)
+	return len(p), nil
+}
+
+func size(n int64) string {
+	if n%(1<<20) == 0 {
+		return fmt.Sprintf("%d MiB", n>>20)
+	}
+	return fmt.Sprintf("%d bytes", n)
+}

@@ -1,0 +1,200 @@
+//go:build amd64 || arm64
+
+package sandbox
+
+import (
+	"errors"
+	"math"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+const (
+	name = "ganglion-program" // in the list of processes
+
+	// Programs run as users below those of hooks and apps.
+	firstUID, uids = 790_000, 9000
+	nobody         = 65534
+
+	maxThreads = 128
+	maxFiles   = 16
+	maxStack   = 8 << 20
+	// The Go runtime maps tables that it hardly touches, and reserves address space for more.
+	dataSlack, addressSlack = 64 << 20, 2 << 30
+)
+
+// isolation has the parts of the isolation that depend on the rights of this process and on its kernel.
+type isolation struct {
+	user, nobody bool // nobody: in a user namespace that lacks the private users
+	pids, filter bool
+	root         *os.File // an empty read-only directory, or nil
+}
+
+// available tries each part once. Only a refusal turns a part off. After any other failure the part
+// stays on, so that a shortage of memory or descriptors never weakens later runs.
+func available() (isolation, error) {
+	probed.Lock()
+	defer probed.Unlock()
+	if probed.done {
+		return probed.isolation, nil
+	}
+	var failure error
+	allowed := func(err error) bool {
+		errno, _ := errors.AsType[syscall.Errno](err)
+		if !slices.Contains([]syscall.Errno{unix.EPERM, unix.EACCES, unix.ENOSYS, unix.EINVAL, unix.ENOSPC}, errno) {
+			failure = errors.Join(failure, err)
+		}
+		return err == nil
+	}
+	i := isolation{user: allowed(isolation{user: true}.try()), pids: allowed(isolation{pids: true}.try()), filter: allowed(isolation{filter: true}.try())}
+	i.nobody = !i.user && allowed(isolation{nobody: true}.try())
+	if root, err := mountEmpty(); allowed(err) && allowed(isolation{root: root}.try()) && failure == nil {
+		i.root = root
+	} else {
+		root.Close()
+	}
+	probed.isolation, probed.done = i, failure == nil
+	return i, failure
+}
+
+var probed struct {
+	sync.Mutex
+	isolation
+	done bool
+}
+
+// Unenforced returns the parts of the isolation that this process cannot enforce, as short phrases.
+func Unenforced() (phrases []string) {
+	i, err := available()
+	for phrase, enforced := range map[string]bool{ownUser: i.user, emptyRoot: i.root != nil, ownPIDs: i.pids, noAccess: i.filter} {
+		if !enforced && err == nil { // after an error no program starts
+			phrases = append(phrases, phrase)
+		}
+	}
+	slices.Sort(phrases)
+	return phrases
+}
+
+// mountEmpty returns an empty read-only file system that is in no table of mounts.
+func mountEmpty() (*os.File, error) {
+	config, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(config)
+	if err := unix.FsconfigCreate(config); err != nil {
+		return nil, err
+	}
+	fd, err := unix.Fsmount(config, unix.FSMOUNT_CLOEXEC, unix.MOUNT_ATTR_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "empty root"), nil
+}
+
+// try starts a process that enters the isolation and exits.
+func (i isolation) try() error {
+	var s spawn.Script
+	i.enter(&s)
+	i.restrict(&s, 0)
+	s.Add("exit", unix.SYS_EXIT_GROUP, 0)
+	process, err := i.spawn(&s)
+	if err == nil {
+		_, err = process.Wait()
+	}
+	return err
+}
+
+func (i isolation) spawn(s *spawn.Script) (*os.Process, error) {
+	pid, pidfd, err := s.Start(spawn.Attr{NewPID: i.pids})
+	if err != nil {
+		return nil, err
+	}
+	unix.Close(pidfd)
+	return os.FindProcess(pid)
+}
+
+// enter adds the calls that need privileges, and then drops all privileges.
+func (i isolation) enter(s *spawn.Script) {
+	if i.root != nil {
+		s.Add("enter the empty root", unix.SYS_FCHDIR, i.root.Fd())
+		s.Add("change the root", unix.SYS_CHROOT, ".")
+	}
+	if i.user || i.nobody {
+		uid := firstUID + unix.Gettid()%uids // the limit on threads counts by user, so concurrent runs differ
+		if i.nobody {
+			uid = nobody
+		}
+		s.Add("leave all groups", unix.SYS_SETGROUPS, 0, 0)
+		s.Add("change the group", unix.SYS_SETRESGID, uid, uid, uid)
+		s.Add("change the user", unix.SYS_SETRESUID, uid, uid, uid)
+	}
+	s.Add("drop all capabilities", unix.SYS_CAPSET, &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, new([2]unix.CapUserData))
+	s.Add("forbid new privileges", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1)
+}
+
+// restrict adds the filter. Only an exec that passes the key follows it.
+func (i isolation) restrict(s *spawn.Script, key uint64) {
+	if i.filter {
+		code := filter(key)
+		s.Add("filter system calls", unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})
+	}
+}
+
+// start starts the program. It confines the calling thread, which must end after the program.
+func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, error) {
+	i, err := available()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := program.ConfineThread(program.Confinement{Plain: true}); err != nil { // for a normal priority
+		return nil, err
+	}
+	var s spawn.Script
+	s.Add("start a session", unix.SYS_SETSID)
+	for to, from := range streams {
+		s.Add("connect a standard stream", unix.SYS_DUP3, from.Fd(), to, 0)
+	}
+	i.enter(&s)
+	s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL) // a change of user clears it
+	fd, key := e.file.Fd(), rand.Uint64()
+	s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, fd-1, 0).Tolerate(unix.EINVAL) // the range may be empty
+	s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, fd+1, math.MaxInt32, 0)
+	for resource, n := range i.rlimits(limits) { // refused only if the limit is lower already
+		s.Add("set a limit", unix.SYS_PRLIMIT64, 0, resource, &unix.Rlimit{Cur: n, Max: n}, 0).Tolerate(unix.EPERM)
+	}
+	i.restrict(&s, key)
+	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.Strings("execute", []string{name}), s.Strings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
+	process, err := i.spawn(&s)
+	if err == nil {
+		program.ResetOOMScore(process.Pid)
+	}
+	return process, err
+}
+
+func (i isolation) rlimits(limits Limits) map[int]uint64 {
+	threads := uint64(maxThreads)
+	if host := new(unix.Sysinfo_t); !i.user && unix.Sysinfo(host) == nil {
+		threads += uint64(host.Procs) // the user's other threads count too, and are at most those of the host
+	}
+	return map[int]uint64{
+		unix.RLIMIT_DATA:   uint64(limits.Memory) + dataSlack,
+		unix.RLIMIT_AS:     uint64(limits.Memory) + addressSlack,
+		unix.RLIMIT_STACK:  maxStack,
+		unix.RLIMIT_NPROC:  threads,
+		unix.RLIMIT_NOFILE: maxFiles,
+		unix.RLIMIT_CORE:   1, // unlike 0, it also stops a dump to a program that core_pattern names
+		// Reached only if this process is stopped, and cannot kill the program in time.
+		unix.RLIMIT_CPU: uint64(limits.Time/time.Second+2) * uint64(runtime.NumCPU()),
+	}
+}
