@@ -5,6 +5,6 @@ package spawn
 // Supported reports whether this architecture can start scripts.
 const Supported = true
 
-// clone calls clone3(2), and returns the child's pid or the negative errno. The child runs the
-// calls from first on. When one fails, the child notes that in f and goes on at onFailure.
-func clone(args *cloneArgs, size uintptr, first, onFailure *call, f *failure) int
+// clone calls clone3(2) or clone(2), and returns the child's pid or the negative errno. The child
+// runs the calls from first on. When one fails, the child notes that in f and goes on at onFailure.
+func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int

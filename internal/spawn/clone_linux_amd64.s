@@ -1,20 +1,19 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-#define SYS_clone3 435
-
-// func clone(args *cloneArgs, size uintptr, first, onFailure *call, f *failure) int
-TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-48
-	MOVQ args+0(FP), DI
-	MOVQ size+8(FP), SI
-	MOVQ first+16(FP), R12
-	MOVQ onFailure+24(FP), R13
-	MOVQ f+32(FP), BX
-	MOVQ $SYS_clone3, AX
+// func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int
+TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-64
+	MOVQ a0+8(FP), DI
+	MOVQ a1+16(FP), SI
+	MOVQ a2+24(FP), DX
+	MOVQ first+32(FP), R12
+	MOVQ onFailure+40(FP), R13
+	MOVQ f+48(FP), BX
+	MOVQ trap+0(FP), AX
 	SYSCALL
 	TESTQ AX, AX
 	JZ   run
-	MOVQ AX, ret+40(FP)
+	MOVQ AX, ret+56(FP)
 	RET
 
 	// The child. Its stack is the parent's, and must not be touched.

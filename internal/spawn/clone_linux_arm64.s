@@ -1,19 +1,18 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-#define SYS_clone3 435
-
-// func clone(args *cloneArgs, size uintptr, first, onFailure *call, f *failure) int
-TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-48
-	MOVD args+0(FP), R0
-	MOVD size+8(FP), R1
-	MOVD first+16(FP), R9
-	MOVD onFailure+24(FP), R10
-	MOVD f+32(FP), R11
-	MOVD $SYS_clone3, R8
+// func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int
+TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-64
+	MOVD a0+8(FP), R0
+	MOVD a1+16(FP), R1
+	MOVD a2+24(FP), R2
+	MOVD first+32(FP), R9
+	MOVD onFailure+40(FP), R10
+	MOVD f+48(FP), R11
+	MOVD trap+0(FP), R8
 	SVC
 	CBZ  R0, run
-	MOVD R0, ret+40(FP)
+	MOVD R0, ret+56(FP)
 	RET
 
 	// The child. Its stack is the parent's, and must not be touched.

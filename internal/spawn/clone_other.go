@@ -7,4 +7,4 @@ import "syscall"
 // Supported reports whether this architecture can start scripts.
 const Supported = false
 
-func clone(*cloneArgs, uintptr, *call, *call, *failure) int { return -int(syscall.ENOSYS) }
+func clone(_, _, _, _ uintptr, _, _ *call, _ *failure) int { return -int(syscall.ENOSYS) }

@@ -38,6 +38,7 @@ type child struct {
 	script  Script
 	failure failure
 	pidfd   int32
+	old     bool // start it with clone(2)
 }
 
 // newChild returns the child that runs first, then s, and last if a call fails.
@@ -67,7 +68,11 @@ func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, 
 	if attr.Cgroup != nil {
 		args.flags, args.cgroup = args.flags|unix.CLONE_INTO_CGROUP, uint64(attr.Cgroup.Fd())
 	}
-	result := clone(args, unsafe.Sizeof(*args), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
+	trap, a0, a1 := uintptr(unix.SYS_CLONE3), c.script.word("", args), unsafe.Sizeof(*args)
+	if c.old {
+		trap, a0, a1 = unix.SYS_CLONE, uintptr(args.flags&^unix.CLONE_CLEAR_SIGHAND|exitSignal), 0
+	}
+	result := clone(trap, a0, a1, uintptr(args.pidfd), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
 	runtime.KeepAlive(attr.Cgroup)
 	if result < 0 {
 		return 0, &Error{"make a process", syscall.Errno(-result)}
@@ -75,11 +80,37 @@ func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, 
 	return result, nil
 }
 
+const startFlags = unix.CLONE_VFORK | unix.CLONE_PIDFD
+
+// cloneOld starts a child with clone(2), because the filters of containers refuse clone3. That call
+// cannot remove Go's signal handlers, so all signals are blocked until the child has removed them.
+func (s *Script) cloneOld(attr Attr) (c *child, pid int, err error) {
+	var first, block, restore Script
+	for signal := 1; signal <= 64; signal++ {
+		first.Add("remove a signal handler", unix.SYS_RT_SIGACTION, signal, new([4]uint64), 0, 8).Tolerate(unix.EINVAL)
+	}
+	c, onFailure := newChild(&first, s, &Script{})
+	c.old = true
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	mask := new(uint64)
+	if err := block.Add("block signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, new(^uint64(0)), mask, 8).Run(); err != nil {
+		return nil, 0, err
+	}
+	pid, err = c.clone(onFailure, attr, startFlags, uint64(unix.SIGCHLD))
+	_ = restore.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, mask, 0, 8).Run() // fails only if the first call does
+	return c, pid, err
+}
+
 // Start runs a script, which must end with an exec, in a child. It returns after that exec. The
 // caller reaps the child, unless there is an error.
 func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
 	c, onFailure := newChild(&Script{}, s, &Script{})
-	if pid, err = c.clone(onFailure, attr, unix.CLONE_VFORK|unix.CLONE_PIDFD, uint64(unix.SIGCHLD)); err != nil {
+	pid, err = c.clone(onFailure, attr, startFlags, uint64(unix.SIGCHLD))
+	if errors.Is(err, unix.ENOSYS) && attr.Cgroup == nil {
+		c, pid, err = s.cloneOld(attr)
+	}
+	if err != nil {
 		return 0, -1, err
 	}
 	if err := c.script.errorOf(&c.failure); err != nil {

@@ -24,6 +24,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -130,7 +131,7 @@ func TestRun(t *testing.T) {
 	} {
 		expect(t, p, patient, input, want)
 	}
-	expect(t, p, Limits{}, "hang", "it ran for more than 1s")
+	expect(t, p, Limits{Time: 50 * time.Millisecond}, "hang", "it ran for more than 50ms")
 	expect(t, p, Limits{Time: time.Minute, Output: 3}, "echo\nabc", "abc")
 	expect(t, p, Limits{Time: time.Minute, Output: 3}, "echo\nabcd", "it printed more than 3 bytes")
 
@@ -140,6 +141,10 @@ func TestRun(t *testing.T) {
 	}
 	must(t, p.Close())
 	expect(t, p, patient, "echo", "it is closed")
+}
+
+func TestDefaultTime(t *testing.T) {
+	expect(t, load(t, guestPath(t)), Limits{}, "hang", "it ran for more than 1s")
 }
 
 func TestProgramsInC(t *testing.T) {
@@ -195,6 +200,10 @@ func TestProcess(t *testing.T) {
 	inherited, err := unix.Open("/dev/null", unix.O_RDONLY, 0) // stays open over an exec
 	must(t, err)
 	defer unix.Close(inherited)
+	if score, err := os.ReadFile("/proc/self/oom_score_adj"); err == nil { // root may lower it
+		_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1"), 0)
+		defer os.WriteFile("/proc/self/oom_score_adj", score, 0)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
@@ -206,6 +215,9 @@ func TestProcess(t *testing.T) {
 	unenforced := Unenforced()
 	if !slices.Contains(unenforced, ownUser) {
 		want = append(want, `Uid:(\s+79\d{4}){4}`, `Gid:(\s+79\d{4}){4}`, `Groups:\s*`)
+	}
+	if os.Geteuid() == 0 {
+		want = append(want, `Uid:(\s+[1-9]\d*){4}`)
 	}
 	if !slices.Contains(unenforced, ownPIDs) {
 		want = append(want, `NSpid:.*\s1`)
@@ -277,6 +289,17 @@ func again(t *testing.T, tests string) *exec.Cmd {
 	return cmd
 }
 
+// withoutCall takes a system call from the calling thread and its children, as Docker's filter does.
+func withoutCall(number uint32) error {
+	code := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS},
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: number, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unknown},
+		{Code: unix.BPF_RET | unix.BPF_K, K: allow},
+	}
+	return new(spawn.Script).Add("filter", unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, &unix.SockFprog{Len: 4, Filter: &code[0]}).Run()
+}
+
 // TestInSurroundings repeats the tests in a process that has other rights or settings.
 func TestInSurroundings(t *testing.T) {
 	if want, ok := os.LookupEnv("SANDBOX_TEST_UNENFORCED"); ok {
@@ -286,6 +309,7 @@ func TestInSurroundings(t *testing.T) {
 		return
 	}
 	needRoot(t)
+	ids := []syscall.SysProcIDMap{{Size: 1 << 16}}
 	for name, c := range map[string]struct {
 		attr       syscall.SysProcAttr
 		thread     func() error // changes the thread that starts the process
@@ -296,9 +320,15 @@ func TestInSurroundings(t *testing.T) {
 			attr:       syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}, AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}},
 			unenforced: []string{ownPIDs, emptyRoot, ownUser},
 		},
-		"root that may not mount": {
-			thread:     func() error { return unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_ADMIN, 0, 0, 0) },
+		"root in a container": {
+			thread: func() error {
+				return errors.Join(unix.Prctl(unix.PR_CAPBSET_DROP, unix.CAP_SYS_ADMIN, 0, 0, 0), withoutCall(unix.SYS_CLONE3))
+			},
 			unenforced: []string{ownPIDs, emptyRoot},
+		},
+		"root in a user namespace": {
+			attr:       syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWUSER | unix.CLONE_NEWNS, UidMappings: ids, GidMappings: ids, GidMappingsEnableSetgroups: true},
+			unenforced: []string{ownUser},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
