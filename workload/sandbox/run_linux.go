@@ -119,7 +119,7 @@ func supervise(ctx context.Context, process *os.Process, limits Limits) (syscall
 			if err != nil {
 				return 0, fmt.Errorf("it cannot be awaited: %w", err)
 			}
-			return state.Sys().(syscall.WaitStatus), reason
+			return state.Sys().(syscall.WaitStatus), cmp.Or(reason, context.Cause(ctx)) // the end of ctx also cuts the input
 		}
 	}
 }

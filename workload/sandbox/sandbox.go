@@ -50,7 +50,7 @@ func Load(r io.Reader) (*Program, error) {
 		return nil, fmt.Errorf("it cannot be loaded: %w", err)
 	}
 	if err := file.fill(r); err != nil {
-		file.close()
+		_ = file.close()
 		return nil, err
 	}
 	return &Program{file: file}, nil
