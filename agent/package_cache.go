@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -120,7 +121,7 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 	}
 }
 
-// wantShare adds a voter's share of all packages of apps and of named images, and pins the rest.
+// wantShare adds a voter's share of all packages of apps, named images and live programs, and pins the rest.
 func (k *packageCache) wantShare(w *packages.Wanted) {
 	node := k.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
@@ -137,8 +138,11 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 	for _, app := range state.Apps() {
 		all = append(all, app.Packages()...)
 	}
-	for _, image := range topology.ImagesOf(state).Named {
-		all = append(all, image.Packages()...)
+	all = append(all, state.StandingPackages()...)
+	for _, p := range state.Programs() { // every voter, so that a new leader fetches nothing
+		if d, ok := p.Binaries[runtime.GOARCH]; ok {
+			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
+		}
 	}
 	earlier := map[artifact.Digest]bool{}
 	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {

@@ -8,7 +8,6 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -136,10 +135,10 @@ func (e *evaluation) computed(name string, value float64) {
 	if e.declared {
 		e.reasons, e.declared = nil, false
 	}
-	if math.Abs(value) >= 1 && math.Abs(value) < 1e12 {
-		value = math.Round(value*100) / 100
+	reason := fmt.Sprintf("%s was %.4g", name, value)
+	if math.Abs(value) >= 1000 {
+		reason = fmt.Sprintf("%s was %.0f", name, value)
 	}
-	reason := name + " was " + strconv.FormatFloat(value, 'g', 12, 64)
 	if len(e.reasons) < MaxReasons && !slices.Contains(e.reasons, reason) {
 		e.reasons = append(e.reasons, reason)
 	}

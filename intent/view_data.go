@@ -127,7 +127,10 @@ func (r Read) String() string {
 }
 
 // Validate reports what is wrong with r.
-func (r Read) Validate() error { return Output{Reads: []Read{r}}.validate() }
+func (r Read) Validate() error { return CheckReads([]Read{r}) }
+
+// CheckReads reports what is wrong with the reads of a program.
+func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
 func (r Read) check(f field) {
 	f.at("topic").word(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate")

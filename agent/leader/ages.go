@@ -9,8 +9,8 @@ import (
 )
 
 // ageTracker measures, on this host's clock, the durations that decisions wait for: how long
-// each host has been healthy in this term, and the age of each rebalancing move, rollout wait
-// and stage of a reflex. Every voter tracks the last three while another leads. An age counts
+// each host has been healthy in this term, and the age of each rebalancing move, rollout wait,
+// stage of a reflex and change of a live program. Every voter tracks those while another leads. An age counts
 // from when this host first sees the entry, so a change of leader can lengthen a wait but never
 // shorten it. It is safe for concurrent use; the zero value is ready.
 type ageTracker struct {
@@ -20,6 +20,7 @@ type ageTracker struct {
 	waits map[uint64]time.Time
 
 	stages map[uint64]time.Time // steps of staged reflexes, and acts in them
+	spent  map[uint64]time.Time // changes of live programs
 }
 
 // takeOffice forgets the health of hosts: a new leader observes it afresh.
@@ -40,6 +41,7 @@ func (s *ageTracker) note(state *topology.State, now time.Time) {
 	s.seen = firstSeen(s.seen, state.Rebalanced(), now)
 	s.waits = firstSeen(s.waits, state.Waits(), now)
 	s.stages = firstSeen(s.stages, state.StageSteps(), now)
+	s.spent = firstSeen(s.spent, state.SpentChanges(), now)
 }
 
 // firstSeen returns when each of the indexes was first seen.
@@ -70,6 +72,7 @@ func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, 
 	defer s.mu.Unlock()
 	s.note(state, now)
 	obs.Moved, obs.Waited, obs.Staged = ages(s.seen, now), ages(s.waits, now), ages(s.stages, now)
+	obs.Spent = ages(s.spent, now)
 	if s.well == nil {
 		s.well = map[string]time.Time{}
 	}

@@ -37,7 +37,7 @@ const (
 	idlePerItem = 200 * time.Microsecond
 )
 
-// Config configures a Leader. Every field but OnLead is required.
+// Config configures a Leader. Every field but OnLead and Beside is required.
 type Config struct {
 	Mesh   mesh.Membership
 	Tags   *mesh.Tags
@@ -47,6 +47,8 @@ type Config struct {
 	Lease  topology.Timers
 	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
 	OnLead func(leads bool)                   // called when a term of office begins and ends
+	// Beside runs beside each term of office, which ends with its context.
+	Beside func(context.Context, *consensus.Node)
 	Logger *slog.Logger
 }
 
@@ -172,8 +174,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		return
 	}
 	ctx, over := context.WithCancel(ctx)
-	var naming sync.WaitGroup
-	defer naming.Wait()
+	var beside sync.WaitGroup
+	defer beside.Wait()
 	defer l.voters.calls.Wait()
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
@@ -183,7 +185,10 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.lessor.takeOffice()
 	l.lender.takeOffice()
 	l.ages.takeOffice()
-	naming.Go(func() { l.names.run(ctx, node) })
+	beside.Go(func() { l.names.run(ctx, node) })
+	if l.cfg.Beside != nil {
+		beside.Go(func() { l.cfg.Beside(ctx, node) })
+	}
 	l.last.Store(nil)
 	l.current.Store(term)
 	defer l.current.Store(0)

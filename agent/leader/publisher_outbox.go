@@ -65,9 +65,9 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 		c := *f.Setting
 		return events.MeshSubject(strings.ReplaceAll(c.Setting, "_", "-")), events.MeshChanged{Setting: c.Setting, From: c.From, To: c.To, By: f.By}
 	case f.Intent != nil && f.Intent.Op == intent.OpRemove:
-		return events.IntentSubject(f.Intent.Name), events.IntentRemoved{Kind: f.Intent.Kind, By: f.By}
+		return events.IntentSubject(f.Intent.Name), events.IntentRemoved{Kind: f.Intent.Kind, By: f.By, Reason: f.Intent.Reason}
 	case f.Intent != nil:
-		return events.IntentSubject(f.Intent.Name), events.IntentApplied{Kind: f.Intent.Kind, Op: f.Intent.Op, Fields: f.Intent.Fields, Copy: f.Intent.N, By: f.By}
+		return events.IntentSubject(f.Intent.Name), events.IntentApplied{Kind: f.Intent.Kind, Op: f.Intent.Op, Fields: f.Intent.Fields, Copy: f.Intent.N, By: f.By, Reason: f.Intent.Reason}
 	case f.Copy != nil:
 		delete(t.why, f.Copy.Key())
 		return copySubject(f.Copy.Key()), copyEvent(*f.Copy)

@@ -268,6 +268,11 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 			return nil, api.Errorf(api.CodeRejected, "remove package %s: it belongs to the image %s; run ganglion image remove %[2]s first", d.Short(), n.Name)
 		}
 	}
+	for _, p := range state.Programs() {
+		if slices.ContainsFunc(p.Packages(), func(p topology.Package) bool { return p.Artifact == string(d) || p.Digest == string(d) }) {
+			return nil, api.Errorf(api.CodeRejected, "remove package %s: the live program %s needs it; run ganglion live delete %[2]s first", d.Short(), p.Set)
+		}
+	}
 	return s.removeEverywhere(r.Context(), d)
 }
 

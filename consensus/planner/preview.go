@@ -13,7 +13,20 @@ import (
 // to do. It assumes that live hosts follow their assignments at once and that new copies are
 // healthy.
 func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
-	preview := topology.Preview{Changes: []intent.Change{}}
+	return Rehearse(s, obs, w).Preview
+}
+
+// Rehearsal is a preview with the mesh at its end.
+type Rehearsal struct {
+	topology.Preview
+	State    *topology.State // nil if there is an Err, or NoLeader is set
+	Obs      topology.Observations
+	NoLeader bool // the hosts to lose leave no quorum
+}
+
+// Rehearse is Plan with the state and the observations that result.
+func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) Rehearsal {
+	preview := Rehearsal{Preview: topology.Preview{Changes: []intent.Change{}}}
 	if w.Put != nil {
 		w.Put = new(*w.Put)
 		w.Put.Intents = topology.SecretsOf(s).Bind(w.Put.Intents)
@@ -26,7 +39,7 @@ func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topol
 		preview.Staged = wouldStage(s, *w.Put)
 	}
 	if why := leaderless(obs, w); why != "" {
-		return withoutLeader(preview, s, obs, w, why)
+		return Rehearsal{Preview: withoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
 	}
 	sim, err := simulate(s, obs, w, nil)
 	if err != nil {
@@ -34,7 +47,7 @@ func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topol
 		return preview
 	}
 	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
-	preview.Singletons = failovers(s, sim.state, obs)
+	preview.Singletons, preview.State, preview.Obs = failovers(s, sim.state, obs), sim.state, sim.obs
 	if preview.Held != "" && len(w.Lose) > 0 {
 		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
 			removed := sim.outcome(s)

@@ -132,6 +132,7 @@ type editors struct {
 	rollouts   *rolloutEditor
 	placements *placementEditor
 	secrets    *secretEditor
+	programs   *programEditor
 	restorer   *restorer
 }
 
@@ -154,7 +155,8 @@ func newEditors(t *txn) *editors {
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
 	ed.secrets = &secretEditor{t.state, t, ed.apps}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets}
+	ed.programs = &programEditor{t.state, t, ed.apps}
+	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs}
 	return ed
 }
 
@@ -162,6 +164,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	switch {
 	case c.Found != nil:
 		return ed.settings.found(*c.Found)
+	case c.PutIntents != nil && c.PutIntents.Live != nil:
+		return ed.programs.decide(*c.PutIntents)
 	case c.PutIntents != nil:
 		return ed.apps.putIntents(*c.PutIntents)
 	case c.DeleteApp != nil:
@@ -250,6 +254,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.settings.setImageRoot(*c.ImageRoot)
 	case c.NameImage != nil:
 		return ed.settings.nameImage(*c.NameImage)
+	case c.PutProgram != nil:
+		return ed.programs.put(*c.PutProgram)
+	case c.SetProgram != nil:
+		return ed.programs.set(*c.SetProgram)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

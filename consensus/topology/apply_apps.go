@@ -55,7 +55,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 // compare rejects a command if an intent in expect has changed.
 func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
 	for _, name := range slices.Sorted(maps.Keys(expect)) {
-		if modified, want := ed.modified(name), expect[name]; want != modified {
+		if modified, want := ed.state.ModifiedOf(name), expect[name]; want != modified {
 			kind := "app "
 			if strings.HasPrefix(name, ReflexKey("")) || strings.HasPrefix(name, SenseKey("")) {
 				kind = ""
@@ -66,20 +66,20 @@ func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
 	return nil
 }
 
-// modified returns the index at which the intent named by a key of Expect last changed, or 0
+// ModifiedOf returns the index at which the intent named by a key of Expect last changed, or 0
 // if it does not exist.
-func (ed *appEditor) modified(key string) uint64 {
+func (s *State) ModifiedOf(key string) uint64 {
 	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
-		if r, ok := ed.state.reflexes.Get([]byte(name)); ok {
+		if r, ok := s.reflexes.Get([]byte(name)); ok {
 			return r.Modified
 		}
 		return 0
 	}
 	if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
-		x, _ := ed.state.Sense(name)
+		x, _ := s.Sense(name)
 		return x.Modified
 	}
-	if e, ok := ed.state.apps.Get([]byte(key)); ok {
+	if e, ok := s.apps.Get([]byte(key)); ok {
 		return e.Modified
 	}
 	return 0

@@ -56,7 +56,7 @@ func (ed *signingEditor) notePolicy(before, after Signing) {
 
 func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	switch {
-	case len(c.Digest) != len("sha256:")+64 || c.Digest[:len("sha256:")] != "sha256:":
+	case !isDigest(c.Digest):
 		return reject(RejectInvalid, "sign package %.80q: not a valid digest", c.Digest)
 	case c.Text == "" || len(c.Text) > maxSignature:
 		return reject(RejectInvalid, "sign package %s: the signature must have 1 to %d bytes", shortDigest(c.Digest), maxSignature)
@@ -75,7 +75,7 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 	return nil
 }
 
-// forgetSignature drops the oldest signature of a package that is neither a named image nor in a
+// forgetSignature drops the oldest signature of a package that is neither a standing one nor in a
 // kept version of an app.
 func (ed *signingEditor) forgetSignature() bool {
 	named := map[string]bool{}
@@ -84,8 +84,8 @@ func (ed *signingEditor) forgetSignature() bool {
 			named[packageOf(spec.Run)] = true
 		}
 	}
-	for _, image := range ed.state.images.Named {
-		named[image.Digest] = true
+	for _, p := range ed.state.StandingPackages() {
+		named[packageOf(p.Run())] = true
 	}
 	var oldest *Signature
 	for s := range values(ed.state.keyring.signatures) {

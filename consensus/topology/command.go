@@ -51,6 +51,8 @@ type Command struct {
 	ShareSecrets *ShareSecrets    `json:"share_secrets,omitempty"`
 	ImageRoot    *SetImageRoot    `json:"set_image_root,omitempty"`
 	NameImage    *NamedImage      `json:"name_image,omitempty"`
+	PutProgram   *PutProgram      `json:"put_program,omitempty"`
+	SetProgram   *SetProgram      `json:"set_program,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
@@ -99,6 +101,8 @@ type PutIntents struct {
 	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
 	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
 	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
+
+	Live *LiveStep `json:"live,omitempty"` // set if the live program of Set has decided this
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

@@ -47,6 +47,7 @@ type IntentFact struct {
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty"` // the changed fields
 	N      *int     `json:"n,omitempty"`      // set if the request is for one copy
+	Reason string   `json:"reason,omitempty"` // of a live program; see LiveChange.String
 }
 
 // Values of HostFact.What.
@@ -138,13 +139,13 @@ type factBuilder struct {
 func (fb *factBuilder) record(c Command) {
 	switch {
 	case c.PutIntents != nil:
-		fb.recordIntents(c.PutIntents.Differs)
+		fb.recordIntents(c.PutIntents.Differs, c.PutIntents.Live.reasons())
 	case c.Restore != nil:
-		fb.recordIntents(c.Restore.Differs)
+		fb.recordIntents(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
-		fb.recordIntents(c.PutSecret.differs())
+		fb.recordIntents(c.PutSecret.differs(), nil)
 	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil:
-		fb.recordIntents(nil)
+		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		fb.recordRequest(OpStop, c.SetRunning.App, c.SetRunning.N)
 	case c.SetRunning != nil:
@@ -191,7 +192,7 @@ func allNamed(s *State) []named {
 	return list
 }
 
-func (fb *factBuilder) recordIntents(differs Differs) {
+func (fb *factBuilder) recordIntents(differs Differs, reasons map[string]string) {
 	had := map[named]bool{}
 	for _, n := range allNamed(fb.before) {
 		n.modified = 0
@@ -207,12 +208,12 @@ func (fb *factBuilder) recordIntents(differs Differs) {
 			continue
 		}
 		fields := differs[n.kind+"/"+n.name]
-		fb.tx.note(Fact{Intent: &IntentFact{Op: op, Kind: n.kind, Name: n.name, Fields: fields[:min(len(fields), maxDiffers)]}})
+		fb.tx.note(Fact{Intent: &IntentFact{Op: op, Kind: n.kind, Name: n.name, Fields: fields[:min(len(fields), maxDiffers)], Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(had), func(a, b named) int {
 		return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
 	}) {
-		fb.tx.note(Fact{Intent: &IntentFact{Op: intent.OpRemove, Kind: n.kind, Name: n.name}})
+		fb.tx.note(Fact{Intent: &IntentFact{Op: intent.OpRemove, Kind: n.kind, Name: n.name, Reason: reasons[KeyOf(n.kind, n.name)]}})
 	}
 }
 

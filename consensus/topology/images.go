@@ -59,8 +59,7 @@ func (n NamedImage) Packages() []Package {
 }
 
 func (n NamedImage) valid() bool {
-	hexed, ok := strings.CutPrefix(n.Digest, "sha256:")
-	return intent.IsImageName(n.Name) && ok && len(hexed) == 64 && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
+	return intent.IsImageName(n.Name) && isDigest(n.Digest) && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
 }
 
 // check verifies the named images of a snapshot.

@@ -37,6 +37,8 @@ type Observations struct {
 	// Staged holds the minimum age of each entry of State.StageSteps. A missing entry has age
 	// 0.
 	Staged map[uint64]time.Duration
+	// Spent holds the minimum age of each entry of State.SpentChanges. A missing entry has age 0.
+	Spent map[uint64]time.Duration `json:"-"`
 }
 
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and

@@ -72,7 +72,7 @@ type EarlierPackage struct {
 }
 
 // EarlierPackages lists the packages that only earlier versions of apps use, the oldest first. It
-// leaves out those of named images, and of every version that runs or can run without a user's
+// leaves out the StandingPackages, and those of every version that runs or can run without a user's
 // rollback.
 func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 	running := map[string][]string{} // a copy runs on in its version while it waits for the next package
@@ -96,8 +96,8 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 			}
 		}
 	}
-	for _, n := range s.images.Named {
-		needed = append(append(needed, n.Digest), intent.ImageLayers(n.Layers)...)
+	for _, p := range s.StandingPackages() {
+		needed = append(needed, packageOf(p.Run()))
 	}
 	for _, d := range needed {
 		delete(earlier, d)

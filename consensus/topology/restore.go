@@ -32,12 +32,13 @@ type Restore struct {
 	Senses     []Sense     `json:"senses,omitempty"`
 	Stages     []Stage     `json:"stages,omitempty"`  // of the reflexes
 	Secrets    []Secret    `json:"secrets,omitempty"` // see WithSecrets
+	Programs   []Program   `json:"programs,omitempty"`
 	Differs    Differs     `json:"differs,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All()}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms()}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -114,6 +115,7 @@ type restorer struct {
 	apps       *appEditor
 	placements *placementEditor
 	secrets    *secretEditor
+	programs   *programEditor
 }
 
 func (ed *restorer) restore(c Restore) *Rejected {
@@ -165,6 +167,9 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		return r
 	}
 	if r := ed.senses.restore(c.Senses); r != nil {
+		return r
+	}
+	if r := ed.programs.restore(c.Programs); r != nil {
 		return r
 	}
 	ed.stages.restore(c.Stages)

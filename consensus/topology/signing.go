@@ -125,6 +125,8 @@ func (kr *keyring) unsigned(run intent.Run) string {
 		shortDigest(digest), kr.policy.names(), digest)
 }
 
+func isDigest(s string) bool { return len(s) == len("sha256:")+64 && strings.HasPrefix(s, "sha256:") }
+
 func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
 // needsAdmission reports whether applying an app adds, changes or retries it. Only then is its

@@ -58,6 +58,8 @@ type image struct {
 
 	Secrets []Secret `json:"secrets,omitempty"`
 	Images  Images   `json:"images,omitzero"`
+
+	Programs []Program `json:"programs,omitempty"`
 }
 
 type hostImage struct {
@@ -109,7 +111,7 @@ func (s *State) image() image {
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
-		Secrets: s.secrets.All(), Images: s.images,
+		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(),
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -217,6 +219,12 @@ func (im image) state() (*State, error) {
 	}
 	for _, x := range im.Secrets {
 		s.secrets.tree = insert(s.secrets.tree, x.Name, &x)
+	}
+	for _, p := range im.Programs {
+		if r := p.check(); r != nil {
+			return nil, r
+		}
+		s.programs = insert(s.programs, p.Set, &p)
 	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {

@@ -36,6 +36,9 @@ func emptiedLists() map[string][]Command {
 		"topology.TokenTerms.Rights": {
 			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
 		},
+		"topology.ProgramSpec.Rights": {
+			{PutProgram: &PutProgram{Spec: ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": digest}, Rights: Rights{Apps: []string{}}}}},
+		},
 		"intent.App.Place": {{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}},
 	}
 }

@@ -48,6 +48,8 @@ type State struct {
 	reflexes *iradix.Tree[*Reflex] // outside of apps, by name
 	senses   *iradix.Tree[*Sense]  // by name
 
+	programs *iradix.Tree[*Program] // by set
+
 	keyring keyring
 	secrets Secrets
 	images  Images
@@ -90,6 +92,7 @@ func New() *State {
 		revoked:   iradix.New[Revocation](),
 		reflexes:  iradix.New[*Reflex](),
 		senses:    iradix.New[*Sense](),
+		programs:  iradix.New[*Program](),
 		stages:    iradix.New[*Stage](),
 		services:  iradix.New[*Service](),
 		keyring:   keyring{signatures: iradix.New[*Signature]()},

@@ -43,6 +43,9 @@ type AppStatus struct {
 	// OneHost is the host that runs all of several copies, although rebalancing would spread them.
 	OneHost string `json:"one_host,omitempty"`
 
+	// Live is set if the app is in the set of a live program.
+	Live *AppLive `json:"live,omitempty"`
+
 	// Service is the app's fixed address; nil for an app without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
@@ -56,6 +59,53 @@ type AppStatus struct {
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
 	// Undeclared lists large data outside of volumes, which a move leaves behind.
 	Undeclared []AppData `json:"undeclared,omitempty"`
+}
+
+// AppLive says what a live program has done with an app.
+type AppLive struct {
+	Set    string `json:"set"`
+	Paused bool   `json:"paused,omitempty"`
+	Last   string `json:"last,omitempty"`  // its last change; see LiveChange.String
+	Holds  []Hold `json:"holds,omitempty"` // those of the app, and those of the whole program
+}
+
+// Hold is a reason why the mesh does not have the output of a live program.
+type Hold struct {
+	Kind HoldKind `json:"kind"`
+	App  string   `json:"app,omitempty"` // empty: it holds the whole output
+	Why  string   `json:"why"`
+}
+
+// HoldKind is the kind of a Hold.
+type HoldKind string
+
+// The holds that end by themselves, or with a trouble of the mesh.
+const (
+	HoldStarting HoldKind = "starting" // the program has not run yet, or its values have yet to be measured
+	HoldPace     HoldKind = "pace"     // its last change was a moment ago
+	HoldLowering HoldKind = "lowering" // the reason has not held for LowerAfter yet
+	HoldFrozen   HoldKind = "frozen"
+	HoldGate     HoldKind = "gate"
+)
+
+// The holds that are troubles.
+const (
+	HoldFailed     HoldKind = "failed" // the program, or the mesh refuses its output
+	HoldMissing    HoldKind = "missing"
+	HoldFlips      HoldKind = "flips"
+	HoldLimit      HoldKind = "limit"
+	HoldApproval   HoldKind = "approval"
+	HoldRolledBack HoldKind = "rolled_back" // or the rollout is held
+)
+
+// Trouble reports whether a person should look at the hold.
+func (h Hold) Trouble() bool {
+	return h.Kind == HoldFailed || h.Kind == HoldMissing || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval || h.Kind == HoldRolledBack
+}
+
+// Approvable reports whether ganglion live approve lifts the hold.
+func (h Hold) Approvable() bool {
+	return h.Kind == HoldLowering || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval
 }
 
 // ServiceStatus is the service address of an app.

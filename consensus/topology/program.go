@@ -1,0 +1,229 @@
+package topology
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The limits of live programs.
+const (
+	MaxPrograms     = 32
+	MaxDecisions    = 20        // that are kept of one program
+	MaxLiveChanges  = 100       // that one decision lists
+	MaxRecord       = 256 << 10 // bytes of LiveDecision.Record
+	maxRecordsBytes = 1 << 20   // of all records of one program
+)
+
+// Program is a live program as stored. It owns the intents of its set unless it is paused.
+type Program struct {
+	ProgramSpec
+	By       string `json:"by,omitempty"` // who applied it
+	Applied  uint64 `json:"applied"`      // index at which it was applied
+	Modified uint64 `json:"modified"`     // index at which it was last applied, paused or resumed, or made a change
+	Paused   bool   `json:"paused,omitempty"`
+	// Spent lists the changes that count against Limits.Changes, the oldest first.
+	Spent     []SpentChange  `json:"spent,omitempty"`
+	Decisions []LiveDecision `json:"decisions,omitempty"` // the oldest first
+}
+
+// ProgramSpec is what `apply --live` declares.
+type ProgramSpec struct {
+	Set      string            `json:"set"`
+	Binaries map[string]string `json:"binaries"` // for each architecture, the package with the executable
+	Pins     []Pin             `json:"pins,omitempty"`
+	Limits   intent.LiveLimits `json:"limits,omitzero"`
+	// Token is the id of the operator's token whose rights the program has, and Rights are those.
+	// Without a token it has all rights.
+	Token  string `json:"token,omitempty"`
+	Rights Rights `json:"rights,omitzero"`
+}
+
+// Pin is an image or a package that the output of a program may name.
+type Pin struct {
+	Source string              `json:"source"` // see intent.Run.Source
+	Digest string              `json:"digest"`
+	Layers map[string][]string `json:"layers,omitempty"` // of an image
+}
+
+// SpentChange is a change that a program has made.
+type SpentChange struct {
+	Index  uint64 `json:"index"`
+	Result string `json:"result,omitempty"` // a hash of the set's intents after it
+}
+
+// LiveDecision is one change that a program has made to its set.
+type LiveDecision struct {
+	Index      uint64       `json:"index,omitempty"` // set by Apply, as is At
+	At         int64        `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
+	Changes    []LiveChange `json:"changes,omitempty"`
+	More       int          `json:"more,omitempty"` // further changes
+	ApprovedBy string       `json:"approved_by,omitempty"`
+	// Record holds the view and the output, as package live encodes them. It is empty if they were too large.
+	Record []byte `json:"record,omitempty"`
+}
+
+// LiveChange is the change of one intent by a program.
+type LiveChange struct {
+	Op      string   `json:"op"`   // of intent.Change
+	Kind    string   `json:"kind"` // likewise
+	Name    string   `json:"name"`
+	From    int      `json:"from,omitempty"` // the count before and after
+	To      int      `json:"to,omitempty"`
+	Fields  []string `json:"fields,omitempty"` // the first few that changed, besides the count
+	Because string   `json:"because,omitempty"`
+}
+
+// String describes the change without its subject: "raised the count to 9: jobs_waiting was 912".
+func (c LiveChange) String() string {
+	var parts []string
+	switch {
+	case c.Op == intent.OpAdd && c.To > 1:
+		parts = append(parts, fmt.Sprintf("added it with %d copies", c.To))
+	case c.Op == intent.OpAdd:
+		parts = append(parts, "added it")
+	case c.Op == intent.OpRemove:
+		parts = append(parts, "removed it")
+	case c.To > c.From:
+		parts = append(parts, fmt.Sprintf("raised the count to %d", c.To))
+	case c.To < c.From:
+		parts = append(parts, fmt.Sprintf("lowered the count to %d", c.To))
+	}
+	if len(c.Fields) > 0 {
+		parts = append(parts, "changed "+strings.Join(c.Fields, ", "))
+	}
+	return strings.TrimSuffix(strings.Join(parts, " and ")+": "+c.Because, ": ")
+}
+
+// Programs returns all live programs, by set.
+func (s *State) Programs() []Program { return listed(s.programs) }
+
+// Program returns the live program of a set.
+func (s *State) Program(set string) (Program, bool) { return found(s.programs, set) }
+
+// SpentChanges returns the indexes of the changes that count against the limits of programs.
+func (s *State) SpentChanges() (list []uint64) {
+	for p := range values(s.programs) {
+		for _, c := range p.Spent {
+			list = append(list, c.Index)
+		}
+	}
+	return list
+}
+
+// SetOf returns the set of an app, or of an intent by its ReflexKey or SenseKey.
+func (s *State) SetOf(key string) (set string, exists bool) {
+	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
+		r, ok := s.Reflex(name)
+		return r.Set, ok
+	}
+	if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
+		x, ok := s.Sense(name)
+		return x.Set, ok
+	}
+	a, ok := s.App(key)
+	return a.Set, ok
+}
+
+// KeyOf returns the key of an intent in PutIntents.Expect. kind is that of an intent.Change.
+func KeyOf(kind, name string) string {
+	if kind == intent.ChangeApp {
+		return name
+	}
+	return kind + "/" + name
+}
+
+// KeysOf returns the keys of all intents.
+func KeysOf(in intent.Intents) (keys []string) {
+	for _, a := range in.Apps {
+		keys = append(keys, a.Name)
+	}
+	for _, r := range in.Reflexes {
+		keys = append(keys, ReflexKey(r.Name))
+	}
+	for _, x := range in.Senses {
+		keys = append(keys, SenseKey(x.Name))
+	}
+	return keys
+}
+
+// Declared returns the intents of a set, or all intents if set is empty.
+func (s *State) Declared(set string) (in intent.Intents) {
+	for a := range values(s.apps) {
+		if set == "" || a.Set == set {
+			in.Apps = append(in.Apps, a.Spec)
+		}
+	}
+	for r := range values(s.reflexes) {
+		if set == "" || r.Set == set {
+			in.Reflexes = append(in.Reflexes, r.Spec)
+		}
+	}
+	for x := range values(s.senses) {
+		if set == "" || x.Set == set {
+			in.Senses = append(in.Senses, x.Spec)
+		}
+	}
+	return in
+}
+
+// CheckOwner refuses a user's change of a set, or of intents by their keys, that a live program
+// would undo. verb names the change.
+func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
+	owned := func(set string) bool {
+		p, ok := s.Program(set)
+		return ok && !p.Paused
+	}
+	const advice = "change the program and run ganglion apply --live, or take over with ganglion live pause "
+	for _, key := range keys {
+		if set, _ := s.SetOf(key); owned(set) {
+			return reject(RejectConflict, "%s %s: the live program %s owns it; %s%[3]s", verb, key, set, advice)
+		}
+	}
+	if owned(set) {
+		return reject(RejectConflict, "%s set %s: a live program owns it; %s%[2]s", verb, set, advice)
+	}
+	return nil
+}
+
+// LastChange returns the latest kept change that p has made to an app.
+func (p Program) LastChange(app string) (LiveChange, bool) {
+	for _, d := range slices.Backward(p.Decisions) {
+		if i := slices.IndexFunc(d.Changes, func(c LiveChange) bool { return KeyOf(c.Kind, c.Name) == app }); i >= 0 {
+			return d.Changes[i], true
+		}
+	}
+	return LiveChange{}, false
+}
+
+// Packages returns the executables of the program, and the packages of its pins.
+func (p ProgramSpec) Packages() (list []Package) {
+	for _, digest := range slices.Sorted(maps.Values(p.Binaries)) {
+		list = append(list, Package{Artifact: digest})
+	}
+	for _, pin := range p.Pins {
+		if len(pin.Layers) > 0 {
+			list = append(list, NamedImage{Digest: pin.Digest, Layers: pin.Layers}.Packages()...)
+		} else if url, ok := strings.CutPrefix(pin.Source, "package "); ok && strings.HasPrefix(url, "https://") {
+			list = append(list, Package{Artifact: url, Digest: pin.Digest})
+		} else {
+			list = append(list, Package{Artifact: pin.Digest})
+		}
+	}
+	return list
+}
+
+// StandingPackages returns the packages that the mesh keeps although no app may use them: those of
+// named images and of live programs.
+func (s *State) StandingPackages() (list []Package) {
+	for _, n := range s.images.Named {
+		list = append(list, n.Packages()...)
+	}
+	for p := range values(s.programs) {
+		list = append(list, p.Packages()...)
+	}
+	return list
+}

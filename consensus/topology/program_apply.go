@@ -1,0 +1,238 @@
+package topology
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// PutProgram declares the live program of a set, or replaces it. The program then runs, with no
+// change counted against it. Adopt lists the keys of intents without a set that join this one.
+type PutProgram struct {
+	Spec  ProgramSpec `json:"spec"`
+	Adopt []string    `json:"adopt,omitempty"`
+}
+
+// SetProgram changes a live program, but none of its intents.
+type SetProgram struct {
+	Set     string    `json:"set"`
+	Op      ProgramOp `json:"op"`
+	Through uint64    `json:"through,omitempty"` // for ProgramExpire
+}
+
+// ProgramOp is the operation of a SetProgram.
+type ProgramOp string
+
+// The operations on a program.
+const (
+	ProgramPause  ProgramOp = "pause"
+	ProgramResume ProgramOp = "resume"
+	ProgramDelete ProgramOp = "delete"
+	ProgramExpire ProgramOp = "expire" // the changes up to an index no longer count against the limit
+)
+
+// LiveStep makes a PutIntents the decision of the live program of its set.
+type LiveStep struct {
+	// After is Program.Modified as the decision saw it. The command is rejected if it has changed.
+	After    uint64       `json:"after"`
+	Remove   []string     `json:"remove,omitempty"` // keys of intents, as in Expect
+	Result   string       `json:"result,omitempty"` // for SpentChange
+	Decision LiveDecision `json:"decision"`
+}
+
+// programEditor stores live programs and their decisions.
+type programEditor struct {
+	state *State
+	tx    *txn
+	apps  *appEditor
+}
+
+func (ed *programEditor) put(c PutProgram) *Rejected {
+	spec := c.Spec
+	if r := spec.check(); r != nil {
+		return r
+	}
+	for _, arch := range sortedKeys(spec.Binaries) {
+		if r := mayRun(ed.state, "apply live program "+spec.Set, intent.Run{Artifact: spec.Binaries[arch]}); r != nil {
+			return r
+		}
+	}
+	old, had := ed.state.Program(spec.Set)
+	if !had && ed.state.programs.Len() >= MaxPrograms {
+		return reject(RejectLimit, "apply live program %s: the mesh has %d, the limit; delete one first", spec.Set, MaxPrograms)
+	}
+	for _, key := range c.Adopt {
+		ed.adopt(key, spec.Set)
+	}
+	ed.store(Program{ProgramSpec: spec, By: ed.tx.by, Applied: ed.tx.index, Decisions: old.Decisions})
+	ed.tx.note(Fact{Setting: &SettingChange{Setting: SettingLive, To: spec.Set + " applied"}})
+	return nil
+}
+
+func (ed *programEditor) store(p Program) {
+	p.Modified = ed.tx.index
+	ed.state.programs, ed.tx.changed = insert(ed.state.programs, p.Set, &p), true
+}
+
+func (ed *programEditor) adopt(key, set string) {
+	if now, ok := ed.state.SetOf(key); !ok || now != "" {
+		return
+	}
+	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
+		r, _ := ed.state.Reflex(name)
+		ed.apps.reflexes.put(r.Spec, set)
+	} else if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
+		x, _ := ed.state.Sense(name)
+		ed.apps.senses.put(x.Spec, set)
+	} else {
+		a, _ := ed.state.App(key)
+		a.Set, a.Modified = set, ed.tx.index
+		ed.tx.setApp(a)
+	}
+}
+
+// check checks the invariants of a stored program.
+func (p ProgramSpec) check() *Rejected {
+	if err := intent.CheckName(p.Set); err != nil {
+		return reject(RejectInvalid, "apply live program: set: %v", err)
+	}
+	badPin := func(pin Pin) bool { return len(pin.Source) > 2*intent.MaxText || !intent.ValidLayers(pin.Layers) }
+	badDigest := func(p Package) bool { return !isDigest(packageOf(p.Run())) }
+	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins || slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
+		return reject(RejectInvalid, "apply live program %s: it needs 1 to %d executables and at most %d pins, each with a digest", p.Set, intent.MaxPlatforms, intent.MaxPins)
+	}
+	return nil
+}
+
+func (ed *programEditor) set(c SetProgram) *Rejected {
+	p, ok := ed.state.Program(c.Set)
+	if !ok {
+		return UnknownProgram(string(c.Op), c.Set)
+	}
+	note := func(to string) { ed.tx.note(Fact{Setting: &SettingChange{Setting: SettingLive, To: c.Set + " " + to}}) }
+	switch c.Op {
+	case ProgramPause, ProgramResume:
+		if paused := c.Op == ProgramPause; paused != p.Paused {
+			p.Paused = paused
+			ed.store(p)
+			note(string(c.Op) + "d")
+		}
+	case ProgramDelete:
+		ed.state.programs, ed.tx.changed = remove(ed.state.programs, c.Set), true
+		note("deleted")
+	case ProgramExpire:
+		p.Spent = slices.DeleteFunc(slices.Clone(p.Spent), func(s SpentChange) bool { return s.Index <= c.Through })
+		ed.state.programs, ed.tx.changed = insert(ed.state.programs, c.Set, &p), true
+	default:
+		return reject(RejectInvalid, "change live program %s: no such operation %q", c.Set, Clip(string(c.Op)))
+	}
+	return nil
+}
+
+// UnknownProgram rejects a request that names a set without a live program.
+func UnknownProgram(verb, set string) *Rejected {
+	return reject(RejectUnknown, "%s live program %q: there is none of that name (ganglion live list)", Clip(verb), Clip(set))
+}
+
+// decide applies the PutIntents of a program. Voters enforce the limit on changes themselves, so it
+// holds whoever leads.
+func (ed *programEditor) decide(c PutIntents) *Rejected {
+	step := *c.Live
+	p, ok := ed.state.Program(c.Set)
+	switch {
+	case !ok:
+		return UnknownProgram("run", c.Set)
+	case p.Paused || p.Modified != step.After:
+		return reject(RejectConflict, "run live program %s: it has changed since index %d", p.Set, step.After)
+	case len(p.Spent) >= p.Limits.Changes && step.Decision.ApprovedBy == "":
+		return reject(RejectConflict, "run live program %s: it has made %d changes in ten minutes", p.Set, len(p.Spent))
+	case len(step.Decision.Record) > MaxRecord || len(step.Decision.Changes) > MaxLiveChanges || len(step.Result) > MaxID:
+		return reject(RejectLimit, "run live program %s: the record of its decision is too large", p.Set)
+	}
+	for _, key := range slices.Concat(KeysOf(c.Intents), step.Remove) {
+		if set, exists := ed.state.SetOf(key); exists && set != p.Set {
+			return reject(RejectConflict, "run live program %s: %s is not in its set", p.Set, Clip(key))
+		}
+	}
+	if r := ed.apps.compare(c.Expect); r != nil {
+		return r
+	}
+	ed.drop(step.Remove)
+	c.Expect = nil
+	if r := ed.apps.putIntents(c); r != nil {
+		return r
+	}
+	ed.apps.stages.sweep()
+	step.Decision.Index, step.Decision.At = ed.tx.index, ed.tx.at
+	p.Spent = append(slices.Clone(p.Spent[max(0, len(p.Spent)-max(p.Limits.Changes-1, 0)):]), SpentChange{ed.tx.index, step.Result})
+	p.Decisions = withDecision(p.Decisions, step.Decision)
+	ed.store(p)
+	return nil
+}
+
+func (ed *programEditor) drop(keys []string) {
+	for _, key := range keys {
+		if _, exists := ed.state.SetOf(key); !exists {
+			continue
+		}
+		if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
+			ed.apps.reflexes.drop(name)
+		} else if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
+			ed.apps.senses.drop(name)
+		} else {
+			ed.apps.drop(key)
+		}
+	}
+}
+
+// withDecision returns a copy of list with d appended, without the decisions that no longer fit.
+func withDecision(list []LiveDecision, d LiveDecision) []LiveDecision {
+	first, size := len(list), len(d.Record)
+	for first > 0 && len(list)-first+1 < MaxDecisions && size+len(list[first-1].Record) <= maxRecordsBytes {
+		first--
+		size += len(list[first].Record)
+	}
+	return append(slices.Clone(list[first:]), d)
+}
+
+// restore takes the programs back to those of a backup. Decisions describe the present mesh, and stay.
+func (ed *programEditor) restore(saved []Program) *Rejected {
+	if len(saved) > MaxPrograms {
+		return reject(RejectLimit, "restore: the snapshot has %d live programs, the limit is %d", len(saved), MaxPrograms)
+	}
+	before := *ed.state
+	ed.state.programs = New().programs
+	for _, p := range saved {
+		if r := p.check(); r != nil {
+			return r
+		}
+		old, _ := before.Program(p.Set)
+		p.Applied, p.Spent, p.Decisions = ed.tx.index, nil, old.Decisions
+		ed.store(p)
+	}
+	return nil
+}
+
+// savedPrograms returns the programs as a Restore needs them.
+func (s *State) savedPrograms() (list []Program) {
+	for p := range values(s.programs) {
+		list = append(list, Program{ProgramSpec: p.ProgramSpec, By: p.By, Paused: p.Paused})
+	}
+	return list
+}
+
+// reasons returns the descriptions of a decision's changes, by key.
+func (step *LiveStep) reasons() map[string]string {
+	out := map[string]string{}
+	if step != nil {
+		for _, c := range step.Decision.Changes {
+			out[KeyOf(c.Kind, c.Name)] = clipReason(c.String())
+		}
+	}
+	return out
+}
+
+// Architectures returns those for which the program has an executable, sorted.
+func (p ProgramSpec) Architectures() []string { return slices.Sorted(maps.Keys(p.Binaries)) }
