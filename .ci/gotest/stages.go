@@ -27,7 +27,7 @@ const (
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
 // and run compilers.
 var purePackages = []string{
-	"integration/virtual", "consensus/topology", "consensus/planner", "integration/repository", "examples", ".ci/gotest",
+	"integration/virtual", "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
 	"intent", "intent/compose", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
 	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
 }

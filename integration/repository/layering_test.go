@@ -34,6 +34,7 @@ var house = map[string]room{
 
 	"consensus/topology": {may: []string{"intent", "intent/expr", "intent/cron"}, pure: true, why: "every voter must compute the same: no clock, randomness or I/O"},
 	"consensus/planner":  {may: []string{"consensus/topology", "intent", "intent/cron"}, pure: true, why: "only proposes, so it may change in any release; topology does not know it"},
+	"consensus/live":     {may: []string{"consensus/topology", "consensus/planner", "intent", "workload/image"}, pure: true, why: "the limits of live programs are stepped in virtual time"},
 	"reflexes":           {may: []string{"intent", "intent/expr"}, pure: true, why: "rules are stepped in virtual time"},
 	"workload":           {may: []string{"intent"}, pure: true, why: "supervision and planning are pure; drivers do the work"},
 	"workload/image":     {may: []string{"intent", "workload"}, pure: true, why: "layers are applied and checked in memory, so no name from one reaches a disk unresolved"},
@@ -46,7 +47,7 @@ var house = map[string]room{
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
 	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
 	"internal/credentials":         {may: []string{"internal/textfile", "trust"}, why: "an operator's files, for login and the client; asks no agent"},
-	"internal/load":                {may: []string{"agent/api", "intent/", "internal/textfile", "workload/signature"}, why: "reads what users write; asks no agent"},
+	"internal/load":                {may: []string{"agent/api", "intent/", "internal/textfile", "workload/sandbox", "workload/signature"}, why: "reads what users write; asks no agent"},
 	"internal/statustext":          {may: []string{"agent/api", "consensus/topology", "intent", "internal/textfile"}, pure: true, why: "one wording of a status, for the client and the commands"},
 	"internal/clip":                {why: "shortens text; imports nothing"},
 	"internal/textfile":            {pure: true, why: "encodings and line ends of text; knows no format"},
@@ -89,7 +90,8 @@ var house = map[string]room{
 	"agent":                   {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},
 	"agent/leader":            {may: []string{"agent/api", "agent/freeze", "agent/keys", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
 	"agent/reflexer":          {may: []string{"agent/addresses", "agent/api", "agent/copies", "agent/freeze", "agent/mesh", "consensus/planner", "consensus/topology", "events", "gossip", "intent", "reflexes/", "workload/", "internal/"}, why: "a role: it imports neither leader nor server"},
-	"agent/server":            {may: []string{"agent/api", "agent/copies", "agent/data", "agent/freeze", "agent/keys", "agent/mesh", "agent/names", "agent/packages", "agent/reach", "agent/secrets", "consensus/", "events", "gossip", "intent", "trust", "workload/", "internal/"}, why: "a role: it imports neither leader nor reflexer"},
+	"agent/programs":          {may: []string{"agent/api", "agent/mesh", "agent/packages", "agent/samples", "consensus/", "gossip", "intent", "workload/artifact", "workload/image", "workload/sandbox", "internal/pause"}, why: "runs live programs beside the leader; it imports no role"},
+	"agent/server":            {may: []string{"agent/programs", "agent/api", "agent/copies", "agent/data", "agent/freeze", "agent/keys", "agent/mesh", "agent/names", "agent/packages", "agent/reach", "agent/secrets", "consensus/", "events", "gossip", "intent", "trust", "workload/", "internal/"}, why: "a role: it imports neither leader nor reflexer"},
 	"agent/mesh":              {may: []string{"agent/api", "agent/reach", "consensus/", "gossip", "trust", "internal/"}, why: "the connections that all roles share; it imports no role"},
 	"agent/keys":              {may: []string{"agent/api", "agent/mesh", "consensus/", "events", "gossip", "trust", "internal/"}, why: "certificates and gossip keys; it imports no role"},
 	"agent/metrics":           {may: []string{"agent/api", "agent/names", "consensus/topology", "dashboard/overview", "events", "gossip", "internal/clip"}, why: "turns plain values into metrics: it can change nothing and ask nobody"},
@@ -116,7 +118,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"client", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"client": {may: []string{"agent/api", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
+	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
 
 	"cmd/ganglion":                   {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
 	"cmd/ganglion/internal/cli":      {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},

@@ -1,0 +1,52 @@
+package live
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// Pinned returns the intents of an output by name, with the digests of their pins and the defaults
+// of their images, as apply would send them. read returns the image of a digest.
+func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
+	in = sorted(in)
+	for i, app := range in.Apps {
+		if app.Run.Image == "" && !app.Run.LocalArtifact() {
+			continue
+		}
+		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == app.Run.Source() })
+		if at < 0 {
+			return in, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again", app.Name, topology.Clip(app.Run.Source()))
+		}
+		if app.Run.Image == "" {
+			in.Apps[i].Run.Artifact = pins[at].Digest
+			continue
+		}
+		im, err := read(pins[at].Digest)
+		if err == nil {
+			app, _, err = image.Defaults(app, im.Platforms[0].Config)
+		}
+		if err != nil {
+			return in, fmt.Errorf("app %s: %w", app.Name, err)
+		}
+		app.Run.Digest, app.Run.Layers = pins[at].Digest, pins[at].Layers
+		in.Apps[i] = app
+	}
+	return in, nil
+}
+
+// sorted returns a copy of the intents in which the order of declaration has left no trace.
+func sorted(in intent.Intents) intent.Intents {
+	return intent.Intents{
+		Apps:     slices.SortedFunc(slices.Values(in.Apps), func(a, b intent.App) int { return cmp.Compare(a.Name, b.Name) }),
+		Reflexes: slices.SortedFunc(slices.Values(in.Reflexes), func(a, b intent.Reflex) int { return cmp.Compare(a.Name, b.Name) }),
+		Senses:   slices.SortedFunc(slices.Values(in.Senses), func(a, b intent.Sense) int { return cmp.Compare(a.Name, b.Name) }),
+	}
+}
+
+// Sum returns a hash of intents, whatever their order.
+func Sum(in intent.Intents) string { return Hash(sorted(in)) }

@@ -1,0 +1,49 @@
+package live
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Record is one run of a program. The view has only what the program has read.
+type Record struct {
+	View   intent.ViewData `json:"view"`
+	Output intent.Output   `json:"output"`
+}
+
+// maxRecordJSON bounds a record before it is compressed.
+const maxRecordJSON = 16 << 20
+
+// Encode returns the form of topology.LiveDecision.Record: JSON in gzip. It returns nil if that is too large.
+func (r Record) Encode() []byte {
+	text, err := json.Marshal(r)
+	var out bytes.Buffer
+	w := gzip.NewWriter(&out)
+	_, _ = w.Write(text) // into memory
+	if errors.Join(err, w.Close()) != nil || len(text) > maxRecordJSON || out.Len() > topology.MaxRecord {
+		return nil
+	}
+	return out.Bytes()
+}
+
+// DecodeRecord reads the result of Encode.
+func DecodeRecord(data []byte) (r Record, err error) {
+	if len(data) == 0 {
+		return r, errors.New("its view and output were too large to keep")
+	}
+	text, err := gzip.NewReader(bytes.NewReader(data))
+	if err == nil {
+		err = json.NewDecoder(io.LimitReader(text, maxRecordJSON)).Decode(&r)
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf("read its record: %w", err)
+	}
+	return r, nil
+}

@@ -1,0 +1,208 @@
+// Package live decides what becomes of the output of a live program: it builds the program's view,
+// and holds the output to the program's limits. Like the planner it only proposes, and has no clock
+// and no I/O. Package agent/programs runs the programs.
+package live
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Measured holds the values that hosts collect on request.
+type Measured map[intent.Read][]intent.Sample
+
+// Source is the knowledge from which a view is built.
+type Source struct {
+	State  *topology.State
+	Obs    topology.Observations
+	Now    time.Time
+	Vitals func(host string) *intent.Vitals // nil result: stale
+	Rights topology.Rights                  // the view has only the apps that they cover
+}
+
+// View returns the view of a program, without the Measured values.
+func View(src Source) intent.ViewData {
+	view := intent.ViewData{
+		Time: src.Now.UTC().Truncate(time.Second), Hosts: make(map[string]intent.HostData, src.State.NumHosts()),
+		Apps: map[string]intent.AppData{},
+	}
+	for h := range src.State.EachHost() {
+		switch o := src.Obs.Hosts[h.Name]; {
+		case o.Joining && !o.Reported: // its labels are not known yet
+		case !planner.Present(o):
+			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost}
+		case h.Drain == topology.DrainNone:
+			view.Hosts[h.Name] = intent.HostData{State: intent.HostUp, Labels: o.Labels, Vitals: src.Vitals(h.Name)}
+		default:
+			view.Hosts[h.Name] = intent.HostData{State: intent.HostState(h.Drain), Labels: o.Labels, Vitals: src.Vitals(h.Name)}
+		}
+	}
+	for _, st := range planner.Status(src.State, src.Obs) {
+		if src.Rights.Covers(st.App) {
+			view.Apps[st.App] = intent.AppData{Wanted: st.Want, Ready: st.Ready, Rollout: string(st.State)}
+		}
+	}
+	return view
+}
+
+// AddTo puts the values into a view. Those of an app without a ready copy, and those of a lost
+// host, stay out.
+func (m Measured) AddTo(view *intent.ViewData) {
+	view.Senses = map[string][]intent.Sample{}
+	for r, samples := range m { // reads of one series have the same samples
+		addMeasured(view, r, samples)
+	}
+	for name, samples := range view.Senses { // a read of one host repeats that of all
+		slices.SortFunc(samples, byHost)
+		view.Senses[name] = slices.CompactFunc(samples, func(a, b intent.Sample) bool { return byHost(a, b) == 0 })
+	}
+}
+
+// MissingText says that a program lacks a value. why may be empty.
+func MissingText(r intent.Read, why string) string {
+	return OneLine(strings.TrimSuffix("it waits for the "+r.String()+": "+why, ": "))
+}
+
+func byHost(a, b intent.Sample) int { return strings.Compare(a.Labels["host"], b.Labels["host"]) }
+
+func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) {
+	if r.Topic == intent.TopicSense {
+		for _, s := range samples {
+			if h, ok := view.Hosts[s.Labels["host"]]; ok && h.State != intent.HostLost {
+				view.Senses[r.Name] = append(view.Senses[r.Name], s)
+			}
+		}
+		return
+	}
+	app, ok := view.Apps[r.App]
+	if !ok || app.Ready == 0 {
+		return
+	}
+	if app.Metrics == nil {
+		app.Metrics = map[string][]intent.Sample{}
+	}
+	switch {
+	case len(samples) == 0:
+	case r.Topic == intent.TopicCPU:
+		app.CPU = samples
+	case r.Topic == intent.TopicMemory:
+		app.Memory = samples
+	case r.Topic == intent.TopicRate || app.Metrics[r.Name] == nil:
+		app.Metrics[r.Name] = samples
+	}
+	view.Apps[r.App] = app
+}
+
+// SpreadCPU divides the CPU load of each app evenly among its ready copies. A rehearsal needs that:
+// more copies do not make more work.
+func SpreadCPU(view intent.ViewData) {
+	for name, app := range view.Apps {
+		if len(app.CPU) == 0 || len(app.CPU) == app.Ready {
+			continue
+		}
+		var total float64
+		for _, s := range app.CPU {
+			total += s.Value
+		}
+		app.CPU = slices.Repeat([]intent.Sample{{Value: math.Round(100*total/float64(app.Ready)) / 100}}, app.Ready)
+		view.Apps[name] = app
+	}
+}
+
+// Restrict returns the part of a view that the reads cover. A program that made those reads gives
+// the same output for it, and must run again only when it changes.
+func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
+	out := intent.ViewData{Hosts: map[string]intent.HostData{}, Apps: map[string]intent.AppData{}, Senses: map[string][]intent.Sample{}}
+	var every time.Duration
+	read := map[intent.Read]bool{}
+	for _, r := range reads {
+		read[r] = true
+	}
+	for _, r := range reads {
+		switch r.Topic {
+		case intent.TopicTime:
+			for step := r.Every.Std(); step > 0; { // the greatest common divisor
+				every, step = step, every%step
+			}
+			out.Time = view.Time.Truncate(every)
+		case intent.TopicHosts, intent.TopicState, intent.TopicLabel, intent.TopicVitals:
+			for name, h := range chosen(view.Hosts, r.Host) {
+				out.Hosts[name] = withHostValue(out.Hosts[name], h, r)
+			}
+		case intent.TopicSense:
+			out.Senses[r.Name] = slices.DeleteFunc(slices.Clone(view.Senses[r.Name]), func(s intent.Sample) bool {
+				return !read[intent.Read{Topic: r.Topic, Name: r.Name}] && !read[intent.Read{Topic: r.Topic, Name: r.Name, Host: s.Labels["host"]}]
+			})
+		default:
+			for name, a := range chosen(view.Apps, r.App) {
+				out.Apps[name] = withAppValue(out.Apps[name], a, r, read)
+			}
+		}
+	}
+	return out
+}
+
+// chosen returns the entry of a name, or all entries if the name is empty.
+func chosen[V any](all map[string]V, name string) map[string]V {
+	if name == "" {
+		return all
+	}
+	if v, ok := all[name]; ok {
+		return map[string]V{name: v}
+	}
+	return nil
+}
+
+func withHostValue(to, from intent.HostData, r intent.Read) intent.HostData {
+	if r.Topic == intent.TopicState || from.State == intent.HostLost {
+		to.State = from.State
+	}
+	if r.Topic == intent.TopicVitals {
+		to.Vitals = from.Vitals
+	}
+	if labels := chosen(from.Labels, r.Name); r.Topic == intent.TopicLabel && len(labels) > 0 {
+		if to.Labels == nil {
+			to.Labels = map[string]string{}
+		}
+		maps.Copy(to.Labels, labels)
+	}
+	return to
+}
+
+func withAppValue(to, from intent.AppData, r intent.Read, read map[intent.Read]bool) intent.AppData {
+	switch r.Topic {
+	case intent.TopicWanted:
+		to.Wanted = from.Wanted
+	case intent.TopicReady:
+		to.Ready = from.Ready
+	case intent.TopicRollout:
+		to.Rollout = from.Rollout
+	case intent.TopicCPU:
+		to.CPU = from.CPU
+	case intent.TopicMemory:
+		to.Memory = from.Memory
+	case intent.TopicMetric, intent.TopicRate:
+		samples := slices.Clone(from.Metrics[r.Name])
+		for i := range samples {
+			if !read[intent.Read{Topic: intent.TopicMetric, App: r.App, Name: r.Name}] {
+				samples[i].Value = 0
+			}
+			if !read[intent.Read{Topic: intent.TopicRate, App: r.App, Name: r.Name}] {
+				samples[i].Rate = nil
+			}
+		}
+		if to.Metrics == nil {
+			to.Metrics = map[string][]intent.Sample{}
+		}
+		to.Metrics[r.Name] = samples
+	default:
+	}
+	return to
+}
