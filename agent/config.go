@@ -101,6 +101,8 @@ type Seams struct {
 	// stands still while a goroutine waits for the kernel.
 	NoWatch bool
 	Fstab   string // in place of /etc/fstab
+	// RunProgram runs a live program in place of the sandbox. It gets the content of the executable.
+	RunProgram func(program, view []byte) (output []byte, err error)
 	// CertificateLife is the life of the certificates that this host signs for hosts; default 90 days.
 	CertificateLife time.Duration
 	// ClockError is added to the wall clock that this host reports and checks certificates by.

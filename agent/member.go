@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
+	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/server"
@@ -99,6 +100,7 @@ type member struct {
 
 	// Its roles.
 	leader   *leader.Leader
+	programs *programs.Runner
 	reflexes *reflexer.Runtime
 	api      *server.Server
 }

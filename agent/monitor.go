@@ -86,6 +86,9 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 		if s.Leader = st.Leader && m.leader.Leading(); s.Leader {
 			state := node.State()
 			s.Mesh = meshMetrics(state, m.leader.Observations(state), st.Peers)
+			if s.Mesh != nil {
+				s.Mesh.LiveHeld = m.programs.Held(state)
+			}
 		}
 	}
 	s.Reflexes = reflexesOf(m.assignments.Current()) // last: the counts of all others are dropped

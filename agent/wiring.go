@@ -10,9 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
+	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -73,6 +75,11 @@ func (m *member) openWork() error {
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
 		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Logger: m.log,
+		Beside: func(ctx context.Context, node *consensus.Node) { m.programs.Lead(ctx, node) },
+	})
+	m.programs = programs.New(programs.Config{
+		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Permit: server.Permit, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
@@ -129,7 +136,7 @@ func (m *member) openAPI() {
 	m.decommission.noLeader = host.NoLeader
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
-		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes,
+		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,

@@ -53,6 +53,8 @@ type Mesh struct {
 	ReflexStage  string `json:"reflex_stage"`         // the setting: "off", or "2m"
 	ServiceRange string `json:"service_range"`        // the setting: "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"` // the setting: "on" or "off"
+
+	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.

@@ -1,6 +1,8 @@
 package mesh
 
 import (
+	"time"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -16,4 +18,15 @@ func VitalsOf(pool *gossip.Pool, host string) api.Vitals {
 		CPU: known(v.CPU), Memory: known(v.Memory), Disk: known(v.Disk), Pressure: known(v.Pressure),
 		AgeMS: age.Milliseconds(),
 	}
+}
+
+// FresherVitals returns the vitals of a host by gossip, or those of its report of an age if they are
+// newer. Only the hosts of a large mesh report them.
+func FresherVitals(gossiped, reported api.Vitals, age time.Duration) api.Vitals {
+	if reported != (api.Vitals{}) && reported.AgeMS >= 0 {
+		if reported.AgeMS += age.Milliseconds(); reported.AgeMS < gossiped.AgeMS || gossiped.AgeMS < 0 {
+			return reported
+		}
+	}
+	return gossiped
 }

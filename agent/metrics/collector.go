@@ -42,6 +42,7 @@ const (
 	appState
 	appLevel
 	appRollout
+	liveHeld
 )
 
 const (
@@ -84,6 +85,7 @@ var families = [...]struct {
 	appReady:   {"ganglion_app_copies_ready", gauge, []string{"app"}, "Copies of the app that are ready."},
 	appState:   {"ganglion_app_state", gauge, []string{"app", "state"}, "1, with the present state of the app."},
 	appLevel:   {"ganglion_app_level", gauge, []string{"app", "level"}, "1, with the level that the page gives the app: well, warning or critical."},
+	liveHeld:   {"ganglion_live_held", gauge, []string{"set"}, "1 if the live program of the set has a trouble."},
 	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
 }
 
@@ -184,6 +186,9 @@ func collectMesh(put sink, m *Mesh) {
 	put(voters, float64(m.HealthyVoters), "healthy")
 	put(voters, float64(m.UnhealthyVoters), "unhealthy")
 	put(gateClosed, oneIf(m.GateClosed))
+	for set, held := range m.LiveHeld {
+		put(liveHeld, oneIf(held), set)
+	}
 	for _, a := range m.Apps {
 		put(appWanted, float64(a.Want), a.App)
 		put(appReady, float64(a.Ready), a.App)

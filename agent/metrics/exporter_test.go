@@ -47,7 +47,7 @@ func leading() *Snapshot {
 		Members:   []gossip.Member{{Status: gossip.StatusAlive}, {Status: gossip.StatusAlive}, {Status: gossip.StatusFailed}},
 		HasLeader: true, Leader: true, Voter: true,
 		Mesh: &Mesh{
-			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1,
+			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1, LiveHeld: map[string]bool{"infra": true},
 			Apps: []topology.AppStatus{
 				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}},
 				{App: "web", State: topology.AppDegraded, Want: 2, Ready: 1, Rollout: topology.Rollout{Outcome: topology.OutcomeDone}},

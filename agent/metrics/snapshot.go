@@ -33,6 +33,7 @@ type Mesh struct {
 	HealthyVoters   int
 	UnhealthyVoters int
 	GateClosed      bool
+	LiveHeld        map[string]bool // whether the live program of each set has a trouble
 }
 
 // Copy is a copy on this host.

@@ -33,8 +33,31 @@ func (s *appsAPI) postApply(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkOwner(r, state, "apply", req.Set, topology.KeysOf(req.Intents)...); err != nil {
+		return nil, err
+	}
 	req.Intents = topology.SecretsOf(state).Bind(state.ExplicitDays(req.Intents))
 	return s.declare(r, state, req)
+}
+
+// checkOwner refuses a change of a set or of intents that a live program owns.
+func checkOwner(r *http.Request, state *topology.State, verb, set string, keys ...string) error {
+	if why := state.CheckOwner(verb, set, visible(r, keys, func(key string) string { return key })...); why != nil {
+		return mesh.Rejection(why)
+	}
+	return nil
+}
+
+// commitDelete commits the removal of an intent, unless a live program owns it.
+func commitDelete(r *http.Request, raft *mesh.RaftSlot, key string, cmd topology.Command) (topology.Result, error) {
+	state, err := raft.Settled(r.Context())
+	if err == nil {
+		err = checkOwner(r, state, "delete", "", key)
+	}
+	if err != nil {
+		return topology.Result{}, err
+	}
+	return commit(r, raft, cmd)
 }
 
 // declare compares a request with a settled state and commits it.
@@ -46,7 +69,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err := checkDeclaration(r, state, req, in); err != nil {
 		return nil, err
 	}
-	warnings, err := api.Warnings(in, declaredIn(state, ""))
+	warnings, err := api.Warnings(in, state.Declared(""))
 	if err != nil {
 		return nil, err
 	}
@@ -127,26 +150,6 @@ func (s *appsAPI) danglingSince(before *topology.State) (out []string) {
 	return out
 }
 
-// declaredIn returns the intents of a set, or all intents if set is empty.
-func declaredIn(state *topology.State, set string) (in intent.Intents) {
-	for _, a := range state.Apps() {
-		if set == "" || a.Set == set {
-			in.Apps = append(in.Apps, a.Spec)
-		}
-	}
-	for _, r := range state.Reflexes() {
-		if set == "" || r.Set == set {
-			in.Reflexes = append(in.Reflexes, r.Spec)
-		}
-	}
-	for _, x := range state.Senses() {
-		if set == "" || x.Set == set {
-			in.Senses = append(in.Senses, x.Spec)
-		}
-	}
-	return in
-}
-
 // deleteApp removes an app. Its status shows when the copies are gone.
 func (s *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("app")
@@ -156,7 +159,7 @@ func (s *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 		before = node.State()
 	}
 	data := s.view.removedData(before, gone)
-	res, err := commit(r, s.raft, topology.Command{DeleteApp: &topology.DeleteApp{Name: name}})
+	res, err := commitDelete(r, s.raft, name, topology.Command{DeleteApp: &topology.DeleteApp{Name: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -200,13 +203,8 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkDeclaration(r, state, req, in); err != nil {
+	if err := checkPlan(r, state, req, in); err != nil {
 		return nil, err
-	}
-	for _, host := range slices.Concat(req.Lose, req.Drain) {
-		if _, ok := state.Host(host); !ok {
-			return nil, api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
-		}
 	}
 	what, err := req.WhatIf(state.ExplicitDays(in), s.view.voterNames())
 	if err != nil {
@@ -218,11 +216,29 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
 	preview.Warnings = append(preview.Warnings, api.UnknownLabels(in, obs)...)
-	found, err := api.Warnings(in, declaredIn(state, ""))
+	for _, p := range state.Programs() {
+		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
+			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")
+		}
+	}
+	found, err := api.Warnings(in, state.Declared(""))
 	for _, f := range found {
 		preview.Warnings = append(preview.Warnings, api.WarningText(f))
 	}
 	return visiblePreview(r, preview), err
+}
+
+// checkPlan refuses a plan that the caller may not make, or whose apply a live program forbids.
+func checkPlan(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
+	if err := checkDeclaration(r, state, req, in); err != nil {
+		return err
+	}
+	for _, host := range slices.Concat(req.Lose, req.Drain) {
+		if _, ok := state.Host(host); !ok {
+			return api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
+		}
+	}
+	return checkOwner(r, state, "apply", req.Set, topology.KeysOf(in)...)
 }
 
 // postSecretRollout declares the apps as they are, with the current values of some secrets.
@@ -260,6 +276,9 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 	if kind := app.Spec.Kind(); kind != intent.KindReplicated {
 		return nil, api.Errorf(api.CodeInvalid, "scale app %s: it is declared as %s, which has no count", name, kind)
 	}
+	if err := checkOwner(r, state, "scale", "", name); err != nil {
+		return nil, err
+	}
 	spec := app.Spec
 	spec.Count = &req.Count
 	return s.declare(r, state, api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{spec}}})
@@ -275,7 +294,7 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	name, version := q.Get("name"), q.Get("version")
 	if name == "" {
-		return visibleIntents(r, declaredIn(state, q.Get("set"))), nil
+		return visibleIntents(r, state.Declared(q.Get("set"))), nil
 	}
 	if err := checkCovered(r, "show", name); err != nil {
 		return nil, err

@@ -101,11 +101,7 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	}
 	var notes []string
 	r, age, ok := s.reports.Last(h.Name, now)
-	if sent := r.Vitals; sent != (api.Vitals{}) && sent.AgeMS >= 0 { // a large mesh
-		if sent.AgeMS += s.reports.Age(h.Name, now).Milliseconds(); sent.AgeMS < line.Vitals.AgeMS || line.Vitals.AgeMS < 0 {
-			line.Vitals = sent
-		}
-	}
+	line.Vitals = mesh.FresherVitals(line.Vitals, r.Vitals, s.reports.Age(h.Name, now))
 	line.NeverVoter = r.Voter == "never"
 	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && age <= mesh.MissedReport)
 	switch {

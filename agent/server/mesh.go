@@ -16,6 +16,7 @@ import (
 
 // meshAPI serves the settings, voters, joins and snapshots of the mesh.
 type meshAPI struct {
+	live   *liveAPI
 	self   *mesh.Self
 	pool   *gossip.Pool
 	raft   *mesh.RaftSlot
@@ -50,6 +51,10 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	}
 	m.Frozen = visibleFrozen(r, frozenView(s.freeze.View()))
 	m.Signing = meshSigning(state.Signing())
+	for _, st := range s.live.list(r, state) {
+		st.Reads, st.Decisions = nil, nil
+		m.Live = append(m.Live, st)
+	}
 	if d := s.leader.Decision(); d != nil {
 		m.Held, m.GateShut, m.Balance = heldWhy(*d), d.GateShut, d.Balance
 	}

@@ -63,7 +63,7 @@ func stageWait(d *planner.Decision, rule string) string {
 // deleteReflex removes a reflex that is declared outside of apps.
 func (s *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commit(r, s.raft, topology.Command{DeleteReflex: &topology.DeleteReflex{Name: name}})
+	res, err := commitDelete(r, s.raft, topology.ReflexKey(name), topology.Command{DeleteReflex: &topology.DeleteReflex{Name: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (s *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 // deleteSense removes a sense.
 func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commit(r, s.raft, topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
+	res, err := commitDelete(r, s.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,27 @@
 package server
 
-import "github.com/ganglion-mesh/ganglion/internal/overload"
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/overload"
+)
 
-func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *packagesAPI) {
+func (s *Server) routeLive(cfg *Config, to *dispatcher, view *leaderView) *liveAPI {
+	live := &liveAPI{raft: cfg.Mesh.Raft, view: view, runner: cfg.Programs}
+	s.mux.HandleFunc("GET /v1/live", readAny, to.atLeader(live.getPrograms))
+	s.mux.HandleFunc("GET /v1/live/{set}", readAny, to.atLeader(live.getProgram))
+	s.mux.HandleFunc("POST /v1/live/{set}", writeAny, to.atLeader(live.postProgram))
+	s.mux.HandleFunc("DELETE /v1/live/{set}", writeAny, to.atLeader(live.change(topology.ProgramDelete)))
+	s.mux.HandleFunc("POST /v1/live/{set}/pause", writeAny, to.atLeader(live.change(topology.ProgramPause)))
+	s.mux.HandleFunc("POST /v1/live/{set}/resume", writeAny, to.atLeader(live.change(topology.ProgramResume)))
+	s.mux.HandleFunc("POST /v1/live/{set}/approve", writeAny, to.atLeader(live.postApprove))
+	s.mux.HandleFunc("GET /v1/live/{set}/runs/{run}", readAny, to.atLeader(live.getRun))
+	s.mux.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", readAny, to.atLeader(live.postReplay))
+	s.mux.HandleFunc("POST /v1/live-plan", readAny, to.atLeader(live.postPlan))
+	s.mux.HandleFunc("POST /v1/measure", readAny, to.atLeader(live.postMeasure))
+	return live
+}
+
+func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveAPI) {
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
@@ -15,7 +34,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 
-	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view}
+	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live}
 	s.mux.HandleFunc("GET /v1/status", readAny, to.atLeader(status.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, to.atLeader(status.getEndpoints))
 
@@ -40,10 +59,10 @@ func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
 	return secrets
 }
 
-func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secrets *secretsAPI) {
+func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secrets *secretsAPI, live *liveAPI) {
 	settings := &meshAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
-		view: view, secrets: secrets, log: cfg.Logger, certLife: cfg.CertificateLife,
+		view: view, secrets: secrets, live: live, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
 	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
 	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))

@@ -39,49 +39,71 @@ func checkCovered(r *http.Request, verb, name string) error {
 
 func outOfScope(r *http.Request, what string) error {
 	op, _ := operatorOf(r)
+	return denied(op, what)
+}
+
+func denied(op api.Operator, what string) error {
 	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s; ask for a token with more rights", what, op.Name, op.Rights)
 }
 
 // checkDeclaration refuses an apply or a plan that reaches beyond the caller's apps. in holds
 // the checked intents of req.
 func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
+	op, _ := operatorOf(r)
 	switch {
-	case !rightsOf(r).Scoped():
+	case !op.Rights.Scoped():
 		return nil
 	case req.Prune: // another app may enter the set before the commit
-		return outOfScope(r, "prune a set")
+		return denied(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
-		return outOfScope(r, "plan the loss or drain of hosts")
+		return denied(op, "plan the loss or drain of hosts")
+	}
+	return Permit(op, state, in)
+}
+
+// Permit refuses checked intents that reach beyond an operator's apps.
+func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
+	switch {
+	case !op.Rights.Scoped():
+		return nil
 	case len(in.Reflexes)+len(in.Senses) > 0:
-		return outOfScope(r, "declare a reflex or sense outside of an app")
+		return denied(op, "declare a reflex or sense outside of an app")
 	}
 	for _, app := range in.Apps {
-		if err := checkCovered(r, "declare app", app.Name); err != nil {
-			return err
+		if !op.Rights.Covers(app.Name) {
+			return denied(op, "declare app "+clip.Text(app.Name))
 		}
 		stored, _ := state.App(app.Name)
-		if err := checkSecretsOf(r, stored, app); err != nil {
-			return err
+		if name, ok := newSecret(stored, app); ok {
+			return denied(op, "give app "+app.Name+" the secret "+name)
 		}
 		for _, reflex := range app.Reflexes {
 			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
-				return outOfScope(r, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
+				return denied(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
 		}
 	}
 	return nil
 }
 
-// checkSecretsOf refuses a version with a secret that neither the declared nor the stable version
-// of the app has. The app could print the value.
+// checkSecretsOf refuses a version with a newSecret to an operator of named apps.
 func checkSecretsOf(r *http.Request, stored topology.App, next intent.App) error {
-	for name := range next.Secrets {
-		_, declared := stored.Spec.Secrets[name]
-		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable && rightsOf(r).Scoped() {
-			return outOfScope(r, "give app "+next.Name+" the secret "+name)
-		}
+	if name, ok := newSecret(stored, next); ok && rightsOf(r).Scoped() {
+		return outOfScope(r, "give app "+next.Name+" the secret "+name)
 	}
 	return nil
+}
+
+// newSecret returns a secret of a version that neither the declared nor the stable version of the
+// app has. The app could print the value.
+func newSecret(stored topology.App, next intent.App) (name string, ok bool) {
+	for name := range next.Secrets {
+		_, declared := stored.Spec.Secrets[name]
+		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable {
+			return name, true
+		}
+	}
+	return "", false
 }
 
 // staysInApp reports whether a reflex watches only its own app, and acts only on that app's

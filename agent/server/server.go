@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -40,6 +41,7 @@ type Config struct {
 	Reports  HostReports
 	Grants   Grants
 	Reflexes Reflexes
+	Programs *programs.Runner
 	Names    Names
 	Services Services
 	Targets  func() []api.TargetGroup // returns the target list for Prometheus
@@ -169,8 +171,9 @@ func New(cfg Config) *Server {
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
 	pkgs := s.routePackages(&cfg, to)
-	s.routeApps(&cfg, to, view, pkgs)
-	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to))
+	live := s.routeLive(&cfg, to, view)
+	s.routeApps(&cfg, to, view, pkgs, live)
+	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to), live)
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)

@@ -36,6 +36,7 @@ type statusAPI struct {
 	leader  Leader
 	reports HostReports
 	view    *leaderView
+	live    *liveAPI
 }
 
 // getStatus answers with the status of all apps, or with ?app= of one. With
@@ -51,10 +52,10 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 		if err := checkCovered(r, "read the status of", app); err != nil {
 			return nil, err
 		}
-		st, err := s.appStatus(r.Context(), app)
+		st, err := s.appStatus(r, app)
 		return cursored{st, cursor}, err
 	}
-	all, err := s.statuses(r.Context())
+	all, err := s.statuses(r)
 	return cursored{visibleStatus(r, all), cursor}, err
 }
 
@@ -92,8 +93,8 @@ func (s *statusAPI) awaitNews(ctx context.Context, after string) {
 }
 
 // statuses is the status of every app at a linearizable point.
-func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) {
-	state, err := s.raft.Settled(ctx)
+func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
+	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -102,6 +103,7 @@ func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) 
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		nameCopies(&all[i])
+		all[i].Live = s.live.ofApp(r, state, all[i].App)
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
 		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
@@ -109,8 +111,8 @@ func (s *statusAPI) statuses(ctx context.Context) ([]topology.AppStatus, error) 
 }
 
 // appStatus is the status of one app; an unknown app is an error.
-func (s *statusAPI) appStatus(ctx context.Context, app string) (topology.AppStatus, error) {
-	all, err := s.statuses(ctx)
+func (s *statusAPI) appStatus(r *http.Request, app string) (topology.AppStatus, error) {
+	all, err := s.statuses(r)
 	if err != nil {
 		return topology.AppStatus{}, err
 	}
@@ -181,7 +183,7 @@ func (s *statusAPI) addAddrs(copies []topology.CopyStatus) {
 // getEndpoints lists where the ready copies of an app are reached. With ?try=true it also
 // tries their ports from other hosts.
 func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
-	st, err := s.appStatus(r.Context(), r.PathValue("app"))
+	st, err := s.appStatus(r, r.PathValue("app"))
 	if err != nil {
 		return nil, err
 	}

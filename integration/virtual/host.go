@@ -216,7 +216,7 @@ func ending(e *workload.Exit) string {
 }
 
 func (h *Host) config(l *life, local net.Listener) agent.Config {
-	return agent.Config{
+	cfg := agent.Config{
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
 		Seeds: h.seeds, TokenFile: "none",
@@ -236,6 +236,13 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
 		},
 	}
+	if run := h.mesh.cfg.RunProgram; run != nil {
+		cfg.Seams.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }
+	}
+	if sample := h.mesh.cfg.Sample; sample != nil {
+		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }
+	}
+	return cfg
 }
 
 // bootClock returns the boot clock of the current kernel. An agent does not outlive its

@@ -52,6 +52,10 @@ type Config struct {
 	Surge  int             // copies that an app may have beside its count at any time (S5)
 
 	CertificateLife time.Duration // of hosts; default 90 days
+
+	// RunProgram and Sample are the agent.Seams of a host; each may be nil.
+	RunProgram func(host string, program, view []byte) ([]byte, error)
+	Sample     func(host string, req api.SampleRequest) api.Samples
 }
 
 func (c *Config) validate() error {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
 )
 
 // TestAllHostsComeBackAtNewAddresses: after a power cut, the router gives each of three hosts

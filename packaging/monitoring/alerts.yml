@@ -146,6 +146,14 @@ groups:
         annotations:
           summary: 'An action of reflex {{ $labels.reflex }} has failed on {{ $labels.host }}. See: ganglion events'
 
+      - alert: GanglionLiveProgramHeld
+        expr: max by (mesh, set) (ganglion_live_held) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Live program {{ $labels.set }} is held. See: ganglion live show {{ $labels.set }}'
+
       - alert: GanglionFrozen
         expr: max by (mesh) (ganglion_frozen + ganglion_frozen_apps) > 0
         for: 1h

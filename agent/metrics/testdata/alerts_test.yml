@@ -163,6 +163,8 @@ tests:
       - {series: 'ganglion_frozen{mesh="m", host="h1"}', values: '0x120'}
       - {series: 'ganglion_frozen_apps{mesh="m", host="h1"}', values: '1x120'}
       - {series: 'ganglion_events_unsent{mesh="m", host="h1"}', values: '3x120'}
+      - {series: 'ganglion_live_held{mesh="m", host="h1", set="infra"}', values: '1x120'}
+      - {series: 'ganglion_live_held{mesh="m", host="h1", set="well"}', values: '0x120'}
       - {series: 'ganglion_certificate_expiry_timestamp_seconds{mesh="m", host="h1"}', values: '2592600x120'}
     alert_rule_test:
       - eval_time: 5m
@@ -176,6 +178,11 @@ tests:
           - exp_labels: {mesh: m, host: h1, reflex: r, severity: warning}
             exp_annotations: {summary: 'An action of reflex r has failed on h1. See: ganglion events'}
       - {eval_time: 20m, alertname: GanglionReflexFailing}
+      - eval_time: 5m
+        alertname: GanglionLiveProgramHeld
+        exp_alerts:
+          - exp_labels: {mesh: m, set: infra, severity: warning}
+            exp_annotations: {summary: 'Live program infra is held. See: ganglion live show infra'}
       - {eval_time: 59m, alertname: GanglionFrozen}
       - eval_time: 1h
         alertname: GanglionFrozen

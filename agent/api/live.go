@@ -1,0 +1,85 @@
+package api
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// LiveRequest is the body of POST /v1/live/{set}, which declares a live program. The mesh must have
+// its packages.
+type LiveRequest struct {
+	Binaries map[string]string `json:"binaries"` // for each architecture, the digest of a tar.gz with one static executable
+	Pins     []topology.Pin    `json:"pins,omitempty"`
+	Limits   intent.LiveLimits `json:"limits,omitzero"`
+	// Adopt lists intents without a set that join this one: apps, reflex/NAME and sense/NAME.
+	Adopt []string `json:"adopt,omitempty"`
+}
+
+// LiveStatus is the status of a live program.
+type LiveStatus struct {
+	Set           string            `json:"set"`
+	Paused        bool              `json:"paused,omitempty"`
+	By            string            `json:"by,omitempty"`      // who applied it
+	Expires       *time.Time        `json:"expires,omitempty"` // the token with whose rights it acts
+	Applied       uint64            `json:"applied"`           // the index at which it was applied
+	Architectures []string          `json:"architectures"`
+	Limits        intent.LiveLimits `json:"limits"`
+	Versions      map[string]string `json:"versions"` // of the apps of its set
+
+	Holds []topology.Hold `json:"holds"` // none: the mesh has its output
+	// Pending identifies the holds that an approval lifts; empty if there are none.
+	Pending    string         `json:"pending,omitempty"`
+	Reads      []intent.Read  `json:"reads,omitempty"`
+	Runs       int            `json:"runs"`                 // at this leader
+	Unenforced []string       `json:"unenforced,omitempty"` // the parts of the isolation that the leader's host lacks
+	Decisions  []LiveDecision `json:"decisions,omitempty"`  // the oldest first
+}
+
+// LiveDecision is one change that a live program has made to its set.
+type LiveDecision struct {
+	Index      uint64                `json:"index"`
+	Time       time.Time             `json:"time"`
+	Changes    []topology.LiveChange `json:"changes"`
+	More       int                   `json:"more,omitempty"` // further changes
+	ApprovedBy string                `json:"approved_by,omitempty"`
+}
+
+// LiveRun is one run of a live program. The view has only the values that the program has read.
+type LiveRun struct {
+	View   intent.ViewData `json:"view"`
+	Output intent.Output   `json:"output"`
+}
+
+// LiveApproval is the body of POST /v1/live/{set}/approve.
+type LiveApproval struct {
+	Pending string `json:"pending"` // of the LiveStatus that the user has seen
+}
+
+// LivePlanRequest is the body of POST /v1/live-plan: one step of a rehearsal.
+type LivePlanRequest struct {
+	Set string `json:"set,omitempty"`
+	// Intents are those of an output, with digests. Nil: the set stays as it is. Partial is set if
+	// the output lacks values.
+	Intents *intent.Intents   `json:"intents,omitempty"`
+	Partial bool              `json:"partial,omitempty"`
+	Limits  intent.LiveLimits `json:"limits,omitzero"`
+	Lose    []string          `json:"lose,omitempty"`
+	Drain   []string          `json:"drain,omitempty"`
+}
+
+// LivePlan is the mesh after a LivePlanRequest.
+type LivePlan struct {
+	Preview       topology.Preview `json:"preview"`
+	Holds         []topology.Hold  `json:"holds,omitempty"`
+	View          intent.ViewData  `json:"view"`          // without the values that hosts measure
+	Architectures []string         `json:"architectures"` // of the hosts that may lead
+}
+
+// Measure is one element of the answer of POST /v1/measure, whose body is a list of intent.Read.
+type Measure struct {
+	Read    intent.Read     `json:"read"`
+	Samples []intent.Sample `json:"samples,omitempty"`
+	Why     string          `json:"why,omitempty"` // there are none
+}

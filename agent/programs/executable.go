@@ -1,0 +1,81 @@
+package programs
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/sandbox"
+)
+
+// executable is a program that is ready to run on this host.
+type executable struct {
+	slots   chan struct{}
+	program *sandbox.Program
+
+	fake func(program, view []byte) ([]byte, error) // Config.Run
+	text []byte                                     // its program
+}
+
+// read takes the program from a package as apply packs a single file: the first entry of a tar in gzip.
+func (e *executable) read(pkg io.Reader) error {
+	plain, err := gzip.NewReader(pkg)
+	var archive *tar.Reader
+	if err == nil {
+		archive = tar.NewReader(plain)
+		_, err = archive.Next()
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("its package is not a single file that ganglion has pushed: %w", err)
+	case e.fake != nil:
+		e.text, err = io.ReadAll(archive)
+	default:
+		e.program, err = sandbox.Load(archive)
+	}
+	return err
+}
+
+// run runs the program once. The error has the program as its subject.
+func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Output, error) {
+	select {
+	case e.slots <- struct{}{}:
+		defer func() { <-e.slots }()
+	case <-ctx.Done():
+		return intent.Output{}, ctx.Err()
+	}
+	text, err := json.Marshal(view)
+	if err != nil {
+		return intent.Output{}, fmt.Errorf("encode its view: %w", err)
+	}
+	if e.fake != nil {
+		text, err = e.fake(e.text, text)
+	} else {
+		text, err = e.program.Run(ctx, text, sandbox.Limits{Output: intent.MaxIntents})
+	}
+	if err != nil {
+		return intent.Output{}, err
+	}
+	out, err := intent.ParseOutput(text)
+	if err != nil {
+		return out, fmt.Errorf("its output is invalid: %w", err)
+	}
+	return out, nil
+}
+
+func (e *executable) unenforced() []string {
+	if e.fake != nil {
+		return nil
+	}
+	return sandbox.Unenforced()
+}
+
+func (e *executable) close() {
+	if e.program != nil {
+		e.program.Close() //nolint:errcheck // a file in memory
+	}
+}

@@ -1,0 +1,297 @@
+// Package programs runs the live programs of a mesh while this host leads. It collects the values
+// that each reads, runs it when they change, and commits what package live lets through.
+package programs
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/agent/samples"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/live"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// Config configures a Runner. Every field but Run is required.
+type Config struct {
+	Mesh      mesh.Membership
+	Observe   func(*topology.State) topology.Observations
+	Reports   Reports
+	Artifacts *artifact.Store
+	Packages  *packages.Keeper
+	// Permit refuses intents that an operator may not declare.
+	Permit func(api.Operator, *topology.State, intent.Intents) error
+	// Run replaces the sandbox, for tests in virtual time.
+	Run    func(program, view []byte) ([]byte, error)
+	Logger *slog.Logger
+}
+
+// Reports holds the last report of each host.
+type Reports interface {
+	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
+	Age(host string, now time.Time) time.Duration
+}
+
+// atOnce is how many programs run at the same time.
+const atOnce = 2
+
+// Runner runs live programs. Its methods are safe for concurrent use. Their errors are errors of the API.
+type Runner struct {
+	cfg   Config
+	slots chan struct{} // one for each program that runs
+
+	mu      sync.Mutex
+	workers map[string]*worker // by set; only while this host leads
+}
+
+// New returns a Runner that does nothing before Lead.
+func New(cfg Config) *Runner {
+	return &Runner{cfg: cfg, slots: make(chan struct{}, atOnce), workers: map[string]*worker{}}
+}
+
+// Lead runs the programs for one term of office, which ends with ctx.
+func (r *Runner) Lead(ctx context.Context, node *consensus.Node) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for ctx.Err() == nil {
+		state := node.State()
+		r.follow(ctx, node, state, &running)
+		select {
+		case <-ctx.Done():
+		case <-node.Changed(state.Revision()):
+		}
+	}
+	r.follow(ctx, node, topology.New(), &running)
+}
+
+// follow gives each program that is not paused a worker, and ends the other workers.
+func (r *Runner) follow(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for set, w := range r.workers {
+		if p, ok := state.Program(set); !ok || p.Paused || p.Applied != w.applied {
+			w.cancel()
+			delete(r.workers, set)
+		}
+	}
+	for _, p := range state.Programs() {
+		if r.workers[p.Set] == nil && !p.Paused {
+			ctx, cancel := context.WithCancel(ctx)
+			w := newWorker(r, node, p, cancel)
+			r.workers[p.Set] = w
+			running.Go(func() { w.run(ctx) })
+		}
+	}
+}
+
+func (r *Runner) worker(p topology.Program) *worker {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if w := r.workers[p.Set]; w != nil && w.applied == p.Applied && !p.Paused {
+		return w
+	}
+	return nil
+}
+
+// Progress is what only the leader knows of a program.
+type Progress struct {
+	Holds      []topology.Hold
+	Pending    string
+	Runs       int
+	Last       *live.Record // of the last good run; nil before the first
+	Unenforced []string
+}
+
+// Progress returns the progress of a program. A paused one has none.
+func (r *Runner) Progress(p topology.Program) Progress {
+	if w := r.worker(p); w != nil {
+		return *w.progress.Load()
+	}
+	if p.Paused {
+		return Progress{}
+	}
+	return starting()
+}
+
+// Held reports for each program, by set, whether it has a trouble.
+func (r *Runner) Held(state *topology.State) map[string]bool {
+	held := map[string]bool{}
+	for _, p := range state.Programs() {
+		held[p.Set] = slices.ContainsFunc(r.Progress(p).Holds, topology.Hold.Trouble)
+	}
+	return held
+}
+
+func starting() Progress {
+	return Progress{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: "it has not run yet"}}}
+}
+
+// Approve applies the output of a program at once, if its holds are still those of pending.
+func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by string) error {
+	w := r.worker(p)
+	if w == nil {
+		return api.Errorf(api.CodeRejected, "approve live program %s: it is paused, or has not run yet (ganglion live show %[1]s)", p.Set)
+	}
+	request := approval{pending, by, make(chan error, 1)}
+	select {
+	case w.approvals <- request:
+		return <-request.done
+	case <-w.done:
+		return &consensus.NotLeaderError{} // nothing was proposed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Replay runs a program once on a view. It changes nothing.
+func (r *Runner) Replay(ctx context.Context, p topology.Program, view intent.ViewData) (intent.Output, error) {
+	exe, err := r.load(ctx, p)
+	if err == nil {
+		defer exe.close()
+		var out intent.Output
+		if out, err = exe.run(ctx, view); err == nil {
+			return out, nil
+		}
+	}
+	return intent.Output{}, api.Errorf(api.CodeRejected, "replay live program %s: %v", p.Set, err)
+}
+
+// load prepares the executable of a program for this host.
+func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, error) {
+	digest, ok := p.Binaries[runtime.GOARCH]
+	if !ok {
+		return nil, fmt.Errorf("it is not built for %s, the architecture of the leader %s; apply it again", runtime.GOARCH, r.cfg.Mesh.Self.Name)
+	}
+	if err := r.fetch(ctx, digest); err != nil {
+		return nil, err
+	}
+	content := packages.NewContent(r.cfg.Artifacts, artifact.Digest(digest))
+	file, err := content.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	exe := &executable{slots: r.slots, fake: r.cfg.Run}
+	err = exe.read(file)
+	if _, rest := io.Copy(io.Discard, file); rest != nil || !content.Whole() {
+		err = fmt.Errorf("its package %s is damaged on host %s; apply it again", artifact.Digest(digest).Short(), r.cfg.Mesh.Self.Name)
+	}
+	if err != nil {
+		exe.close()
+		return nil, err
+	}
+	return exe, nil
+}
+
+// fetchTime is how long a program waits for a package before that counts as its failure.
+const fetchTime = 10 * time.Second
+
+// fetch waits until this host has a package.
+func (r *Runner) fetch(ctx context.Context, digest string) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	defer cancel()
+	for {
+		changed := r.cfg.Packages.Changed()
+		st := r.cfg.Packages.Fetch(artifact.Digest(digest), "")
+		if st.Ready {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("host %s cannot get its package: %s", r.cfg.Mesh.Self.Name, st.Why)
+		case <-changed:
+		}
+	}
+}
+
+func (r *Runner) image(ctx context.Context, digest string) (image.Image, error) {
+	if err := r.fetch(ctx, digest); err != nil {
+		return image.Image{}, err
+	}
+	return r.cfg.Artifacts.Images.Read(artifact.Digest(digest))
+}
+
+// staleVitals is the age from which the vitals of a host count as missing.
+const staleVitals = 2 * time.Minute
+
+// View returns the view for some rights, without the values that hosts measure.
+func (r *Runner) View(state *topology.State, obs topology.Observations, rights topology.Rights) intent.ViewData {
+	now, wall := time.Now(), obs.Now
+	if wall.IsZero() {
+		wall = now
+	}
+	return live.View(live.Source{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
+		report, _, _ := r.cfg.Reports.Last(host, now)
+		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, r.cfg.Reports.Age(host, now))
+		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
+			return nil
+		}
+		return &intent.Vitals{CPU: percent(v.CPU), Memory: percent(v.Memory), Disk: percent(v.Disk), Pressure: percent(v.Pressure)}
+	}})
+}
+
+// percent rounds a share, so that noise runs no program.
+func percent(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
+
+// HasData reports whether a host has reported files of an app.
+func (r *Runner) HasData(state *topology.State, app string) bool {
+	return slices.ContainsFunc(state.PlacementsOf(app), func(p topology.Placement) bool {
+		report, _, _ := r.cfg.Reports.Last(p.Host, time.Now())
+		return slices.ContainsFunc(report.Stored, func(st api.Stored) bool { return st.App == app && st.Bytes > 0 })
+	})
+}
+
+func (r *Runner) collector() *samples.Collector {
+	return samples.NewCollector(func(ctx context.Context, host string, req api.SampleRequest) (answer api.Samples, err error) {
+		members := r.cfg.Mesh.Pool.Members()
+		i, ok := slices.BinarySearchFunc(members, host, func(m gossip.Member, name string) int { return strings.Compare(m.Name, name) })
+		if !ok {
+			return answer, fmt.Errorf("gossip does not know host %s", host)
+		}
+		err = r.cfg.Mesh.Links.Client(members[i].Tags[mesh.TagMesh]).Post(ctx, "/v1/local/samples", nil, req, &answer)
+		return answer, err
+	})
+}
+
+// permitted returns the measured reads that some rights cover.
+func permitted(reads []intent.Read, rights topology.Rights) []intent.Read {
+	return slices.DeleteFunc(slices.Clone(reads), func(r intent.Read) bool {
+		return !r.Measured() || rights.Scoped() && (r.Topic == intent.TopicSense || !rights.Covers(r.App))
+	})
+}
+
+// measureTime is how long Measure waits for a value: a rate needs two readings, and a sense its first.
+const measureTime = 3 * time.Second
+
+// Measure collects values once, for a rehearsal.
+func (r *Runner) Measure(ctx context.Context, state *topology.State, reads []intent.Read, rights topology.Rights) []api.Measure {
+	collector, allowed := r.collector(), permitted(reads, rights)
+	for begun := time.Now(); ; {
+		values, why := collector.Collect(ctx, allowed, state, r.cfg.Observe(state))
+		list, whole := []api.Measure{}, true
+		for _, read := range reads {
+			list = append(list, api.Measure{Read: read, Samples: values[read], Why: why[read]})
+			_, exists := state.App(read.App)
+			rated := slices.ContainsFunc(values[read], func(s intent.Sample) bool { return s.Rate != nil || read.Topic != intent.TopicRate })
+			whole = whole && (rated || !exists && read.Topic != intent.TopicSense)
+		}
+		if whole || time.Since(begun) > measureTime || !pause.For(ctx, tick/2) {
+			return list
+		}
+	}
+}

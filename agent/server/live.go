@@ -1,0 +1,306 @@
+package server
+
+import (
+	"maps"
+	"net/http"
+	"runtime"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/programs"
+	"github.com/ganglion-mesh/ganglion/consensus/live"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// liveAPI declares, explains and rehearses live programs, at the leader.
+type liveAPI struct {
+	raft   *mesh.RaftSlot
+	view   *leaderView
+	runner *programs.Runner
+}
+
+// coversProgram reports whether the caller's rights include those of the program of a set, if it
+// has one, and all intents of the set. The view of a program shows all that its rights cover.
+func coversProgram(r *http.Request, state *topology.State, set string) bool {
+	has := rightsOf(r)
+	if !has.Scoped() {
+		return true
+	}
+	p, ok := state.Program(set)
+	beyond := func(key string) bool { return !has.Covers(key) }
+	return (!ok || p.Rights.Scoped()) && !slices.ContainsFunc(slices.Concat(p.Rights.Apps, topology.KeysOf(state.Declared(set))), beyond)
+}
+
+// program returns the program in the path of r.
+func (s *liveAPI) program(r *http.Request, verb string) (*topology.State, topology.Program, error) {
+	set := r.PathValue("set")
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, topology.Program{}, err
+	}
+	p, ok := state.Program(set)
+	switch {
+	case !ok:
+		err = mesh.Rejection(topology.UnknownProgram(verb, set))
+	case !coversProgram(r, state, set):
+		err = outOfScope(r, verb+" live program "+set)
+	}
+	return state, p, err
+}
+
+// list returns the status of the programs that the caller may see.
+func (s *liveAPI) list(r *http.Request, state *topology.State) []api.LiveStatus {
+	list := []api.LiveStatus{}
+	for _, p := range state.Programs() {
+		if coversProgram(r, state, p.Set) {
+			list = append(list, s.status(state, p))
+		}
+	}
+	return list
+}
+
+func (s *liveAPI) status(state *topology.State, p topology.Program) api.LiveStatus {
+	progress := s.runner.Progress(p)
+	st := api.LiveStatus{
+		Set: p.Set, Paused: p.Paused, By: p.By, Applied: p.Applied, Architectures: p.Architectures(), Limits: p.Limits, Versions: map[string]string{},
+		Holds: append([]topology.Hold{}, progress.Holds...), Pending: progress.Pending, Runs: progress.Runs, Unenforced: progress.Unenforced,
+	}
+	if t, ok := state.Token(p.Token); ok && t.OfOperator() {
+		st.Expires = timeOf(t.Terms.Expires)
+	}
+	if progress.Last != nil {
+		st.Reads = progress.Last.Output.Reads
+	}
+	for a := range state.AppEntries() {
+		if a.Set == p.Set {
+			st.Versions[a.Spec.Name] = a.Version
+		}
+	}
+	for _, d := range p.Decisions {
+		st.Decisions = append(st.Decisions, api.LiveDecision{Index: d.Index, Time: time.UnixMilli(d.At).UTC(), Changes: d.Changes, More: d.More, ApprovedBy: d.ApprovedBy})
+	}
+	return st
+}
+
+// ofApp returns the part of an app's status that concerns its live program; nil if it has none.
+func (s *liveAPI) ofApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
+	set, _ := state.SetOf(app)
+	p, ok := state.Program(set)
+	if !ok {
+		return nil
+	}
+	out := &topology.AppLive{Set: set, Paused: p.Paused}
+	if !coversProgram(r, state, set) { // reasons name values of other apps
+		return out
+	}
+	if c, ok := p.LastChange(app); ok {
+		out.Last = c.String()
+	}
+	for _, h := range s.runner.Progress(p).Holds {
+		if h.App == "" || h.App == app {
+			out.Holds = append(out.Holds, h)
+		}
+	}
+	return out
+}
+
+// getPrograms lists the live programs.
+func (s *liveAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return s.list(r, state), nil
+}
+
+// getProgram answers with the status of one live program.
+func (s *liveAPI) getProgram(r *http.Request, _ []byte) (any, error) {
+	state, p, err := s.program(r, "show")
+	if err != nil {
+		return nil, err
+	}
+	return s.status(state, p), nil
+}
+
+// postProgram declares a live program with the rights of the caller.
+func (s *liveAPI) postProgram(r *http.Request, body []byte) (any, error) {
+	var req api.LiveRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	set := r.PathValue("set")
+	if err := req.Limits.Validate(); err != nil {
+		return nil, api.Errorf(api.CodeInvalid, "apply live program %s: %v", clip.Text(set), err)
+	}
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if !coversProgram(r, state, set) || slices.ContainsFunc(req.Adopt, func(key string) bool { return !rightsOf(r).Covers(key) }) {
+		return nil, outOfScope(r, "apply live program "+clip.Text(set))
+	}
+	spec := topology.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
+	if op, ok := operatorOf(r); ok {
+		spec.Token, spec.Rights = op.ID, op.Rights
+	}
+	res, err := commit(r, s.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}
+
+// change returns the handler of an operation on a program.
+func (s *liveAPI) change(op topology.ProgramOp) handler {
+	return func(r *http.Request, _ []byte) (any, error) {
+		_, p, err := s.program(r, string(op))
+		if err != nil {
+			return nil, err
+		}
+		res, err := commit(r, s.raft, topology.Command{SetProgram: &topology.SetProgram{Set: p.Set, Op: op}})
+		return api.ApplyResponse{Revision: res.Revision}, err
+	}
+}
+
+// postApprove applies the output of a program in spite of the holds that the caller has seen.
+func (s *liveAPI) postApprove(r *http.Request, body []byte) (any, error) {
+	var req api.LiveApproval
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	_, p, err := s.program(r, "approve")
+	if err == nil {
+		err = s.runner.Approve(r.Context(), p, req.Pending, requester(r))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.getProgram(r, nil)
+}
+
+// run returns the run in the path of r: that of a decision by its index, or the last one.
+func (s *liveAPI) run(r *http.Request) (p topology.Program, record live.Record, err error) {
+	if _, p, err = s.program(r, "show"); err != nil {
+		return p, record, err
+	}
+	which := r.PathValue("run")
+	if last := s.runner.Progress(p).Last; which == "last" && last != nil {
+		return p, *last, nil
+	}
+	if which == "last" {
+		return p, record, api.Errorf(api.CodeNotFound, "find the last run of live program %s: it has had no good run at this leader (ganglion live show %[1]s)", p.Set)
+	}
+	i := slices.IndexFunc(p.Decisions, func(d topology.LiveDecision) bool { return strconv.FormatUint(d.Index, 10) == which })
+	if i < 0 {
+		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are", clip.Text(which), p.Set)
+	}
+	if record, err = live.DecodeRecord(p.Decisions[i].Record); err != nil {
+		err = api.Errorf(api.CodeNotFound, "find decision %s of live program %s: %v", which, p.Set, err)
+	}
+	return p, record, err
+}
+
+// getRun answers with the view and the output of a run.
+func (s *liveAPI) getRun(r *http.Request, _ []byte) (any, error) {
+	_, record, err := s.run(r)
+	return api.LiveRun(record), err
+}
+
+// postReplay runs the present program on the view of a run.
+func (s *liveAPI) postReplay(r *http.Request, _ []byte) (any, error) {
+	p, record, err := s.run(r)
+	if err == nil {
+		record.Output, err = s.runner.Replay(r.Context(), p, record.View)
+	}
+	return api.LiveRun(record), err
+}
+
+// postMeasure has the hosts measure some values once.
+func (s *liveAPI) postMeasure(r *http.Request, body []byte) (any, error) {
+	var reads []intent.Read
+	if err := Decode(body, &reads); err != nil {
+		return nil, err
+	}
+	if err := intent.CheckReads(reads); err != nil {
+		return nil, api.Errorf(api.CodeInvalid, "measure: %v", err)
+	}
+	state, _, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return s.runner.Measure(r.Context(), state, reads, rightsOf(r)), nil
+}
+
+// postPlan rehearses one output of a program, after the loss or drain of hosts.
+func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
+	var req api.LivePlanRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	hosts := api.ApplyRequest{Lose: req.Lose, Drain: req.Drain}
+	if err := checkPlan(r, state, hosts, intent.Intents{}); err != nil {
+		return nil, err
+	}
+	what := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, Voters: s.view.voterNames()}
+	end := planner.Rehearsal{State: state, Obs: obs}
+	if len(req.Lose)+len(req.Drain) > 0 {
+		end = planner.Rehearse(state, obs, what)
+	}
+	out := api.LivePlan{Architectures: architectures(obs)}
+	switch {
+	case end.NoLeader:
+		end.State, end.Obs = state, obs
+		out.Holds = []topology.Hold{{Kind: topology.HoldGate, Why: "it runs only on a leader"}}
+	case req.Intents != nil && end.Err == nil:
+		if what.Put, out.Holds, err = s.verdict(r, state, end.Obs, req); err != nil {
+			return nil, err
+		}
+		end = planner.Rehearse(state, obs, what)
+	}
+	if end.Err != nil {
+		return nil, mesh.Rejection(end.Err)
+	}
+	end.Data = s.view.removedData(state, end.Changes)
+	out.Preview, out.View = visiblePreview(r, end.Preview), s.runner.View(end.State, end.Obs, rightsOf(r))
+	return out, nil
+}
+
+// verdict returns the whole set as the program would leave it after all waits.
+func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
+	if err := intent.CheckName(req.Set); err != nil {
+		return nil, nil, api.Errorf(api.CodeInvalid, "plan: set: %v", err)
+	}
+	if !coversProgram(r, state, req.Set) {
+		return nil, nil, outOfScope(r, "plan live program "+req.Set)
+	}
+	in, err := api.CheckIntents(*req.Intents)
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := checkDeclaration(r, state, api.ApplyRequest{}, in); err != nil {
+		return nil, nil, err
+	}
+	v := new(live.Governor).Decide(live.Input{
+		State: state, Obs: obs, Program: topology.Program{ProgramSpec: topology.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
+		Intents: in, Partial: req.Partial, HasData: func(app string) bool { return s.runner.HasData(state, app) }, Rehearsal: true,
+	}, time.Now())
+	far, err := api.Far(v.Target)
+	return &topology.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err
+}
+
+// architectures returns those of this host and of the hosts that have reported theirs.
+func architectures(obs topology.Observations) []string {
+	all := map[string]bool{runtime.GOARCH: true}
+	for _, h := range obs.Hosts {
+		all[h.ImageArch] = true
+	}
+	delete(all, "")
+	return slices.Sorted(maps.Keys(all))
+}
