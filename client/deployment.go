@@ -97,11 +97,15 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	agreed.PartVolumes = true
 	resp, err := postParting[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
 	resp.KeptImages = dep.images.kept()
-	// A rollout of many copies takes many deadlines, as each copy has its own.
-	g := rollout(resp.Versions, longestDeadline(dep.decl.Intents))
+	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
+}
+
+// applyGoal is the goal of an apply. A rollout of many copies takes many deadlines, as each copy has its own.
+func applyGoal(versions map[string]string, deadline time.Duration) goal {
+	g := rollout(versions, deadline)
 	g.renews, g.limit.renews = false, true
-	g.limit.pauses = func(st AppStatus) bool { return resp.Versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
-	return newChange(dep.client, resp, err, g)
+	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyIs(st, topology.CopyStopping) }
+	return g
 }
 
 // postParting posts plain. If the leader asks for the consent PartVolumes and the caller agrees, it

@@ -65,8 +65,19 @@ func hasImages(in intent.Intents) bool {
 }
 
 // resolveOnline resolves the images of in for the agent's mesh. It sends nothing.
-func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) (err error) {
+func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) error {
 	if !hasImages(*in) {
+		return nil
+	}
+	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	return s.resolve(ctx, in, anyImage)
+}
+
+// connect reads the images and the architectures of the agent's mesh, once.
+func (s *imageSet) connect(ctx context.Context) (err error) {
+	if s.online {
 		return nil
 	}
 	if s.mesh, err = s.client.Images(ctx); err != nil {
@@ -76,7 +87,7 @@ func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) (err e
 		return errNoImageHosts
 	}
 	s.online = true
-	return s.resolve(ctx, in, anyImage)
+	return nil
 }
 
 func anyImage(intent.Run) bool { return true }

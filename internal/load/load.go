@@ -124,7 +124,7 @@ func kindOf(path string) (string, error) {
 			continue
 		}
 		inHCL = inHCL || textfile.IsHCL(e)
-		inGo = inGo || !e.IsDir() && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go")
+		inGo = inGo || isGo(e)
 	}
 	switch {
 	case inHCL && inGo:

@@ -1,0 +1,319 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/live"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/workload/sandbox"
+)
+
+// LiveDeclaration is what one apply --live declares.
+type LiveDeclaration struct {
+	// Path is a directory with a Go program that calls intent.Live, a static executable, or a directory
+	// with one for each architecture. Local packages and image archives are relative to it.
+	Path string
+	Set  string
+	// Approve agrees to a first output that would otherwise wait for an approval.
+	Approve         bool
+	RequireRegistry bool // as in Declaration
+}
+
+// LiveProgram is a live program that runs on this machine, to be rehearsed and applied.
+type LiveProgram struct {
+	client *Client
+	decl   LiveDeclaration
+	source *load.Program
+	local  *sandbox.Program
+
+	values   measurements
+	pins     []topology.Pin
+	packages []*packageSet
+	images   *imageSet
+}
+
+// Prepare builds a live program for this machine. It changes nothing in the mesh. The caller must
+// close the result.
+func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, err error) {
+	c := l.client
+	p := &LiveProgram{client: c, decl: d, values: measurements{live: l}, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}
+	if p.source, err = load.OpenProgram(d.Path); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			p.Close()
+		}
+	}()
+	defer c.progress("")
+	c.progress("building " + textfile.AsTyped(d.Path))
+	path, err := p.source.Local(ctx)
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	if p.local, err = sandbox.Load(file); err != nil {
+		return nil, p.invalid(err)
+	}
+	return p, nil
+}
+
+// Close removes the temporary files.
+func (p *LiveProgram) Close() {
+	if p.local != nil {
+		p.local.Close() //nolint:errcheck // a temporary file at most
+	}
+	for _, set := range p.packages {
+		set.close()
+	}
+	p.images.close()
+	p.source.Close()
+}
+
+func (p *LiveProgram) invalid(err error) error {
+	return api.Invalidf("run live program %s: %w", textfile.AsTyped(p.decl.Path), err)
+}
+
+// localTime bounds a run on this machine, which may be busy with a compiler.
+const localTime = 5 * time.Second
+
+// Run runs the program once on a view.
+func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent.Output, err error) {
+	text, err := json.Marshal(view)
+	if err == nil {
+		text, err = p.local.Run(ctx, text, sandbox.Limits{Time: localTime, Output: intent.MaxIntents})
+	}
+	if err == nil {
+		if out, err = intent.ParseOutput(text); err != nil {
+			err = fmt.Errorf("its output is invalid: %w", escapedError{err})
+		}
+	}
+	if err != nil {
+		return out, p.invalid(err)
+	}
+	return out, nil
+}
+
+// maxRounds bounds the runs that look for the values to measure, and the steps of a rehearsal.
+const maxRounds = 20
+
+// runMeasured runs the program on a view, after it has added the measured values that the program reads.
+func (p *LiveProgram) runMeasured(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
+	for round, more := 0, true; more && err == nil && round < maxRounds; round++ {
+		p.values.samples.AddTo(view)
+		live.SpreadCPU(*view)
+		if out, err = p.Run(ctx, *view); err == nil {
+			more, err = p.values.add(ctx, out.Reads)
+		}
+	}
+	return out, err
+}
+
+// View returns the present view, with the measured values that the program reads.
+func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
+	step, err := p.client.Live().step(ctx, api.LivePlanRequest{})
+	if err == nil {
+		_, err = p.runMeasured(ctx, &step.View)
+	}
+	return step.View, err
+}
+
+// LivePreview is the result of a rehearsal.
+type LivePreview struct {
+	Preview                   // from the present mesh to the end of the rehearsal
+	Runs    int               `json:"runs"`
+	Rests   bool              `json:"rests"`             // the last output has led to a view that gives the same output
+	Holds   []topology.Hold   `json:"holds,omitempty"`   // the parts of that output that wait, or are not applied
+	Because map[string]string `json:"because,omitempty"` // of that output
+	Flips   []intent.Change   `json:"flips,omitempty"`   // unless it rests: the difference of the last two outputs
+
+	output        intent.Output // the last, pinned
+	architectures []string
+}
+
+// Plan rehearses the program: it takes the hosts away, and then runs the program on the view that
+// its last output leads to, until the output stays the same. The time and the measured values keep
+// their present values. Plan changes nothing.
+func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, err error) {
+	if _, err := p.client.Live().List(ctx); err != nil {
+		return plan, err
+	}
+	req := api.LivePlanRequest{Set: p.decl.Set, Lose: what.Lose, Drain: what.Drain}
+	step, err := p.client.Live().step(ctx, req)
+	first := step.View
+	for seen := []string{}; err == nil; plan.Runs++ {
+		step.View.Time = first.Time
+		for name, h := range step.View.Hosts {
+			h.Vitals = first.Hosts[name].Vitals
+			step.View.Hosts[name] = h
+		}
+		before := plan.output.Intents
+		if plan.output, err = p.runPinned(ctx, &step.View); err != nil {
+			break
+		}
+		sum := live.Sum(plan.output.Intents)
+		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxRounds {
+			plan.Flips = intent.Diff(before, plan.output.Intents)
+			break
+		}
+		seen = append(seen, sum)
+		req.Intents, req.Partial, req.Limits = &plan.output.Intents, len(plan.output.Missing) > 0, plan.output.Limits
+		step, err = p.client.Live().step(ctx, req)
+	}
+	plan.Preview, plan.Holds, plan.architectures = withAllLists(step.Preview), step.Holds, step.Architectures
+	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
+	for _, r := range plan.output.Missing {
+		plan.Holds = append(plan.Holds, topology.Hold{Kind: topology.HoldStarting, Why: live.MissingText(r, p.values.why[r])})
+	}
+	return plan, err
+}
+
+// runPinned is runMeasured, with digests in place of the names of packages and images.
+func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (intent.Output, error) {
+	out, err := p.runMeasured(ctx, view)
+	if err != nil {
+		return out, err
+	}
+	apps := slices.Clone(out.Apps)
+	for _, run := range out.Pins {
+		apps = append(apps, intent.App{Name: "pinned", Run: run})
+	}
+	for _, app := range apps {
+		if err := p.pin(ctx, app); err != nil {
+			return out, err
+		}
+	}
+	out.Intents, err = live.Pinned(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.image(digest).image, nil })
+	return out, api.Invalid(err)
+}
+
+func (p *LiveProgram) image(digest string) *resolvedImage {
+	return p.images.images[slices.IndexFunc(p.images.images, func(im *resolvedImage) bool { return im.digest == digest })]
+}
+
+// pin packs the package of an app, or resolves its image, unless that is done.
+func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
+	pin := topology.Pin{Source: app.Run.Source()}
+	switch {
+	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
+		return nil
+	case len(p.pins) == intent.MaxPins:
+		return p.invalid(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
+	case app.Run.Image == "":
+		in := intent.Intents{Apps: []intent.App{app}}
+		set, err := p.client.pack(ctx, &in, p.decl.Path)
+		if err != nil {
+			return err
+		}
+		if p.packages = append(p.packages, set); strings.HasPrefix(app.Run.Artifact, "https://") {
+			pin.Digest = app.Run.Digest
+		} else {
+			pin.Digest = in.Apps[0].Run.Artifact
+		}
+	default:
+		if err := p.images.connect(ctx); err != nil {
+			return err
+		}
+		im, err := p.images.find(ctx, app)
+		if err != nil {
+			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
+		}
+		pin.Digest, pin.Layers = im.digest, im.image.Layers()
+	}
+	p.pins = append(p.pins, pin)
+	return nil
+}
+
+// Apply rehearses the program, builds it for the hosts, pushes it with its packages and images, and
+// declares it. It refuses a program that never rests.
+func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
+	plan, err := p.Plan(ctx, WhatIf{})
+	if err == nil {
+		err = plan.Check()
+	}
+	if err != nil {
+		return nil, err
+	}
+	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: topology.KeysOf(plan.output.Intents)}
+	defer p.client.progress("")
+	p.client.progress("building " + textfile.AsTyped(p.decl.Path))
+	files, err := p.source.For(ctx, plan.architectures)
+	if err != nil {
+		return nil, err
+	}
+	for _, arch := range slices.Sorted(maps.Keys(files)) {
+		in := intent.Intents{Apps: []intent.App{{Name: p.decl.Set, Run: intent.Run{Artifact: files[arch]}}}}
+		set, err := p.client.pack(ctx, &in, "-")
+		if err != nil {
+			return nil, err
+		}
+		p.packages, req.Binaries[arch] = append(p.packages, set), in.Apps[0].Run.Artifact
+	}
+	for _, app := range plan.output.Apps {
+		if app.Run.Image != "" {
+			im := p.image(app.Run.Digest)
+			im.apps = append(im.apps, app)
+		}
+	}
+	if err := p.push(ctx); err != nil {
+		return nil, fmt.Errorf("apply: %w", err)
+	}
+	resp, err := postOnce[api.ApplyResponse](ctx, p.client, livePath(p.decl.Set, ""), req)
+	if _, err := newChange(p.client, resp, err, goal{}); err != nil {
+		return nil, err
+	}
+	return &LiveChange{Set: p.decl.Set, Applied: resp.Revision, live: p.client.Live(), approve: p.decl.Approve}, nil
+}
+
+func (p *LiveProgram) push(ctx context.Context) error {
+	for _, set := range p.packages {
+		if err := set.push(ctx); err != nil {
+			return err
+		}
+	}
+	p.images.reportMoved()
+	return p.images.push(ctx)
+}
+
+// Waits reports whether a change of the program would wait for an approval.
+func (plan LivePreview) Waits() bool {
+	return slices.ContainsFunc(plan.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldApproval })
+}
+
+// Check returns why the program would not work, or nil.
+func (plan LivePreview) Check() error {
+	for _, h := range plan.Holds {
+		if h.Kind == topology.HoldFailed {
+			return api.Invalid(errors.New("the output of the program would be refused: " + h.Why))
+		}
+	}
+	if plan.Rests {
+		return nil
+	}
+	what := "its output"
+	if len(plan.Flips) > 0 {
+		c := plan.Flips[0]
+		what = c.Kind + " " + c.Name
+		if len(c.Fields) > 0 && c.Op == intent.OpChange {
+			what = textfile.Escaped(c.Fields[0].Path) + " of " + what
+		}
+	}
+	return api.Invalidf("the program never rests: after %d runs it still changes %s; its output must not depend on its own changes, on the clock or on chance", plan.Runs, what)
+}
