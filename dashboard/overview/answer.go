@@ -37,7 +37,7 @@ func (v Verdicts) answer(target string, now time.Time) Trouble {
 	}
 	name, _, _ := strings.Cut(target, "/")
 	if i := slices.IndexFunc(in.Apps, func(st topology.AppStatus) bool { return st.App == name }); i >= 0 {
-		return v.appAnswer(copyFirst(in.Apps[i], target), now)
+		return withLive(v.appAnswer(copyFirst(in.Apps[i], target), now), in.Apps[i].Live)
 	}
 	if in.Hosts = slices.DeleteFunc(slices.Clone(in.Hosts), func(h api.Host) bool { return h.Name != target }); len(in.Hosts) == 0 {
 		return Trouble{}

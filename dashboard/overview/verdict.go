@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -64,7 +65,7 @@ func ownReason(st topology.AppStatus) string {
 	case topology.AppStopped:
 		return ""
 	case topology.AppSteady, topology.AppHeld:
-		return st.Why
+		return cmp.Or(st.Why, liveReason(st.Live))
 	}
 	for _, c := range st.Copies {
 		if !c.Ready && c.Why != "" {

@@ -24,6 +24,7 @@ type applyCmd struct {
 	cli     *cli
 	set     string
 	prune   bool
+	live    bool
 	yes     bool
 	detach  bool
 	timeout time.Duration
@@ -50,12 +51,16 @@ pushed first. The committed app names it by the digest of its content. Signature
 beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
 
 A run.image is resolved here, with the logins of docker, and its layers are pushed
-like packages. Hosts never ask a registry.`,
+like packages. Hosts never ask a registry.
+
+With --live, PATH is a Go program that calls intent.Live, or a static executable. The
+mesh stores it, and the leader applies its output whenever what it reads changes.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
 	cmd.Flags().StringVar(&a.set, "set", "", "name of the set that this apply belongs to")
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
-	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune an app with volumes")
+	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
+	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
@@ -65,6 +70,9 @@ like packages. Hosts never ask a registry.`,
 }
 
 func (a *applyCmd) run(ctx context.Context, path string) error {
+	if a.live {
+		return a.runLive(ctx, path)
+	}
 	if err := checkSet("apply", a.set, a.prune); err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ var errChanges = errors.New("")
 func planCommand(c *cli) *cobra.Command {
 	var req api.ApplyRequest
 	var from string
+	var live bool
 	cmd := &cobra.Command{
 		Use: "plan [PATH]", Short: "Show what apply, or the loss or drain of hosts, would change",
 		Long: `Shows the changes of apply PATH as a diff. With --lose and --drain it shows the
@@ -29,6 +30,9 @@ combined. Nothing is changed.
 The plan simulates the leader's decisions until the mesh is steady. It assumes
 that live hosts follow their assignments and that new copies are healthy. With
 --from FILE it plans for the mesh in a file of snapshot save, and needs no agent.
+
+With --live it runs the live program in PATH on the rehearsed mesh, again and again,
+until its output stays the same.
 
 Where signatures of packages are required, it looks for those that apply would
 bring, and says which packages would be refused.
@@ -41,9 +45,15 @@ refused.`,
 	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
 	cmd.Flags().StringVar(&req.Set, "set", "", "as for apply")
 	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
+	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
 	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return showPlan(cmd.Context(), c, req, args, from, f) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if live {
+			return showLivePlan(cmd.Context(), c, req, args, from, f)
+		}
+		return showPlan(cmd.Context(), c, req, args, from, f)
+	}
 	return cmd
 }
 

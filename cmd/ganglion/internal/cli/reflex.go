@@ -19,12 +19,7 @@ func reflexCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reflex", Short: "Rules that hosts run by themselves: list, show, vars, history, test, mute, reset",
 		Args: cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return cmd.Help()
-			}
-			return usagef("%s", unknownCommand(cmd, args[0]))
-		},
+		RunE: helpOrUnknown,
 	}
 	cmd.AddCommand(reflexListCommand(c), reflexShowCommand(c), reflexVarsCommand(c), reflexHistoryCommand(c), reflexTestCommand(c),
 		reflexMuteCommand(c), reflexUnmuteCommand(c), reflexResetCommand(c))

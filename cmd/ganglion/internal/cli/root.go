@@ -35,10 +35,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 				fmt.Fprintln(c.out, c.versionText())
 				return nil
 			}
-			if len(args) == 0 {
-				return cmd.Help()
-			}
-			return usagef("%s", unknownCommand(cmd, args[0]))
+			return helpOrUnknown(cmd, args)
 		},
 	}
 	// Not cobra's flag: its text needs a template, which enlarges the binary by 8 MB.
@@ -61,7 +58,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	add(groupHost, agentCommand(c), initCommand(c), joinCommand(c), leaveCommand(c))
 	add(groupApps, applyCommand(c), planCommand(c), validateCommand(c), fmtCommand(c), composeCommand(c), deleteCommand(c), statusCommand(c), endpointsCommand(c), servicesCommand(c),
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), moveCommand(c), artifactCommand(c), imageCommand(c),
-		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c))
+		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c), liveCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
 		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), snapshotCommand(c), natsCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
@@ -69,6 +66,14 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	addOtherTools(root)
 	addCompletions(c, root)
 	return root
+}
+
+// helpOrUnknown runs a command that only has sub-commands.
+func helpOrUnknown(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return cmd.Help()
+	}
+	return usagef("%s", unknownCommand(cmd, args[0]))
 }
 
 // unknownCommand is the line for a command that does not exist.

@@ -177,6 +177,10 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	if st.Service != nil {
 		fmt.Fprintln(v.cli.out, serviceLine(st))
 	}
+	if st.Live != nil {
+		fmt.Fprintln(v.cli.out, textfile.OneLine(overview.LiveLine(st.Live)))
+		printHolds(v.cli, st.Live.Holds)
+	}
 	for _, d := range st.Data {
 		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
 	}

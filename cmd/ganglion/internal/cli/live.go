@@ -1,0 +1,304 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func liveCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "live", Short: "Programs that follow the mesh: list, show, replay, view, approve, pause, resume, delete",
+		Args: cobra.ArbitraryArgs, RunE: helpOrUnknown,
+	}
+	cmd.AddCommand(
+		liveListCommand(c), liveShowCommand(c), liveReplayCommand(c), liveViewCommand(c), liveApproveCommand(c),
+		liveVerbCommand(c, "pause", "Stop a live program, and let users change its apps", client.Live.Pause, "is paused; its apps stay as they are, and are yours to change until ganglion live resume"),
+		liveVerbCommand(c, "resume", "Give a set back to its live program", client.Live.Resume, "runs again, and undoes the changes that were made by hand"),
+		liveVerbCommand(c, "delete", "Remove a live program, and keep its apps", client.Live.Delete, "is deleted; its apps stay as they are"))
+	return cmd
+}
+
+func liveVerbCommand(c *cli, verb, short string, do func(client.Live, context.Context, string) error, done string) *cobra.Command {
+	return &cobra.Command{Use: verb + " SET", Short: short, Args: args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+		if err := checkName("live "+verb, args[0]); err != nil {
+			return err
+		}
+		if err := do(c.mesh().Live(), cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		fmt.Fprintf(c.out, "live program %s %s\n", args[0], done)
+		return nil
+	}}
+}
+
+func liveListCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "list", Aliases: []string{"ls"}, Short: "List the live programs", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		list, err := c.mesh().Live().List(cmd.Context())
+		switch {
+		case err != nil:
+			return err
+		case f.json():
+			return c.printJSON(list)
+		case len(list) == 0:
+			fmt.Fprintln(c.errs, "No live program is declared; try ganglion apply --live.")
+			return nil
+		}
+		t := newTable("SET", "STATE", "APPS", "CHANGED", "WHY")
+		t.whole = f.wide()
+		for _, st := range list {
+			state, why := liveState(st)
+			var changed time.Time
+			if n := len(st.Decisions); n > 0 {
+				changed = st.Decisions[n-1].Time
+			}
+			t.row(st.Set, state, strconv.Itoa(len(st.Versions)), ago(changed, time.Now()), textfile.OneLine(why))
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+// liveState returns the state of a program in one word, and its most urgent hold.
+func liveState(st api.LiveStatus) (state, why string) {
+	switch i := slices.IndexFunc(st.Holds, topology.Hold.Trouble); {
+	case st.Paused:
+		return "paused", ""
+	case i >= 0:
+		return "held", st.Holds[i].Why
+	case len(st.Holds) > 0:
+		return "waiting", st.Holds[0].Why
+	}
+	return "steady", ""
+}
+
+func liveShowCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "show SET [DECISION]", Short: "Show a live program, or the view and the output of one decision",
+		Long: `Shows what a live program reads, what holds it, and its last decisions.
+With the number of a decision it prints the view and the output of that decision, as
+JSON. "last" is the latest run, even if it has changed nothing.`,
+		Args: args(cobra.RangeArgs(1, 2)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("live show", args[0]); err != nil {
+			return err
+		}
+		if len(args) == 2 {
+			run, err := c.mesh().Live().Run(cmd.Context(), args[0], args[1])
+			if err != nil {
+				return err
+			}
+			return c.printJSON(run)
+		}
+		st, err := c.mesh().Live().Status(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		if f.json() {
+			return c.printJSON(st)
+		}
+		printLive(c, st, f.wide())
+		return nil
+	}
+	return cmd
+}
+
+// maxReadsShown bounds the reads in the summary of a program.
+const maxReadsShown = 8
+
+func printLive(c *cli, st api.LiveStatus, wide bool) {
+	state, _ := liveState(st)
+	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outTerm, bold, st.Set), c.painter(c.outTerm)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
+	var reads []string
+	for i, r := range st.Reads {
+		if i == maxReadsShown && !wide {
+			reads = append(reads, fmt.Sprintf("and %d more", len(st.Reads)-i))
+			break
+		}
+		reads = append(reads, r.String())
+	}
+	fmt.Fprintf(c.out, "reads: %s\n", orDash(strings.Join(reads, ", ")))
+	fmt.Fprintf(c.out, "limits: %d changes in ten minutes; a count goes down after %s; one change removes at most %d %% of the copies\n", st.Limits.Changes, st.Limits.LowerAfter, st.Limits.MaxRemoved)
+	printHolds(c, st.Holds)
+	printLiveNotes(c, st)
+	t := newTable("DECISION", "TIME", "INTENT", "WHY")
+	t.whole = wide
+	for _, d := range st.Decisions {
+		for _, change := range d.Changes {
+			why := change.String()
+			if d.ApprovedBy != "" {
+				why += " (approved by " + d.ApprovedBy + ")"
+			}
+			t.row(strconv.FormatUint(d.Index, 10), d.Time.Local().Format(time.DateTime), topology.KeyOf(change.Kind, change.Name), textfile.OneLine(why))
+		}
+		if d.More > 0 {
+			t.row(strconv.FormatUint(d.Index, 10), "", "", fmt.Sprintf("and %d more", d.More))
+		}
+	}
+	if len(t.rows) > 0 {
+		c.printTable(t)
+	}
+}
+
+func printHolds(c *cli, holds []topology.Hold) {
+	for _, h := range holds {
+		word := "waiting"
+		if h.Trouble() {
+			word = "held"
+		}
+		fmt.Fprintf(c.out, "%s: %s\n", word, textfile.OneLine(h.Why))
+	}
+}
+
+// printLiveNotes names the gaps in the isolation of a program, and the end of its rights.
+func printLiveNotes(c *cli, st api.LiveStatus) {
+	if len(st.Unenforced) > 0 {
+		printWarnings(c, "the leader's agent runs "+st.Set+" without "+textfile.OneLine(strings.Join(st.Unenforced, ", and without ")))
+	}
+	if st.Expires != nil {
+		printWarnings(c, fmt.Sprintf("%s acts with the rights of a token that expires at %s; apply it again before then", st.Set, st.Expires.Local().Format(time.DateTime)))
+	}
+}
+
+// printDecisions prints the changes of a program after an index.
+func printDecisions(c *cli, st api.LiveStatus, after uint64) (printed bool) {
+	for _, d := range st.Decisions {
+		for _, change := range d.Changes {
+			if d.Index > after {
+				printed = true
+				fmt.Fprintf(c.out, "%s %s: %s %s\n", change.Kind, c.colour(c.outTerm, bold, change.Name), st.Set, textfile.OneLine(change.String()))
+			}
+		}
+	}
+	return printed
+}
+
+func liveApproveCommand(c *cli) *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "approve SET", Short: "Apply the output of a live program that waits",
+		Long: `Shows the changes that wait for an approval, for a limit or for a count to go down,
+asks, and applies them at once. Data of removed apps is kept for 7 days.`,
+		Args: args(cobra.ExactArgs(1)),
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("live approve", args[0]); err != nil {
+			return err
+		}
+		st, err := c.mesh().Live().Status(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		if printHolds(c, st.Holds); st.Pending == "" {
+			fmt.Fprintf(c.out, "nothing of %s waits for an approval\n", st.Set)
+			return nil
+		}
+		if err := c.confirm(yes, "live approve", "Apply this now?"); err != nil {
+			return err
+		}
+		after, err := c.mesh().Live().Approve(cmd.Context(), st.Set, st.Pending)
+		if n := len(after.Decisions); err == nil && n > 0 {
+			printDecisions(c, after, after.Decisions[n-1].Index-1)
+		}
+		return err
+	}
+	return cmd
+}
+
+func liveReplayCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "replay SET DECISION [PATH]", Short: "Run a program on the view of a past decision",
+		Long: `Runs the stored program, or the one in PATH, on the view of a decision, and shows how
+its output differs from that of the decision. Nothing is changed.
+
+Exit code: 0 the output is the same, 2 it differs, 1 error.`,
+		Args: args(cobra.RangeArgs(2, 3)),
+	}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkName("live replay", args[0]); err != nil {
+			return err
+		}
+		was, now, err := replay(cmd.Context(), c.mesh().Live(), args)
+		if err != nil {
+			return err
+		}
+		changes := intent.Diff(was.Output.Intents, now.Output.Intents)
+		switch {
+		case f.json():
+			err = c.printJSON(now)
+		case len(now.Output.Missing) > len(was.Output.Missing):
+			return fmt.Errorf("live replay: the program reads the %s, which the view of this decision lacks", now.Output.Missing[0])
+		case len(changes) == 0:
+			fmt.Fprintln(c.out, "the output is the same")
+		default:
+			printChanges(c, changes)
+		}
+		if err == nil && len(changes) > 0 {
+			err = &exitError{exitChanges, errChanges}
+		}
+		return err
+	}
+	return cmd
+}
+
+// replay returns a run as it was, and as it is now. args are those of live replay.
+func replay(ctx context.Context, live client.Live, args []string) (was, now api.LiveRun, err error) {
+	if was, err = live.Run(ctx, args[0], args[1]); err != nil {
+		return was, now, err
+	}
+	if len(args) == 2 {
+		now, err = live.Replay(ctx, args[0], args[1])
+		return was, now, err
+	}
+	program, err := live.Prepare(ctx, client.LiveDeclaration{Path: args[2], Set: args[0]})
+	if err != nil {
+		return was, now, err
+	}
+	defer program.Close()
+	now.View = was.View
+	now.Output, err = program.Run(ctx, was.View)
+	return was, now, err
+}
+
+func liveViewCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "view [PATH]", Short: "Print the present view, as a fixture for tests",
+		Long: `Prints the view that a live program would get now, as JSON for intent.ParseView. It has
+the measured values that the program in PATH reads, or else those that the declared programs read.`,
+		Args: args(cobra.MaximumNArgs(1)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			read := c.mesh().Live().View
+			if len(args) == 1 {
+				program, err := c.mesh().Live().Prepare(cmd.Context(), client.LiveDeclaration{Path: args[0]})
+				if err != nil {
+					return err
+				}
+				defer program.Close()
+				read = program.View
+			}
+			view, err := read(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return c.printJSON(view)
+		},
+	}
+}

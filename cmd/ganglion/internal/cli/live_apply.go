@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// liveSet returns the set of a live program: that of --set, or else the name of its path.
+func liveSet(what, set, path string, prune bool) (string, error) {
+	if prune {
+		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", what)
+	}
+	if set != "" {
+		return set, checkName(what+": set", set)
+	}
+	abs, err := filepath.Abs(path)
+	if set = strings.ToLower(filepath.Base(abs)); err != nil || intent.CheckName(set) != nil {
+		return "", usagef("%s: %s is no name for a set; give one with --set NAME", what, textfile.AsTyped(filepath.Base(abs)))
+	}
+	return set, nil
+}
+
+// runLive is apply --live.
+func (a *applyCmd) runLive(ctx context.Context, path string) error {
+	c := a.cli
+	set, err := liveSet("apply", a.set, path, a.prune)
+	if err != nil {
+		return err
+	}
+	c.pushed = c.outUnlessJSON(a.format)
+	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: set, Approve: a.yes, RequireRegistry: a.requireRegistry})
+	if err != nil {
+		return err
+	}
+	defer program.Close()
+	change, err := program.Apply(ctx)
+	if err != nil {
+		return err
+	}
+	begun, st := time.Now(), api.LiveStatus{Set: set, Applied: change.Applied}
+	if !a.detach {
+		st, err = change.Wait(ctx, a.timeout)
+	}
+	if a.format.json() && err == nil {
+		return c.printJSON(st)
+	}
+	if !a.format.json() {
+		printDecisions(c, st, change.Applied)
+		printLiveNotes(c, st)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("apply: %w", err)
+	case a.detach:
+		fmt.Fprintf(c.out, "live program %s is declared (ganglion live show %[1]s)\n", set)
+	default:
+		printHolds(c, st.Holds)
+		fmt.Fprintf(c.out, "live program %s follows the mesh, and its apps are ready, after %s\n", set, time.Since(begun).Round(10*time.Millisecond))
+	}
+	return nil
+}
+
+// showLivePlan is plan --live.
+func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) error {
+	switch {
+	case len(args) == 0:
+		return usagef("plan: --live needs the PATH of a live program")
+	case from != "":
+		return usagef("plan: --live needs a running mesh, because a snapshot has no measured values; leave out --from")
+	}
+	set, err := liveSet("plan", req.Set, args[0], req.Prune)
+	if err != nil {
+		return err
+	}
+	c.pushed = c.outUnlessJSON(f)
+	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: args[0], Set: set})
+	if err != nil {
+		return err
+	}
+	defer program.Close()
+	plan, err := program.Plan(ctx, client.WhatIf{Lose: req.Lose, Drain: req.Drain})
+	if err != nil {
+		return err
+	}
+	if f.json() {
+		err = c.printJSON(plan)
+	} else {
+		printLivePlan(c, plan, len(req.Lose)+len(req.Drain) > 0, f.wide())
+	}
+	switch {
+	case err != nil:
+	case plan.Check() != nil:
+		err = &exitError{exitFailed, fmt.Errorf("plan: %w", plan.Check())}
+	case len(plan.Refused) > 0:
+		err = refusedError(plan.Refused)
+	case changes(plan.Preview, req) || plan.Waits():
+		err = &exitError{exitChanges, errChanges}
+	}
+	return err
+}
+
+func printLivePlan(c *cli, plan client.LivePreview, hosts, wide bool) {
+	if !plan.Rests {
+		fmt.Fprintln(c.out, "its last two outputs differ:")
+		printChanges(c, plan.Flips)
+		return
+	}
+	if len(plan.Changes) > 0 || differs(plan.Rest) || plan.Held != "" || !plan.Waits() {
+		printPreview(c, plan.Preview, hosts, wide)
+	}
+	for _, change := range plan.Changes {
+		if why := plan.Because[change.Name]; why != "" && change.Kind == intent.ChangeApp {
+			fmt.Fprintf(c.out, "%s: %s\n", change.Name, textfile.OneLine(why))
+		}
+	}
+	printHolds(c, plan.Holds)
+	fmt.Fprintf(c.out, "the program rests after %d runs\n", plan.Runs)
+}
