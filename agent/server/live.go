@@ -248,9 +248,9 @@ func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err := checkPlan(r, state, hosts, intent.Intents{}); err != nil {
 		return nil, err
 	}
-	what := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, Voters: s.view.voterNames()}
+	what := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: s.view.voterNames()}
 	end := planner.Rehearsal{State: state, Obs: obs}
-	if len(req.Lose)+len(req.Drain) > 0 {
+	if what.PutLast {
 		end = planner.Rehearse(state, obs, what)
 	}
 	out := api.LivePlan{Architectures: architectures(obs)}

@@ -55,7 +55,7 @@ func responsive(o topology.HostObs) bool { return o.Alive && o.Reported && o.Rep
 
 // suppose applies w to the simulation.
 func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {
-	if w.Put != nil {
+	if w.Put != nil && !w.PutLast {
 		if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
 			return err
 		}
@@ -114,7 +114,16 @@ func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, r
 		if sim.paced = paced; !paced {
 			sim.state = sim.state.Unpaced()
 		}
-		if sim.run(); sim.converged {
+		if sim.run(); sim.converged && w.Put != nil && w.PutLast {
+			if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
+				return sim, err
+			}
+			if sim.converged, sim.steps = false, 0; !paced {
+				sim.state = sim.state.Unpaced()
+			}
+			sim.run()
+		}
+		if sim.converged {
 			break
 		}
 	}

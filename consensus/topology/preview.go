@@ -13,6 +13,8 @@ type WhatIf struct {
 	Put   *PutIntents
 	Lose  []string
 	Drain []string
+	// PutLast applies Put only when the mesh has come to rest without the hosts, as a reaction to that.
+	PutLast bool
 	// Voters are the hosts that vote now; nil: not known, and taken to be enough.
 	Voters []string
 }
