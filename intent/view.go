@@ -211,10 +211,14 @@ func (m Metric) Labels(label string) (list []string) {
 	return slices.Compact(list)
 }
 
-// Samples returns all values with their labels.
+// Samples returns all values with their labels. None has a Rate: AppView.Rate has rates as its values.
 func (m Metric) Samples() []Sample {
 	m.e.read(m.read, len(m.samples) > 0)
-	return slices.Clone(m.samples)
+	list := slices.Clone(m.samples)
+	for i := range list {
+		list[i].Rate = nil
+	}
+	return list
 }
 
 // Sum returns the sum of the values.
