@@ -90,7 +90,7 @@ var (
 
 // groups maps commands to their sub-commands. "" means that the command also runs without one.
 var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy"}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
-	"live": {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
+	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 

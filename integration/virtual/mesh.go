@@ -53,6 +53,8 @@ type Config struct {
 
 	CertificateLife time.Duration // of hosts; default 90 days
 
+	// Live holds the highest count of each app that a live program declares (S5).
+	Live map[string]int
 	// RunProgram and Sample are the agent.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req api.SampleRequest) api.Samples
@@ -251,6 +253,9 @@ func targetVoters(hosts int) int {
 
 // Found starts the first host and makes a mesh of it.
 func (m *Mesh) Found() {
+	for app, most := range m.cfg.Live {
+		m.ledger.want(app, most)
+	}
 	m.t.Helper()
 	m.Hosts[0].Start()
 	var r api.InitResponse

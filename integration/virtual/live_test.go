@@ -1,0 +1,244 @@
+package virtual
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// inProcess returns the Config.RunProgram for a live function, which also gets the host that runs it.
+func inProcess(declare func(host string, m *intent.Mesh, now intent.View)) func(string, []byte, []byte) ([]byte, error) {
+	return func(host string, _, text []byte) ([]byte, error) {
+		view, err := intent.ParseView(text)
+		if err != nil {
+			return nil, err
+		}
+		out, err := intent.Eval(func(m *intent.Mesh, now intent.View) { declare(host, m, now) }, view)
+		if err != nil && !errors.Is(err, intent.ErrMissing) {
+			return nil, err
+		}
+		return json.Marshal(out)
+	}
+}
+
+// applyLive declares the program infra, with a package that Config.RunProgram ignores.
+func applyLive(t *testing.T, m *Mesh, limits intent.LiveLimits) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "program")
+	if err := os.WriteFile(path, []byte("program"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pkg, err := artifact.Prepare(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pkg.Close()
+	h, digest := m.Leader(), string(pkg.Digest)
+	content, err := pkg.Reader()
+	err = errors.Join(err, h.PutArtifact(t.Context(), digest, pkg.Name, content, pkg.Size), h.Post(t.Context(), "/v1/artifacts/"+digest+"/spread", nil, struct{}{}, nil),
+		h.Post(t.Context(), "/v1/live/infra", nil, api.LiveRequest{Binaries: map[string]string{runtime.GOARCH: digest}, Limits: limits}, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func liveStatus(m *Mesh, hosts ...*Host) (st api.LiveStatus) {
+	m.Await(time.Minute, "the status of the program", func(ctx context.Context) error { return m.Get(ctx, "/v1/live/infra", nil, &st, hosts...) })
+	return st
+}
+
+func awaitHold(m *Mesh, kind topology.HoldKind, text string) {
+	m.Await(time.Minute, "a hold of kind "+string(kind), func(context.Context) error {
+		holds := liveStatus(m).Holds
+		if !slices.ContainsFunc(holds, func(h topology.Hold) bool { return h.Kind == kind && strings.Contains(h.Why, text) }) {
+			return fmt.Errorf("the holds are %+v", holds)
+		}
+		return nil
+	})
+}
+
+// queue is an app whose metric jobs is the count that the workers should have.
+type queue struct {
+	jobs  atomic.Int64 // negative: the scrape fails
+	asked atomic.Int64
+}
+
+func (q *queue) sample(string, api.SampleRequest) api.Samples {
+	q.asked.Add(1)
+	got := api.CopySamples{Metrics: map[string][]intent.Sample{"jobs": {{Value: float64(q.jobs.Load())}}}}
+	if q.jobs.Load() < 0 {
+		got = api.CopySamples{Failed: map[string]string{"jobs": "status 500"}}
+	}
+	return api.Samples{Copies: map[string]api.CopySamples{"queue/0": got}}
+}
+
+var queueApps = map[string]int{"queue": 1, "worker": 9}
+
+func followQueue(_ string, m *intent.Mesh, now intent.View) {
+	q := App("queue", 1)
+	q.Ports = map[string]intent.Port{"metrics": {Scrape: "/metrics"}}
+	m.App(q)
+	m.App(App("worker", int(now.App("queue").Metric("jobs").Sum())))
+}
+
+// TestLiveLimitsHoldOverElections: the load changes at random, and leaders crash or are cut off. A
+// leader that is cut off declares an app that must never exist.
+func TestLiveLimitsHoldOverElections(t *testing.T) {
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
+	const changes, lowerAfter = 6, time.Minute
+	var deposedRuns atomic.Int64
+	var lowered, limited int
+	seeds(t, 3, func(t *testing.T, seed uint64) {
+		var q queue
+		var cutOff atomic.Value
+		program := inProcess(func(host string, m *intent.Mesh, now intent.View) {
+			if now.Time(time.Second); host == cutOff.Load() {
+				deposedRuns.Add(1)
+				m.App(App("deposed", 1))
+			}
+			followQueue(host, m, now)
+		})
+		Run(t, Config{Hosts: 3, Seed: seed, Live: queueApps, RunProgram: program, Sample: q.sample}, func(t *testing.T, m *Mesh) {
+			m.Form()
+			q.jobs.Store(2)
+			applyLive(t, m, intent.LiveLimits{Changes: changes, LowerAfter: intent.Duration(lowerAfter)})
+			rng, decisions := rand.New(rand.NewPCG(seed, 1)), map[uint64]api.LiveDecision{}
+			type load struct {
+				from, to time.Time
+				jobs     int
+			}
+			var loads []load
+			for range 24 {
+				now := load{from: time.Now(), jobs: 1 + rng.IntN(8)}
+				q.jobs.Store(int64(now.jobs))
+				switch leader := m.Leader(); rng.IntN(4) {
+				case 0:
+					leader.Crash()
+					Sleep(30 * time.Second)
+					leader.Start()
+				case 1:
+					m.Isolate(leader)
+					cutOff.Store(leader.Name)
+					Sleep(30 * time.Second)
+					cutOff.Store("")
+					m.Heal()
+				}
+				Sleep(time.Duration(30+rng.IntN(60)) * time.Second)
+				now.to = time.Now()
+				loads = append(loads, now)
+				st := liveStatus(m)
+				for _, d := range st.Decisions {
+					decisions[d.Index] = d
+				}
+				if slices.ContainsFunc(st.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldLimit }) {
+					limited++
+				}
+			}
+			indexes := slices.Sorted(maps.Keys(decisions))
+			for i, index := range indexes {
+				d := decisions[index]
+				if i >= changes && d.Time.Sub(decisions[indexes[i-changes]].Time) < 10*time.Minute {
+					t.Errorf("decision %d is change %d within ten minutes", index, changes+1)
+				}
+				for _, c := range d.Changes {
+					// A load that begins in the last seconds is not measured yet.
+					higher := func(l load) bool {
+						return l.jobs > c.To && l.to.After(d.Time.Add(-lowerAfter)) && l.from.Before(d.Time.Add(-5*time.Second))
+					}
+					if c.To < c.From {
+						lowered++
+					}
+					if c.Name == "deposed" || c.To < c.From && slices.ContainsFunc(loads, higher) {
+						t.Errorf("decision %d at %s: %s: %s; the loads were %v", index, d.Time, c.Name, c, loads)
+					}
+				}
+			}
+			q.jobs.Store(9)
+			Sleep(10 * time.Minute)
+			m.AwaitReady(time.Minute, "worker", 9)
+		})
+	})
+	if deposedRuns.Load() == 0 || lowered == 0 || limited == 0 {
+		tiertest.TooFew(t, "%d runs of deposed leaders, %d lowerings, %d times at the limit", deposedRuns.Load(), lowered, limited)
+	}
+}
+
+// TestUnreadChangesRunNoProgram: apps come and go, a host is drained and copies restart, while the
+// program reads only a label.
+func TestUnreadChangesRunNoProgram(t *testing.T) {
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
+	var q queue
+	var runs atomic.Int64
+	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {
+		runs.Add(1)
+		for _, h := range now.Hosts() {
+			if gpu := h.Label("gpu"); gpu != "" {
+				m.App(App("model-"+gpu, 1))
+			}
+		}
+	})
+	Run(t, Config{Hosts: 3, Seed: 1, Surge: 2, Live: map[string]int{"model-a": 1}, Labels: map[string]map[string]string{"h2": {"gpu": "a"}}, RunProgram: program, Sample: q.sample}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		applyLive(t, m, intent.LiveLimits{})
+		m.AwaitReady(time.Minute, "model-a", 1)
+		before := runs.Load()
+		for n := range 6 {
+			m.Apply(App("other", n+1))
+			if err := m.Drain(t.Context(), "h3", n%2 == 1); err != nil {
+				t.Fatal(err)
+			}
+			Sleep(10 * time.Minute)
+		}
+		if runs.Load() != before || q.asked.Load() != 0 {
+			t.Errorf("%d runs and %d measurements in an hour", runs.Load()-before, q.asked.Load())
+		}
+		m.Host("h2").Crash()
+		awaitHold(m, topology.HoldApproval, "remove app model-a")
+	})
+}
+
+func TestMissingMetricKeepsTheLastOutput(t *testing.T) {
+	var q queue
+	Run(t, Config{Hosts: 1, Seed: 1, Live: queueApps, RunProgram: inProcess(followQueue), Sample: q.sample}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		q.jobs.Store(4)
+		applyLive(t, m, intent.LiveLimits{LowerAfter: 20 * intent.Second})
+		m.AwaitReady(time.Minute, "worker", 4)
+		q.jobs.Store(-1)
+		awaitHold(m, topology.HoldMissing, "metric jobs of app queue: queue/0 on h1: status 500")
+		Sleep(time.Minute)
+		m.AwaitReady(time.Second, "worker", 4)
+		q.jobs.Store(6)
+		m.AwaitReady(10*time.Second, "worker", 6)
+	})
+}
+
+func TestOutputThatDependsOnChanceIsHeld(t *testing.T) {
+	var runs atomic.Int64
+	program := inProcess(func(_ string, m *intent.Mesh, _ intent.View) { m.App(App("worker", int(runs.Add(1)))) })
+	Run(t, Config{Hosts: 1, Seed: 1, RunProgram: program}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		applyLive(t, m, intent.LiveLimits{})
+		awaitHold(m, topology.HoldFlips, "two runs on the same view")
+		if Sleep(2 * time.Minute); len(liveStatus(m).Versions) > 0 || runs.Load() > 20 {
+			t.Errorf("%+v after %d runs", liveStatus(m), runs.Load())
+		}
+	})
+}
