@@ -20,6 +20,9 @@ var known = []string{
 	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "secrets", "reflexes",
 }
 
+// live lists the live programs. They have no file form, and have tests of their own.
+var live = []string{"live-queue", "live-tenants"}
+
 func names(t *testing.T) []string {
 	t.Helper()
 	entries, err := os.ReadDir(".")
@@ -28,7 +31,7 @@ func names(t *testing.T) []string {
 	}
 	var dirs []string
 	for _, e := range entries {
-		if e.IsDir() && e.Name() != "cookbook" && e.Name() != "shop" { // they have no Go form, and run in the integration tests
+		if e.IsDir() && e.Name() != "cookbook" && e.Name() != "shop" && !slices.Contains(live, e.Name()) { // they have one form, and run in the integration tests
 			dirs = append(dirs, e.Name())
 		}
 	}
@@ -89,7 +92,7 @@ func TestReadmeNamesAll(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range known {
+	for _, name := range slices.Concat(known, live) {
 		if !strings.Contains(string(readme), "| `"+name+"` |") {
 			t.Errorf("%s is not in the table", name)
 		}
@@ -108,5 +111,21 @@ func TestWebIsTheReference(t *testing.T) {
 	}
 	if !bytes.HasSuffix(web, reference) {
 		t.Error("web/web.hcl is not the example of the reference")
+	}
+}
+
+// TestFrontPageQuotesLiveQueue checks that the Go code on the front page is part of that example.
+func TestFrontPageQuotesLiveQueue(t *testing.T) {
+	page, err := os.ReadFile("../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	code, err := os.ReadFile("live-queue/main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(page), "```go excerpt\n")
+	if excerpt, _, _ := strings.Cut(rest, "```"); excerpt == "" || !strings.Contains(string(code), excerpt) {
+		t.Errorf("live-queue/main.go lacks the excerpt of README.md:\n%s", excerpt)
 	}
 }

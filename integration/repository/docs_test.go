@@ -117,6 +117,9 @@ func TestDocsGo(t *testing.T) {
 			if page == "docs/go.md" {
 				continue // its program needs an agent: integration/fromgo runs it
 			}
+			if f.lang == "go excerpt" {
+				continue // package examples compares it with its program
+			}
 			found++
 			name := filepath.Join(t.TempDir(), "main.go")
 			if err := os.WriteFile(name, []byte(f.body), 0o600); err != nil {
