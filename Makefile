@@ -18,7 +18,7 @@ HOSTS    ?= 1000
 .PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants daemons images qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)

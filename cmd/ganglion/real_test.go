@@ -52,7 +52,7 @@ func command(t *testing.T, env []string, args ...string) result {
 
 // TestDemo runs the demo as the current user, and as an ordinary user.
 func TestDemo(t *testing.T) {
-	tiertest.Timed(t) // the demo fails if it takes a minute
+	tiertest.Timed(t) // the demo fails if it takes too long
 	users := []*syscall.Credential{nil}
 	if os.Getuid() == 0 {
 		users = append(users, &syscall.Credential{Uid: 65534, Gid: 65534, Groups: []uint32{}})
@@ -73,7 +73,8 @@ func TestDemo(t *testing.T) {
 			}
 			for _, line := range []string{
 				"h2 and h3 joined", "three copies of web", "all three copies of store", "its agent restarted it by itself", "was elected and committed the change",
-				"adopted it: the same pids", "what it ran runs elsewhere", "web called store", "no process, no file", "Every step held",
+				"adopted it: the same pids", "what it ran runs elsewhere", "web called store", "500 jobs were added, and 5 workers run",
+				"ganglion why worker: infra raised the count to 5: jobs_waiting was 500", "no process, no file", "Every step held",
 			} {
 				if !strings.Contains(string(out), line) {
 					t.Errorf("the story lacks %q:\n%s", line, out)

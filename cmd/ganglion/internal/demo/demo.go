@@ -17,7 +17,7 @@ import (
 
 // Time limits of the whole demo and of one step.
 const (
-	demoLimit = 55 * time.Second
+	demoLimit = 70 * time.Second
 	stepLimit = 25 * time.Second
 )
 
@@ -42,6 +42,7 @@ type demo struct {
 
 	used   map[int]bool    // ports that copies were given
 	groups map[string]bool // cgroups that copies ran in
+	live   bool            // the live program is declared
 }
 
 // run runs the steps in order, and always cleans up.
@@ -105,6 +106,7 @@ func (d *demo) steps(ctx context.Context) error {
 		{"The leader's agent is killed", d.leaderStep},
 		{"A whole host is lost: its agent and all its copies", d.hostStep},
 		{"A bad version is shipped", d.badStep},
+		{"A live program makes workers follow a queue", d.liveStep},
 	} {
 		d.narrator.title(s.title)
 		step, cancel := context.WithTimeout(ctx, stepLimit)

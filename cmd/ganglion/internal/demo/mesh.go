@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -212,15 +213,20 @@ func (h *localHost) startAgent() error {
 	cmd.Stdout, cmd.Stderr = log, log
 	// A separate process group keeps ^C from the agents, so that Close ends them in order.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	started, exited := make(chan error), make(chan struct{})
+	h.reaped.Go(func() {
+		// The death signal is tied to the thread that forks, and a run of a live program can end a free thread.
+		runtime.LockOSThread()
+		err := cmd.Start()
+		if started <- err; err == nil {
+			cmd.Wait() //nolint:errcheck // how it ended is in its log
+			close(exited)
+		}
+	})
+	if err := <-started; err != nil {
 		return fmt.Errorf("start agent of %s: %w", h.name, err)
 	}
-	exited := make(chan struct{})
 	h.cmd, h.exited = cmd, exited
-	h.reaped.Go(func() {
-		cmd.Wait() //nolint:errcheck // how it ended is in its log
-		close(exited)
-	})
 	return nil
 }
 

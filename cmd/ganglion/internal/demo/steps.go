@@ -68,7 +68,7 @@ func (d *demo) declare(ctx context.Context, h *localHost, apps ...intent.App) (*
 			return change, time.Since(begun), nil
 		}
 		if !client.Transient(err) || !pause.For(ctx, 20*time.Millisecond) {
-			return nil, 0, h.blame(fmt.Errorf("declare web: %w", err))
+			return nil, 0, h.blame(fmt.Errorf("declare %s: %w", apps[0].Name, err))
 		}
 	}
 }
@@ -354,7 +354,14 @@ func (d *demo) deleteStep(ctx context.Context) error {
 	if err := (demoStore{d}).remember(ctx, h); err != nil {
 		return err
 	}
-	for _, app := range []string{"web", store.Name()} {
+	apps := []string{"web", store.Name()}
+	if d.live {
+		if err := h.client.Live().Delete(ctx, liveSet); err != nil {
+			return h.blame(err)
+		}
+		apps = append(apps, "worker", "queue")
+	}
+	for _, app := range apps {
 		change, err := h.client.Delete(ctx, app)
 		if err == nil {
 			_, err = change.Wait(ctx, 10*time.Second)
@@ -363,7 +370,7 @@ func (d *demo) deleteStep(ctx context.Context) error {
 			return h.blame(fmt.Errorf("delete %s: %w", app, err))
 		}
 	}
-	d.narrator.seen(time.Since(begun), "web and store were deleted and their copies have ended")
+	d.narrator.seen(time.Since(begun), "the apps were deleted and their copies have ended")
 	return nil
 }
 

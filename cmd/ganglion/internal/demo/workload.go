@@ -10,7 +10,10 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // workloadCommand makes this binary a copy of the demo's app. It is not a
@@ -27,15 +30,19 @@ type copyReply struct {
 // storePath makes a copy of web pass on the answer of the app store.
 const storePath = "/store"
 
-// RunCopy does not return if this process was started as a copy of the demo's app.
+// RunCopy does not return if this process was started as a copy of the demo's app, or as its live program.
 func RunCopy() {
+	if len(os.Args) == 1 && os.Args[0] == liveName {
+		intent.Live(followQueue)
+		os.Exit(0)
+	}
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
 		fmt.Fprintln(os.Stderr, runWorkload())
 		os.Exit(1)
 	}
 }
 
-// runWorkload serves /healthz and storePath on the port that the copy was given, until it
+// runWorkload serves /healthz and the paths of the demo on the port that the copy was given, until it
 // gets SIGTERM or SIGINT.
 func runWorkload() error {
 	if why := os.Getenv(breakVariable); why != "" {
@@ -56,10 +63,17 @@ func runWorkload() error {
 		<-end
 		os.Exit(0)
 	}()
+	var jobs atomic.Int64
 	return http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == storePath {
+		switch r.URL.Path {
+		case storePath:
 			relayStore(w, r)
 			return
+		case metricsPath:
+			fmt.Fprintln(w, "jobs_waiting", jobs.Load())
+			return
+		case enqueuePath:
+			jobs.Add(batch)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Write(reply) //nolint:errcheck // the caller has gone
