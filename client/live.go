@@ -133,8 +133,12 @@ type LiveChange struct {
 	approve bool
 }
 
-// missingGrace is how long a value may stay missing after all declared apps are ready.
-const missingGrace = 10 * time.Second
+const (
+	// missingGrace is how long a value may stay missing after all declared apps are ready.
+	missingGrace = 10 * time.Second
+	// failureGrace covers a second run, because a busy leader can time out a good program.
+	failureGrace = 5 * time.Second
+)
 
 // Wait follows the program until the mesh has its output, apart from counts that are yet to go
 // down, and those apps run and are ready. It returns the last status also with an error, which is a
@@ -175,7 +179,9 @@ func (ch *LiveChange) decided(ctx context.Context, timeout time.Duration) (api.L
 	defer ch.live.client.progress("")
 	for begun := time.Now(); ; pause.For(ctx, retryPause) {
 		st, err := ch.live.Status(ctx, ch.Set)
-		waits := slices.IndexFunc(st.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldStarting || h.Kind == topology.HoldPace })
+		waits := slices.IndexFunc(st.Holds, func(h topology.Hold) bool {
+			return h.Kind == topology.HoldStarting || h.Kind == topology.HoldPace || h.Kind == topology.HoldFailed && time.Since(begun) < min(failureGrace, timeout)
+		})
 		switch {
 		case ctx.Err() != nil:
 			return st, &ChangeError{Outcome: OutcomeUnknown, err: interrupted{ctx.Err()}}

@@ -55,6 +55,8 @@ type Runner struct {
 	cfg   Config
 	slots chan struct{} // one for each program that runs
 
+	replaying sync.Mutex // a replay holds a copy of its program in memory
+
 	mu      sync.Mutex
 	workers map[string]*worker // by set; only while this host leads
 }
@@ -160,6 +162,8 @@ func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by st
 
 // Replay runs a program once on a view. It changes nothing.
 func (r *Runner) Replay(ctx context.Context, p topology.Program, view intent.ViewData) (intent.Output, error) {
+	r.replaying.Lock()
+	defer r.replaying.Unlock()
 	exe, err := r.load(ctx, p)
 	if err == nil {
 		defer exe.close()

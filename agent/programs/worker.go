@@ -292,7 +292,7 @@ func (w *worker) apply(ctx context.Context, state *topology.State, op api.Operat
 	if err := w.runner.cfg.Permit(op, state, put.Intents); err != nil {
 		return &refusal{err}
 	}
-	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Rights.Covers(key) }); i >= 0 {
+	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Covers(key) }); i >= 0 {
 		return &refusal{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
 	}
 	if put.Far, err = api.Far(put.Intents); err != nil {

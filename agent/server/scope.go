@@ -51,7 +51,7 @@ func denied(op api.Operator, what string) error {
 func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
 	op, _ := operatorOf(r)
 	switch {
-	case !op.Rights.Scoped():
+	case !op.Scoped():
 		return nil
 	case req.Prune: // another app may enter the set before the commit
 		return denied(op, "prune a set")
@@ -64,13 +64,13 @@ func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyReque
 // Permit refuses checked intents that reach beyond an operator's apps.
 func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 	switch {
-	case !op.Rights.Scoped():
+	case !op.Scoped():
 		return nil
 	case len(in.Reflexes)+len(in.Senses) > 0:
 		return denied(op, "declare a reflex or sense outside of an app")
 	}
 	for _, app := range in.Apps {
-		if !op.Rights.Covers(app.Name) {
+		if !op.Covers(app.Name) {
 			return denied(op, "declare app "+clip.Text(app.Name))
 		}
 		stored, _ := state.App(app.Name)

@@ -354,3 +354,12 @@ func TestRestoreBringsProgramsBack(t *testing.T) {
 		t.Error("a program outlives the restore of a snapshot without it")
 	}
 }
+
+func TestProgramNeedsASignatureLikeAPackage(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.Must(topology.Command{SetSigning: &topology.SetSigning{Trust: &topology.SigningKey{Name: "ci", Key: "key"}}})
+	d.Must(topology.Command{SetSigning: &topology.SetSigning{Require: new(true)}})
+	d.Refuse(topology.RejectConflict, topology.Command{PutProgram: &topology.PutProgram{Spec: d.program().ProgramSpec}})
+	d.Must(topology.Command{PutSignature: &topology.PutSignature{Digest: someDigest, Key: "key", Text: "signature"}})
+	d.apply(intent.LiveLimits{})
+}

@@ -177,16 +177,14 @@ func printLiveNotes(c *cli, st api.LiveStatus) {
 }
 
 // printDecisions prints the changes of a program after an index.
-func printDecisions(c *cli, st api.LiveStatus, after uint64) (printed bool) {
+func printDecisions(c *cli, st api.LiveStatus, after uint64) {
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {
 			if d.Index > after {
-				printed = true
 				fmt.Fprintf(c.out, "%s %s: %s %s\n", change.Kind, c.colour(c.outTerm, bold, change.Name), st.Set, textfile.OneLine(change.String()))
 			}
 		}
 	}
-	return printed
 }
 
 func liveApproveCommand(c *cli) *cobra.Command {
