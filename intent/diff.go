@@ -18,6 +18,7 @@ const (
 	ChangeApp    = "app"
 	ChangeReflex = "reflex"
 	ChangeSense  = "sense"
+	ChangeLive   = "live" // a live program, in the changes of a restore
 )
 
 // Change is the difference in one intent.

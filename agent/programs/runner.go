@@ -252,12 +252,23 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 // percent rounds a share, so that noise runs no program.
 func percent(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
 
-// HasData reports whether a host has reported files of an app.
-func (r *Runner) HasData(state *topology.State, app string) bool {
-	return slices.ContainsFunc(state.PlacementsOf(app), func(p topology.Placement) bool {
-		report, _, _ := r.cfg.Reports.Last(p.Host, time.Now())
-		return slices.ContainsFunc(report.Stored, func(st api.Stored) bool { return st.App == app && st.Bytes > 0 })
+// HasData returns a function that reports whether an app may have files on some host: one has
+// reported them, or has a copy and has not reported to this leader.
+func (r *Runner) HasData(state *topology.State) func(app string) bool {
+	apps := sync.OnceValue(func() map[string]bool {
+		has, now := map[string]bool{}, time.Now()
+		for h := range state.EachHost() {
+			report, _, reported := r.cfg.Reports.Last(h.Name, now)
+			for _, st := range report.Stored {
+				has[st.App] = has[st.App] || st.Bytes > 0
+			}
+			for p := range state.EachPlacementOn(h.Name) {
+				has[p.App] = has[p.App] || !reported
+			}
+		}
+		return has
 	})
+	return func(app string) bool { return apps()[app] }
 }
 
 func (r *Runner) collector() *samples.Collector {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -64,7 +65,9 @@ type worker struct {
 	seen    string         // the hash of its view
 	intents intent.Intents // its intents, pinned and normalized
 	missing time.Time      // since when it lacks values
-	decided uint64         // the revision at which the mesh had all of its output; 0: not known
+	// firstRead holds since when each measured read could have had a value; zero once it has had one.
+	firstRead map[intent.Read]time.Time
+	decided   uint64 // the revision at which the mesh had all of its output; 0: not known
 
 	failure error // of the last run
 	retry   time.Time
@@ -75,6 +78,7 @@ func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel conte
 	w := &worker{
 		set: p.Set, applied: p.Applied, cancel: cancel, approvals: make(chan approval), done: make(chan struct{}),
 		runner: r, node: node, log: r.cfg.Logger.With("program", p.Set), collector: r.collector(), images: map[string]image.Image{},
+		firstRead: map[intent.Read]time.Time{},
 	}
 	w.progress.Store(new(starting()))
 	return w
@@ -125,6 +129,11 @@ func (w *worker) step(ctx context.Context, request approval) error {
 		w.publish(ctx, live.Verdict{Holds: []topology.Hold{failed(err)}})
 		return changedMeanwhile(w.set)
 	}
+	if r, ok := w.awaited(obs, op.Rights); ok {
+		w.governor.Forget()
+		w.publish(ctx, live.Verdict{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.MissingText(r, why[r])}}})
+		return changedMeanwhile(w.set)
+	}
 	v, err := w.decide(ctx, op, request)
 	v.Holds = append(v.Holds, w.missingHolds(why)...)
 	w.publish(ctx, v)
@@ -168,6 +177,11 @@ func (w *worker) evaluate(ctx context.Context, state *topology.State, p topology
 		}
 		var values live.Measured
 		values, why = w.collector.Collect(ctx, permitted(reads, rights), state, w.runner.cfg.Observe(state))
+		for r := range values {
+			if why[r] == "" {
+				w.firstRead[r] = time.Time{}
+			}
+		}
 		state = w.node.State() // the hosts may have taken a while
 		view := w.runner.View(state, w.runner.cfg.Observe(state), rights)
 		values.AddTo(&view)
@@ -231,6 +245,35 @@ func (w *worker) image(ctx context.Context, digest string) (im image.Image, err 
 	return im, err
 }
 
+// awaited returns a value that the last run has done without, although it only awaits its first
+// readings. Otherwise each new leader would apply the program's fallback for a moment.
+func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (read intent.Read, found bool) {
+	state, before := w.node.State(), w.firstRead
+	ready := sync.OnceValue(func() map[string]bool {
+		apps := map[string]bool{}
+		for _, h := range obs.Hosts {
+			for key, c := range h.Copies {
+				apps[key.App] = apps[key.App] || c.Ready
+			}
+		}
+		return apps
+	})
+	w.firstRead = map[intent.Read]time.Time{}
+	for _, r := range permitted(w.last.Output.Reads, rights) {
+		since, known := before[r]
+		if _, declared := state.Sense(r.Name); !known {
+			if r.Topic == intent.TopicSense && !declared || r.Topic != intent.TopicSense && !ready()[r.App] {
+				continue
+			}
+			since = time.Now()
+		}
+		if w.firstRead[r] = since; time.Since(since) < missingFor && !slices.Contains(w.last.Output.Missing, r) {
+			read, found = r, true
+		}
+	}
+	return read, found
+}
+
 // missingHolds returns a hold for each value that the last run lacked.
 func (w *worker) missingHolds(why map[intent.Read]string) (holds []topology.Hold) {
 	missing := w.last.Output.Missing
@@ -257,7 +300,7 @@ func (w *worker) decide(ctx context.Context, op api.Operator, request approval) 
 	}
 	v := w.governor.Decide(live.Input{
 		State: state, Obs: w.runner.cfg.Observe(state), Program: p, Intents: w.intents, Partial: len(w.last.Output.Missing) > 0,
-		Run: *w.last, HasData: func(app string) bool { return w.runner.HasData(state, app) },
+		Run: *w.last, HasData: w.runner.HasData(state),
 		Approved: request.pending, By: request.by,
 	}, time.Now())
 	if v.Put == nil {
@@ -267,12 +310,13 @@ func (w *worker) decide(ctx context.Context, op api.Operator, request approval) 
 		return v, changedMeanwhile(w.set)
 	}
 	err := w.apply(ctx, state, op, *v.Put)
+	if err == nil || errors.Is(err, consensus.ErrUnknownOutcome) {
+		w.governor.Committed(v, time.Now())
+	}
 	switch {
 	case err == nil && v.Put.Live.Decision.ApprovedBy == "":
-		w.governor.Committed(v, time.Now())
-		return v, changedMeanwhile(w.set)
+		err = changedMeanwhile(w.set)
 	case err == nil:
-		w.governor.Committed(v, time.Now())
 	case errors.As(err, new(*refusal)):
 		v.Holds = append(v.Holds, failed(err))
 		err = api.Errorf(api.CodeRejected, "approve live program %s: %v", w.set, err)

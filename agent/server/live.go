@@ -96,11 +96,11 @@ func (s *liveAPI) ofApp(r *http.Request, state *topology.State, app string) *top
 		return nil
 	}
 	out := &topology.AppLive{Set: set, Paused: p.Paused}
-	if !coversProgram(r, state, set) { // reasons name values of other apps
-		return out
-	}
 	if c, ok := p.LastChange(app); ok {
 		out.Last = c.String()
+	}
+	if !coversProgram(r, state, set) { // holds can name other apps, and quote the program
+		return out
 	}
 	for _, h := range s.runner.Progress(p).Holds {
 		if h.App == "" || h.App == app {
@@ -289,7 +289,7 @@ func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.O
 	}
 	v := new(live.Governor).Decide(live.Input{
 		State: state, Obs: obs, Program: topology.Program{ProgramSpec: topology.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
-		Intents: in, Partial: req.Partial, HasData: func(app string) bool { return s.runner.HasData(state, app) }, Rehearsal: true,
+		Intents: in, Partial: req.Partial, HasData: s.runner.HasData(state), Rehearsal: true,
 	}, time.Now())
 	far, err := api.Far(v.Target)
 	return &topology.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -53,6 +55,7 @@ type draft struct {
 	target        intent.Intents // the whole set afterwards
 	wishes        map[string]wishes
 	holds         []topology.Hold
+	asked         []topology.Hold // the count that each app waits for
 	lowers        bool
 }
 
@@ -160,17 +163,22 @@ func (d *draft) app(a topology.App, wanted *intent.App) *intent.App {
 
 func only(a intent.App) intent.Intents { return intent.Intents{Apps: []intent.App{a}} }
 
-// loss describes a change of an app, other than of its count, that can end its copies or lose their data.
+// loss describes a change of an app that can end its copies or lose their data, with all that an
+// approval would allow. A lower count alone is none.
 func loss(a topology.App, next intent.App) string {
+	var parts []string
 	if was, is := a.Spec.Kind(), next.Kind(); was != is {
-		return fmt.Sprintf("it would change app %s from %s to %s", next.Name, was, is)
+		parts = append(parts, fmt.Sprintf("it would change app %s from %s to %s", next.Name, was, is))
 	}
 	for _, p := range planner.PartedBy(a, next) {
 		if p.MovedTo == "" {
-			return OneLine(p.Loss())
+			parts = append(parts, OneLine(p.Loss()))
 		}
 	}
-	return ""
+	if len(parts) > 0 && !next.PerHost && next.Copies() < a.Spec.Copies() {
+		parts = append(parts, fmt.Sprintf("its count would go from %d to %d", a.Spec.Copies(), next.Copies()))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // givenUp reports whether the mesh or a user has rolled a version of an app back since an index.
@@ -188,7 +196,7 @@ func givenUp(a topology.App, version string, since uint64) (why string, ok bool)
 }
 
 // lower returns the count that an app gets now, if the program wants fewer copies or none.
-func (d *draft) lower(a topology.App, wanted int) int {
+func (d *draft) lower(a topology.App, wanted int) (count int) {
 	name, have, span := a.Spec.Name, a.Spec.Copies(), d.Program.Limits.LowerAfter.Std()
 	what := fmt.Sprintf("lower the count of %s from %d to %d", name, have, wanted)
 	if wanted == gone {
@@ -196,6 +204,11 @@ func (d *draft) lower(a topology.App, wanted int) int {
 	}
 	w := d.governor.wishes[name].with(wanted, d.now, span)
 	d.wishes[name] = w
+	defer func() {
+		if count != wanted {
+			d.asked = append(d.asked, topology.Hold{App: name, Why: strconv.Itoa(wanted)})
+		}
+	}()
 	// Lowerings have half the span between them, so that they leave changes for raising a count.
 	left := max(span-d.now.Sub(w[0].since), span/2-d.now.Sub(d.governor.lowered))
 	switch to := w.highest(); {

@@ -117,7 +117,7 @@ func (g *Governor) decide(in Input, approved bool, now time.Time) Verdict {
 			v.Put, v.Holds = nil, append(v.Holds, hold)
 		}
 	}
-	var pending []topology.Hold
+	pending := d.asked
 	for _, h := range v.Holds {
 		if h.Kind != topology.HoldApproval {
 			h.Why = "" // it has the time that is left

@@ -176,6 +176,17 @@ func TestApprovalIsForWhatWasSeen(t *testing.T) {
 	d.has("a=1 b=1 web=5 | approval approval")
 }
 
+func TestApprovalIsForTheCountThatWasSeen(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.wants(moment, app("web", 20))
+	d.wants(moment, app("web", 18))
+	d.output = only(app("web", 1))
+	d.approve()
+	d.has("web=20 | lowering")
+	d.approve()
+	d.has("web=1")
+}
+
 func TestSmallRemovalOnlyWaits(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("a", 1), app("b", 1))
@@ -346,6 +357,12 @@ func TestRestoreBringsProgramsBack(t *testing.T) {
 	saved := d.State.Restoration()
 	d.Must(topology.Command{SetProgram: &topology.SetProgram{Set: "infra", Op: topology.ProgramDelete}})
 	without := d.State.Restoration()
+	if changes := topology.RestoreChanges(d.State, saved); len(changes) != 1 || changes[0].Kind != intent.ChangeLive || changes[0].Op != intent.OpAdd {
+		t.Errorf("the restore would change %+v", changes)
+	}
+	d.Refuse(topology.RejectInvalid, topology.Command{Restore: &topology.Restore{
+		MeshID: saved.MeshID, Programs: []topology.Program{{ProgramSpec: topology.ProgramSpec{Set: "infra", Binaries: saved.Programs[0].Binaries}}},
+	}})
 	d.Must(topology.Command{Restore: &saved})
 	if d.wants(moment, app("worker", 2)); d.program().Limits.Changes != 3 || len(d.State.StandingPackages()) != 1 {
 		t.Errorf("got %+v", d.program())

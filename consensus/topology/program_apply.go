@@ -98,6 +98,9 @@ func (p ProgramSpec) check() *Rejected {
 	if err := intent.CheckName(p.Set); err != nil {
 		return reject(RejectInvalid, "apply live program: set: %v", err)
 	}
+	if l := p.Limits; l.Changes < 1 || l.LowerAfter < 1 || l.MaxRemoved < 1 {
+		return reject(RejectInvalid, "apply live program %s: one of its limits is not positive", p.Set)
+	}
 	badPin := func(pin Pin) bool { return len(pin.Source) > 2*intent.MaxText || !intent.ValidLayers(pin.Layers) }
 	badDigest := func(p Package) bool { return !isDigest(packageOf(p.Run())) }
 	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins || slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
@@ -197,7 +200,7 @@ func withDecision(list []LiveDecision, d LiveDecision) []LiveDecision {
 	return append(slices.Clone(list[first:]), d)
 }
 
-// restore takes the programs back to those of a backup. Decisions describe the present mesh, and stay.
+// restore takes the programs back to those of a backup. Their decisions describe the present mesh, and stay.
 func (ed *programEditor) restore(saved []Program) *Rejected {
 	if len(saved) > MaxPrograms {
 		return reject(RejectLimit, "restore: the snapshot has %d live programs, the limit is %d", len(saved), MaxPrograms)
@@ -209,10 +212,32 @@ func (ed *programEditor) restore(saved []Program) *Rejected {
 			return r
 		}
 		old, _ := before.Program(p.Set)
-		p.Applied, p.Spent, p.Decisions = ed.tx.index, nil, old.Decisions
+		p.Applied, p.Spent, p.Decisions = ed.tx.index, old.Spent, old.Decisions
 		ed.store(p)
 	}
 	return nil
+}
+
+// programChanges returns the programs that a restore adds, changes or removes, by set.
+func programChanges(s *State, saved []Program) (list []intent.Change) {
+	ops := map[string]string{}
+	for p := range values(s.programs) {
+		ops[p.Set] = intent.OpRemove
+	}
+	for _, p := range saved {
+		switch now, ok := s.Program(p.Set); {
+		case !ok:
+			ops[p.Set] = intent.OpAdd
+		case now.Paused != p.Paused || !sameStored(now.ProgramSpec, p.ProgramSpec):
+			ops[p.Set] = intent.OpChange
+		default:
+			delete(ops, p.Set)
+		}
+	}
+	for _, set := range sortedKeys(ops) {
+		list = append(list, intent.Change{Op: ops[set], Kind: intent.ChangeLive, Name: set, Fields: []intent.FieldChange{}})
+	}
+	return list
 }
 
 // savedPrograms returns the programs as a Restore needs them.

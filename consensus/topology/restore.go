@@ -101,7 +101,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 	for _, x := range c.Senses {
 		saved.Senses = append(saved.Senses, x.Spec)
 	}
-	return intent.Diff(old, saved)
+	return append(intent.Diff(old, saved), programChanges(s, c.Programs)...)
 }
 
 // restorer applies a Restore through the editors that an apply uses.

@@ -42,7 +42,11 @@ func withLive(t Trouble, live *topology.AppLive) Trouble {
 	if live == nil {
 		return t
 	}
-	t.Why = sentences(t.Why, LiveLine(live))
+	if t.Level == Critical || t.Level == Warning {
+		t.Why = sentences(t.Why, LiveLine(live))
+	} else {
+		t.Why = sentences(LiveLine(live), t.Why)
+	}
 	if own, ok := liveTrouble(live.Set, live.Paused, live.Holds); ok && t.Command == "" {
 		t.Why, t.Advice, t.Command = sentences(t.Why, sentences(own.Text, own.Why)), own.Advice, own.Command
 	} else if len(live.Holds) > 0 {

@@ -230,6 +230,46 @@ func TestMissingMetricKeepsTheLastOutput(t *testing.T) {
 	})
 }
 
+// TestNewLeaderAppliesNoFallback: a rate needs two readings, and each leader begins with none.
+func TestNewLeaderAppliesNoFallback(t *testing.T) {
+	var q queue
+	program := inProcess(func(host string, m *intent.Mesh, now intent.View) {
+		if followQueue(host, m, now); !now.App("queue").Rate("jobs").Known() {
+			m.App(App("fallback", 1))
+		}
+	})
+	Run(t, Config{Hosts: 3, Seed: 1, Live: queueApps, RunProgram: program, Sample: q.sample}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		q.jobs.Store(2)
+		applyLive(t, m, intent.LiveLimits{})
+		m.AwaitReady(time.Minute, "worker", 2)
+		m.Leader().Kill()
+		if Sleep(20 * time.Second); len(liveStatus(m).Versions) != 2 {
+			t.Errorf("got %+v", liveStatus(m))
+		}
+	})
+}
+
+// TestUnheardHostMayHaveData: the leader dies with the only copy of an app that the program then drops.
+func TestUnheardHostMayHaveData(t *testing.T) {
+	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {
+		for _, h := range now.Hosts() {
+			a := App("on-"+h.Name, 1)
+			a.Place.Require, a.Disconnect.Policy = []string{"name == '" + h.Name + "'"}, intent.DisconnectKeep
+			m.App(a)
+		}
+	})
+	labels := map[string]map[string]string{"h1": {"name": "h1"}, "h2": {"name": "h2"}, "h3": {"name": "h3"}}
+	Run(t, Config{Hosts: 3, Seed: 1, Labels: labels, Live: map[string]int{"on-h1": 1, "on-h2": 1, "on-h3": 1}, RunProgram: program}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		applyLive(t, m, intent.LiveLimits{})
+		leader := m.Leader()
+		m.AwaitReady(time.Minute, "on-"+leader.Name, 1)
+		leader.Crash()
+		awaitHold(m, topology.HoldApproval, "which has data")
+	})
+}
+
 func TestOutputThatDependsOnChanceIsHeld(t *testing.T) {
 	var runs atomic.Int64
 	program := inProcess(func(_ string, m *intent.Mesh, _ intent.View) { m.App(App("worker", int(runs.Add(1)))) })

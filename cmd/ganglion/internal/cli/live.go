@@ -169,7 +169,7 @@ func printHolds(c *cli, holds []topology.Hold) {
 // printLiveNotes names the gaps in the isolation of a program, and the end of its rights.
 func printLiveNotes(c *cli, st api.LiveStatus) {
 	if len(st.Unenforced) > 0 {
-		printWarnings(c, "the leader's agent runs "+st.Set+" without "+textfile.OneLine(strings.Join(st.Unenforced, ", and without ")))
+		printWarnings(c, "the isolation of "+st.Set+" on the leader lacks: "+textfile.OneLine(strings.Join(st.Unenforced, "; "))+". An agent that runs as root on amd64 or arm64 gives it all")
 	}
 	if st.Expires != nil {
 		printWarnings(c, fmt.Sprintf("%s acts with the rights of a token that expires at %s; apply it again before then", st.Set, st.Expires.Local().Format(time.DateTime)))
