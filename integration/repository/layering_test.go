@@ -120,10 +120,12 @@ var house = map[string]room{
 
 	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
 
-	"cmd/ganglion":                   {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
-	"cmd/ganglion/internal/cli":      {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},
-	"cmd/ganglion/internal/agentcmd": {may: []string{"agent", "agent/api", "client", "consensus/topology", "intent", "internal/"}, why: "a shell around agent"},
-	"cmd/ganglion/internal/demo":     {may: []string{"agent/api", "client", "consensus/topology", "events", "intent", "agent/services/forward", "workload/output", "workload/program", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
+	"cmd/ganglion":                             {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
+	"cmd/ganglion/internal/cli":                {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},
+	"cmd/ganglion/internal/agentcmd":           {may: []string{"agent", "agent/api", "client", "consensus/topology", "intent", "internal/"}, why: "a shell around agent"},
+	"cmd/ganglion/internal/demo/infra":         {may: []string{"intent"}, why: "a live program must stay small"},
+	"cmd/ganglion/internal/demo/infra/program": {may: []string{"intent", "cmd/ganglion/internal/demo/infra"}, why: "likewise"},
+	"cmd/ganglion/internal/demo":               {may: []string{"cmd/ganglion/internal/demo/infra", "agent/api", "client", "consensus/topology", "events", "intent", "agent/services/forward", "workload/output", "workload/program", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
 
 	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "client", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},

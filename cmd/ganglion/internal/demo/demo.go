@@ -93,6 +93,7 @@ func (d *demo) welcome() {
 
 // steps runs the steps until one fails.
 func (d *demo) steps(ctx context.Context) error {
+	livePath, noLive := d.findLive(ctx)
 	ctx, cancel := context.WithTimeout(ctx, demoLimit)
 	defer cancel()
 	for _, s := range []struct {
@@ -106,7 +107,7 @@ func (d *demo) steps(ctx context.Context) error {
 		{"The leader's agent is killed", d.leaderStep},
 		{"A whole host is lost: its agent and all its copies", d.hostStep},
 		{"A bad version is shipped", d.badStep},
-		{"A live program makes workers follow a queue", d.liveStep},
+		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveStep(ctx, livePath, noLive) }},
 	} {
 		d.narrator.title(s.title)
 		step, cancel := context.WithTimeout(ctx, stepLimit)

@@ -5,7 +5,9 @@ package demo
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
@@ -17,8 +19,9 @@ import (
 const (
 	// liveName is the name that a live program is started with. This binary is the demo's live
 	// program, so that the demo needs no compiler.
-	liveName = "ganglion-program"
-	liveSet  = "infra"
+	liveName   = "ganglion-program"
+	liveSet    = "infra"
+	liveSource = "github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo/infra/program"
 
 	// A call of enqueuePath adds a batch of jobs to the metric jobs_waiting of a copy.
 	enqueuePath = "/enqueue"
@@ -26,23 +29,39 @@ const (
 	batch       = 500
 )
 
-// followQueue is the function of the demo's live program.
-func followQueue(m *intent.Mesh, now intent.View) {
-	waiting := now.App("queue").Metric("jobs_waiting").Sum()
-	m.App(intent.App{
-		Name: "worker", Count: new(max(int(waiting/100), 1)),
-		Run:    intent.Run{Command: []string{"sleep", "3600"}},
-		Update: intent.Update{HealthyFor: intent.Second},
-	})
+// findLive returns the path of the live program: this binary, or else its source in the working
+// directory. go run links dynamically, and a binary with debug information is too large. findLive
+// builds the source once, so that no step waits for the compiler.
+func (d *demo) findLive(ctx context.Context) (string, error) {
+	try := func(path string) (string, error) {
+		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
+		if err == nil {
+			program.Close()
+		}
+		return path, err
+	}
+	path, err := try(d.mesh.bin)
+	if err == nil {
+		return path, nil
+	}
+	dir, listErr := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", liveSource).Output()
+	if listErr != nil {
+		return "", fmt.Errorf("go does not find its source here, and this binary cannot be the program: %w", err)
+	}
+	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Building the live program of the last step."))
+	return try(strings.TrimSpace(string(dir)))
 }
 
-// liveStep applies followQueue, fills the queue, and counts the processes of the workers.
-func (d *demo) liveStep(ctx context.Context) error {
-	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).alive)]
-	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: d.mesh.bin, Set: liveSet})
-	if err != nil {
-		d.narrator.say("Left out, because this binary cannot be the live program: %v", err)
+// liveStep applies infra.Declare, fills the queue, and counts the processes of the workers.
+func (d *demo) liveStep(ctx context.Context, path string, missing error) error {
+	if missing != nil {
+		d.narrator.say("This step is left out: %v", missing)
 		return nil
+	}
+	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).alive)]
+	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: liveSet})
+	if err != nil {
+		return err
 	}
 	defer program.Close()
 	app := d.demoApp(1)

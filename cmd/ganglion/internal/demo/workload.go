@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo/infra"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -33,7 +34,7 @@ const storePath = "/store"
 // RunCopy does not return if this process was started as a copy of the demo's app, or as its live program.
 func RunCopy() {
 	if len(os.Args) == 1 && os.Args[0] == liveName {
-		intent.Live(followQueue)
+		intent.Live(infra.Declare)
 		os.Exit(0)
 	}
 	if len(os.Args) == 2 && os.Args[1] == workloadCommand {
