@@ -12,6 +12,8 @@ import (
 
 const repo = "../.."
 
+const liveProgram = "integration/install/testdata/live"
+
 // The versions that the tests install and upgrade to.
 const (
 	oldVersion = "1.0.0"
@@ -21,6 +23,7 @@ const (
 func TestBuildPackages(t *testing.T) {
 	build(t, oldVersion, "deb")
 	build(t, newVersion, "deb")
+	tiertest.Program(t, liveProgram)
 }
 
 // build makes the package of one version as make packages does, and returns its path.

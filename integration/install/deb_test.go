@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // web runs one copy a host, which writes to its own directory.
@@ -58,6 +60,7 @@ func TestDeb(t *testing.T) {
 		{"remove", d.remove},
 		{"purge", d.purge},
 		{"again", d.again},
+		{"a live program", d.live},
 	} {
 		begun := time.Now()
 		step.do()
@@ -422,4 +425,15 @@ func (d *deb) again() {
 		}
 		return nil
 	})
+}
+
+// live applies a live program. The packaged unit must allow all of its isolation.
+func (d *deb) live() {
+	d.b.CopyIn(d.T, tiertest.Program(d.T, liveProgram), "/root/infra", 0o755)
+	if out := d.b.must("sh", "-c", "ganglion apply --live /root/infra 2>&1"); strings.Contains(out, "warning") {
+		d.Errorf("apply --live warns:\n%s", out)
+	}
+	if units := d.b.units("for-" + d.b.Name); len(units) != 1 {
+		d.Errorf("the app of the live program has the units %v, want one", units)
+	}
 }
