@@ -108,6 +108,8 @@ func checkAgentConfig(t *testing.T, page, body string) {
 	}
 }
 
+var exampleView = regexp.MustCompile(`(?s)\{"time":.*?\n\n`)
+
 // TestDocsGo runs the Go examples as apply does, and checks that their output can be applied.
 func TestDocsGo(t *testing.T) {
 	tiertest.Slow(t, "compiles programs")
@@ -125,7 +127,9 @@ func TestDocsGo(t *testing.T) {
 			if err := os.WriteFile(name, []byte(f.body), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			out, err := exec.Command("go", "run", name).Output()
+			run := exec.Command("go", "run", name)
+			run.Stdin = strings.NewReader(exampleView.FindString(text(t, page))) // for a live program
+			out, err := run.Output()
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				t.Errorf("%s: %v\n%s", page, err, exit.Stderr)
 				continue
@@ -133,10 +137,7 @@ func TestDocsGo(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			in, err := intent.ParseJSON(out)
-			if err == nil {
-				err = in.Validate()
-			}
+			in, err := intent.ParseOutput(out)
 			if err != nil || len(in.Apps) == 0 {
 				t.Errorf("%s: %d apps, %v", page, len(in.Apps), err)
 			}
