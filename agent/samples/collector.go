@@ -124,7 +124,7 @@ func request(list []*reading, keep time.Duration) api.SampleRequest {
 // locate returns the sources of each measured read in a fixed order, or the reason why it has none.
 func locate(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
 	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
-	ready := sync.OnceValue(func() map[string][]source { return readyCopies(obs) })
+	ready := sync.OnceValue(func() map[string][]source { return readyCopies(state, obs) })
 	for _, read := range reads {
 		var list []source
 		var reason string
@@ -145,12 +145,13 @@ func locate(reads []intent.Read, state *topology.State, obs topology.Observation
 	return sources, why
 }
 
-// readyCopies returns the ready copies on alive hosts, by app.
-func readyCopies(obs topology.Observations) map[string][]source {
+// readyCopies returns the ready copies on alive hosts, by app. It leaves out orphans: a host that
+// was cut off returns with copies that run elsewhere by now, and they would count twice.
+func readyCopies(state *topology.State, obs topology.Observations) map[string][]source {
 	ready := map[string][]source{}
 	for name, host := range obs.Hosts {
 		for key, c := range host.Copies {
-			if host.Alive && c.Ready {
+			if p, _ := state.Placement(key); host.Alive && c.Ready && p.Host == name {
 				ready[key.App] = append(ready[key.App], source{host: name, n: key.N, pid: c.Pid})
 			}
 		}

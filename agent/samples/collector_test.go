@@ -48,7 +48,7 @@ func withRig(t *testing.T, test func(*rig)) {
 		r.enrol("h1", "h2", "h3")
 		scraped := topologytest.Declaring(map[string]intent.Port{"http": {Scrape: "/metrics"}})
 		r.world.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{
-			Apps:   []intent.App{topologytest.NewApp("queue", 2, scraped), topologytest.NewApp("plain", 1)},
+			Apps:   []intent.App{topologytest.NewApp("queue", intent.MaxCopies, scraped), topologytest.NewApp("plain", 1)},
 			Senses: []intent.Sense{{Name: "heat", Command: []string{"/bin/heat"}}, {Name: "conf", Files: []string{"/etc/conf"}}},
 		}.Normalize()}})
 		r.ready("h1", 0, 100)
@@ -74,6 +74,8 @@ func (r *rig) enrol(hosts ...string) {
 }
 
 func (r *rig) ready(host string, n, pid int) {
+	p := topology.Placement{App: "queue", N: n, Host: host, Version: r.world.App("queue").Version, Ports: map[string]int{"http": 20000 + n}}
+	r.world.Must(topology.Command{Place: &topology.Place{Put: []topology.Placement{p}}})
 	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = topology.CopyObs{Ready: true, Pid: pid}
 }
 
@@ -113,6 +115,16 @@ func (r *rig) wantAsked(hosts ...string) {
 	if got := slices.Sorted(maps.Keys(r.asked)); !slices.Equal(got, hosts) {
 		r.Errorf("asked %v, want %v", got, hosts)
 	}
+}
+
+func TestOrphanIsNotCounted(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.ready("h3", 0, 102) // h1 still reports queue/0
+		r.copy("h1", 0, jobsAt(5))
+		r.copy("h2", 1, jobsAt(1))
+		r.copy("h3", 0, jobsAt(5))
+		r.want("[copy:0 host:h3]=5 [copy:1 host:h2]=1", 0, jobs)
+	})
 }
 
 func TestOnlyNeededHostsAreAskedAndOnlyWhenDue(t *testing.T) {
