@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
@@ -56,6 +57,10 @@ func TestBadProgramLeavesTheMeshAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitHold(t, live, "")
+	plan := api.LivePlanRequest{Set: "infra", Intents: &intent.Intents{Apps: []intent.App{sleeper("new", 1)}}, Limits: intent.LiveLimits{Changes: -1}}
+	if err := h.Post(t.Context(), "/v1/live-plan", nil, plan, nil); err == nil || api.CodeOf(err) != api.CodeInvalid {
+		t.Errorf("a plan with a negative limit: %v", err)
+	}
 	before := h.awaitReady(t, "worker", 1)
 	for how, want := range map[string]string{
 		"hang": "ran for more than 1s", "fork": "tried to start a process", "flood": "printed more than 1 MiB", "garbage": "its output is invalid",

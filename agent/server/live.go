@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"runtime"
@@ -274,8 +275,8 @@ func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
 
 // verdict returns the whole set as the program would leave it after all waits.
 func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
-	if err := intent.CheckName(req.Set); err != nil {
-		return nil, nil, api.Errorf(api.CodeInvalid, "plan: set: %v", err)
+	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
+		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
 	if !coversProgram(r, state, req.Set) {
 		return nil, nil, outOfScope(r, "plan live program "+req.Set)
