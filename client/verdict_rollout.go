@@ -73,7 +73,7 @@ func appliedApp(version string, st AppStatus) verdict {
 	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && scheduled(st):
 		return verdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
-		return failed(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, textfile.OneLine(st.Why))
+		return jobFailed(st, textfile.OneLine(st.Why))
 	case st.State == topology.AppHeld:
 		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
 	case st.State == topology.AppStopped:
@@ -86,12 +86,20 @@ func appliedApp(version string, st AppStatus) verdict {
 	}
 	if !st.Rollout.Trial() { // during a trial, the rollout judges a failing copy
 		for _, cp := range st.Copies {
-			if cp.State == topology.CopyFailed && cp.Version == version {
-				return failed(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
+			if cp.State != topology.CopyFailed || cp.Version != version {
+				continue
 			}
+			if st.Kind == intent.KindOnce { // the leader has yet to record the end of the run
+				return jobFailed(st, statustext.Copy(cp))
+			}
+			return failed(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
 		}
 	}
 	return verdict{wait: statustext.NotSteady(st), mark: progressOf(version, st)}
+}
+
+func jobFailed(st AppStatus, why string) verdict {
+	return failed(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, why)
 }
 
 // notApplied judges an app that has another version than the one applied: it
