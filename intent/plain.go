@@ -37,6 +37,7 @@ func (a App) withoutDefaults() App {
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {
 		unless(&v.OnLoss, OnLossWait)
+		v.Mirror, v.Backup = mapped(v.Mirror, Mirror.withoutDefaults), mapped(v.Backup, Backup.withoutDefaults)
 		a.Volumes[name] = v
 	}
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) {

@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"cmp"
 	"path"
 	"strings"
 )
@@ -12,13 +13,17 @@ type Volume struct {
 	// STATE_DIR. At most one volume of an app has no path.
 	Path   string `json:"path,omitempty"`
 	OnLoss string `json:"on_loss,omitempty"` // default wait
+
+	Mirror *Mirror `json:"mirror,omitempty"`
+	Backup *Backup `json:"backup,omitempty"`
 }
 
 // What a copy does when the host that has its data is lost: it waits for the host, or it
-// begins without the data on another one.
+// begins on another one, without the data or from its mirror.
 const (
-	OnLossWait  = "wait"
-	OnLossEmpty = "empty"
+	OnLossWait   = "wait"
+	OnLossEmpty  = "empty"
+	OnLossMirror = "mirror"
 )
 
 // MaxVolumes is how many volumes an app may have.
@@ -67,7 +72,7 @@ func mounts(volumes map[string]Volume) map[string]string {
 }
 
 // WithVolumesOf returns a with the volumes that a version embodies, those with a path, as
-// made has them. The others stay as a has them.
+// made has them. The others stay as a has them, and so do mirrors and backups.
 func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
@@ -75,10 +80,17 @@ func (a App) WithVolumesOf(made App) App {
 			volumes[name] = v
 		}
 	}
+	_, mirrored := a.Mirror()
 	for name, v := range made.Volumes {
-		if v.Path != "" {
-			volumes[name] = v
+		if v.Path == "" {
+			continue
 		}
+		if now, kept := a.Volumes[name]; kept || mirrored {
+			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
+				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
+			}
+		}
+		volumes[name] = v
 	}
 	a.Volumes = nil
 	if len(volumes) > 0 {
@@ -94,6 +106,7 @@ func normalVolumes(volumes map[string]Volume) map[string]Volume {
 	out := make(map[string]Volume, len(volumes))
 	for name, v := range volumes {
 		orElse(&v.OnLoss, OnLossWait)
+		v.Mirror, v.Backup = mapped(v.Mirror, Mirror.withDefaults), mapped(v.Backup, Backup.withDefaults)
 		if path.IsAbs(v.Path) {
 			v.Path = path.Clean(v.Path)
 		}
@@ -117,7 +130,7 @@ func (a App) checkVolumes(f field) {
 			at.fail("%v", err)
 			continue
 		}
-		at.at("on_loss").word(v.OnLoss, OnLossWait, OnLossEmpty)
+		at.at("on_loss").word(v.OnLoss, OnLossWait, OnLossEmpty, OnLossMirror)
 		if !v.checkPath(at.at("path")) {
 			continue
 		}
@@ -132,6 +145,7 @@ func (a App) checkVolumes(f field) {
 		}
 		seen[v.Path] = name
 	}
+	a.checkMirrors(f)
 }
 
 // checkPath reports whether the path of a volume can be used.

@@ -116,6 +116,10 @@ var features = []Feature{
 
 	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
 	{Level: RetentionLevel, Name: "move --restore", Fields: []string{"topology.MoveCopy.Restore"}},
+	{
+		Level: RetentionLevel, Name: "a mirror or backup of a volume", Fields: []string{"intent.Volume.Mirror", "intent.Volume.Backup"},
+		usedBy: func(a intent.App) bool { _, ok := a.Mirror(); return ok }, onHost: "mirrors",
+	},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

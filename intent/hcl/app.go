@@ -75,11 +75,7 @@ func decodeRunning(b *block, a *intent.App) {
 		put(&a.Ports, c.name, p)
 	})
 	b.keyed("volume", "volumes", func(c *block, body hcl.Body) {
-		c.read(body, []string{"path", "on_loss"}, nil)
-		var v intent.Volume
-		c.str("path", &v.Path)
-		c.str("on_loss", &v.OnLoss)
-		put(&a.Volumes, c.name, v)
+		put(&a.Volumes, c.name, decodeVolume(c, body))
 	})
 	b.one("resources", func(c *block, body hcl.Body) {
 		c.read(body, []string{"cpu", "memory"}, nil)

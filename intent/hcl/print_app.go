@@ -52,10 +52,7 @@ func (s section) app(a intent.App) {
 		})
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
-		s.labelled("volume", name, func(s section) {
-			s.text("path", a.Volumes[name].Path)
-			s.text("on_loss", a.Volumes[name].OnLoss)
-		})
+		s.labelled("volume", name, func(s section) { s.volume(a.Volumes[name]) })
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.Secrets)) {
 		s.labelled("secret", name, func(s section) {

@@ -123,6 +123,24 @@ app "db" {
   volume "data" {
     path    = "/var/lib/db"
     on_loss = "empty"
+    mirror {
+      every      = "1h"
+      hosts      = 2
+      max_pause  = "1s"
+      lost_after = "1h"
+    }
+    backup {
+      to       = "offsite"
+      schedule = "@daily"
+      keep {
+        last    = 1
+        hourly  = 2
+        daily   = 3
+        weekly  = 4
+        monthly = 5
+        yearly  = 6
+      }
+    }
   }
   volume "state" {}
   secret "pw" {

@@ -1,0 +1,179 @@
+package intent
+
+import (
+	"maps"
+	"slices"
+)
+
+// Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
+// covers all volumes of a copy.
+type Mirror struct {
+	Every Duration `json:"every,omitempty"` // default 1m
+	Hosts int      `json:"hosts,omitempty"` // how many holders; default 1
+	// MaxPause is how long the copy may stand still for one round. Default 2s.
+	MaxPause Duration `json:"max_pause,omitempty"`
+	// LostAfter is how long a host must be off before another one takes its place: as a holder, or
+	// as the home with OnLossMirror. Default 10m, which is longer than a reboot.
+	LostAfter Duration `json:"lost_after,omitempty"`
+}
+
+// Backup has restic save the mirror of an app's volumes.
+type Backup struct {
+	To       string `json:"to"`                 // name of a BackupTarget
+	Schedule string `json:"schedule,omitempty"` // default @hourly
+	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
+}
+
+// Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
+// and years that have one.
+type Keep struct {
+	Last    int `json:"last,omitempty"`
+	Hourly  int `json:"hourly,omitempty"`
+	Daily   int `json:"daily,omitempty"`
+	Weekly  int `json:"weekly,omitempty"`
+	Monthly int `json:"monthly,omitempty"`
+	Yearly  int `json:"yearly,omitempty"`
+}
+
+// DefaultKeep returns the Keep of a backup that states none.
+func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8, Monthly: 12} }
+
+// The bounds of mirrors and backups.
+const (
+	MaxMirrors = 3 // holders of one copy
+
+	defaultBackupSchedule = "@hourly"
+	maxKeep               = 10_000
+)
+
+// Mirror returns the mirror of the app's volumes, with its defaults. A backup needs a mirror, and
+// has an hourly one if none is declared.
+func (a App) Mirror() (m Mirror, ok bool) {
+	for _, v := range a.Volumes { // all that have one agree
+		if v.Mirror != nil {
+			return v.Mirror.withDefaults(), true
+		}
+		ok = ok || v.Backup != nil
+	}
+	if !ok {
+		return Mirror{}, false
+	}
+	return Mirror{Every: Hour}.withDefaults(), true
+}
+
+// Backup returns the backup of the app's volumes, with its defaults.
+func (a App) Backup() (Backup, bool) {
+	for _, v := range a.Volumes { // all that have one agree
+		if v.Backup != nil {
+			return v.Backup.withDefaults(), true
+		}
+	}
+	return Backup{}, false
+}
+
+// BeginsFromMirror reports whether a copy whose home is lost starts from its mirror by itself.
+func (a App) BeginsFromMirror() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.OnLoss == OnLossMirror })
+}
+
+func (m Mirror) withDefaults() Mirror {
+	orElse(&m.Every, Minute)
+	orElse(&m.Hosts, 1)
+	orElse(&m.MaxPause, 2*Second)
+	orElse(&m.LostAfter, 10*Minute)
+	return m
+}
+
+func (m Mirror) withoutDefaults() Mirror {
+	plain := Mirror{}.withDefaults()
+	unless(&m.Every, plain.Every)
+	unless(&m.Hosts, plain.Hosts)
+	unless(&m.MaxPause, plain.MaxPause)
+	unless(&m.LostAfter, plain.LostAfter)
+	return m
+}
+
+func (b Backup) withDefaults() Backup {
+	orElse(&b.Schedule, defaultBackupSchedule)
+	orElse(&b.Keep, DefaultKeep())
+	return b
+}
+
+func (b Backup) withoutDefaults() Backup {
+	unless(&b.Schedule, defaultBackupSchedule)
+	unless(&b.Keep, DefaultKeep())
+	return b
+}
+
+// mapped returns a pointer to the result of f, or nil if p is nil.
+func mapped[T any](p *T, f func(T) T) *T {
+	if p == nil {
+		return nil
+	}
+	return new(f(*p))
+}
+
+// checkMirrors validates the mirror and the backup of an app that has its defaults.
+func (a App) checkMirrors(f field) {
+	var mirrored, saved string // the first volumes that have each
+	_, hasMirror := a.Mirror()
+	for _, name := range sortedKeys(a.Volumes) {
+		v, at := a.Volumes[name], f.key(name)
+		switch {
+		case v.Mirror == nil:
+		case mirrored == "":
+			mirrored = name
+			v.Mirror.check(at.at("mirror"))
+		case *v.Mirror != *a.Volumes[mirrored].Mirror:
+			at.at("mirror").fail("it differs from the mirror of volume %s; one mirror covers all volumes of the app, so declare it once", quote(mirrored))
+		}
+		switch {
+		case v.Backup == nil:
+		case saved == "":
+			saved = name
+			v.Backup.check(at.at("backup"))
+		case *v.Backup != *a.Volumes[saved].Backup:
+			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(saved))
+		}
+		switch {
+		case v.OnLoss != OnLossMirror:
+		case !hasMirror:
+			at.at("on_loss").fail("the volume has no mirror; add mirror {}")
+		case !a.Singleton:
+			at.at("on_loss").fail("a host that is only cut off would run the copy too; add singleton = true, or start it with ganglion move --from-mirror")
+		}
+	}
+}
+
+func (m Mirror) check(f field) {
+	for _, d := range []struct {
+		name            string
+		is, least, most Duration
+	}{
+		{"every", m.Every, Second, 24 * Hour},
+		{"max_pause", m.MaxPause, 10 * Millisecond, Minute},
+		{"lost_after", m.LostAfter, 10 * Second, 7 * 24 * Hour},
+	} {
+		if d.is < d.least || d.is > d.most {
+			f.at(d.name).fail("%s is out of bounds; want %s to %s", d.is, d.least, d.most)
+		}
+	}
+	f.at("hosts").count(m.Hosts, 1, MaxMirrors)
+}
+
+func (b Backup) check(f field) {
+	if b.To == "" {
+		f.at("to").fail("the name of a backup target is required, as in to = \"offsite\"")
+	} else {
+		f.at("to").failIf(CheckName(b.To))
+	}
+	f.at("schedule").failIf(checkSchedule(b.Schedule))
+	b.Keep.check(f.at("keep"))
+}
+
+func (k Keep) check(f field) {
+	counts := []int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
+	if slices.Min(counts) < 0 || slices.Max(counts) > maxKeep {
+		f.fail("a number is out of bounds; want 0 to %d", maxKeep)
+	}
+}
