@@ -82,6 +82,8 @@ var house = map[string]room{
 	"workload/image/source":           {may: []string{"internal/pause", "workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},
 	"workload/secretfiles":            {may: []string{"workload", "workload/program"}, why: "files of secrets on a tmpfs, shared by the drivers"},
 	"workload/removed":                {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
+	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
+	"workload/restic/restictest":      {may: []string{"internal/tiertest", "internal/waittest"}, why: "an S3 server, for tests"},
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":               {may: []string{"workload/bootclock"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},

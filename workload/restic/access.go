@@ -1,0 +1,173 @@
+//go:build linux
+
+package restic
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+var (
+	inherited = []string{"PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy", "SSL_CERT_FILE", "SSL_CERT_DIR"}
+	envName   = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	// reserved variables would replace the repository or its password, or choose the code that runs.
+	reserved = regexp.MustCompile(`^(PATH$|LD_|RESTIC_(REPOSITORY|PASSWORD))`)
+
+	scheme   = regexp.MustCompile(`^[a-z0-9]+:`)
+	userinfo = regexp.MustCompile(`://[^/\s]*@`)
+	sshName  = regexp.MustCompile(`^\w[\w.:@%-]*$|^::[\da-fA-F:.]*$`)
+)
+
+// directory returns the path of a repository in a file system of this host.
+func (r Repository) directory() (path string, ok bool) {
+	path, ok = strings.CutPrefix(r.Location, "local:")
+	return path, ok || !scheme.MatchString(path)
+}
+
+// splitLocation returns the location without its credentials, and those.
+func (r Repository) splitLocation() (public string, secrets []string) {
+	public = r.Location
+	if _, local := r.directory(); local {
+		return public, nil
+	}
+	if head, options, ok := strings.Cut(public, ","); ok && strings.HasPrefix(head, "rclone:") {
+		return head + ",***", strings.FieldsFunc(options, func(c rune) bool { return strings.ContainsRune(`,=:"'`, c) })
+	}
+	start := len(scheme.FindString(public))
+	if i := strings.Index(public, "://"); i >= 0 {
+		start = i + len("://")
+	}
+	if at := strings.LastIndex(public, "@"); at > start {
+		info := public[start:at]
+		if _, password, ok := strings.Cut(info, ":"); ok || !strings.HasPrefix(public, "sftp:") {
+			unescaped, _ := url.PathUnescape(password)
+			public, secrets = public[:start]+"***"+public[at:], []string{info, password, unescaped}
+		}
+	}
+	if head, query, ok := strings.Cut(public, "?"); ok {
+		public, secrets = head+"?***", append(secrets, query)
+	}
+	return public, secrets
+}
+
+// redact removes secrets from restic's words. To replace a very short one would garble the text and
+// thereby show the secret.
+func (r Repository) redact(text string) string {
+	const shortest = 4
+	_, secrets := r.splitLocation()
+	secrets = append(slices.AppendSeq(secrets, maps.Values(r.Env)), r.Password)
+	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
+	for _, secret := range secrets {
+		if len(secret) >= shortest {
+			text = strings.ReplaceAll(text, secret, "***")
+		}
+	}
+	return userinfo.ReplaceAllString(text, "://***@")
+}
+
+func (r Repository) validate() *Error {
+	if r.Password == "" {
+		return &Error{Kind: KindPassword, Cause: "the password is empty", Remedy: "set a password"}
+	}
+	for name := range r.Env {
+		if !envName.MatchString(name) || reserved.MatchString(name) {
+			name, _, _ = strings.Cut(name, "=")
+			return &Error{Cause: fmt.Sprintf("the variable %q cannot be set for restic", name), Remedy: "remove the variable"}
+		}
+	}
+	dir, local := r.directory()
+	if !local {
+		// restic's own message would quote a part of the password.
+		if address := scheme.ReplaceAllString(r.Location, ""); strings.HasPrefix(address, "http") {
+			if _, err := url.Parse(address); err != nil {
+				return &Error{Cause: "the location is not a valid URL", Remedy: "percent-encode special characters"}
+			}
+		}
+		return nil
+	}
+	if !filepath.IsAbs(dir) {
+		return &Error{Cause: "the location is a relative path", Remedy: "use an absolute path, or a prefix such as s3:, sftp: or rest:"}
+	}
+	if _, err := os.Stat(dir + "/"); err != nil {
+		return &Error{Kind: KindUnreachable, Cause: err.Error(), Remedy: "mount the disk, or create the directory"}
+	}
+	return nil
+}
+
+// environ returns restic's environment. Secrets travel there, because all users can read arguments.
+func (r Repository) environ(password string) (env []string) {
+	for _, name := range inherited {
+		if value, ok := os.LookupEnv(name); ok {
+			env = append(env, name+"="+value)
+		}
+	}
+	for name, value := range r.Env {
+		env = append(env, name+"="+value)
+	}
+	return append(env, "RESTIC_REPOSITORY="+r.Location, "RESTIC_PASSWORD="+password, "RESTIC_PROGRESS_FPS=1", "TZ=UTC")
+}
+
+// sshTarget returns the arguments of ssh that name the server of an sftp location. They have no
+// character that a shell expands.
+func sshTarget(location string) (string, *Error) {
+	var user, host, port string
+	if u, err := url.Parse(location); err == nil && u.Host != "" {
+		user, host, port = u.User.Username(), u.Hostname(), u.Port()
+	} else if rest := strings.TrimPrefix(location, "sftp:"); !strings.HasPrefix(rest, "//") {
+		host, _, _ = strings.Cut(rest, ":")
+		if at := strings.LastIndex(host, "@"); at >= 0 {
+			user, host = host[:at], host[at+1:]
+		}
+	}
+	if !sshName.MatchString(host) || user != "" && !sshName.MatchString(user) {
+		return "", &Error{Cause: "the location has no valid user and host", Remedy: "write sftp:USER@HOST:/PATH or sftp://USER@HOST:PORT//PATH"}
+	}
+	args := "-s -- " + host + " sftp"
+	if user != "" {
+		args = "-l " + user + " " + args
+	}
+	if port != "" {
+		args = "-p " + port + " " + args
+	}
+	return args, nil
+}
+
+// sshOption returns the option that gives restic its ssh command. The key and the known hosts are in
+// files in memory, so that a crash leaves no key on a disk. The caller passes the files to restic, and
+// closes them also after an error. ssh closes inherited files, so it opens those of its parent.
+func (r Repository) sshOption() (option string, files []*os.File, failure *Error) {
+	target, failure := sshTarget(r.Location)
+	if failure != nil {
+		return "", nil, failure
+	}
+	option = "--option=sftp.command=sh -c 'exec ssh -oBatchMode=yes -oConnectTimeout=20 -oServerAliveInterval=15 -oServerAliveCountMax=3 "
+	for _, file := range []struct{ content, flags string }{
+		{r.SSHKey, "-oIdentitiesOnly=yes -oIdentityFile="},
+		{r.KnownHosts, "-oStrictHostKeyChecking=yes -oUpdateHostKeys=no -oGlobalKnownHostsFile=/dev/null -oUserKnownHostsFile="},
+	} {
+		if file.content == "" {
+			continue
+		}
+		fd, err := unix.MemfdCreate("ssh", unix.MFD_CLOEXEC)
+		if err == nil {
+			f := os.NewFile(uintptr(fd), "ssh")
+			files = append(files, f)
+			_, err = f.WriteString(strings.TrimSpace(file.content) + "\n") // ssh refuses a key without the last line end
+			err = cmp.Or(err, f.Chmod(0o600))
+		}
+		if err != nil {
+			return "", files, &Error{Cause: "make a file for ssh: " + err.Error(), Remedy: "check this host's free memory"}
+		}
+		option += fmt.Sprintf("%s/proc/$PPID/fd/%d ", file.flags, 2+len(files))
+	}
+	return option + target + "'", files, nil
+}

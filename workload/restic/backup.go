@@ -1,0 +1,188 @@
+//go:build linux
+
+package restic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// Backup describes a snapshot to make. The files must rest while restic reads them.
+type Backup struct {
+	Subject
+	Dir      string
+	Paths    []string  // relative to Dir, and stored so
+	Taken    time.Time // zero: now
+	UID, GID int       // kept in a tag
+	// Progress may be nil. It is called from another goroutine and must not block.
+	Progress func(done, total int64)
+}
+
+// Backup makes a snapshot, and initialises the repository if there is none: see Init. A file that
+// cannot be read fails the backup.
+func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
+	s, err := r.backup(ctx, b)
+	return s, r.failed("back up "+escape(b.Name)+" to", err)
+}
+
+func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
+	if err := b.validate(); err != nil {
+		return Snapshot{}, err
+	}
+	before, err := r.open(ctx)
+	if err != nil {
+		return Snapshot{}, err
+	}
+	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID}
+	args := append(b.flags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
+	for _, parent := range slices.Backward(before) { // restic's own choice depends on the absolute paths
+		if parent.Subject == b.Subject {
+			args = append(args, "--parent="+parent.ID)
+			break
+		}
+	}
+	err = r.run(ctx, command{
+		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, progress: b.Progress,
+		line: func(line []byte) {
+			var m message
+			if json.Unmarshal(line, &m) == nil && m.Type == "summary" && snapshotID.MatchString(m.SnapshotID) {
+				s.ID, s.Bytes = m.SnapshotID[:idDigits], m.Processed
+			}
+		},
+	})
+	switch {
+	case err != nil && err.incomplete:
+		r.dropIncomplete(ctx, s, before, err)
+		return Snapshot{}, err
+	case err != nil:
+		return Snapshot{}, err
+	case s.ID == "":
+		return Snapshot{}, &Error{Cause: "restic named no snapshot", Remedy: "install restic 0.14 or later"}
+	}
+	return s, nil
+}
+
+// validate also looks for each path, because restic skips a missing one and reports success.
+func (b Backup) validate() *Error {
+	if b.Name == "" || len(b.Paths) == 0 || !filepath.IsAbs(b.Dir) {
+		return &Error{Cause: "the backup is not fully described", Remedy: "give a name, an absolute directory and paths"}
+	}
+	for _, path := range b.Paths {
+		if !filepath.IsLocal(path) {
+			return &Error{Cause: fmt.Sprintf("the path %q is outside of %s", path, b.Dir), Remedy: "use a relative path"}
+		}
+		if _, err := os.Lstat(filepath.Join(b.Dir, path)); err != nil {
+			return &Error{Cause: err.Error(), Remedy: remedySource}
+		}
+	}
+	return nil
+}
+
+// dropIncomplete forgets the snapshot of a backup that missed a file. restic is interrupted at the
+// first such file, but may have saved the snapshot by then. If one may remain, failure says so.
+func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
+	after, err := r.list(ctx)
+	for _, found := range after {
+		if found.Subject == s.Subject && found.Taken.Equal(s.Taken) && !slices.Contains(before, found) {
+			err = cmp.Or(r.run(ctx, command{args: []string{"forget", "--quiet", found.ID}}), err)
+		}
+	}
+	if err != nil {
+		failure.Remedy = fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`, then %s",
+			s.Taken.Format(time.DateTime), r.redact(err.Cause), failure.Remedy)
+	}
+}
+
+// Init initialises the repository unless it exists, and checks that the password opens it.
+//
+// In a directory, a file lock orders concurrent calls. Other storage has no lock before the
+// repository exists: two hosts that initialise it within a few seconds each leave a key. Init and
+// Backup then fail with KindDamaged, and store nothing. Let one host call Init first.
+func (r Repository) Init(ctx context.Context) error {
+	_, err := r.open(ctx)
+	return r.failed("initialise", err)
+}
+
+// open initialises the repository if needed, and returns its snapshots.
+func (r Repository) open(ctx context.Context) (list []Snapshot, err *Error) {
+	switch err = r.probe(ctx, firstRetries); {
+	case err == nil:
+		list, err = r.list(ctx)
+	case err.absent:
+		err = r.create(ctx)
+	}
+	if err == nil && len(list) == 0 {
+		err = r.checkKeys(ctx)
+	}
+	return list, err
+}
+
+func (r Repository) create(ctx context.Context) *Error {
+	dir, local := r.directory()
+	if local {
+		lock, err := lockFile(ctx, filepath.Join(dir, ".ganglion-init"))
+		if err != nil {
+			failure := classify([]string{err.Error()})
+			failure.err = ctx.Err()
+			return failure
+		}
+		defer lock.Close()
+		defer func() {
+			if _, err := os.Stat(filepath.Join(dir, "config")); err == nil { // later callers need no lock
+				_ = os.Remove(lock.Name())
+			}
+		}()
+	}
+	// At normal priority, because the time between restic's look and its write is that of the race.
+	began := time.Now()
+	if err := r.run(ctx, command{args: []string{"init"}, urgent: true}); err != nil {
+		if r.probe(ctx, firstRetries) != nil {
+			return err
+		}
+	} else if !local {
+		pause.For(ctx, time.Since(began)) // an init that has overlapped this one ends meanwhile
+	}
+	return nil
+}
+
+func lockFile(ctx context.Context, path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|unix.O_NOFOLLOW, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	// A file system without locks is treated like remote storage: checkKeys finds the damage.
+	for errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
+		if pause.For(ctx, 100*time.Millisecond); ctx.Err() != nil {
+			f.Close()
+			return nil, ctx.Err()
+		}
+	}
+	return f, nil
+}
+
+// checkKeys fails if the password opens a key that does not fit the config. restic takes the first
+// key that opens, so such a repository works only while the storage lists its keys in a lucky order.
+func (r Repository) checkKeys(ctx context.Context) *Error {
+	const mostKeys = 20 // restic tries no more
+	var keys []string
+	err := r.run(ctx, command{args: []string{"list", "keys", "--no-lock"}, line: func(line []byte) {
+		if snapshotID.Match(line) && len(keys) < mostKeys {
+			keys = append(keys, string(line))
+		}
+	}})
+	for i := 0; err == nil && len(keys) > 1 && i < len(keys); i++ {
+		err = r.run(ctx, command{args: []string{"cat", "config", "--no-lock", "--key-hint=" + keys[i]}})
+	}
+	return err
+}

@@ -1,0 +1,246 @@
+//go:build linux
+
+package restic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+const (
+	// restic repeats a failed request for 15 minutes, with growing waits. It is stopped when it
+	// announces a wait above these limits: after about 5 s before any work, and 30 s during the work.
+	firstRetries = 3 * time.Second
+	laterRetries = 20 * time.Second
+
+	probeLimit = 40 * time.Second // for an answer to a probe
+	quietLimit = 20 * time.Second // without progress, before the next probe
+	unlockTime = 10 * time.Second // between SIGINT and SIGKILL
+)
+
+// command is one run of restic.
+type command struct {
+	args     []string
+	dir      string
+	urgent   bool              // run at normal priority
+	line     func(line []byte) // gets standard output; may be nil
+	maxLine  int               // 0: the default
+	progress func(done, total int64)
+
+	probe       bool          // run without the password, and within probeLimit
+	longestWait time.Duration // 0: laterRetries
+}
+
+// probe returns nil if the storage answers and has a repository.
+func (r Repository) probe(ctx context.Context, longestWait time.Duration) *Error {
+	err := r.exec(ctx, command{args: []string{"cat", "config", "--no-lock"}, urgent: true, probe: true, longestWait: longestWait})
+	if err != nil && strings.Contains(err.Cause, "empty password") {
+		return nil
+	}
+	return err
+}
+
+func (r Repository) probeAndRun(ctx context.Context, c command) *Error {
+	if err := r.probe(ctx, firstRetries); err != nil {
+		return err
+	}
+	return r.run(ctx, c)
+}
+
+// run runs a command. If the repository is locked, it removes stale locks and tries once more.
+func (r Repository) run(ctx context.Context, c command) *Error {
+	err := r.watched(ctx, c)
+	if err == nil || err.Kind != KindLocked {
+		return err
+	}
+	_ = r.watched(ctx, command{args: []string{"unlock"}, urgent: c.urgent}) // the second try reports a lock that stays
+	return r.watched(ctx, c)
+}
+
+// watched runs a command, and stops it if the storage no longer answers. restic itself waits for a
+// silent server for many minutes, or for ever.
+func (r Repository) watched(ctx context.Context, c command) *Error {
+	ctx, stop := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer stop(nil)
+	var done atomic.Int64
+	report := c.progress
+	c.progress = func(n, total int64) {
+		if done.Store(n); report != nil {
+			report(n, total)
+		}
+	}
+	watcher.Go(func() {
+		for seen := int64(0); pause.For(ctx, quietLimit); seen = done.Load() {
+			if done.Load() != seen {
+				continue
+			}
+			if err := r.probe(ctx, laterRetries); err != nil && err.Kind == KindUnreachable && done.Load() == seen {
+				stop(err)
+			}
+		}
+	})
+	return r.exec(ctx, c)
+}
+
+// exec runs restic once. An *Error as the cause of the context's end becomes the result.
+func (r Repository) exec(ctx context.Context, c command) *Error {
+	if err := r.validate(); err != nil {
+		return err
+	}
+	flags := []string{"--no-cache"}
+	if r.CacheDir != "" {
+		flags = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}
+	}
+	var inherit []*os.File
+	if strings.HasPrefix(r.Location, "sftp:") {
+		option, files, err := r.sshOption()
+		for _, f := range files {
+			defer f.Close()
+		}
+		if err != nil {
+			return err
+		}
+		flags, inherit = append(flags, option), files
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	cmd := exec.CommandContext(ctx, "restic", append(flags, c.args...)...)
+	cmd.Dir, cmd.Env, cmd.ExtraFiles = cmp.Or(c.dir, "/"), r.environ(r.Password), inherit
+	cmd.Cancel = func() error {
+		err := cmd.Process.Signal(os.Interrupt)
+		if err == nil { // restic needs CPU time to drop its lock, also on a busy host
+			schedule(cmd.Process.Pid, 0, ioprioDefault)
+		}
+		return err
+	}
+	cmd.WaitDelay = unlockTime
+	if c.probe {
+		cmd.Env, cmd.WaitDelay = r.environ(""), time.Second
+		defer time.AfterFunc(probeLimit, func() { stop(errSilent) }).Stop()
+	}
+	said := complaints{longestWait: cmp.Or(c.longestWait, laterRetries)}
+	var verdict *Error
+	stdout := &lineWriter{most: cmp.Or(c.maxLine, maxLine), each: c.output}
+	stderr := &lineWriter{most: maxLine, each: func(line []byte) {
+		if err := said.add(line); err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
+			verdict = err
+			stop(err)
+		}
+	}}
+	cmd.Stdout, cmd.Stderr = stdout, stderr
+	err := runOnOwnThread(cmd, c.urgent)
+	stdout.flush()
+	stderr.flush()
+	switch {
+	case verdict != nil && verdict.incomplete:
+		return verdict
+	case cmd.ProcessState != nil && cmd.ProcessState.Success():
+		return nil
+	}
+	return explain(ctx, err, &said)
+}
+
+var errSilent = errors.New("no answer")
+
+// explain returns the reason for which restic has failed with err.
+func explain(ctx context.Context, err error, said *complaints) *Error {
+	const exitIncomplete = 3
+	var verdict *Error
+	var exit *exec.ExitError
+	switch cause := context.Cause(ctx); {
+	case errors.Is(err, exec.ErrNotFound):
+		return &Error{Kind: KindMissing, Cause: "restic is not installed", Remedy: "install the package restic on this host"}
+	case errors.As(err, &exit) && exit.ExitCode() == exitIncomplete:
+		return &Error{Cause: "restic has left something out: " + classify(said.lines).Cause, Remedy: remedySource, incomplete: true}
+	case errors.Is(cause, errSilent):
+		return said.silence(probeLimit)
+	case errors.As(cause, &verdict):
+		copied := *verdict // a probe beside the command gets the same cause
+		return &copied
+	case cause != nil:
+		return &Error{Cause: cause.Error(), err: ctx.Err()}
+	case exit == nil:
+		return &Error{Cause: "start restic: " + err.Error(), Remedy: "check that `restic version` runs on this host"}
+	case !exit.Exited():
+		return &Error{Cause: "restic has ended by " + exit.String(), Remedy: "check whether this host has run out of memory"}
+	}
+	return classify(said.lines)
+}
+
+// output takes a line of restic's standard output.
+func (c command) output(line []byte) {
+	if c.line != nil {
+		c.line(line)
+	}
+	var m message
+	if c.progress != nil && line[0] == '{' && json.Unmarshal(line, &m) == nil && (m.Type == "status" || m.Type == "summary") {
+		done := max(m.Done, m.Restored, m.Processed)
+		c.progress(done, max(m.Total, done))
+	}
+}
+
+// runOnOwnThread runs cmd without the priority and the OOM protection of this process. The thread
+// lives as long as the child, because the kernel sends Pdeathsig when the thread ends.
+func runOnOwnThread(cmd *exec.Cmd, urgent bool) error {
+	// A session of its own has no terminal to prompt on, and its own share under autogroup scheduling.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	result := make(chan error, 1)
+	go program.OwnThread(func() {
+		_, err := program.ConfineThread(program.Confinement{Plain: true})
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err == nil {
+			demote(cmd.Process.Pid, urgent)
+			err = cmd.Wait()
+		}
+		result <- err
+	})
+	return <-result
+}
+
+// demote lowers the priorities of a new child. The child is stopped meanwhile, so that no new thread
+// is missed. To lower the starting thread instead would let a busy host stall this process's runtime.
+func demote(pid int, urgent bool) {
+	_ = unix.Kill(pid, unix.SIGSTOP)
+	for errors.Is(unix.Waitid(unix.P_PID, pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil), unix.EINTR) {
+		continue
+	}
+	program.ResetOOMScore(pid)
+	if !urgent {
+		schedule(pid, lowestNice, ioprioIdle)
+	}
+	_ = unix.Kill(pid, unix.SIGCONT)
+}
+
+const (
+	lowestNice    = 19
+	ioprioDefault = 0
+	ioprioIdle    = 3 << 13
+	ioprioWhoPgrp = 2
+)
+
+// schedule sets the CPU and I/O priority of a child's process group. A host that refuses one of the
+// calls still gets its backup.
+func schedule(pid, nice int, ioprio uintptr) {
+	_ = unix.Setpriority(unix.PRIO_PGRP, pid, nice)
+	_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ioprioWhoPgrp, uintptr(pid), ioprio)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), fmt.Append(nil, nice), 0)
+}
