@@ -12,6 +12,9 @@ description: |
   and heals its own copies at once.
 homepage: https://github.com/ganglion-mesh/ganglion
 license: Apache-2.0
+# Backups run it.
+recommends:
+  - restic
 contents:
   - src: ${BIN}
     dst: /usr/bin/ganglion

@@ -1,9 +1,9 @@
 #!/bin/sh
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
-# registry, and what users sign packages with; with the argument "bench" also the
-# supervisors and the container runtime that benchmarks are set beside; with "qemu"
-# also the emulator.
+# registry, what users sign packages with, restic and an S3 server; with the argument
+# "bench" also the supervisors, the container runtime and rsync, which benchmarks are
+# set beside; with "qemu" also the emulator.
 # Does nothing where it may not, or where everything is there; the tests
 # that need more than there is skip by name.
 set -eu
@@ -11,11 +11,17 @@ set -eu
 want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap systemd-nspawn:systemd-container cc:gcc minisign:minisign ssh-keygen:openssh-client lintian:lintian
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
 want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
-want="$want redis-server:redis-server /usr/bin/python3:python3"
+want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3"
 if [ "${1-}" = bench ]; then
-	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun"
+	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync"
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
+fi
+# Debian 12 has no S3 server. workload/restic/restictest looks for this one.
+minio=$(cd "$(dirname "$0")/.." && pwd)/bin/minio
+if [ $# = 0 ] && [ ! -x "$minio/bin/minio" ] && ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
+	micromamba create -y -q -p "$minio" -c conda-forge minio-server >/dev/null ||
+		echo "test-deps: could not install minio-server; the tests that need it will skip" >&2
 fi
 missing=
 for pair in $want; do
