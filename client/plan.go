@@ -84,6 +84,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 		return p, p.Err
 	}
 	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
+	p.Warnings = append(p.Warnings, api.UnknownPlaces(in, b.State)...)
 	if len(p.Refused) > 0 {
 		var lines []string
 		for _, k := range b.State.Signing().Keys {

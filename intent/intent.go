@@ -78,6 +78,9 @@ type Place struct {
 	Require []string `json:"require,omitempty"` // boolean expressions over labels; all must hold
 	Prefer  []string `json:"prefer,omitempty"`  // as Require, but only preferred
 	Spread  string   `json:"spread,omitempty"`  // a label whose values copies spread over
+	Host    string   `json:"host,omitempty"`    // the only host for its copies
+	Hosts   []string `json:"hosts,omitempty"`   // as Host, for several
+	Avoid   []string `json:"avoid,omitempty"`   // apps with which it shares no host; binds those apps too
 }
 
 // CheckType is the kind of a check.

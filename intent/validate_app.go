@@ -26,6 +26,7 @@ func (a App) check(f field) {
 	a.checkVolumes(f.at("volumes"))
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
+	a.Place.checkNames(f.at("place"), a.Name)
 	checks := f.at("checks")
 	if len(a.Checks) > MaxChecks {
 		checks.fail("%d checks; at most %d are allowed", len(a.Checks), MaxChecks)

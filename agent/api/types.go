@@ -187,7 +187,8 @@ type ApplyResponse struct {
 	Data []topology.AppData `json:"data,omitempty"`
 	// Dangling describes the dependencies of other apps on apps and ports that were removed.
 	Dangling []string `json:"dangling,omitempty"`
-	// UnknownLabels describes the labels that the apps name and no host has.
+	// UnknownLabels describes the labels that the apps name and no host has, and likewise the hosts
+	// and apps of their place blocks.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`

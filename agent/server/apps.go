@@ -86,6 +86,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if obs := s.view.leader.Observations(state); obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)
 	}
+	resp.UnknownLabels = append(resp.UnknownLabels, api.UnknownPlaces(in, state)...)
 	for _, app := range in.Apps {
 		put.Expect[app.Name] = 0
 		if old, ok := state.App(app.Name); ok {
@@ -216,6 +217,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
 	preview.Warnings = append(preview.Warnings, api.UnknownLabels(in, obs)...)
+	preview.Warnings = append(preview.Warnings, api.UnknownPlaces(in, state)...)
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")

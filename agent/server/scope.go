@@ -77,6 +77,11 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 		if name, ok := newSecret(stored, app); ok {
 			return denied(op, "give app "+app.Name+" the secret "+name)
 		}
+		for _, other := range app.Place.Avoid { // the rule binds the other app too
+			if !op.Covers(other) && !slices.Contains(stored.Spec.Place.Avoid, other) {
+				return denied(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
+			}
+		}
 		for _, reflex := range app.Reflexes {
 			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
 				return denied(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")

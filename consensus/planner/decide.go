@@ -33,6 +33,7 @@ type planner struct {
 	stages       *stagePlanner
 	addresses    *addressPlanner
 	transfers    *transferPlanner
+	avoids       *avoidPlanner
 	surge        *surgePlanner
 	replacements *replacementPlanner
 	balance      *balancePlanner
@@ -52,6 +53,7 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p.stages = &stagePlanner{view, gate, d}
 	p.addresses = &addressPlanner{view, gate, d}
 	p.transfers = &transferPlanner{view, d}
+	p.avoids = &avoidPlanner{view, sc, d}
 	p.surge = &surgePlanner{view, gate, sc, d}
 	p.replacements = &replacementPlanner{view, gate, sc, d}
 	p.balance = &balancePlanner{view, gate, d, p.replacements}
@@ -72,6 +74,7 @@ func (p *planner) decide() Decision {
 		return p.draft.out
 	}
 	p.stages.plan()
+	p.avoids.plan()
 	for _, a := range p.view.apps {
 		if a.IsJob() {
 			p.jobs.watchRun(a)
@@ -93,7 +96,7 @@ func (p *planner) decide() Decision {
 	}
 	// New copies are placed in a second pass, so that they cannot take the room of copies that
 	// lost their host.
-	for _, a := range p.view.apps {
+	for _, a := range p.view.fillOrder() {
 		if a.IsJob() {
 			p.jobs.nextRun(a)
 			p.jobs.expire(a)

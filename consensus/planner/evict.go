@@ -32,7 +32,7 @@ func (c *copyPlan) hostsToAvoid() []string {
 	return tried[max(len(tried)-topology.MaxTried, 0):]
 }
 
-// leavesHere reports whether a copy is drained, evicted or moved by a user.
+// leavesHere reports whether a copy is drained, evicted, moved by a user, or yields to a rival.
 func (c *copyPlan) leavesHere() bool {
-	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != ""
+	return c.host.Drain != topology.DrainNone || c.Evicted != "" || c.Goal != "" || c.mustYield()
 }

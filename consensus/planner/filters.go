@@ -27,6 +27,7 @@ type need struct {
 	busy    bool           // set by choose if it skipped such a host
 	home    *topology.Home // the host that has its data; nil: it may have any
 	goal    string         // the host to which a user moves it; empty: any
+	stays   *hostPlan      // the host on which it may stay beside a rival; may be nil
 	ranks   *ranking       // spares choose its pass over all hosts; may be nil
 
 	unknown map[levelCase]string // results of unknownFeature
@@ -114,6 +115,9 @@ var hostFilters = []filter{
 	}, {
 		check:   func(n *need, h *hostPlan) bool { return n.app.fit(h).refused == "" },
 		explain: func(n *need, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
+	}, {
+		check:   (*need).rivalsAllow,
+		explain: func(n *need, h *hostPlan) string { return "with " + n.app.rivalText(n.app.rivalOn(h), h) },
 	},
 }
 

@@ -166,6 +166,8 @@ func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
 	n := a.need(c.Key(), c.Version, c.Ports)
 	if p.scheduler.releaseHome(n); c.Leaving != "" {
 		n.tried = c.Tried
+	} else if !c.mustYield() {
+		n.stays = c.host
 	}
 	c.host.free(a, c.Placement)
 	target := p.scheduler.choose(n)

@@ -36,6 +36,9 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 			p.moveIdle(a, c, c.Version, reason)
 			continue
 		}
+		if c.mustYield() && a.restsSoon(t) {
+			continue // then a replacement can start first
+		}
 		if p.replacements.startForDrain(a, c, reason, t) {
 			continue
 		}
@@ -64,7 +67,7 @@ func (p *movePlanner) postpone(a *appPlan, c *copyPlan, reason string) bool {
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "":
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYield():
 		return false // a user requested the move
 	case p.gate.shut:
 		why = p.gate.why()
@@ -184,6 +187,9 @@ func (c *copyPlan) mustLeave() string {
 		if src := c.app.fit(c.host).refused; src != "" {
 			return "host " + c.Host + " does not satisfy " + src
 		}
+	}
+	if c.mustYield() {
+		return "host " + c.Host + " has " + c.app.rivalText(c.yieldsTo, c.host)
 	}
 	return ""
 }

@@ -113,7 +113,7 @@ func (sc *scheduler) noHostReason(n *need, own *hostPlan) string {
 		case h == own:
 		case h.accepts(n) || h.soon(n):
 			return ""
-		case h.fresh && h.Drain == topology.DrainNone && n.app.fit(h).refused == "":
+		case h.fresh && h.Drain == topology.DrainNone && n.app.fit(h).refused == "" && n.rivalsAllow(h):
 			if up++; h.staticTaken(n) != "" {
 				taken++
 			}
@@ -132,7 +132,7 @@ func (sc *scheduler) noHostReason(n *need, own *hostPlan) string {
 // soon reports whether a host that refuses a copy may take it shortly: its report is pending,
 // or its orphans have yet to stop.
 func (h *hostPlan) soon(n *need) bool {
-	if !h.obs.Alive || h.Drain != topology.DrainNone || n.app.fit(h).refused != "" {
+	if !h.obs.Alive || h.Drain != topology.DrainNone || n.app.fit(h).refused != "" || !n.rivalsAllow(h) {
 		return false
 	}
 	return !h.silent() && (!h.fresh || h.obs.Suspect || len(h.kept) > 0)
@@ -227,7 +227,8 @@ func (sc *scheduler) awaitedHost(n *need) string {
 	}
 	for _, h := range sc.view.hosts {
 		switch {
-		case h.obs.Alive && h.Drain == topology.DrainNone, h.staticTaken(n) != "":
+		case h.obs.Alive && h.Drain == topology.DrainNone, h.staticTaken(n) != "", !n.rivalsAllow(h):
+		case n.app.unnamed != nil && n.app.fit(h) == n.app.unnamed:
 		case h.obs.Labels == nil, n.app.fit(h).refused == "" && h.hasRoomFor(n): // a host that never reported may fit
 			return h.Name
 		}

@@ -62,7 +62,7 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
 		switch {
-		case seen[h], !a.frozen && (h.fresh && a.fit(h).refused != "" || h.Drain != topology.DrainNone && h.movers == 0):
+		case seen[h], !a.frozen && (h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && h.movers == 0):
 			p.draft.drop(a, c)
 		default:
 			seen[h] = true
@@ -210,6 +210,9 @@ func (p *placementPlanner) fillPerHost(a *appPlan) {
 			continue
 		}
 		number, kept := p.numberOn(a, h)
+		if !kept && a.rivalOn(h) != nil {
+			continue
+		}
 		if !kept && len(stranded) > 0 {
 			waits = true // only a user knows which host gets the data
 			continue

@@ -41,6 +41,10 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 				a.Place.Spread = []string{"", "zone", "rack", "none"}[rnd.IntN(4)]
 				a.Place.Require = [][]string{nil, {"zone != 'c'"}}[rnd.IntN(2)]
 				a.Place.Prefer = [][]string{nil, {"rack == '1'"}}[rnd.IntN(2)]
+				a.Place.Hosts = [][]string{nil, nil, nil, {"h0", "h2", "h3", "h7"}}[rnd.IntN(4)]
+				if name == "web" && rnd.IntN(3) == 0 {
+					a.Place.Avoid = []string{"db"}
+				}
 				a.Ports = []map[string]intent.Port{nil, {"http": {}}, {"http": {Static: 80}}}[rnd.IntN(3)]
 			}))
 		}

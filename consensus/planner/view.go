@@ -80,6 +80,8 @@ type appPlan struct {
 	spreads          map[string]int // see spread
 	fits             []*fit         // by hostPlan.labels; see fit
 	lease            lease          // of a singleton
+	unnamed          *fit           // of a host that place.host leaves out; nil: the app names no host
+	avoidance
 }
 
 // fit is the result of an app's placement expressions for a host's labels.
@@ -91,6 +93,9 @@ type fit struct {
 // fit evaluates the app's expressions for a host. It caches the result per set of labels,
 // because evaluation dominates the cost in a large mesh.
 func (a *appPlan) fit(h *hostPlan) *fit {
+	if a.unnamed != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
+		return a.unnamed
+	}
 	for len(a.fits) <= h.labels {
 		a.fits = append(a.fits, nil)
 	}
@@ -131,6 +136,8 @@ type copyPlan struct {
 	spent   bool   // its run is over: it takes no room
 	noPlace string // why no host runs it now or soon; see findPlaceless
 	stays   string // why it cannot leave its host, which is draining
+
+	yieldsTo *appPlan // the rival to which it leaves its host; see avoidPlanner
 }
 
 func newMeshView(s *topology.State, obs topology.Observations) *meshView {
@@ -154,6 +161,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	for _, a := range v.apps {
 		v.findAwaitedJob(a)
 	}
+	v.findRivals()
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
 	return v
@@ -169,6 +177,9 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		replace:  e.Spec.Disconnect.Policy != intent.DisconnectKeep,
 	}
 	a.frozen = v.obs.Freeze.Covers(e.Spec.Name)
+	if rule := e.Spec.Place.HostRule(); rule != "" {
+		a.unnamed = &fit{refused: rule}
+	}
 	if e.Spec.Singleton {
 		a.lease = v.lease(e.Spec.Name)
 	}

@@ -115,6 +115,8 @@ var features = []Feature{
 	}},
 
 	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
+	{Level: RetentionLevel, Name: "place.host", Fields: []string{"intent.Place.Host", "intent.Place.Hosts"}},
+	{Level: RetentionLevel, Name: "place.avoid", Fields: []string{"intent.Place.Avoid"}},
 	{Level: RetentionLevel, Name: "move --restore", Fields: []string{"topology.MoveCopy.Restore"}},
 	{
 		Level: RetentionLevel, Name: "a mirror or backup of a volume", Fields: []string{"intent.Volume.Mirror", "intent.Volume.Backup"},

@@ -18,7 +18,7 @@ import (
 func emptiedLists() map[string][]Command {
 	digest := "sha256:" + strings.Repeat("1", 64)
 	web := intent.App{Name: "web", Run: intent.Run{Command: []string{"/bin/web"}}}.WithDefaults()
-	web.Place = intent.Place{Require: []string{}, Prefer: []string{}}
+	web.Place = intent.Place{Require: []string{}, Prefer: []string{}, Hosts: []string{}, Avoid: []string{}}
 	return map[string][]Command{
 		"topology.image.Images": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},

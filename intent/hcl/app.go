@@ -83,11 +83,17 @@ func decodeRunning(b *block, a *intent.App) {
 		c.parsed("memory", &a.Resources.Memory)
 	})
 	b.one("place", func(c *block, body hcl.Body) {
-		c.read(body, []string{"require", "prefer", "spread"}, nil)
+		c.read(body, []string{"require", "prefer", "spread", "host", "hosts", "avoid"}, nil)
 		c.strings("require", &a.Place.Require)
 		c.strings("prefer", &a.Place.Prefer)
 		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
 		c.str("spread", &a.Place.Spread)
+		c.str("host", &a.Place.Host)
+		c.strings("hosts", &a.Place.Hosts)
+		c.strings("avoid", &a.Place.Avoid)
+		if at := c.attrs["hosts"]; at != nil && len(a.Place.Hosts) == 0 && !c.failed() {
+			c.addf(at.Expr.Range(), "hosts is empty; name a host, or leave it out to allow every host")
+		}
 	})
 }
 

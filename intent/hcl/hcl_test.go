@@ -122,6 +122,8 @@ func TestExampleWithEachLineBroken(t *testing.T) {
 		{14, `    require = [zone != "c"]`, `14:21: unexpected "!="`},
 		{14, `    require = "zone != 'c'"`, `14:15: require is a list`},
 		{15, `    spread = "a zone"`, `15:14: place.spread: "a zone" is not the name of a label`},
+		{15, `    hosts = []`, `15:13: hosts is empty`},
+		{15, `    avoid = ["Db"]`, `15:14: place.avoid[0]: "Db" is not a name`},
 		{15, `    spread = zone`, `15:14: unexpected zone`},
 		{15, `    spread "zone"`, `15:`},
 		{16, `  }}`, `1`},
@@ -323,7 +325,11 @@ app "all" {
     env       = "PASSWORD"
     on_change = "none"
   }
-  place { prefer = ["disk == 'ssd'"] }
+  place {
+    prefer = ["disk == 'ssd'"]
+    hosts  = ["h1", "h2"]
+    avoid  = ["db"]
+  }
   check "tcp" {
     port     = "p-2"
     every    = "2s"
@@ -392,6 +398,7 @@ app "all" {
 	assertAllSet(t, reflect.ValueOf(a), "app", map[string]bool{
 		"app.Count": true, "app.Singleton": true, "app.Schedule": true, "app.Once": true, // exclude per_host
 		"app.Resources": true, "app.Place.Require": true, "app.Place.Spread": true, // in the example of the reference
+		"app.Place.Host":      true, // excludes hosts
 		"app.Update.Parallel": true, "app.Update.Canary": true, "app.Update.OnFailure": true, "app.Checks[].Path": true,
 		"app.Checks[].Command": true, "app.Reflexes[].For": true, "app.Reflexes[].Cooldown": true, "app.Reflexes[].Limit": true,
 		"app.Reflexes[].Act[].Target": true, "app.Reflexes[].Act[].Args": true,

@@ -72,6 +72,9 @@ func (s section) app(a intent.App) {
 		s.list("require", each(a.Place.Require, intent.Literal))
 		s.list("prefer", each(a.Place.Prefer, intent.Literal))
 		s.text("spread", a.Place.Spread)
+		s.text("host", a.Place.Host)
+		s.list("hosts", a.Place.Hosts)
+		s.list("avoid", a.Place.Avoid)
 	})
 	for _, c := range a.Checks {
 		s.labelled("check", string(c.Type), func(s section) { s.check(c) })

@@ -53,6 +53,8 @@ const all = `app "web" {
       "disk == 'ssd' || disk == 'nvme'",
     ]
     spread = "zone"
+    host   = "h1"
+    avoid  = ["db", "cache"]
   }
   check "http" {
     path     = "/healthz"
@@ -158,6 +160,9 @@ app "vpn" {
     privileged   = true
     pid          = "host"
     expose       = false
+  }
+  place {
+    hosts = ["h1", "h2"]
   }
   stop {
     signal = "SIGTERM"

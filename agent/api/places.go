@@ -1,0 +1,41 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// UnknownPlaces returns a warning for each host and app that a place block of in names, and that
+// neither the mesh nor in has.
+func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
+	const most = 20 // warnings; the search for a similar name reads all hosts
+	for _, a := range in.Apps {
+		key := "hosts"
+		if a.Place.Host != "" {
+			key = "host"
+		}
+		for _, name := range a.Place.NamedHosts() {
+			if _, ok := s.Host(name); ok || len(out) == most {
+				continue
+			}
+			var known []string
+			for h := range s.EachHost() {
+				known = append(known, h.Name)
+			}
+			hint := "ganglion hosts lists them"
+			if near := intent.Nearest(name, known); near != "" {
+				hint = fmt.Sprintf("did you mean %q?", near)
+			}
+			out = append(out, fmt.Sprintf("app.%s.place.%s: the mesh has no host %q; %s", a.Name, key, name, hint))
+		}
+		for _, name := range a.Place.Avoid {
+			if _, ok := s.AppEntry(name); !ok && len(out) < most && !slices.ContainsFunc(in.Apps, func(b intent.App) bool { return b.Name == name }) {
+				out = append(out, fmt.Sprintf("app.%s.place.avoid: app %q is not declared, so the rule has no effect until it is", a.Name, name))
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,24 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func TestAvoidNeedsRightsOnBothApps(t *testing.T) {
+	web := func(avoid ...string) intent.App {
+		return topologytest.NewApp("web", 1, func(a *intent.App) { a.Place.Avoid = avoid })
+	}
+	w := topologytest.NewWorld(t)
+	w.Put(web("old"))
+	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"cache", "web"}}}
+	for other, allowed := range map[string]bool{"old": true, "cache": true, "db": false} {
+		if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web(other)}}); (err == nil) != allowed {
+			t.Errorf("avoid %s: %v", other, err)
+		}
+	}
+}

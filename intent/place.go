@@ -1,0 +1,60 @@
+package intent
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// MaxPlaceHosts is how many hosts Place.Hosts may name.
+const MaxPlaceHosts = 256
+
+// NamedHosts returns the only hosts on which copies may run. Empty: any host.
+func (p Place) NamedHosts() []string {
+	if p.Host != "" {
+		return []string{p.Host}
+	}
+	return p.Hosts
+}
+
+// HostRule returns Host or Hosts in short form for a message, or "" if neither is set.
+func (p Place) HostRule() string {
+	const most = 4
+	switch {
+	case p.Host != "":
+		return "place.host = " + p.Host
+	case len(p.Hosts) > most:
+		return "place.hosts = " + strings.Join(p.Hosts[:most], ", ") + " and " + strconv.Itoa(len(p.Hosts)-most) + " more"
+	case len(p.Hosts) > 0:
+		return "place.hosts = " + strings.Join(p.Hosts, ", ")
+	}
+	return ""
+}
+
+// checkNames validates the hosts and apps that the place of an app names.
+func (p Place) checkNames(f field, app string) {
+	names := func(f field, list []string, most int) {
+		if len(list) > most {
+			f.fail("%d names; at most %d are allowed", len(list), most)
+			return
+		}
+		for i, name := range list {
+			if err := CheckName(name); err != nil {
+				f.item(i).fail("%v", err)
+			} else if slices.Contains(list[:i], name) {
+				f.item(i).fail("%s is named twice", quote(name))
+			}
+		}
+	}
+	if p.Host != "" {
+		f.at("host").failIf(CheckName(p.Host))
+		if len(p.Hosts) > 0 {
+			f.at("hosts").fail("host is set too; write only one of the two")
+		}
+	}
+	names(f.at("hosts"), p.Hosts, MaxPlaceHosts)
+	names(f.at("avoid"), p.Avoid, MaxRules)
+	if i := slices.Index(p.Avoid, app); i >= 0 {
+		f.at("avoid").item(i).fail("an app cannot avoid itself; its copies spread over hosts by default, and per_host gives each host one")
+	}
+}
