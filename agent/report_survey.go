@@ -37,6 +37,7 @@ type hostSurvey struct {
 	room         *room.Watch
 
 	memory  int64
+	restic  resticProbe
 	unready map[string]leader.Unready // copies that are not ready, by id
 }
 
@@ -81,6 +82,7 @@ func (r *hostSurvey) report() api.Report {
 		rep.Transfers = append(rep.Transfers, api.TransferReport{ID: t.ID, Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: t.Why})
 	}
 	now := time.Now()
+	rep.Restic = r.restic.installed(now)
 	r.unready = leader.UnreadySince(r.unready, rep, now)
 	for i, c := range rep.Copies {
 		if u, ok := r.unready[c.ID]; ok {

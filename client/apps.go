@@ -63,7 +63,7 @@ func (c *Client) History(ctx context.Context, app string) ([]api.AppVersion, err
 
 // Selection chooses declarations. The zero value chooses all.
 type Selection struct {
-	Name    string // an app, reflex/NAME or sense/NAME
+	Name    string // an app, reflex/NAME, sense/NAME or backup_target/NAME
 	Version string // of the app Name; empty: the present one
 	Set     string
 }

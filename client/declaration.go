@@ -41,7 +41,7 @@ func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
 func (d Declaration) checkDeclares(verb string) error {
 	in, what := d.Intents, strings.TrimSpace(verb+" "+d.Path)
 	switch {
-	case len(in.Apps)+len(in.Reflexes)+len(in.Senses) > 0, d.Prune && in.Apps != nil:
+	case !in.Empty(), d.Prune && in.Apps != nil:
 		return nil
 	case d.Prune:
 		return api.Invalidf(`%s: it declares nothing; to remove the whole set, give {"apps":[]} on standard input`, what)

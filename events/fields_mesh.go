@@ -127,7 +127,7 @@ type LeaderLost struct {
 // IntentApplied: an intent was declared or changed, or something else was asked of an
 // app.
 type IntentApplied struct {
-	Kind   string   `json:"kind"`             // app, reflex or sense
+	Kind   string   `json:"kind"`             // app, reflex, sense or backup_target
 	Op     string   `json:"op"`               // add or change; for an app also stop, start, restart, rollback or move
 	Fields []string `json:"fields,omitempty"` // paths that changed
 	Copy   *int     `json:"copy,omitempty"`   // number of the one copy that it is about

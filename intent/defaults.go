@@ -50,6 +50,7 @@ func (in Intents) Normalize() Intents {
 		in.Apps[i] = in.Apps[i].WithDefaults()
 	}
 	in.Reflexes, in.Senses = normalReflexes(in.Reflexes), normalSenses(in.Senses)
+	in.BackupTargets = normalTargets(in.BackupTargets)
 	return in
 }
 

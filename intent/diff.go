@@ -19,6 +19,8 @@ const (
 	ChangeReflex = "reflex"
 	ChangeSense  = "sense"
 	ChangeLive   = "live" // a live program, in the changes of a restore
+
+	ChangeBackupTarget = "backup_target"
 )
 
 // Change is the difference in one intent.
@@ -36,7 +38,7 @@ type FieldChange struct {
 	To   any    `json:"to"`
 }
 
-// Diff lists the changes from old to new: apps, then reflexes, then senses, each by
+// Diff lists the changes from old to new: apps, reflexes, senses and backup targets, each by
 // name. Both sides are compared with their defaults filled, so that writing a default
 // out changes nothing.
 func Diff(old, new Intents) []Change {
@@ -51,7 +53,10 @@ func Diff(old, new Intents) []Change {
 	senses := diffNamed(ChangeSense, normalSenses(old.Senses), normalSenses(new.Senses),
 		func(s Sense) string { return s.Name },
 		func(s Sense) Sense { return Sense{Name: s.Name} })
-	return append(append(apps, reflexes...), senses...)
+	targets := diffNamed(ChangeBackupTarget, normalTargets(old.BackupTargets), normalTargets(new.BackupTargets),
+		func(t BackupTarget) string { return t.Name },
+		func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name, Check: defaultTargetCheck} })
+	return append(apps, slices.Concat(reflexes, senses, targets)...)
 }
 
 // diffNamed compares two lists by name. An added item is compared with the result of

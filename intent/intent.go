@@ -5,6 +5,13 @@ type Intents struct {
 	Apps     []App    `json:"apps,omitempty"`
 	Reflexes []Reflex `json:"reflexes,omitempty"`
 	Senses   []Sense  `json:"senses,omitempty"`
+
+	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
+}
+
+// Empty reports whether in declares nothing.
+func (in Intents) Empty() bool {
+	return len(in.Apps)+len(in.Reflexes)+len(in.Senses)+len(in.BackupTargets) == 0
 }
 
 // App declares one application: what to run, how many copies, where, and how to

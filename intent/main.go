@@ -43,6 +43,9 @@ func (m *Mesh) Reflex(r Reflex) {
 // Sense declares a sense that reflexes can be about.
 func (m *Mesh) Sense(s Sense) { m.in.Senses = append(m.in.Senses, s) }
 
+// BackupTarget declares a repository for backups. A live program cannot.
+func (m *Mesh) BackupTarget(t BackupTarget) { m.in.BackupTargets = append(m.in.BackupTargets, t) }
+
 // Intents returns the declarations so far, as written.
 func (m *Mesh) Intents() Intents { return m.in }
 

@@ -13,7 +13,7 @@ func (in Intents) WithoutDefaults() Intents {
 	for i := range in.Apps {
 		in.Apps[i] = in.Apps[i].withoutDefaults()
 	}
-	in.Reflexes = plainReflexes(in.Reflexes)
+	in.Reflexes, in.BackupTargets = plainReflexes(in.Reflexes), plainTargets(in.BackupTargets)
 	in.Senses = slices.Clone(in.Senses)
 	for i := range in.Senses {
 		s := &in.Senses[i]

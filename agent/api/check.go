@@ -37,6 +37,9 @@ func CheckDeclared(in intent.Intents) error {
 			return Errorf(CodeInvalid, "app.%s.schedule: %v", a.Name, err)
 		}
 	}
+	if err := checkTargetSchedules(in); err != nil {
+		return err
+	}
 	if err := checkReflexes(in); err != nil {
 		return err
 	}
@@ -50,10 +53,26 @@ func CheckDeclared(in intent.Intents) error {
 	return nil
 }
 
+// checkTargetSchedules refuses a schedule of a backup target that is never due.
+func checkTargetSchedules(in intent.Intents) error {
+	for _, t := range (intent.Intents{BackupTargets: in.BackupTargets}).Normalize().BackupTargets {
+		if _, err := cron.Parse(t.Check); err != nil {
+			return Errorf(CodeInvalid, "backup_target.%s.check: %v", t.Name, err)
+		}
+		if t.Mesh == nil {
+			continue
+		}
+		if _, err := cron.Parse(t.Mesh.Schedule); err != nil {
+			return Errorf(CodeInvalid, "backup_target.%s.mesh.schedule: %v", t.Name, err)
+		}
+	}
+	return nil
+}
+
 // WhatIf returns the scenario of a plan request. in must come from CheckIntents.
 func (r ApplyRequest) WhatIf(in intent.Intents, voters []string) (topology.WhatIf, error) {
 	what := topology.WhatIf{Lose: r.Lose, Drain: r.Drain, Voters: voters}
-	if len(in.Apps)+len(in.Reflexes)+len(in.Senses) == 0 && !r.Prune {
+	if in.Empty() && !r.Prune {
 		return what, nil
 	}
 	far, err := Far(in)

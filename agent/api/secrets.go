@@ -15,6 +15,8 @@ type Secret struct {
 	Lost      bool           `json:"lost"`      // the leader has no key for it
 	UsedBy    []SecretUse    `json:"used_by"`
 	Earlier   []EarlierValue `json:"earlier,omitempty"`
+
+	BackupTargets []string `json:"backup_targets,omitempty"` // those that use its current value
 }
 
 // EarlierValue is a value that no app uses. A rollback of the secret can bring it back.

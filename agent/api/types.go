@@ -190,6 +190,8 @@ type ApplyResponse struct {
 	// UnknownLabels describes the labels that the apps name and no host has, and likewise the hosts
 	// and apps of their place blocks.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
+	// BackupWarnings are about the passwords of backup targets, and about hosts without restic.
+	BackupWarnings []string `json:"backup_warnings,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
 	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.
@@ -361,6 +363,7 @@ type Report struct {
 	Stored     []Stored            `json:"stored,omitempty"`     // by apps that have files here
 	Volumes    bool                `json:"volumes,omitempty"`    // the agent knows volumes: those of the first release do not
 	ImageArch  string              `json:"image_arch,omitempty"` // of the images that the host can run; empty: none
+	Restic     bool                `json:"restic,omitempty"`     // restic is installed
 	Transfers  []TransferReport    `json:"transfers,omitempty"`  // of data that is on its way to this host
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record

@@ -377,6 +377,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
+	ho.Restic = r.Restic
 	ho.Checkpoints = r.Data
 	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
 		ho.LevelsBehind = topology.Level

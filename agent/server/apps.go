@@ -83,7 +83,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
-	if obs := s.view.leader.Observations(state); obs.Settled { // else some labels are not known yet
+	obs := s.view.leader.Observations(state)
+	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
+	if obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)
 	}
 	resp.UnknownLabels = append(resp.UnknownLabels, api.UnknownPlaces(in, state)...)
@@ -101,6 +103,10 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	for _, x := range in.Senses {
 		old, _ := state.Sense(x.Name)
 		put.Expect[topology.SenseKey(x.Name)] = old.Modified
+	}
+	for _, t := range in.BackupTargets {
+		key := topology.BackupTargetKey(t.Name)
+		put.Expect[key] = state.ModifiedOf(key)
 	}
 	put.Differs = topology.DiffersIn(changes)
 	cmd := topology.Command{PutIntents: &put}
@@ -216,8 +222,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = append(preview.Warnings, api.UnknownLabels(in, obs)...)
-	preview.Warnings = append(preview.Warnings, api.UnknownPlaces(in, state)...)
+	preview.Warnings = slices.Concat(preview.Warnings, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")
@@ -287,7 +292,7 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 }
 
 // getIntents returns the intents in the form that apply takes. ?set= selects a set, and ?name=
-// one app, reflex/NAME or sense/NAME. ?version= picks a version from the history of that app.
+// one app, reflex/NAME, sense/NAME or backup_target/NAME. ?version= picks a version from the history of that app.
 func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -312,6 +317,12 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 			return intent.Intents{Senses: []intent.Sense{found.Spec}}, nil
 		}
 		return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", sense, s.self.MeshName())
+	}
+	if target, ok := strings.CutPrefix(name, topology.BackupTargetKey("")); ok {
+		if found, ok := state.BackupTarget(target); ok {
+			return intent.Intents{BackupTargets: []intent.BackupTarget{found.Spec}}, nil
+		}
+		return nil, mesh.Rejection(topology.UnknownBackupTarget("find", target))
 	}
 	app, ok := state.App(name)
 	if !ok {

@@ -48,6 +48,11 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/local/reflexes/reset", atSocket, to.here(rules.postReset))
 }
 
+func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
+	targets := &targetsAPI{raft: cfg.Mesh.Raft}
+	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, to.atLeader(targets.deleteTarget))
+}
+
 func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
 	secrets := &secretsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, vault: cfg.Vault}
 	s.mux.HandleFunc("GET /v1/secrets", readAny, to.atLeader(secrets.getSecrets))

@@ -68,6 +68,8 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 		return nil
 	case len(in.Reflexes)+len(in.Senses) > 0:
 		return denied(op, "declare a reflex or sense outside of an app")
+	case len(in.BackupTargets) > 0:
+		return denied(op, "declare a backup target")
 	}
 	for _, app := range in.Apps {
 		if !op.Covers(app.Name) {
@@ -81,6 +83,11 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 			if !op.Covers(other) && !slices.Contains(stored.Spec.Place.Avoid, other) {
 				return denied(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
 			}
+		}
+		// A target sends its credentials to further hosts, and they open the backups of all apps.
+		had, _ := stored.Spec.Backup()
+		if b, ok := app.Backup(); ok && b.To != had.To {
+			return denied(op, "give app "+app.Name+" the backup target "+b.To)
 		}
 		for _, reflex := range app.Reflexes {
 			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {

@@ -42,6 +42,9 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 				line.Earlier = append(line.Earlier, api.EarlierValue{Version: v.Version, Until: time.Unix(v.Until, 0).UTC()})
 			}
 		}
+		if !rights.Scoped() {
+			line.BackupTargets = topology.TargetsUsing(state, x.Name)
+		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
 			out = append(out, line)
 		}
@@ -86,6 +89,9 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 		resp.Version, cmd = old.Current, topology.PutSecret{}
 	}
 	resp.Changes = append(resp.Changes, cmd.Changes(state)...)
+	if value.Version != old.Current && !req.Rollback {
+		resp.BackupWarnings = api.PasswordWarnings(state, name)
+	}
 	for app, version := range cmd.Apps {
 		resp.Versions[app] = version
 	}

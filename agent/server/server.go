@@ -174,6 +174,7 @@ func New(cfg Config) *Server {
 	live := s.routeLive(&cfg, to, view)
 	s.routeApps(&cfg, to, view, pkgs, live)
 	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to), live)
+	s.routeBackupTargets(&cfg, to)
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)

@@ -13,6 +13,9 @@ import (
 // Pinned returns the intents of an output by name, with the digests of their pins and the defaults
 // of their images, as apply would send them. read returns the image of a digest.
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
+	if len(in.BackupTargets) > 0 {
+		return in, fmt.Errorf("a live program cannot declare backup target %s; apply it from a file", topology.Clip(in.BackupTargets[0].Name))
+	}
 	in = sorted(in)
 	for i, app := range in.Apps {
 		if app.Run.Image == "" && !app.Run.LocalArtifact() {

@@ -178,6 +178,9 @@ func TestPinned(t *testing.T) {
 	if _, err := Pinned(only(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
 		t.Errorf("an image without a pin: %v", err)
 	}
+	if _, err := Pinned(intent.Intents{BackupTargets: []intent.BackupTarget{{Name: "x"}}}, pins, read); err == nil {
+		t.Error("a live program has declared a backup target")
+	}
 }
 
 func FuzzDecodeRecord(f *testing.F) {

@@ -122,6 +122,7 @@ type editors struct {
 	homes      *homeEditor
 	jobs       *jobEditor
 	senses     *senseEditor
+	targets    *targetEditor
 	stages     *stageEditor
 	reflexes   *reflexEditor
 	actions    *actionEditor
@@ -145,18 +146,19 @@ func newEditors(t *txn) *editors {
 	ed.homes = &homeEditor{t.state, t}
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
+	ed.targets = &targetEditor{t.state, t}
 	ed.stages = &stageEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
 	ed.actions = &actionEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
 	ed.tokens = &tokenEditor{t.state, t}
 	ed.hosts = &hostEditor{t.state, t, ed.homes, ed.actions, ed.tokens}
-	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes}
+	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.targets, ed.stages, ed.reflexes}
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
-	ed.secrets = &secretEditor{t.state, t, ed.apps}
+	ed.secrets = &secretEditor{t.state, t, ed.apps, ed.targets}
 	ed.programs = &programEditor{t.state, t, ed.apps}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs}
+	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets}
 	return ed
 }
 
@@ -258,6 +260,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.programs.put(*c.PutProgram)
 	case c.SetProgram != nil:
 		return ed.programs.set(*c.SetProgram)
+	case c.DeleteTarget != nil:
+		return ed.targets.delete(*c.DeleteTarget)
+	case c.RecordChore != nil:
+		return ed.targets.record(*c.RecordChore)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

@@ -16,6 +16,7 @@ type appEditor struct {
 	tx       *txn
 	homes    *homeEditor
 	senses   *senseEditor
+	targets  *targetEditor
 	stages   *stageEditor
 	reflexes *reflexEditor
 }
@@ -45,6 +46,9 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := ed.senses.store(c); r != nil {
 		return r
 	}
+	if r := ed.targets.store(c); r != nil {
+		return r
+	}
 	if r := ed.reflexes.store(c); r != nil {
 		return r
 	}
@@ -57,7 +61,7 @@ func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
 	for _, name := range slices.Sorted(maps.Keys(expect)) {
 		if modified, want := ed.state.ModifiedOf(name), expect[name]; want != modified {
 			kind := "app "
-			if strings.HasPrefix(name, ReflexKey("")) || strings.HasPrefix(name, SenseKey("")) {
+			if strings.Contains(name, "/") {
 				kind = ""
 			}
 			return reject(RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again", kind, name, modified, want)
@@ -78,6 +82,10 @@ func (s *State) ModifiedOf(key string) uint64 {
 	if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
 		x, _ := s.Sense(name)
 		return x.Modified
+	}
+	if name, ok := strings.CutPrefix(key, BackupTargetKey("")); ok {
+		t, _ := s.BackupTarget(name)
+		return t.Modified
 	}
 	if e, ok := s.apps.Get([]byte(key)); ok {
 		return e.Modified

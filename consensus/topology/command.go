@@ -53,6 +53,8 @@ type Command struct {
 	NameImage    *NamedImage      `json:"name_image,omitempty"`
 	PutProgram   *PutProgram      `json:"put_program,omitempty"`
 	SetProgram   *SetProgram      `json:"set_program,omitempty"`
+	DeleteTarget *DeleteTarget    `json:"delete_backup_target,omitempty"`
+	RecordChore  *RecordChore     `json:"record_chore,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of

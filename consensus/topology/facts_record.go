@@ -144,7 +144,7 @@ func (fb *factBuilder) record(c Command) {
 		fb.recordIntents(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
 		fb.recordIntents(c.PutSecret.differs(), nil)
-	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil:
+	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil:
 		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		fb.recordRequest(OpStop, c.SetRunning.App, c.SetRunning.N)
@@ -188,6 +188,9 @@ func allNamed(s *State) []named {
 	}
 	for x := range values(s.senses) {
 		list = append(list, named{intent.ChangeSense, x.Spec.Name, x.Modified})
+	}
+	for t := range values(s.targets) {
+		list = append(list, named{intent.ChangeBackupTarget, t.Spec.Name, t.Modified})
 	}
 	return list
 }

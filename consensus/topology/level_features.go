@@ -122,6 +122,9 @@ var features = []Feature{
 		Level: RetentionLevel, Name: "a mirror or backup of a volume", Fields: []string{"intent.Volume.Mirror", "intent.Volume.Backup"},
 		usedBy: func(a intent.App) bool { _, ok := a.Mirror(); return ok }, onHost: "mirrors",
 	},
+	{Level: RetentionLevel, Name: "a backup target", Fields: []string{
+		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget", "topology.Command.RecordChore", "topology.image.BackupTargets",
+	}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

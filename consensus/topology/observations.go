@@ -78,6 +78,8 @@ type HostObs struct {
 	// runs; empty: unknown, as in a snapshot file.
 	NoImages  bool   `json:"-"`
 	ImageArch string `json:"-"`
+	// Restic reports whether restic is installed, which backups need.
+	Restic bool `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -205,6 +206,12 @@ func Changes(s *State, put PutIntents) []intent.Change {
 	for _, x := range s.Senses() {
 		if named[x.Spec.Name] || put.Prune && put.Set != "" && x.Set == put.Set {
 			old.Senses = append(old.Senses, x.Spec)
+		}
+	}
+	for _, t := range s.BackupTargets() {
+		declared := slices.ContainsFunc(put.Intents.BackupTargets, func(spec intent.BackupTarget) bool { return spec.Name == t.Spec.Name })
+		if declared || put.Prune && put.Set != "" && t.Set == put.Set {
+			old.BackupTargets = append(old.BackupTargets, t.Spec)
 		}
 	}
 	return intent.Diff(old, put.Intents)

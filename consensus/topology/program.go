@@ -114,7 +114,7 @@ func (s *State) SpentChanges() (list []uint64) {
 	return list
 }
 
-// SetOf returns the set of an app, or of an intent by its ReflexKey or SenseKey.
+// SetOf returns the set of an app, or of an intent by its KeyOf.
 func (s *State) SetOf(key string) (set string, exists bool) {
 	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
 		r, ok := s.Reflex(name)
@@ -123,6 +123,10 @@ func (s *State) SetOf(key string) (set string, exists bool) {
 	if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
 		x, ok := s.Sense(name)
 		return x.Set, ok
+	}
+	if name, ok := strings.CutPrefix(key, BackupTargetKey("")); ok {
+		t, ok := s.BackupTarget(name)
+		return t.Set, ok
 	}
 	a, ok := s.App(key)
 	return a.Set, ok
@@ -147,6 +151,9 @@ func KeysOf(in intent.Intents) (keys []string) {
 	for _, x := range in.Senses {
 		keys = append(keys, SenseKey(x.Name))
 	}
+	for _, t := range in.BackupTargets {
+		keys = append(keys, BackupTargetKey(t.Name))
+	}
 	return keys
 }
 
@@ -167,6 +174,11 @@ func (s *State) Declared(set string) (in intent.Intents) {
 			in.Senses = append(in.Senses, x.Spec)
 		}
 	}
+	for t := range values(s.targets) {
+		if set == "" || t.Set == set {
+			in.BackupTargets = append(in.BackupTargets, t.Spec)
+		}
+	}
 	return in
 }
 
@@ -179,7 +191,7 @@ func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	}
 	const advice = "change the program and run ganglion apply --live, or take over with ganglion live pause "
 	for _, key := range keys {
-		if set, _ := s.SetOf(key); owned(set) {
+		if set, _ := s.SetOf(key); owned(set) && !isTargetKey(key) {
 			return reject(RejectConflict, "%s %s: the live program %s owns it; %s%[3]s", verb, key, set, advice)
 		}
 	}

@@ -34,11 +34,13 @@ type Restore struct {
 	Secrets    []Secret    `json:"secrets,omitempty"` // see WithSecrets
 	Programs   []Program   `json:"programs,omitempty"`
 	Differs    Differs     `json:"differs,omitempty"`
+
+	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms()}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets()}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -101,6 +103,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 	for _, x := range c.Senses {
 		saved.Senses = append(saved.Senses, x.Spec)
 	}
+	old.BackupTargets, saved.BackupTargets = targetSpecs(s.BackupTargets()), targetSpecs(c.BackupTargets)
 	return append(intent.Diff(old, saved), programChanges(s, c.Programs)...)
 }
 
@@ -116,6 +119,7 @@ type restorer struct {
 	placements *placementEditor
 	secrets    *secretEditor
 	programs   *programEditor
+	targets    *targetEditor
 }
 
 func (ed *restorer) restore(c Restore) *Rejected {
@@ -167,6 +171,9 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		return r
 	}
 	if r := ed.senses.restore(c.Senses); r != nil {
+		return r
+	}
+	if r := ed.targets.restore(c.BackupTargets); r != nil {
 		return r
 	}
 	if r := ed.programs.restore(c.Programs); r != nil {

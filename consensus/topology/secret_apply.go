@@ -60,7 +60,7 @@ func (c PutSecret) differs() Differs {
 	return out
 }
 
-// DeleteSecret deletes a secret that no app uses.
+// DeleteSecret deletes a secret that no app and no backup target uses.
 type DeleteSecret struct {
 	Name string `json:"name"`
 }
@@ -72,9 +72,10 @@ type ShareSecrets struct {
 
 // secretEditor stores and deletes secrets and their values.
 type secretEditor struct {
-	state *State
-	tx    *txn
-	apps  *appEditor
+	state   *State
+	tx      *txn
+	apps    *appEditor
+	targets *targetEditor
 }
 
 func (ed *secretEditor) put(c PutSecret) *Rejected {
@@ -86,7 +87,7 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 		next.Last, next.Values = c.Value.Version, append(slices.Clone(next.Values), c.Value)
 	}
 	next.Name, next.Current = c.Name, c.Value.Version
-	if r := cmp.Or(ed.apps.compare(c.Expect), ed.store(next)); r != nil {
+	if r := cmp.Or(ed.apps.compare(c.Expect), ed.store(next), ed.targets.checkSecret(c.Name)); r != nil {
 		return r
 	}
 	for _, name := range sortedKeys(c.Apps) {
@@ -120,6 +121,7 @@ func (ed *secretEditor) store(x Secret) *Rejected {
 	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
 	ed.tx.noteSetting(SettingSecret, before.current(), x.current())
 	ed.tx.changed, ed.tx.secretsChanged = true, true
+	ed.targets.followSecret(x.Name)
 	return nil
 }
 
@@ -146,6 +148,9 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	}
 	if len(apps) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout", c.Name, Clip(strings.Join(slices.Compact(apps), ", ")))
+	}
+	if targets := TargetsUsing(ed.state, c.Name); len(targets) > 0 {
+		return reject(RejectConflict, "delete secret %s: it is used by backup target %s; change or delete the target first", c.Name, strings.Join(targets, ", "))
 	}
 	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
 	ed.tx.noteSetting(SettingSecret, x.current(), "")

@@ -60,6 +60,8 @@ type image struct {
 	Images  Images   `json:"images,omitzero"`
 
 	Programs []Program `json:"programs,omitempty"`
+
+	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 }
 
 type hostImage struct {
@@ -111,7 +113,7 @@ func (s *State) image() image {
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
-		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(),
+		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(),
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -225,6 +227,9 @@ func (im image) state() (*State, error) {
 			return nil, r
 		}
 		s.programs = insert(s.programs, p.Set, &p)
+	}
+	for _, t := range im.BackupTargets {
+		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {

@@ -48,7 +48,8 @@ type State struct {
 	reflexes *iradix.Tree[*Reflex] // outside of apps, by name
 	senses   *iradix.Tree[*Sense]  // by name
 
-	programs *iradix.Tree[*Program] // by set
+	programs *iradix.Tree[*Program]      // by set
+	targets  *iradix.Tree[*BackupTarget] // by name
 
 	keyring keyring
 	secrets Secrets
@@ -93,6 +94,7 @@ func New() *State {
 		reflexes:  iradix.New[*Reflex](),
 		senses:    iradix.New[*Sense](),
 		programs:  iradix.New[*Program](),
+		targets:   iradix.New[*BackupTarget](),
 		stages:    iradix.New[*Stage](),
 		services:  iradix.New[*Service](),
 		keyring:   keyring{signatures: iradix.New[*Signature]()},

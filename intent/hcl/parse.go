@@ -69,6 +69,7 @@ func ParsePathJudged(path string, judge Judge) (intent.Intents, error) {
 		all.Apps = append(all.Apps, in.Apps...)
 		all.Reflexes = append(all.Reflexes, in.Reflexes...)
 		all.Senses = append(all.Senses, in.Senses...)
+		all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
 		_ = f.err() // sorts
 		problems = append(problems, f.list...)
 	}
@@ -130,13 +131,13 @@ func read(name string) ([]byte, error) {
 	return src, nil
 }
 
-// names remembers where apps, reflexes and senses were declared.
+// names remembers where the intents of each kind were declared.
 type names struct {
-	apps, reflexes, senses map[string]hcl.Range
+	apps, reflexes, senses, targets map[string]hcl.Range
 }
 
 func newNames() *names {
-	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
+	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
 }
 
 // claim reports a second declaration of a name.
@@ -165,7 +166,8 @@ func parse(f *faults, filename string, seen *names) intent.Intents {
 		return intent.Intents{}
 	}
 	root := &block{faults: f, places: map[string]hcl.Range{}, header: start}
-	root.read(file.Body, nil, []string{"app", "reflex", "sense"}, "app", "reflex", "sense")
+	kinds := []string{"app", "reflex", "sense", "backup_target"}
+	root.read(file.Body, nil, kinds, kinds...)
 	var in intent.Intents
 	for _, b := range root.named("app") {
 		app := decodeApp(b)
@@ -188,6 +190,12 @@ func parse(f *faults, filename string, seen *names) intent.Intents {
 		claim(f, seen.senses, "sense", sense.Name, b.label)
 		check(b.block, sense.Validate(), nil)
 		in.Senses = append(in.Senses, sense)
+	}
+	for _, b := range root.named("backup_target") {
+		target := decodeBackupTarget(b)
+		claim(f, seen.targets, "backup_target", target.Name, b.label)
+		check(b.block, target.Validate(), nil)
+		in.BackupTargets = append(in.BackupTargets, target)
 	}
 	return in
 }

@@ -29,6 +29,9 @@ func Print(in intent.Intents) ([]byte, error) {
 	for _, x := range plain.Senses {
 		root.entry("sense", x.Name, func(s section) { s.sense(x) })
 	}
+	for _, t := range plain.BackupTargets {
+		root.entry("backup_target", t.Name, func(s section) { s.backupTarget(t) })
+	}
 	text := emptyBlock.ReplaceAll(hclwrite.Format(file.Bytes()), []byte("{}"))
 	back, err := Parse("declaration", text)
 	if err != nil {

@@ -207,6 +207,31 @@ sense "conf" {
 sense "story" {
   events = ["app.db.*.unhealthy"]
 }
+
+backup_target "nas" {
+  repository = "sftp:backup@nas:/srv/restic"
+  password   = "restic-password"
+  secrets = {
+    HTTPS_PROXY = "proxy"
+  }
+  env = {
+    GOGC = "50"
+  }
+  ssh_key     = "nas-key"
+  known_hosts = "nas ssh-ed25519 AAAA"
+  check       = "5 4 * * *"
+  mesh {
+    schedule = "@hourly"
+    keep {
+      last    = 1
+      hourly  = 2
+      daily   = 3
+      weekly  = 4
+      monthly = 5
+      yearly  = 6
+    }
+  }
+}
 `
 
 // TestPrintIsComplete: the output equals the input exactly, and contains every field of a

@@ -114,6 +114,7 @@ func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) err
 		printWarnings(a.cli, api.WarningText(f))
 	}
 	printWarnings(a.cli, resp.UnknownLabels...)
+	printWarnings(a.cli, resp.BackupWarnings...)
 	printChanges(a.cli, resp.Changes)
 	printData(a.cli.out, resp.Data)
 	printNotes(a.cli, resp.Dangling)

@@ -129,7 +129,7 @@ func (a *controlCmd) done() string {
 func deleteCommand(c *cli) *cobra.Command {
 	var yes, detach bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | reflex/NAME | sense/NAME", Short: "Remove an intent; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "delete APP | reflex/NAME | sense/NAME | backup_target/NAME", Short: "Remove an intent; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
@@ -140,6 +140,9 @@ func deleteCommand(c *cli) *cobra.Command {
 		}
 		if name, ok := strings.CutPrefix(app, "sense/"); ok {
 			return deleteRule(cmd.Context(), c, "sense", c.mesh().DeleteSense, name, yes)
+		}
+		if name, ok := strings.CutPrefix(app, "backup_target/"); ok {
+			return deleteRule(cmd.Context(), c, "backup_target", c.mesh().DeleteBackupTarget, name, yes)
 		}
 		if err := checkName("delete", app); err != nil {
 			return err

@@ -265,7 +265,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 	return cmd
 }
 
-// deleteRule removes a reflex that is declared outside of apps, or a sense.
+// deleteRule removes a reflex that is declared outside of apps, a sense or a backup target.
 func deleteRule(ctx context.Context, c *cli, kind string, remove func(context.Context, string) error, name string, yes bool) error {
 	if err := checkName("delete "+kind, name); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -194,6 +195,7 @@ func (s *secretCmd) print(name string, resp api.SetSecretResponse) {
 	default:
 		fmt.Fprintf(s.cli.out, "%s v%d is stored\n", name, resp.Version)
 	}
+	printWarnings(s.cli, resp.BackupWarnings...)
 	if len(resp.Changes) > 0 {
 		printChanges(s.cli, resp.Changes)
 	}
@@ -232,7 +234,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// usersOf lists the apps of a secret, with the version of each that does not have only the current one.
+// usersOf lists the apps and backup targets of a secret, with the version of each app that does not have only the current one.
 func usersOf(x api.Secret) string {
 	versions := map[string][]string{}
 	for _, use := range x.UsedBy {
@@ -244,6 +246,9 @@ func usersOf(x api.Secret) string {
 			app += " (" + has + ")"
 		}
 		users = append(users, app)
+	}
+	for _, name := range x.BackupTargets {
+		users = append(users, topology.BackupTargetKey(name))
 	}
 	return strings.Join(users, ", ")
 }

@@ -24,10 +24,11 @@ type showCmd struct {
 func showCommand(c *cli) *cobra.Command {
 	s := &showCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "show [APP | reflex/NAME | sense/NAME]", Short: "Print declarations as a file that apply accepts",
-		Long: `Prints the present declaration of an app, a sense, or a reflex outside of apps.
-Without a name it prints all declarations. The output is HCL, or JSON with -o json,
-and apply accepts it unchanged. Fields with default values and comments are left out.
+		Use: "show [APP | reflex/NAME | sense/NAME | backup_target/NAME]", Short: "Print declarations as a file that apply accepts",
+		Long: `Prints the present declaration of an app, a sense, a backup target, or a reflex
+outside of apps. Without a name it prints all declarations. The output is HCL, or JSON
+with -o json, and apply accepts it unchanged. Fields with default values and comments
+are left out.
 
 The values of run.env are printed as they were declared; those of secrets never are.`,
 		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",
@@ -62,7 +63,7 @@ func (s *showCmd) run(ctx context.Context, name string) error {
 	if s.format.json() {
 		return s.cli.printJSON(in.WithoutDefaults())
 	}
-	if len(in.Apps)+len(in.Reflexes)+len(in.Senses) == 0 {
+	if in.Empty() {
 		fmt.Fprintln(s.cli.errs, "nothing is declared")
 		return nil
 	}
@@ -74,9 +75,9 @@ func (s *showCmd) run(ctx context.Context, name string) error {
 	return err
 }
 
-// checkDeclared refuses a name that is not APP, reflex/NAME or sense/NAME.
+// checkDeclared refuses a name that is not APP, reflex/NAME, sense/NAME or backup_target/NAME.
 func checkDeclared(what, name string) error {
-	for _, kind := range []string{"reflex/", "sense/"} {
+	for _, kind := range []string{"reflex/", "sense/", "backup_target/"} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
 			name = rest
 			break

@@ -47,5 +47,6 @@ func countOf(in intent.Intents) string {
 	add(len(in.Apps), "app", "apps")
 	add(len(in.Reflexes), "reflex", "reflexes")
 	add(len(in.Senses), "sense", "senses")
+	add(len(in.BackupTargets), "backup target", "backup targets")
 	return orElse(strings.Join(parts, ", "), "nothing")
 }

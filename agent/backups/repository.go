@@ -1,0 +1,43 @@
+// Package backups opens the repositories of backup targets, and does the leader's chores on them:
+// it removes old backups, checks each repository, and backs up the mesh's own snapshot.
+package backups
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// Repository returns the repository of a target. secret returns a value that the order names.
+func Repository(o topology.TargetOrder, secret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
+	values := map[string]string{}
+	for _, ref := range o.Secrets {
+		value, err := secret(ref.Name, ref.Version)
+		if err != nil {
+			return restic.Repository{}, fmt.Errorf("open backup target %s: %w", o.Spec.Name, err)
+		}
+		values[ref.Name] = string(value)
+	}
+	r := restic.Repository{
+		Location: o.Spec.Repository, Password: values[o.Spec.Password], Env: map[string]string{},
+		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir,
+	}
+	maps.Copy(r.Env, o.Spec.Env)
+	for variable, name := range o.Spec.Secrets {
+		r.Env[variable] = values[name]
+	}
+	// Before 0.16.1, restic takes the login of a REST server only from its URL.
+	if scheme, rest, ok := strings.Cut(r.Location, "://"); ok && strings.HasPrefix(scheme, "rest:") && r.Env["RESTIC_REST_USERNAME"] != "" {
+		r.Location = scheme + "://" + url.UserPassword(r.Env["RESTIC_REST_USERNAME"], r.Env["RESTIC_REST_PASSWORD"]).String() + "@" + rest
+	}
+	return r, nil
+}
+
+// Subject returns the subject of the backups of a copy. mesh is the name of its mesh.
+func Subject(mesh string, key topology.CopyKey) restic.Subject {
+	return restic.Subject{Mesh: mesh, Name: key.String()}
+}

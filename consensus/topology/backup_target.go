@@ -1,0 +1,312 @@
+package topology
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// MaxBackupTargets limits the backup targets of a mesh.
+const MaxBackupTargets = 32
+
+// BackupTarget is a declared backup target as stored, with the outcomes of the leader's chores.
+type BackupTarget struct {
+	Spec     intent.BackupTarget `json:"spec"`
+	Set      string              `json:"set,omitempty"`
+	Modified uint64              `json:"modified"` // index of the last change of Spec or Set
+	Check    Chore               `json:"check,omitzero"`
+	Mesh     Chore               `json:"mesh,omitzero"` // zero without Spec.Mesh
+}
+
+// ChoreKind names work that the leader does on a target.
+type ChoreKind string
+
+// The chores of a target.
+const (
+	ChoreCheck ChoreKind = "check" // remove old backups, and check the repository
+	ChoreMesh  ChoreKind = "mesh"  // back up the mesh's own snapshot
+)
+
+// Chore is the record of one kind of work on a target. Times are Unix seconds by a leader's clock.
+type Chore struct {
+	Since int64  `json:"since,omitempty"` // when the chore was declared for this repository
+	Done  int64  `json:"done,omitempty"`  // the end of the last success
+	Count int    `json:"count,omitempty"` // successes
+	Tried int64  `json:"tried,omitempty"` // the end of the last attempt
+	Why   string `json:"why,omitempty"`   // why the last attempt failed
+	// Failures counts the failed attempts since the last success, or since the last change of the
+	// target or its secrets.
+	Failures int `json:"failures,omitempty"`
+}
+
+// Chore returns the record of a chore with its schedule, and whether the target has that chore.
+func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) {
+	switch {
+	case kind == ChoreCheck:
+		return t.Check, t.Spec.Check, true
+	case kind == ChoreMesh && t.Spec.Mesh != nil:
+		return t.Mesh, t.Spec.Mesh.Schedule, true
+	}
+	return Chore{}, "", false
+}
+
+// DeleteTarget removes a target that no app uses. The repository stays as it is.
+type DeleteTarget struct {
+	Name string `json:"name"`
+}
+
+// RecordChore records the outcome of a chore. It is rejected if the target's repository has changed.
+type RecordChore struct {
+	Target     string    `json:"target"`
+	Repository string    `json:"repository"`
+	Kind       ChoreKind `json:"kind"`
+	At         int64     `json:"at"`            // Unix seconds
+	Why        string    `json:"why,omitempty"` // empty: it succeeded
+}
+
+// TargetOrder is what a host needs to use a target.
+type TargetOrder struct {
+	Spec    intent.BackupTarget `json:"spec"`
+	Secrets []SecretRef         `json:"secrets"` // the current values, by name
+}
+
+// BackupTargetKey is the key of a target in PutIntents.Expect, beside the names of apps.
+func BackupTargetKey(name string) string { return KeyOf(intent.ChangeBackupTarget, name) }
+
+// isTargetKey reports whether a key names a backup target. No live program owns one.
+func isTargetKey(key string) bool { return strings.HasPrefix(key, BackupTargetKey("")) }
+
+// BackupTargets returns all backup targets, by name; nil if there are none.
+func (s *State) BackupTargets() (list []BackupTarget) {
+	for t := range values(s.targets) {
+		list = append(list, *t)
+	}
+	return list
+}
+
+// BackupTarget returns a backup target by its name.
+func (s *State) BackupTarget(name string) (BackupTarget, bool) { return found(s.targets, name) }
+
+// TargetOrderOf returns the order for a target, as the leader needs it for its own use.
+func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetOrder(name) }
+
+func (s *State) targetOrder(name string) (TargetOrder, bool) {
+	t, ok := s.BackupTarget(name)
+	o := TargetOrder{Spec: t.Spec}
+	for _, secret := range t.Spec.SecretNames() {
+		x, _ := s.secrets.Get(secret)
+		v, _ := x.Value(x.Current)
+		o.Secrets = append(o.Secrets, SecretRef{secret, v.Version, v.ID})
+	}
+	return o, ok
+}
+
+// TargetsUsing returns the names of the backup targets that use a secret.
+func TargetsUsing(s *State, secret string) (names []string) {
+	for t := range values(s.targets) {
+		if slices.Contains(t.Spec.SecretNames(), secret) {
+			names = append(names, t.Spec.Name)
+		}
+	}
+	return names
+}
+
+// UnknownBackupTarget rejects a request that names no target of the mesh.
+func UnknownBackupTarget(verb, name string) *Rejected {
+	return reject(RejectUnknown, "%s backup target %q: there is no such target (ganglion backup list)", verb, Clip(name))
+}
+
+// targetEditor stores and removes backup targets.
+type targetEditor struct {
+	state *State
+	tx    *txn
+}
+
+// store stores the targets of an apply and prunes the set. The apps of c must be stored already.
+func (ed *targetEditor) store(c PutIntents) *Rejected {
+	named := map[string]bool{}
+	for _, spec := range c.Intents.BackupTargets {
+		if r := ed.put(spec, c.Set, named); r != nil {
+			return r
+		}
+		if r := checkPassword(ed.state, spec); r != nil {
+			return r
+		}
+	}
+	for _, t := range ed.state.BackupTargets() {
+		if c.Prune && t.Set == c.Set && !named[t.Spec.Name] {
+			if r := ed.delete(DeleteTarget{t.Spec.Name}); r != nil {
+				return r
+			}
+		}
+	}
+	for _, spec := range c.Intents.Apps {
+		if b, ok := spec.Backup(); ok {
+			if _, ok := ed.state.BackupTarget(b.To); !ok {
+				return reject(RejectUnknown, "apply app %s: there is no backup target %q; declare backup_target %[2]q {...}", spec.Name, b.To)
+			}
+		}
+	}
+	return ed.checkCount()
+}
+
+func (ed *targetEditor) checkCount() *Rejected {
+	if n := ed.state.targets.Len(); n > MaxBackupTargets {
+		return reject(RejectLimit, "declare backup targets: the mesh would have %d, the limit is %d", n, MaxBackupTargets)
+	}
+	return nil
+}
+
+// checkPassword rejects a password that would be lost with the mesh.
+func checkPassword(s *State, spec intent.BackupTarget) *Rejected {
+	x, _ := s.secrets.Get(spec.Password)
+	if v, _ := x.Value(x.Current); v.Generated {
+		return reject(RejectConflict, "backup target %s cannot have a generated value as its password: nobody can read it, so the backups would be lost with the mesh; run ganglion secret set %s with a password that you also keep elsewhere", spec.Name, spec.Password)
+	}
+	return nil
+}
+
+// put stores one target, and adds it to named. Applying the same target again changes nothing.
+func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
+	if err := intent.CheckName(spec.Name); err != nil {
+		return reject(RejectInvalid, "declare backup target: %v", err)
+	}
+	if named[spec.Name] {
+		return reject(RejectInvalid, "declare backup target %s: it is declared twice", spec.Name)
+	}
+	named[spec.Name] = true
+	for _, name := range spec.SecretNames() {
+		if _, ok := ed.state.secrets.Get(name); !ok {
+			return reject(RejectUnknown, "declare backup target %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(name))
+		}
+	}
+	old, had := ed.state.BackupTarget(spec.Name)
+	next := old
+	if set != "" {
+		next.Set = set
+	}
+	same := had && sameStored(old.Spec, spec)
+	if same && next.Set == old.Set {
+		return nil
+	}
+	next.Spec, next.Modified = spec, ed.tx.index
+	fresh, moved := Chore{Since: ed.tx.at / 1000}, !had || old.Spec.Repository != spec.Repository
+	if moved {
+		next.Check = fresh
+	}
+	if spec.Mesh == nil {
+		next.Mesh = Chore{}
+	} else if moved || old.Spec.Mesh == nil {
+		next.Mesh = fresh
+	}
+	if !same { // else hosts have it already
+		next.Check.Failures, next.Mesh.Failures = 0, 0
+		ed.tx.touchAll()
+	}
+	ed.save(next)
+	return nil
+}
+
+func (ed *targetEditor) save(t BackupTarget) {
+	ed.state.targets, ed.tx.changed = insert(ed.state.targets, t.Spec.Name, &t), true
+}
+
+func (ed *targetEditor) delete(c DeleteTarget) *Rejected {
+	if _, ok := ed.state.BackupTarget(c.Name); !ok {
+		return UnknownBackupTarget("delete", c.Name)
+	}
+	var apps []string
+	for e := range values(ed.state.apps) {
+		if b, ok := e.Spec.Backup(); ok && b.To == c.Name {
+			apps = append(apps, e.Spec.Name)
+		}
+	}
+	if len(apps) > 0 {
+		return reject(RejectConflict, "delete backup target %s: it is used by %s; change or remove the backup of each app first", c.Name, Clip(strings.Join(apps, ", ")))
+	}
+	ed.drop(c.Name)
+	return nil
+}
+
+func (ed *targetEditor) drop(name string) {
+	ed.state.targets = remove(ed.state.targets, name)
+	ed.tx.touchAll()
+}
+
+// followSecret passes the new value of a secret on to the targets that use it.
+func (ed *targetEditor) followSecret(secret string) {
+	for _, name := range TargetsUsing(ed.state, secret) {
+		t, _ := ed.state.BackupTarget(name)
+		t.Check.Failures, t.Mesh.Failures = 0, 0
+		ed.save(t)
+		ed.tx.touchAll()
+	}
+}
+
+// checkSecret rejects the current value of a secret if a target cannot have it as its password.
+func (ed *targetEditor) checkSecret(secret string) *Rejected {
+	for t := range values(ed.state.targets) {
+		if t.Spec.Password == secret {
+			return checkPassword(ed.state, t.Spec)
+		}
+	}
+	return nil
+}
+
+func (ed *targetEditor) record(c RecordChore) *Rejected {
+	t, ok := ed.state.BackupTarget(c.Target)
+	chore, _, has := t.Chore(c.Kind)
+	if !ok || !has || t.Spec.Repository != c.Repository {
+		return reject(RejectConflict, "record the outcome for backup target %s: the target has changed meanwhile", Clip(c.Target))
+	}
+	chore.Tried, chore.Why, chore.Failures = c.At, Clip(c.Why), chore.Failures+1
+	if c.Why == "" {
+		chore.Done, chore.Count, chore.Failures = c.At, chore.Count+1, 0
+	}
+	if c.Kind == ChoreMesh {
+		t.Mesh = chore
+	} else {
+		t.Check = chore
+	}
+	ed.save(t)
+	return nil
+}
+
+// restore takes the targets back to those of a backup. The outcomes describe the present mesh, and stay.
+func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
+	named := map[string]bool{}
+	for _, t := range saved {
+		if r := ed.put(t.Spec, t.Set, named); r != nil {
+			return r
+		}
+	}
+	for _, t := range ed.state.BackupTargets() {
+		if !named[t.Spec.Name] {
+			ed.drop(t.Spec.Name)
+		}
+	}
+	return ed.checkCount()
+}
+
+func targetSpecs(list []BackupTarget) (specs []intent.BackupTarget) {
+	for _, t := range list {
+		specs = append(specs, t.Spec)
+	}
+	return specs
+}
+
+// checkTargets verifies the invariants of backup targets.
+func (im image) checkTargets(s *State) error {
+	if s.targets.Len() != len(im.BackupTargets) {
+		return errors.New("two backup targets have the same name")
+	}
+	for _, t := range im.BackupTargets {
+		if err := intent.CheckName(t.Spec.Name); err != nil {
+			return fmt.Errorf("backup target: %w", err)
+		}
+	}
+	return nil
+}

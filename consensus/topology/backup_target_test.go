@@ -1,0 +1,151 @@
+package topology_test
+
+import (
+	"bytes"
+	"reflect"
+	"strings"
+	"testing"
+
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func putTarget(set, repository string, apps ...intent.App) Command {
+	t := intent.BackupTarget{Name: "offsite", Repository: repository, Password: "pw", Secrets: map[string]string{"B2_ACCOUNT_KEY": "key"}, Mesh: &intent.MeshBackup{}}
+	return Command{PutIntents: &PutIntents{Intents: intent.Intents{BackupTargets: []intent.BackupTarget{t}, Apps: apps}.Normalize(), Set: set}}
+}
+
+func savedApp(to string) intent.App {
+	return intent.App{Name: "db", Run: intent.Run{Command: []string{"/db"}}, Volumes: map[string]intent.Volume{"data": {Backup: &intent.Backup{To: to}}}}
+}
+
+func withTargetSecrets(t *testing.T) *world {
+	w := newWorld(t)
+	w.Enrol("h1")
+	w.Must(w.nextValue("pw"))
+	w.Must(w.nextValue("key"))
+	return w
+}
+
+func (w *world) refuseWith(kind RejectKind, c Command, want string) {
+	w.T.Helper()
+	if why := w.Refuse(kind, c); !strings.Contains(why, want) {
+		w.T.Errorf("rejected with %q, want %q", why, want)
+	}
+}
+
+func TestBackupTargetsKeepWhatTheyNeed(t *testing.T) {
+	w := newWorld(t)
+	w.Must(w.nextValue("pw"))
+	w.refuseWith(RejectUnknown, putTarget("ops", "/a"), "ganglion secret set key")
+	w.Must(w.nextValue("key"))
+	w.refuseWith(RejectUnknown, putTarget("ops", "/a", savedApp("elsewhere")), `no backup target "elsewhere"`)
+	w.Must(putTarget("ops", "/a", savedApp("offsite")))
+
+	w.refuseWith(RejectConflict, Command{DeleteSecret: &DeleteSecret{Name: "key"}}, "backup target offsite")
+	w.refuseWith(RejectConflict, Command{DeleteTarget: &DeleteTarget{Name: "offsite"}}, "used by db")
+	onlyApp := intent.Intents{Apps: []intent.App{savedApp("offsite")}}.Normalize()
+	w.refuseWith(RejectConflict, Command{PutIntents: &PutIntents{Intents: onlyApp, Set: "ops", Prune: true}}, "used by db")
+	stale := putTarget("", "/b")
+	stale.PutIntents.Expect = map[string]uint64{BackupTargetKey("offsite"): 0}
+	w.refuseWith(RejectConflict, stale, "apply backup_target/offsite")
+
+	prune := PutIntents{Set: "ops", Prune: true}
+	if got := Changes(w.State, prune); len(got) != 2 || got[1].Kind != intent.ChangeBackupTarget || got[1].Op != intent.OpRemove {
+		t.Errorf("changes: %+v", got)
+	}
+	w.Must(Command{PutIntents: &prune})
+	w.Must(Command{DeleteSecret: &DeleteSecret{Name: "key"}})
+	w.Refuse(RejectUnknown, Command{DeleteTarget: &DeleteTarget{Name: "offsite"}})
+	if why := w.Heard.Differs(w.State); why != "" {
+		t.Error(why)
+	}
+}
+
+func TestBackupTargetRefusesAGeneratedPassword(t *testing.T) {
+	w := withTargetSecrets(t)
+	generate := func(name string) Command {
+		c := w.nextValue(name)
+		c.PutSecret.Value.Generated = true
+		return c
+	}
+	w.Must(generate("pw"))
+	w.refuseWith(RejectConflict, putTarget("", "/a"), "ganglion secret set pw")
+	w.Must(w.nextValue("pw"))
+	w.Must(putTarget("", "/a"))
+	w.refuseWith(RejectConflict, generate("pw"), "ganglion secret set pw")
+	w.Must(generate("key"))
+}
+
+func TestHostsFollowABackupTarget(t *testing.T) {
+	w := withTargetSecrets(t)
+	w.Must(putTarget("", "/a"))
+	for _, step := range []struct {
+		what    string
+		c       Command
+		reaches bool
+	}{
+		{"the same target in a set", putTarget("ops", "/a"), false},
+		{"an outcome", Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreCheck, At: 1}}, false},
+		{"another secret", w.nextValue("other"), false},
+		{"its secret", w.nextValue("key"), true},
+		{"another repository", putTarget("", "/b"), true},
+	} {
+		before := w.State.AssignmentsOf("h1").Index
+		if w.Must(step.c); (w.State.AssignmentsOf("h1").Index > before) != step.reaches {
+			t.Errorf("%s: want a change of the assignments: %v", step.what, step.reaches)
+		}
+	}
+	o, ok := TargetOrderOf(w.State, "offsite")
+	if !ok || o.Spec.Repository != "/b" || len(o.Secrets) != 2 || o.Secrets[0].String() != "key v2" || o.Secrets[1].String() != "pw v1" || o.Secrets[0].ID == "" {
+		t.Errorf("order: %+v", o)
+	}
+}
+
+func TestChoresAreRecorded(t *testing.T) {
+	w := withTargetSecrets(t)
+	w.Must(putTarget("", "/a"))
+	record := func(at int64, why string) Command {
+		return Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreMesh, At: at, Why: why}}
+	}
+	has := func(want Chore) {
+		t.Helper()
+		if got, _ := w.State.BackupTarget("offsite"); got.Mesh != want || got.Check != (Chore{}) {
+			t.Errorf("got %+v and %+v, want %+v", got.Mesh, got.Check, want)
+		}
+	}
+	w.Must(record(10, ""))
+	w.Must(record(20, "down"))
+	w.Must(record(30, "still down"))
+	has(Chore{Done: 10, Count: 1, Tried: 30, Why: "still down", Failures: 2})
+	w.Must(w.nextValue("key"))
+	has(Chore{Done: 10, Count: 1, Tried: 30, Why: "still down"})
+	w.Must(record(40, ""))
+	has(Chore{Done: 40, Count: 2, Tried: 40})
+	w.Must(putTarget("", "/b"))
+	w.Refuse(RejectConflict, record(50, ""))
+	has(Chore{})
+}
+
+func TestBackupTargetsAreKept(t *testing.T) {
+	w := withTargetSecrets(t)
+	w.Must(putTarget("ops", "/a", savedApp("offsite")))
+	w.Must(Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreCheck, At: 10}})
+	again, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
+	if err != nil || !reflect.DeepEqual(again.BackupTargets(), w.State.BackupTargets()) {
+		t.Fatalf("read %+v, %v", again, err)
+	}
+	saved, want := w.State.Restoration(), w.State.Declared("ops").BackupTargets
+	w.Must(Command{PutIntents: &PutIntents{Set: "ops", Prune: true}})
+	if got := RestoreChanges(w.State, saved); len(got) != 2 {
+		t.Errorf("changes of a restore: %+v", got)
+	}
+	w.Must(Command{Restore: &saved})
+	if got := w.State.Declared("ops").BackupTargets; len(got) != 1 || !reflect.DeepEqual(got, want) {
+		t.Errorf("after the restore: %+v", got)
+	}
+	if err := ThisRelease().Fits(putTarget("", "/a"), RetentionLevel-1); err == nil || !strings.Contains(err.Error(), "a backup target needs a later release") {
+		t.Errorf("with an earlier voter: %v", err)
+	}
+}

@@ -1,0 +1,226 @@
+package intent
+
+import (
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+)
+
+// BackupTarget is a restic repository that takes the backups of volumes, and of the mesh itself.
+// No credential is part of the declaration.
+type BackupTarget struct {
+	Name string `json:"name"`
+	// Repository is as restic writes it: an absolute path, or sftp:, rest:, s3:, b2:, azure:, gs:
+	// or swift: and a location.
+	Repository string `json:"repository"`
+	Password   string `json:"password"` // name of the secret with the repository's password
+	// Secrets and Env are variables for restic. The values of Secrets are names of secrets.
+	Secrets    map[string]string `json:"secrets,omitempty"`
+	Env        map[string]string `json:"env,omitempty"`
+	SSHKey     string            `json:"ssh_key,omitempty"`     // for sftp: name of the secret with the private key
+	KnownHosts string            `json:"known_hosts,omitempty"` // for sftp: the server's keys, as ssh-keyscan prints them
+	// Check is the schedule on which old backups are removed and the repository is checked. Default daily.
+	Check string      `json:"check,omitempty"`
+	Mesh  *MeshBackup `json:"mesh,omitempty"`
+}
+
+// MeshBackup has a target take the mesh's own snapshot, with its keys and the packages in use.
+type MeshBackup struct {
+	Schedule string `json:"schedule,omitempty"` // default @daily
+	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
+}
+
+const (
+	defaultTargetCheck  = "37 3 * * *" // a check locks the repository, and backups begin at full hours
+	defaultMeshSchedule = "@daily"
+	maxTargetVariables  = 32
+	maxKnownHosts       = 16 << 10
+)
+
+// SecretNames returns the names of the secrets that the target uses, sorted.
+func (t BackupTarget) SecretNames() []string {
+	names := slices.AppendSeq([]string{t.Password, t.SSHKey}, maps.Values(t.Secrets))
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Local reports whether the repository is a directory of each host that uses it.
+func (t BackupTarget) Local() bool { return strings.HasPrefix(t.Repository, "/") }
+
+func normalTargets(list []BackupTarget) []BackupTarget {
+	list = slices.Clone(list)
+	for i := range list {
+		orElse(&list[i].Check, defaultTargetCheck)
+		list[i].Mesh = mapped(list[i].Mesh, func(m MeshBackup) MeshBackup {
+			orElse(&m.Schedule, defaultMeshSchedule)
+			orElse(&m.Keep, DefaultKeep())
+			return m
+		})
+	}
+	return list
+}
+
+func plainTargets(list []BackupTarget) []BackupTarget {
+	list = slices.Clone(list)
+	for i := range list {
+		unless(&list[i].Check, defaultTargetCheck)
+		list[i].Mesh = mapped(list[i].Mesh, func(m MeshBackup) MeshBackup {
+			unless(&m.Schedule, defaultMeshSchedule)
+			unless(&m.Keep, DefaultKeep())
+			return m
+		})
+	}
+	return list
+}
+
+// Validate returns the problems of one target; the paths are relative to it.
+func (t BackupTarget) Validate() error { return asError(t.problems()) }
+
+func (t BackupTarget) problems() []Problem {
+	var sc scope
+	f := sc.root()
+	f.at("name").failIf(CheckName(t.Name))
+	checkRepository(f.at("repository"), t.Repository)
+	if t.Password == "" {
+		f.at("password").fail("the name of a secret is required, as in password = \"restic-password\"")
+	} else {
+		f.at("password").secretName(t.Password)
+	}
+	t.checkVariables(f)
+	t.checkSSH(f)
+	if t.Check != "" {
+		f.at("check").failIf(checkSchedule(t.Check))
+	}
+	if t.Mesh != nil {
+		if t.Mesh.Schedule != "" {
+			f.at("mesh.schedule").failIf(checkSchedule(t.Mesh.Schedule))
+		}
+		t.Mesh.Keep.check(f.at("mesh.keep"))
+	}
+	return sc.problems
+}
+
+// secretName does not quote name, which may be a value that was written there by mistake.
+func (f field) secretName(name string) {
+	if CheckName(name) != nil {
+		f.fail("want the name of a secret, not its value; store the value with ganglion secret set NAME")
+	}
+}
+
+// checkRepository quotes no part of a repository, which may hold a credential.
+func checkRepository(f field, repository string) {
+	kind, location, _ := strings.Cut(repository, ":")
+	switch {
+	case repository == "":
+		f.fail("a repository is required, as in repository = \"s3:https://s3.example.com/bucket\"")
+	case len(repository) > MaxText || strings.ContainsFunc(repository, func(r rune) bool { return r < ' ' || r == 0x7f }):
+		f.fail("want one line of at most %d bytes", MaxText)
+	case strings.HasPrefix(repository, "/"):
+		if repository == "/" || path.Clean(repository) != strings.TrimSuffix(repository, "/") {
+			f.fail("want the plain absolute path of a directory")
+		}
+	case location == "" || !slices.Contains([]string{"sftp", "rest", "s3", "b2", "azure", "gs", "swift"}, kind):
+		f.fail("want an absolute path, or one of sftp:, rest:, s3:, b2:, azure:, gs: and swift: before a location")
+	case kind == "sftp":
+		checkSFTP(f, location)
+	case strings.ContainsAny(location, "@?"):
+		f.fail("it holds credentials, which every operator could read; name them in secrets, as RESTIC_REST_PASSWORD or AWS_SECRET_ACCESS_KEY")
+	}
+}
+
+// checkSFTP validates user@host:/path or //user@host:port//path.
+func checkSFTP(f field, location string) {
+	server, _, _ := strings.Cut(strings.TrimPrefix(location, "//"), "/")
+	user, host := "", server
+	if i := strings.LastIndex(server, "@"); i >= 0 {
+		user, host = server[:i], server[i+1:]
+	}
+	switch {
+	case strings.Contains(user, ":"):
+		f.fail("it holds a password, which ssh does not take; name a secret in ssh_key")
+	case host == "" || strings.HasPrefix(host, "-") || strings.HasPrefix(user, "-") || strings.ContainsAny(server, " \"'`$\\;&|<>()%"):
+		f.fail("want a server as in sftp:backup@nas.example.com:/srv/restic")
+	}
+}
+
+func (t BackupTarget) checkSSH(f field) {
+	if !strings.HasPrefix(t.Repository, "sftp:") {
+		if t.SSHKey != "" || t.KnownHosts != "" {
+			f.fail("ssh_key and known_hosts belong to an sftp: repository")
+		}
+		return
+	}
+	if t.SSHKey == "" {
+		f.at("ssh_key").fail("an sftp: repository needs the name of a secret with a private key")
+	} else {
+		f.at("ssh_key").secretName(t.SSHKey)
+	}
+	if strings.TrimSpace(t.KnownHosts) == "" {
+		f.at("known_hosts").fail("an sftp: repository needs the server's keys, as ssh-keyscan prints them")
+	}
+	f.at("known_hosts").text(strings.ReplaceAll(t.KnownHosts, "\n", " "), maxKnownHosts)
+}
+
+func (t BackupTarget) checkVariables(f field) {
+	if n := len(t.Env) + len(t.Secrets); n > maxTargetVariables {
+		f.fail("%d variables; at most %d are allowed", n, maxTargetVariables)
+		return
+	}
+	for _, name := range sortedKeys(t.Secrets) {
+		if at := f.at("secrets").key(name); at.resticVariable(name) {
+			at.secretName(t.Secrets[name])
+		}
+	}
+	for _, name := range sortedKeys(t.Env) {
+		at := f.at("env").key(name)
+		_, twice := t.Secrets[name]
+		switch {
+		case !at.resticVariable(name):
+		case twice:
+			at.fail("%s is set by secrets too; keep one", quote(name))
+		case slices.Contains([]string{"KEY", "PASSWORD", "SECRET", "TOKEN", "SAS"}, name[strings.LastIndex(name, "_")+1:]):
+			at.fail("every operator could read this credential; store it with ganglion secret set NAME, and write secrets = { %s = \"NAME\" }", name)
+		default:
+			at.text(t.Env[name], MaxText)
+		}
+	}
+}
+
+// resticVariable reports whether a target may set a variable. The list is closed, because many
+// others make restic run or load further code, or replace what the agent sets.
+func (f field) resticVariable(name string) bool {
+	begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	known := slices.ContainsFunc([]string{"AWS_", "MINIO_", "B2_", "AZURE_", "GOOGLE_", "OS_", "ST_", "RESTIC_AWS_"}, begins) ||
+		slices.Contains([]string{
+			"RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD", "RESTIC_CACERT", "RESTIC_TLS_CLIENT_CERT", "RESTIC_COMPRESSION", "RESTIC_PACK_SIZE",
+			"RESTIC_READ_CONCURRENCY", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "GOMAXPROCS", "GOGC",
+		}, name)
+	runsCode := slices.Contains([]string{
+		"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AZURE_FORCE_CLI_CREDENTIAL", "GOOGLE_EXTERNAL_ACCOUNT_ALLOW_EXECUTABLES",
+	}, name)
+	if len(name) > MaxEnvName || !envForm.MatchString(name) || !known || runsCode {
+		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates", quote(name))
+		return false
+	}
+	return true
+}
+
+// targetProblems validates each target and finds duplicate names.
+func targetProblems(list []BackupTarget) (out []Problem) {
+	seen := map[string]bool{}
+	for i, t := range list {
+		at := ChangeBackupTarget + "." + t.Name
+		if CheckName(t.Name) != nil {
+			at = index("backup_targets", i)
+		}
+		out = append(out, prefixed(at, t.problems())...)
+		if seen[t.Name] && t.Name != "" {
+			out = append(out, Problem{index("backup_targets", i) + ".name", fmt.Sprintf("%s is declared twice", quote(t.Name))})
+		}
+		seen[t.Name] = true
+	}
+	return out
+}
