@@ -85,7 +85,7 @@ var house = map[string]room{
 	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
 	"workload/restic/restictest":      {may: []string{"internal/tiertest", "internal/waittest"}, why: "an S3 server, for tests"},
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},
-	"workload/transfer":               {may: []string{"workload/bootclock"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
+	"workload/transfer":               {may: []string{"workload/bootclock", "internal/durable"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
 	"workload/workloadtest":           {may: []string{"intent", "internal/waittest", "workload", "workload/image", "workload/output"}, why: "the conformance suite knows no driver"},
 

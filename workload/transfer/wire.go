@@ -195,6 +195,11 @@ func (s encoder) send(v any) error {
 	if err != nil {
 		return err
 	}
+	return s.frame(b)
+}
+
+// frame writes an encoded message.
+func (s encoder) frame(b []byte) error {
 	if len(b) > maxFrame {
 		return fmt.Errorf("a message of %d bytes; at most %d are allowed", len(b), maxFrame)
 	}
@@ -203,14 +208,14 @@ func (s encoder) send(v any) error {
 	if _, err := s.w.Write(n[:]); err != nil {
 		return err
 	}
-	_, err = s.w.Write(b)
+	_, err := s.w.Write(b)
 	return err
 }
 
 // decoder reads the messages of an encoder.
 type decoder struct {
 	r   *bufio.Reader
-	buf []byte
+	buf []byte // the last message
 }
 
 func newDecoder(r io.Reader) *decoder { return &decoder{r: bufio.NewReaderSize(r, 2*blockSize)} }
@@ -228,13 +233,14 @@ func (r *decoder) next(v any) error {
 	if cap(r.buf) < size {
 		r.buf = make([]byte, size)
 	}
-	if _, err := io.ReadFull(r.r, r.buf[:size]); err != nil {
+	r.buf = r.buf[:size]
+	if _, err := io.ReadFull(r.r, r.buf); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
 		return err
 	}
-	return decoding.Unmarshal(r.buf[:size], v)
+	return decoding.Unmarshal(r.buf, v)
 }
 
 // checkName refuses a name that no directory entry can have.

@@ -1,0 +1,329 @@
+//go:build linux
+
+package transfer
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/highwayhash"
+	"golang.org/x/sys/unix"
+)
+
+// scan is one pass over the home's tree. It emits the ops that make the holder's tree equal
+// to what it reads, and records their result in the ledger.
+type scan struct {
+	*round
+	ctx    context.Context //nolint:containedctx // of the one pass
+	out    *opWriter
+	last   bool // nothing writes
+	paused bool // writers wait for this pass
+
+	ops       int                // emitted
+	deferred  int                // entries that are left to the last pass
+	bytes     int64              // of the tree, on the disk
+	spared    time.Duration      // spent on work that a paused pass does not do
+	names     map[inode]mainName // of files with several names; bNames has the rest
+	namesSize int
+	clones    []source // to be compared after the pause
+}
+
+type inode struct{ dev, ino uint64 }
+
+// mainName is the name through which the holder's file id is written.
+type mainName struct {
+	id   uint64
+	path string
+}
+
+// maxNames bounds the bytes of scan.names.
+const maxNames = 4 << 20
+
+// place is a directory entry at the home, with the ledger's entry for its path.
+type place struct {
+	dir  int // descriptor
+	name string
+	path string
+	key  []byte
+	old  held
+}
+
+func (s *scan) run() error {
+	s.names = map[inode]mainName{}
+	s.ledger.drop(bNames)
+	key := entryKey(0, ".")
+	if err := s.directory(place{int(s.top.Fd()), ".", ".", key, s.ledger.entry(key)}); err != nil {
+		return err
+	}
+	s.total.Store(s.bytes)
+	return s.ledger.err
+}
+
+func (s *scan) emit(o op) error {
+	s.ops++
+	begun := time.Now()
+	err := s.out.send(o)
+	s.spared += time.Since(begun)
+	return err
+}
+
+// check records progress, and returns the error that ends the pass, if any.
+func (s *scan) check() error {
+	if s.ticks.Add(1); s.ctx.Err() != nil {
+		return context.Cause(s.ctx)
+	}
+	return s.ledger.err
+}
+
+// eachName calls f with the names in a directory.
+func eachName(dir *os.File, f func(name string) error) error {
+	for {
+		names, err := dir.Readdirnames(4 * step)
+		slices.Sort(names)
+		for _, name := range names {
+			if err := f(name); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) || gone(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// openAt opens a directory entry. It follows no symbolic link, and does not wait for the writer of a pipe.
+func openAt(dir int, name string, flags int) (*os.File, error) {
+	fd, err := unix.Openat(dir, name, flags|unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, 0) // or package os tries to poll it
+	return os.NewFile(uintptr(fd), name), nil
+}
+
+func (t *tree) stat(f *os.File) (attr, error) {
+	var st unix.Stat_t
+	err := unix.Fstat(int(f.Fd()), &st)
+	return t.attr(&st), err
+}
+
+// recent reports whether a further change may leave the times in a as they are. An mtime far in
+// the future was set by a program, and says nothing.
+func (t *tree) recent(a attr, now time.Time) bool {
+	since := now.Add(-t.racy).UnixNano()
+	return a.Ctime > since || a.Mtime > since && a.Mtime < now.Add(t.racy).UnixNano()
+}
+
+// failed handles an error in reading an entry. A live pass leaves an entry that was replaced to the last one.
+func (s *scan) failed(p place, err error) error {
+	if !s.last && (gone(err) || errors.Is(err, unix.EINVAL)) {
+		s.deferred++
+		return nil
+	}
+	return &fs.PathError{Op: "read", Path: p.path, Err: err}
+}
+
+func (s *scan) visit(p place) error {
+	if err := s.check(); err != nil {
+		return err
+	}
+	var st unix.Stat_t
+	err := unix.Fstatat(p.dir, p.name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	if err != nil && !gone(err) {
+		return s.failed(p, err)
+	}
+	a := s.tree.attr(&st)
+	switch {
+	case err != nil || a.Kind == kindOther:
+		return s.remove(&p)
+	case len(p.path) >= unix.PathMax:
+		return s.failed(p, unix.ENAMETOOLONG)
+	case a.Kind == kindDir:
+		return s.directory(p)
+	case a.Kind == kindLink:
+		return s.symlink(p)
+	case a.Links > 1:
+		return s.linked(p, a)
+	}
+	_, err = s.file(p, a)
+	return err
+}
+
+// remove removes the holder's entry at p, if it has one.
+func (s *scan) remove(p *place) error {
+	if p.old.Kind == kindEnd {
+		return nil
+	}
+	if err := s.ledger.remove(p.key, p.old, s.check); err != nil {
+		return err
+	}
+	p.old = held{}
+	return s.emit(op{Kind: opRemove, Path: []byte(p.path)})
+}
+
+// meta returns the op that sets metadata, and the ledger's entry for it.
+func (s *scan) meta(k opKind, a attr, x []xattr, target []byte) (op, held) {
+	o := op{Kind: k, Attr: attr{Mode: a.Mode, Mtime: a.Mtime, UID: a.UID, GID: a.GID}, Xattrs: x, Target: target}
+	b := make([]byte, 0, 64)
+	for _, n := range []uint64{uint64(a.Mode), uint64(a.Mtime), uint64(a.Size), a.UID, a.GID} {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	for _, v := range x {
+		b = fmt.Appendf(b, "%q%q", v.Name, v.Value)
+	}
+	sum := highwayhash.Sum128(append(b, target...), s.hasher.key)
+	return o, held{Kind: a.Kind, Meta: sum[:], UID: a.UID, GID: a.GID}
+}
+
+// directory visits the entries that the holder has, and lists the directory only if it has changed.
+func (s *scan) directory(p place) error {
+	now := time.Now()
+	dir, err := openAt(p.dir, p.name, unix.O_DIRECTORY)
+	if err != nil {
+		return s.failed(p, err)
+	}
+	defer dir.Close()
+	a, err := s.tree.stat(dir)
+	if err != nil {
+		return s.failed(p, err)
+	}
+	ops, deferred, fd := s.ops, s.deferred, int(dir.Fd())
+	if p.old.Kind != kindDir {
+		if err := s.remove(&p); err != nil {
+			return err
+		}
+		if err := s.emit(op{Kind: opDir, Path: []byte(p.path)}); err != nil {
+			return err
+		}
+		p.old.ID = s.ledger.next(bHeld)
+	}
+	id, current := p.old.ID, p.old.current(a)
+	err = s.ledger.eachChild(id, func(c heldName) error {
+		return s.visit(place{fd, c.name, path.Join(p.path, c.name), entryKey(id, c.name), c.held})
+	})
+	if err == nil && !current {
+		err = eachName(dir, func(name string) error {
+			if key := entryKey(id, name); s.ledger.get(bHeld, key) == nil {
+				return s.visit(place{fd, name, path.Join(p.path, name), key, held{}})
+			}
+			return s.check()
+		})
+	}
+	if err != nil || current && s.ops == ops {
+		return err
+	}
+	o, e := s.meta(opDirMeta, a, readXattrs(fd), nil)
+	if e.ID = id; !s.tree.recent(a, now) && s.deferred == deferred {
+		e.Have = a.stamp()
+	}
+	s.ledger.setEntry(p.key, e)
+	if s.ops == ops && bytes.Equal(e.Meta, p.old.Meta) {
+		return nil
+	}
+	o.Path = []byte(p.path)
+	return s.emit(o)
+}
+
+func (s *scan) symlink(p place) error {
+	l, err := s.tree.entry(p.dir, p.name)
+	if err == nil && l.Attr.Kind != kindLink {
+		err = unix.ENOENT
+	}
+	if err != nil {
+		return s.failed(p, err)
+	}
+	o, e := s.meta(opSymlink, attr{Kind: kindLink, UID: l.Attr.UID, GID: l.Attr.GID}, nil, l.Target)
+	if p.old.Kind == kindLink && bytes.Equal(e.Meta, p.old.Meta) {
+		return nil
+	}
+	if err := s.remove(&p); err != nil {
+		return err
+	}
+	s.ledger.setEntry(p.key, e)
+	o.Path = []byte(p.path)
+	return s.emit(o)
+}
+
+// linked visits a file with several names. One of them gets the content, and the last pass links the others to it.
+func (s *scan) linked(p place, a attr) error {
+	node := inode{a.Dev, a.Ino}
+	main, ok := s.mainName(node)
+	if !ok && s.stillMain(p.old, node) {
+		main, ok = mainName{p.old.ID, string(p.old.Primary)}, true
+		s.setMainName(node, main)
+	}
+	switch {
+	case !ok || main.path == p.path:
+		id, err := s.file(p, a)
+		if !ok && id != 0 {
+			s.setMainName(node, mainName{id, p.path})
+		}
+		return err
+	case p.old.Primary != nil && p.old.ID == main.id:
+		return nil
+	case !s.last:
+		s.deferred++
+		return nil
+	}
+	if err := s.remove(&p); err != nil {
+		return err
+	}
+	s.ledger.setEntry(p.key, held{Kind: kindOther, ID: main.id, Primary: []byte(main.path)})
+	return s.emit(op{Kind: opLink, Path: []byte(p.path), Target: []byte(main.path)})
+}
+
+// stillMain reports whether the name to which e links is the same file as before on the holder,
+// and is node at the home. Keeping that name saves sending the content again.
+func (s *scan) stillMain(e held, node inode) bool {
+	if e.Primary == nil {
+		return false
+	}
+	if main := s.ledger.lookup(string(e.Primary)); main.Kind != kindFile || main.ID != e.ID {
+		return false
+	}
+	at := s.top
+	for name := range strings.SplitSeq(string(e.Primary), "/") {
+		f, err := openAt(int(at.Fd()), name, unix.O_PATH)
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		at = f
+	}
+	a, err := s.tree.stat(at)
+	return err == nil && node == inode{a.Dev, a.Ino}
+}
+
+func (n inode) key() []byte { return binary.BigEndian.AppendUint64(numberKey('i', n.dev), n.ino) }
+
+func (s *scan) mainName(node inode) (mainName, bool) {
+	if main, ok := s.names[node]; ok {
+		return main, true
+	}
+	if b := s.ledger.get(bNames, node.key()); b != nil {
+		return mainName{binary.BigEndian.Uint64(b), string(b[8:])}, true
+	}
+	return mainName{}, false
+}
+
+func (s *scan) setMainName(node inode, main mainName) {
+	if s.namesSize += 64 + len(main.path); s.namesSize <= s.maxNames {
+		s.names[node] = main
+		return
+	}
+	s.ledger.write(bNames, node.key(), append(binary.BigEndian.AppendUint64(nil, main.id), main.path...))
+	s.ledger.limit()
+}

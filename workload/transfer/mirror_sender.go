@@ -1,0 +1,211 @@
+//go:build linux
+
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"path"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+)
+
+// SenderConfig of a Sender.
+type SenderConfig struct {
+	// Dir is the tree. It is only read.
+	Dir string
+	// Work is a directory for this Sender alone, outside of Dir and on the same file system.
+	// It may be removed between rounds; the holder then lists its tree once.
+	Work string
+}
+
+// Capture says how one round gets a consistent state.
+type Capture struct {
+	// MaxPause bounds the pause. Default: 1 s.
+	MaxPause time.Duration
+	// Pause stops all writers for at most limit. resume is called once, from any goroutine. It returns
+	// an error if the pause did not hold throughout; the round then fails. Nil: nothing writes.
+	Pause func(ctx context.Context, limit time.Duration) (resume func() error, err error)
+	// Serial comes back in MirrorState.
+	Serial uint64
+}
+
+// Sender serves the rounds of one holder's Mirror. It keeps no file open between rounds.
+type Sender struct {
+	cfg      SenderConfig
+	boot     string
+	racy     time.Duration
+	maxNames int
+	read     atomic.Int64 // bytes of file content, in all rounds
+	total    atomic.Int64 // bytes of the tree in the last pass
+
+	serving sync.Mutex // held during a round
+	mu      sync.Mutex
+	cancel  context.CancelCauseFunc // of the newest request
+	closed  bool
+}
+
+var (
+	errClosed     = errors.New("the mirror is closed")
+	errSuperseded = errors.New("the holder has begun another round")
+)
+
+// OpenSender returns a Sender. Neither directory has to exist yet.
+func OpenSender(cfg SenderConfig) (*Sender, error) {
+	if cfg.Dir == "" || cfg.Work == "" {
+		return nil, errors.New("configure mirror: Dir or Work is missing")
+	}
+	boot, err := bootclock.ID()
+	if err != nil {
+		return nil, fmt.Errorf("open mirror: %w", err)
+	}
+	return &Sender{cfg: cfg, boot: boot, racy: racy, maxNames: maxNames, cancel: func(error) {}}, nil
+}
+
+// Close ends a running round, and waits for it.
+func (s *Sender) Close() error {
+	s.mu.Lock()
+	s.closed = true
+	s.cancel(errClosed)
+	s.mu.Unlock()
+	s.serving.Lock()
+	defer s.serving.Unlock()
+	return nil
+}
+
+// Serve answers one request of Mirror.Round. The caller must authorize it, and must bound neither
+// the size of its body nor its duration. A request ends the round before it, whose holder has given up.
+func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
+	if r.Method != http.MethodPost {
+		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
+		return
+	}
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	s.mu.Lock()
+	s.cancel(errSuperseded)
+	if s.cancel = cancel; s.closed {
+		cancel(errClosed)
+	}
+	s.mu.Unlock()
+	s.serving.Lock()
+	defer s.serving.Unlock()
+	if ctx.Err() != nil {
+		http.Error(w, context.Cause(ctx).Error(), http.StatusServiceUnavailable)
+		return
+	}
+	control := http.NewResponseController(w)
+	defer onCancel(ctx, func() { // a holder that has vanished must not block the next one
+		_ = control.SetReadDeadline(time.Now())
+		_ = control.SetWriteDeadline(time.Now())
+	})()
+
+	if c.MaxPause <= 0 {
+		c.MaxPause = time.Second
+	}
+	rd := &round{Sender: s, capture: c, wire: newOpWriter(w)}
+	rd.wire.out.push = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
+	defer rd.close()
+	switch err := rd.open(r.Body); {
+	case errors.Is(err, ErrNoSource):
+		http.Error(w, err.Error(), http.StatusGone)
+	case errors.Is(err, errMalformed):
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	default:
+		rd.answer(ctx)
+	}
+}
+
+// onCancel calls f when ctx ends. The returned function prevents that, or waits for f.
+func onCancel(ctx context.Context, f func()) (stop func()) {
+	done := make(chan struct{})
+	prevent := context.AfterFunc(ctx, func() { defer close(done); f() })
+	return func() {
+		if !prevent() {
+			<-done
+		}
+	}
+}
+
+// open opens the tree and the ledger, and reads the request. A listing replaces the ledger.
+func (r *round) open(body io.Reader) (err error) {
+	if r.tree, err = openTree(r.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
+		return ErrNoSource
+	} else if err != nil {
+		return err
+	}
+	r.tree.racy = r.racy
+	if r.top, err = r.tree.root.Open("."); err != nil {
+		return err
+	}
+	var list listing
+	err = readOps(body, func(o op) (err error) {
+		switch {
+		case o.Kind == opHello && r.hello == nil:
+			r.hello = o.Hello
+			if r.ledger, err = openLedger(r.cfg.Work, r.boot, r.hello.Key != nil); err == nil && r.hello.Key != nil {
+				list.ledger = r.ledger
+				r.ledger.setEntry(entryKey(0, "."), held{Kind: kindDir, ID: r.ledger.next(bHeld)})
+			}
+			return err
+		case list.ledger != nil:
+			return list.add(o)
+		}
+		return errMalformed
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("read the request of the holder: %w", err)
+	case r.hello == nil:
+		return errMalformed
+	case r.hello.Key != nil:
+		r.ledger.write(bRound, kKey, r.hello.Key)
+		r.ledger.write(bRound, kBase, r.hello.Token)
+	}
+	_, _ = io.CopyN(io.Discard, body, 1) // HTTP/1 notices a closed connection only after the end of the body
+	return r.ledger.commit()
+}
+
+// listing enters a holder's listing into an empty ledger. The entries have neither stamps nor
+// metadata, so the round reads each file and sends its metadata.
+type listing struct {
+	*ledger
+	dirPath string
+	dir     held
+	file    uint64
+}
+
+func (l *listing) add(o op) error {
+	switch {
+	case o.Kind == opSums && l.file != 0:
+		l.setSums(l.file, o.Off, o.Sums)
+		return l.err
+	case o.Kind != opListed:
+		return errMalformed
+	}
+	if dir := path.Dir(string(o.Path)); dir != l.dirPath {
+		l.dirPath, l.dir = dir, l.lookup(dir)
+	}
+	e := held{Kind: kindOther, ID: l.next(bHeld)}
+	switch l.file = 0; {
+	case l.err != nil:
+		return l.err
+	case l.dir.Kind != kindDir:
+		return errMalformed
+	case o.Attr.Kind == kindDir:
+		e.Kind = kindDir
+	case o.Attr.Kind == kindFile:
+		e.Kind, e.Shared, l.file = kindFile, o.Attr.Ino, e.ID
+	}
+	l.setEntry(entryKey(l.dir.ID, path.Base(string(o.Path))), e)
+	return l.err
+}

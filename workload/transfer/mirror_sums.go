@@ -1,0 +1,123 @@
+//go:build linux
+
+package transfer
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"github.com/minio/highwayhash"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// A chunk is the part of a file whose sums are stored and sent together.
+	chunkBlocks = 256
+	chunkSize   = chunkBlocks * blockSize
+	// noChunk follows all chunks.
+	noChunk = math.MaxInt64
+	// runBlocks is how many blocks in a row one core reads.
+	runBlocks = 16
+	maxCores  = 8
+	keySize   = highwayhash.Size
+)
+
+// hasher computes the keyed sums of blocks. One goroutine uses it.
+type hasher struct {
+	key  []byte
+	bufs [][]byte      // one for each core
+	read *atomic.Int64 // counts the bytes that were read
+}
+
+func newHasher(key []byte, read *atomic.Int64) *hasher {
+	h := &hasher{key: key, read: read, bufs: make([][]byte, min(runtime.GOMAXPROCS(0), maxCores))}
+	for i := range h.bufs {
+		h.bufs[i] = make([]byte, blockSize)
+	}
+	return h
+}
+
+// block reads the block at off of a file of that size into the buffer of a core. The sum of
+// zeros is zero. Bytes that were truncated meanwhile count as zeros.
+func (h *hasher) block(core int, f *os.File, off, size int64) (data []byte, sum [sumSize]byte, err error) {
+	data = h.bufs[core][:min(blockSize, size-off)]
+	n, err := f.ReadAt(data, off)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, sum, err
+	}
+	h.read.Add(int64(n))
+	if clear(data[n:]); !isZero(data) {
+		sum = highwayhash.Sum128(data, h.key)
+	}
+	return data, sum, nil
+}
+
+// blocksOf returns how many blocks a file of that size has in a chunk.
+func blocksOf(chunk, size int64) int64 {
+	return min(max(size-chunk*chunkSize+blockSize-1, 0)/blockSize, chunkBlocks)
+}
+
+// chunk returns the sums of the blocks of a chunk. It uses several cores.
+func (h *hasher) chunk(ctx context.Context, f *os.File, chunk, size int64) ([]byte, error) {
+	n := blocksOf(chunk, size)
+	sums := make([]byte, n*sumSize)
+	var next atomic.Int64
+	work := func(core int) error {
+		for ctx.Err() == nil {
+			first := next.Add(runBlocks) - runBlocks
+			if first >= n {
+				return nil
+			}
+			for i := first; i < min(first+runBlocks, n); i++ {
+				_, sum, err := h.block(core, f, chunk*chunkSize+i*blockSize, size)
+				if err != nil {
+					return err
+				}
+				copy(sums[i*sumSize:], sum[:])
+			}
+		}
+		return context.Cause(ctx)
+	}
+	var errs [maxCores]error
+	var others sync.WaitGroup
+	for core := 1; core < len(h.bufs) && int64(core)*runBlocks < n; core++ {
+		others.Go(func() { errs[core] = work(core) })
+	}
+	errs[0] = work(0)
+	others.Wait()
+	for _, err := range errs {
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sums, nil
+}
+
+// nextChunk returns the first chunk, from one on, in which a file of that size may have data.
+func nextChunk(f *os.File, from, size int64) int64 {
+	if from*chunkSize >= size {
+		return noChunk
+	}
+	switch data, err := f.Seek(from*chunkSize, unix.SEEK_DATA); {
+	case errors.Is(err, unix.ENXIO), err == nil && data >= size:
+		return noChunk
+	case err != nil:
+		return from
+	default:
+		return data / chunkSize
+	}
+}
+
+// sumAt returns the sum of block i of a chunk. Blocks without a sum are zeros.
+func sumAt(sums []byte, i int64) (sum [sumSize]byte) {
+	if i*sumSize < int64(len(sums)) {
+		copy(sum[:], sums[i*sumSize:])
+	}
+	return sum
+}
