@@ -93,6 +93,8 @@ var signs = []struct {
 		"", "check the credentials and their rights"},
 	{regexp.MustCompile(`(?i)dial tcp|connection (refused|reset|lost|closed|timed out)|no such host|no route to host|network is unreachable|could not resolve|i/o timeout|handshake timeout|server unexpectedly closed|service unavailable|bad gateway|": EOF`), KindUnreachable,
 		"", remedyReach},
+	{regexp.MustCompile(`unable to start the sftp session`), KindUnreachable, // restic may end before it has passed on ssh's words
+		"ssh has ended without a session", "check the address, the SSH key and the known hosts"},
 	{regexp.MustCompile(`(?i)repository contains errors|ciphertext verification failed|does not match|invalid data returned|not found in (index|repository)|Load\(<.*(no such file|not exist)`), KindDamaged,
 		"", "run `restic check --read-data`, and follow restic's troubleshooting guide"},
 	{regexp.MustCompile(`(?i)no matching ID found`), KindOther, "", "take an id from the list of snapshots"},
@@ -100,7 +102,7 @@ var signs = []struct {
 
 var (
 	lockHolder = regexp.MustCompile(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+))?`)
-	noConfig   = regexp.MustCompile(`(?i)repository does not exist|unable to open config file: .*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|not ?found|: 404)`)
+	noConfig   = regexp.MustCompile(`(?i)repository does not exist|(unable to open config file: |^Stat\(<config/>\)).*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|(blob|object )not ?found|: 404\b)`)
 )
 
 // classify explains a failure by the lines that restic wrote to its standard error.

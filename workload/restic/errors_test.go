@@ -94,6 +94,19 @@ func TestLongRetriesStopRestic(t *testing.T) {
 	}
 }
 
+func TestMissingBucketIsNoRepository(t *testing.T) {
+	c := complaints{longestWait: firstRetries}
+	err := c.add([]byte("Stat(<config/>) returned error, retrying after 1.2s: Stat: The specified bucket does not exist"))
+	if err == nil || !err.absent {
+		t.Errorf("got %#v", err)
+	}
+}
+
+func TestSSHThatEndsWithoutWords(t *testing.T) {
+	err := classify([]string{"Fatal: unable to start the sftp session, error: read |0: file already closed"})
+	wantError(t, err, KindUnreachable, "known hosts")
+}
+
 func TestOutputIsBounded(t *testing.T) {
 	var c complaints
 	w := lineWriter{most: 10, each: func(line []byte) { c.add(line) }}

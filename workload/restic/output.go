@@ -77,6 +77,9 @@ func (c *complaints) add(line []byte) *Error {
 		text = cmp.Or(m.Message, m.Error.Message, text)
 	}
 	if found := retryLine.FindStringSubmatch(text); found != nil {
+		if noConfig.MatchString(text) { // restic 0.18 waits for a missing bucket
+			return classify([]string{text})
+		}
 		// The waits grow, so a long one shows that a request has failed many times in a row.
 		if wait, _ := time.ParseDuration(found[1]); wait > c.longestWait {
 			return persistent(text)

@@ -269,6 +269,29 @@ func TestLocks(t *testing.T) {
 	must(t, r.Forget(t.Context(), db, Keep{Last: 1}))
 }
 
+func TestRestoreIgnoresAnExclusiveLock(t *testing.T) {
+	r := quick(t)
+	s, err := r.Backup(t.Context(), source(t, db))
+	must(t, err)
+	// A check locks the repository, and then waits for ever to read an index that is a pipe.
+	pipe := r.Location + "/index/" + strings.Repeat("0", 64)
+	must(t, unix.Mkfifo(pipe, 0o600))
+	holder := byHand(r, "check")
+	must(t, holder.Start())
+	defer func() { holder.Process.Kill(); holder.Wait() }()
+	waittest.For(t, "the check to open the pipe", func() error {
+		f, err := os.OpenFile(pipe, os.O_WRONLY|unix.O_NONBLOCK, 0)
+		t.Cleanup(func() { f.Close() })
+		return err
+	})
+	must(t, os.Remove(pipe))
+	dir := t.TempDir()
+	must(t, r.Restore(t.Context(), s.ID, dir, nil))
+	if got, _ := os.ReadFile(dir + "/state/file"); string(got) != "old" || len(locks(r)) != 1 {
+		t.Errorf("restored %q beside the locks %v", got, locks(r))
+	}
+}
+
 func TestRunsAtLowPriorityAndDropsItsLockOnCancel(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	must(t, os.Truncate(b.Dir+"/state/file", 1<<40)) // a hole, which takes restic minutes
