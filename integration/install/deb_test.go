@@ -74,11 +74,12 @@ func TestDeb(t *testing.T) {
 // nextStep is printed at the end of the first installation only.
 const nextStep = "ganglion join FIRST-HOST"
 
-// apt installs a package file on a host, and returns what it prints.
+// apt installs a package file on a host, and returns what it prints. The host cannot download the
+// recommended packages.
 func (d *deb) apt(h *host, file string, flags ...string) string {
 	d.Helper()
 	h.CopyIn(d.T, file, "/tmp/ganglion.deb", 0o644)
-	args := append([]string{"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-qq", "--allow-downgrades"}, flags...)
+	args := append([]string{"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-qq", "--allow-downgrades", "--no-install-recommends"}, flags...)
 	return h.must(append(args, "/tmp/ganglion.deb")...)
 }
 
@@ -87,6 +88,9 @@ func (d *deb) apt(h *host, file string, flags ...string) string {
 func (d *deb) install() {
 	if out := d.apt(d.a, d.old); !strings.Contains(out, nextStep) {
 		d.Errorf("the installation does not say what comes next:\n%s", out)
+	}
+	if got := d.a.must("dpkg-query", "-W", "-f", "${Recommends}", "ganglion"); !strings.Contains(got, "restic") {
+		d.Errorf("the package recommends %q, want restic", got)
 	}
 	// An automated installation writes the configuration first, and nobody answers questions.
 	d.b.write(configFile, early, 0o640)
