@@ -2,6 +2,7 @@ package planner
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -49,7 +50,7 @@ func (b *balanceWatch) check(s *sim, c *Place, obs Observations, gate bool) {
 		switch {
 		case p.Relief != nil && !had && !p.Relief.Balance:
 			old, _ := s.State.Placement(CopyKey{App: p.App, N: p.Relief.N})
-			if from, _ := s.State.Host(p.Relief.From); from.Drain == DrainNone && old.Evicted == "" && old.Goal == "" {
+			if from, _ := s.State.Host(p.Relief.From); from.Drain == DrainNone && old.Evicted == "" && old.Goal == "" && !strings.Contains(p.Relief.Why, "avoids") {
 				s.mistake("%s is to take over from one that was not evicted, on a host that is not emptied", p.Key())
 			}
 		case p.Relief != nil && !had:

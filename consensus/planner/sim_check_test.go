@@ -307,7 +307,8 @@ func (s *sim) checkMove(m Move, obs Observations) {
 		return
 	}
 	a := s.App(m.Copy.App)
-	refused := len(a.Spec.Place.Require) > 0 && from.Labels["zone"] == "c"
+	refused := len(a.Spec.Place.Require) > 0 && from.Labels["zone"] == "c" ||
+		strings.Contains(m.Reason, "place.hosts") || strings.Contains(m.Reason, "avoids")
 	if host.Drain == DrainNone && !refused && !strings.Contains(m.Reason, "cannot take version") && !strings.Contains(m.Reason, "keeps failing") && !strings.HasPrefix(m.Reason, "evicted by") {
 		s.mistake("%s moved off %s for nothing: %s", m.Copy, m.From, m.Reason)
 	}

@@ -501,11 +501,17 @@ func (s *sim) declareAs(name string) {
 		if name == "api" && s.rnd.IntN(4) == 0 {
 			a.Count, a.PerHost = nil, true
 		}
+		if name == "api" && a.Run.Env["V"] == "3" {
+			a.Place.Avoid = []string{"db"}
+		}
+		if name == "web" && a.Run.Env["V"] == "3" {
+			a.Place.Hosts = s.names[1:]
+		}
 		if s.data != nil {
 			s.data.shape(a, s.rnd)
 		}
 	})
-	s.say("user: apply %s count %d per_host %v %s %.4s %v", name, a.Copies(), a.PerHost, goes, a.Version(), a.Place.Require)
+	s.say("user: apply %s count %d per_host %v %s %.4s %v", name, a.Copies(), a.PerHost, goes, a.Version(), a.Place)
 	if old, ok := s.State.App(name); !ok || old.Version != a.Version() {
 		s.excused[name] = false
 	}
