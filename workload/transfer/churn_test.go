@@ -136,6 +136,31 @@ func TestWriterGoesOnDuringPasses(t *testing.T) {
 	r.pass(t)
 }
 
+// A listing succeeds while a link and a file keep changing places.
+func TestLinkReplacedWhileListed(t *testing.T) {
+	r := newRig(t)
+	link, file := filepath.Join(r.from, "a"), filepath.Join(r.from, "b")
+	must(t, os.Symlink("c", link), os.WriteFile(file, nil, 0o600))
+	ctx, stop := context.WithCancel(context.Background())
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer stop()
+	writing.Go(func() {
+		for ctx.Err() == nil {
+			_ = unix.Renameat2(unix.AT_FDCWD, link, unix.AT_FDCWD, file, unix.RENAME_EXCHANGE)
+			runtime.Gosched()
+		}
+	})
+	for range 20 {
+		if _, err := r.Pass(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stop()
+	writing.Wait()
+	r.pass(t)
+}
+
 const (
 	childURL = "TRANSFER_TEST_URL"
 	childDir = "TRANSFER_TEST_DIR"

@@ -204,6 +204,9 @@ func (t *tree) entry(dir int, name string) (listed, error) {
 	case kindLink:
 		target := make([]byte, unix.PathMax)
 		n, err := unix.Readlinkat(dir, name, target)
+		if errors.Is(err, unix.EINVAL) { // another type of file has replaced the link
+			err = fs.ErrNotExist
+		}
 		e.Target = target[:max(n, 0)]
 		return e, err
 	case kindDir:
