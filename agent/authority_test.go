@@ -124,6 +124,7 @@ var endpoints = []struct {
 	{"GET /v1/reflexes", "", nil, anyMember},
 	{"DELETE /v1/reflexes/{name}", "/v1/reflexes/none", nil, anyMember},
 	{"DELETE /v1/senses/{name}", "/v1/senses/none", nil, anyMember},
+	{"GET /v1/backups", "", nil, anyMember},
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},
 	{"GET /v1/local/reflexes/vars", "", nil, anyMember},

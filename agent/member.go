@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
@@ -44,6 +45,7 @@ const (
 	dirOutput   = "output" // of copies
 
 	dirArtifacts = "artifacts"
+	dirRestic    = "restic" // the cache of restic
 )
 
 // member is this host as part of one mesh. It builds the parts, gives each the others that
@@ -101,6 +103,7 @@ type member struct {
 	// Its roles.
 	leader   *leader.Leader
 	programs *programs.Runner
+	backups  *backups.Keeper
 	reflexes *reflexer.Runtime
 	api      *server.Server
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
@@ -81,6 +82,7 @@ func (m *member) openWork() error {
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Permit: server.Permit, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
+	m.backups = backups.New(backups.Config{Secret: m.secrets.vault.Open, CacheDir: m.store.path(dirRestic), Logger: m.log})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
 	if m.data, err = data.New(m.dataConfig()); err != nil {
@@ -136,7 +138,7 @@ func (m *member) openAPI() {
 	m.decommission.noLeader = host.NoLeader
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
-		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs,
+		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,

@@ -119,6 +119,21 @@ func (v *Vault) Values(ctx context.Context, host string, wanted []topology.Secre
 	return out, nil
 }
 
+// Open decrypts a value of a secret for this voter's own use.
+func (v *Vault) Open(ctx context.Context, state *topology.State, name string, version int) ([]byte, error) {
+	stored, _ := topology.SecretsOf(state).Value(name, version)
+	if stored.Key != "" {
+		if err := v.Fetch(ctx, []string{stored.Key}); err != nil && !IsLost(err) {
+			return nil, err
+		}
+	}
+	value, err := find(v.keys.all(), stored.Key).open(name, version, stored.Sealed)
+	if err != nil {
+		return nil, lostError(topology.SecretRef{Name: name, Version: version})
+	}
+	return value, nil
+}
+
 // Equal reports whether a stored value of a secret is value.
 func (v *Vault) Equal(name string, stored topology.SecretValue, value []byte) bool {
 	plain, err := find(v.keys.all(), stored.Key).open(name, stored.Version, stored.Sealed)

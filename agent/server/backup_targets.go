@@ -2,8 +2,10 @@ package server
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -11,7 +13,41 @@ import (
 
 // targetsAPI serves the backup targets, at the leader.
 type targetsAPI struct {
-	raft *mesh.RaftSlot
+	raft   *mesh.RaftSlot
+	keeper *backups.Keeper
+}
+
+// getBackups lists backups. An operator of named apps sees those of the apps in this mesh.
+func (s *targetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	query := r.URL.Query()
+	q := api.BackupQuery{Target: query.Get("target"), Of: query.Get("of"), Mesh: query.Get("mesh")}
+	if app, _, _ := strings.Cut(q.Of, "/"); q.Of != "" {
+		if err := checkCovered(r, "list the backups of", app); err != nil {
+			return nil, err
+		}
+	}
+	scoped := rightsOf(r).Scoped()
+	if scoped && q.Mesh != "" {
+		return nil, outOfScope(r, "list the backups of another mesh")
+	}
+	list, err := s.keeper.List(r.Context(), state, q)
+	if err != nil {
+		return nil, err
+	}
+	list.Backups = visible(r, list.Backups, func(b api.Backup) string { return b.Copy })
+	for i, t := range list.Targets {
+		if scoped && t.Error != "" { // restic's words name the repository
+			t.Error = "it cannot be read; an operator of the whole mesh can see why"
+		}
+		if scoped {
+			list.Targets[i] = api.BackupTarget{Name: t.Name, Error: t.Error}
+		}
+	}
+	return list, nil
 }
 
 // deleteTarget removes a target. Its repository stays as it is.

@@ -49,7 +49,8 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 }
 
 func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
-	targets := &targetsAPI{raft: cfg.Mesh.Raft}
+	targets := &targetsAPI{raft: cfg.Mesh.Raft, keeper: cfg.Backups}
+	s.mux.HandleFunc("GET /v1/backups", readAny, to.atLeader(targets.getBackups))
 	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, to.atLeader(targets.deleteTarget))
 }
 

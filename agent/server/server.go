@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
@@ -42,6 +43,7 @@ type Config struct {
 	Grants   Grants
 	Reflexes Reflexes
 	Programs *programs.Runner
+	Backups  *backups.Keeper
 	Names    Names
 	Services Services
 	Targets  func() []api.TargetGroup // returns the target list for Prometheus

@@ -1,0 +1,34 @@
+package api
+
+import "time"
+
+// BackupQuery selects backups. An empty field selects all, except Mesh.
+type BackupQuery struct {
+	Target string
+	Of     string // an app, or a copy as in db/0
+	Mesh   string // the name of the mesh that made them; empty: this mesh
+}
+
+// Backups is the answer of GET /v1/backups.
+type Backups struct {
+	Targets []BackupTarget `json:"targets"`
+	Backups []Backup       `json:"backups"` // oldest first
+}
+
+// Backup is one restic snapshot in a target.
+type Backup struct {
+	Target string    `json:"target"`
+	ID     string    `json:"id"`
+	Copy   string    `json:"copy,omitempty"`  // empty: the mesh's own snapshot
+	Taken  time.Time `json:"taken"`           // the time of the data
+	Bytes  int64     `json:"bytes,omitempty"` // unknown with restic before 0.17
+	UID    int       `json:"uid"`             // owner of the copy's directory
+	GID    int       `json:"gid"`
+}
+
+// BackupTarget is the state of a backup target.
+type BackupTarget struct {
+	Name        string   `json:"name"`
+	Error       string   `json:"error,omitempty"`        // why its backups could not be listed
+	OtherMeshes []string `json:"other_meshes,omitempty"` // that have backups in it
+}

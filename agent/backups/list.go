@@ -1,0 +1,117 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+const (
+	// meshSubject names the backups of the mesh's own snapshot. The name of a copy has a slash.
+	meshSubject = "mesh"
+	// listLimit is below the time for which an agent waits for the leader's answer.
+	listLimit = 35 * time.Second
+	// listsAtOnce bounds the memory that readers can claim: each restic takes about 100 MB.
+	listsAtOnce = 3
+)
+
+// Config configures a Keeper. Every field is required.
+type Config struct {
+	// Secret decrypts a value of a secret.
+	Secret   func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
+	CacheDir string
+	Logger   *slog.Logger
+}
+
+// Keeper uses the backup targets at the leader. Its methods are safe for concurrent use.
+type Keeper struct {
+	cfg   Config
+	lists chan struct{} // one for each list that is being read
+}
+
+// New returns a Keeper. It starts no goroutine.
+func New(cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, lists: make(chan struct{}, listsAtOnce)}
+}
+
+func (k *Keeper) open(ctx context.Context, state *topology.State, target string) (restic.Repository, error) {
+	o, _ := topology.TargetOrderOf(state, target)
+	return Repository(o, func(name string, version int) ([]byte, error) { return k.cfg.Secret(ctx, state, name, version) }, k.cfg.CacheDir)
+}
+
+// List reads the backups from the repositories. A target that cannot be read has an Error in the
+// result. Only an unknown target fails the call, with an error of the API.
+func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQuery) (api.Backups, error) {
+	if _, ok := state.BackupTarget(q.Target); q.Target != "" && !ok {
+		return api.Backups{}, mesh.Rejection(topology.UnknownBackupTarget("read", q.Target))
+	}
+	if q.Mesh == "" {
+		q.Mesh = state.MeshName()
+	}
+	out := api.Backups{Targets: []api.BackupTarget{}, Backups: []api.Backup{}}
+	for _, t := range state.BackupTargets() {
+		if q.Target == "" || q.Target == t.Spec.Name {
+			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name})
+		}
+	}
+	found := make([][]api.Backup, len(out.Targets))
+	var reading sync.WaitGroup
+	for i := range out.Targets {
+		reading.Go(func() {
+			t := &out.Targets[i]
+			list, err := k.snapshots(ctx, state, t.Name)
+			if err != nil {
+				t.Error = err.Error()
+			}
+			found[i], t.OtherMeshes = selected(t.Name, list, q)
+		})
+	}
+	reading.Wait()
+	out.Backups = append(out.Backups, slices.Concat(found...)...)
+	slices.SortStableFunc(out.Backups, func(a, b api.Backup) int { return a.Taken.Compare(b.Taken) })
+	return out, nil
+}
+
+func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, listLimit, fmt.Errorf("no answer within %v; check the address, the network and the leader's load", listLimit))
+	defer cancel()
+	select {
+	case k.lists <- struct{}{}:
+		defer func() { <-k.lists }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("list snapshots in %s: the leader is busy with other lists; try again", target)
+	}
+	repo, err := k.open(ctx, state, target)
+	if err != nil {
+		return nil, err
+	}
+	return repo.Snapshots(ctx)
+}
+
+// selected returns the snapshots that a query selects, and the other meshes that have such snapshots.
+func selected(target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
+	for _, s := range list {
+		b := api.Backup{Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID}
+		if s.Name == meshSubject {
+			b.Copy = ""
+		}
+		switch {
+		case q.Of != "" && b.Copy != q.Of && !strings.HasPrefix(b.Copy, q.Of+"/"):
+		case s.Mesh == q.Mesh:
+			backups = append(backups, b)
+		default:
+			others = append(others, s.Mesh)
+		}
+	}
+	slices.Sort(others)
+	return backups, slices.Compact(others)
+}
