@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/process"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
@@ -70,7 +71,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	} else {
 		d, err = process.New(process.Config{
 			Dir: cfg.DataDir, Host: cfg.Name, Keeper: cfg.helpers.command(keeper.Command), Collector: cfg.Collector,
-			InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
+			Guard: cfg.helpers.command(pauses.Command), InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
 		})
 	}
 	if err != nil {
@@ -91,7 +92,7 @@ func openSystemd(cfg *Config) (realDriver, error) {
 	}
 	return systemd.New(systemd.Config{
 		Dir: cfg.DataDir, Host: cfg.Name, Keeper: cfg.helpers.command(keeper.Command), Launcher: cfg.helpers.command(container.Command),
-		Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
+		Guard: cfg.helpers.command(pauses.Command), Collector: cfg.Collector, InUse: dataDirInUse, Main: cfg.Socket == defaultSocket, Logger: cfg.Logger,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
 // runsHelpers is set once RunHelper has returned. It is a fact about the program, not about one
@@ -24,17 +25,20 @@ var runsHelpers atomic.Bool
 //
 //	PROGRAM keeper          ends a singleton's copy when its lease ends
 //	PROGRAM enter FILE      starts the copy of an image in a systemd unit
+//	PROGRAM pause-guard     pauses a copy for a mirror, and resumes it in time
 //	PROGRAM forwarder DIR   provides service addresses where the kernel does not
 //	PROGRAM collector DIR   collects the output of copies
 //
 // An agent never starts a program that has not called RunHelper. A copy that needs one of the
-// first three helpers then does not start, and its reason names this function. For the fourth,
-// see Config.Collector.
+// first four helpers then does not start or is not paused, and the reason names this function. For
+// the collector, see Config.Collector.
 func RunHelper() {
 	var err error
 	switch args := os.Args; {
 	case len(args) == 2 && args[1] == keeper.Command:
 		err = keeper.Run()
+	case len(args) == 2 && args[1] == pauses.Command:
+		err = pauses.RunGuard()
 	case len(args) == 3 && args[1] == container.Command:
 		os.Exit(container.RunLauncher(args[2], os.Stderr))
 	case len(args) == 3 && args[1] == forward.Command:

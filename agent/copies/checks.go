@@ -32,8 +32,10 @@ type probed struct {
 // checker runs the health checks and smoke checks of one copy, each on a goroutine of
 // its own. Its fields belong to the runner's goroutine.
 type checker struct {
-	cfg *Config
-	wg  sync.WaitGroup
+	cfg    *Config
+	id     workload.CopyID
+	pauses *pauseTurns
+	wg     sync.WaitGroup
 
 	life     context.Context // ends with the running instance
 	endLife  context.CancelFunc
@@ -109,9 +111,14 @@ func (c *checker) beginHeld(o order) {
 	c.held = nil
 }
 
-// runProbe probes once. A timeout caused by a starved host or a paused agent has the
-// outcome Unknown.
+// runProbe returns the result of a probe. A failure during a pause of the copy does not count.
 func (c *checker) runProbe(life context.Context, p probe) workload.Probed {
+	return c.pauses.unpaused(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
+}
+
+// probeOnce probes once. A timeout caused by a starved host or a paused agent has the
+// outcome Unknown.
+func (c *checker) probeOnce(life context.Context, p probe) workload.Probed {
 	ctx, cancel := context.WithTimeout(life, p.timeout)
 	defer cancel()
 	begun := time.Now()

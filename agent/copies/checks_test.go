@@ -29,7 +29,7 @@ func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := checker{cfg: &Config{Starved: func() bool { return false }, Secrets: noSecrets{}}}
 		hangs := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
-		if got := c.runProbe(t.Context(), probe{run: hangs, timeout: time.Second}); got.Why != "no answer within 1s (check.timeout)" {
+		if got := c.probeOnce(t.Context(), probe{run: hangs, timeout: time.Second}); got.Why != "no answer within 1s (check.timeout)" {
 			t.Errorf("%+v", got)
 		}
 	})

@@ -146,7 +146,9 @@ type Manager struct {
 
 	wake          chan struct{} // cap 1: there is something to reconcile
 	freezeChanged chan struct{} // cap 1: Frozen may answer differently
+	adopted       chan struct{} // closed when the driver has adopted the running copies
 	wg            sync.WaitGroup
+	pauses        pauseTurns
 
 	disk    sync.Mutex // held while a file is written; before mu, which never waits for a disk
 	unsaved bool       // guarded by disk: the saved local stops are out of date
@@ -189,6 +191,7 @@ func New(cfg Config) (*Manager, error) {
 		cfg: cfg, log: cfg.Logger, local: local, held: held,
 		wake:          make(chan struct{}, 1),
 		freezeChanged: make(chan struct{}, 1),
+		adopted:       make(chan struct{}),
 		orders:        map[workload.CopyID]order{},
 		restarts:      map[workload.CopyID]bool{},
 		runners:       map[workload.CopyID]*runner{},
@@ -236,6 +239,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("adopt running copies: %w", err)
 	}
+	close(m.adopted)
 	m.takeEnds()
 	m.newest, m.secrets = newest(adopted), adoptSecrets(ctx, &m.cfg, adopted)
 	m.findDisplaced(adopted)

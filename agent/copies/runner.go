@@ -61,7 +61,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		sup:     workload.NewSupervisor(m.cfg.Jitter),
 		inbox:   mailbox{mu: &m.mu, bell: make(chan struct{}, 1)},
 		lease:   copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.held, leased: leased},
-		checks:  checker{cfg: &m.cfg, results: make(chan probed), smoked: make(chan smoke)},
+		checks:  checker{cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probed), smoked: make(chan smoke)},
 		outbox:  outbox{id: id, emit: m.cfg.Emit, last: map[workload.NoteKind]string{}},
 		history: history{id: id, read: m.cfg.LastOutput},
 		memory:  newMemory(&m.cfg, id),

@@ -49,6 +49,9 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 		path, own := g.V1(controller), f.self.V1(controller)
 		if controller == "" {
 			path, own = g.V2(), f.self.V2()
+			if strings.HasSuffix(path, ".service/paused") { // a singleton is in this subgroup only during a pause
+				path = filepath.Dir(path)
+			}
 		}
 		if path == "" || within(own, path) {
 			return ""

@@ -33,9 +33,9 @@ func (t *unitTable) begin() {
 }
 
 // ignoredUnit reports whether a unit is skipped. There are hundreds of devices, and each
-// run of an app's check is a new unit.
+// run of an app's check and each pause of a copy is a new unit.
 func ignoredUnit(name string) bool {
-	return strings.HasSuffix(name, ".device") || strings.HasPrefix(name, "ganglion.check-")
+	return strings.HasSuffix(name, ".device") || strings.HasPrefix(name, "ganglion.check-") || strings.HasPrefix(name, "ganglion.guard-")
 }
 
 // reset forgets the states, so that a unit found failed later counts no edge.

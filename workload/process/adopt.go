@@ -161,6 +161,7 @@ func (a *adoption) take(id workload.CopyID, r run) bool {
 		a.d.log.Warn("adopt copy", "copy", id.String(), "error", err)
 		return false
 	}
+	h.resumeAdopted(s.Cgroup)
 	if s.Spec.Lease != nil {
 		return a.takeKeeper(id, h, s, r)
 	}

@@ -16,12 +16,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
 // roleVar makes the test binary run as an agent that can be killed, or as a copy that
@@ -74,6 +76,7 @@ type agentConfig struct {
 	Dir       string
 	NoCgroups bool
 	Start     []workload.Spec
+	Pause     bool // each copy is paused before its line is printed
 }
 
 // playAgent adopts copies, starts the configured ones that are missing, prints a line for
@@ -84,7 +87,10 @@ func playAgent(role string) int {
 		return 2
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	d, err := New(Config{Dir: cfg.Dir, Host: "h1", NoCgroups: cfg.NoCgroups, Keeper: []string{"/proc/self/exe", keeper.Command}, Logger: log})
+	d, err := New(Config{
+		Dir: cfg.Dir, Host: "h1", NoCgroups: cfg.NoCgroups, Logger: log,
+		Keeper: []string{"/proc/self/exe", keeper.Command}, Guard: []string{"/proc/self/exe", pauses.Command},
+	})
 	if err != nil {
 		log.Error("open", "error", err)
 		return 1
@@ -117,6 +123,12 @@ func playAgent(role string) int {
 		hs = append(hs, h)
 	}
 	for _, h := range hs {
+		if cfg.Pause {
+			if _, err := d.Pause(ctx, h.Instance().Spec.ID, time.Hour); err != nil {
+				log.Error("pause", "error", err)
+				return 1
+			}
+		}
 		fmt.Println(h.Instance().Spec.ID, h.Instance().Pid)
 	}
 	_, _ = io.Copy(io.Discard, os.Stdin)

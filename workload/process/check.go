@@ -87,12 +87,13 @@ func (d *Driver) checkName(id workload.CopyID) string {
 	return copyName(id) + checkInfix + strconv.FormatUint(d.checks, 10)
 }
 
-// startCheck starts a command beside a copy, as attr says.
+// startCheck starts a command beside a copy, as attr says. The caller must call its end.
 func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File, int, string) *syscall.ProcAttr) (*handle, error) {
 	s, err := d.slot(p.spec.ID)
-	if err == nil {
-		err = ctx.Err()
+	if err != nil {
+		return nil, err
 	}
+	launched, leave, err := s.gate.Admit(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -102,15 +103,18 @@ func (d *Driver) startCheck(ctx context.Context, p *prepared, attr func(*os.File
 	}
 	l := p.launch(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
 	if err := p.forkBeside(d, s, l); err != nil {
+		leave()
 		return nil, p.explain(err)
 	}
 	h, err := d.newHandle(p.spec, n, l.pid, l.pidfd, r)
 	if err != nil {
 		abandon(l.pid)
+		leave()
 		return nil, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	h.begun, h.check = time.Now(), true
-	h.group.cg = p.cg
+	h.group.cg, h.leave = p.cg, leave
+	launched(h.part())
 	d.resetOOMScore(l.pid)
 	h.watch()
 	return h, nil
@@ -136,6 +140,7 @@ func (h *handle) outcome(ctx context.Context) error {
 
 // end waits for the end of a command beside a copy, and kills all of it when ctx ends.
 func (h *handle) end(ctx context.Context) (workload.Exit, error) {
+	defer h.leave()
 	select {
 	case e, ok := <-h.exited:
 		if !ok {

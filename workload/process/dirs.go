@@ -15,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -204,6 +205,7 @@ func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string
 	if err != nil {
 		return err
 	}
+	defer s.gate.Interrupt(pauses.ErrReplaced)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err = d.vacate(ctx, s, id); err == nil {

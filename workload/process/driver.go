@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
@@ -35,6 +36,7 @@ type Config struct {
 	Output    *output.Store // default: one of the driver's own, under Dir/output
 	NoCgroups bool          // make no cgroups: groups are found by session and mark alone
 	Keeper    []string      // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
+	Guard     []string      // command line of the guard of a pause (pauses.RunGuard); empty: no running copy can be paused
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
@@ -109,6 +111,7 @@ type slot struct {
 	live    *handle
 	orphans []string                          // marks of earlier starts that may have left processes
 	first   atomic.Pointer[workload.Instance] // the last start, for checks; nil: none
+	gate    pauses.Gate                       // has its own lock, and is passed before mu is taken
 }
 
 // New opens the driver. It starts nothing. As a side effect on the whole
@@ -208,6 +211,7 @@ func (d *Driver) Close() error {
 	}
 	d.mu.Unlock()
 	for _, s := range slots {
+		s.gate.Interrupt(ErrClosed)()
 		s.mu.Lock()
 		if s.live != nil {
 			s.live.release()

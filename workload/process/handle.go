@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -33,6 +34,8 @@ type handle struct {
 	check    bool   // not a copy but a check of one
 	isKeeper bool   // not a copy but the keeper of one
 	cgroup   string // kept: the directory of the copy's group, which the keeper may make anew; empty: none
+
+	leave func() // of a check: takes it out of later pauses
 
 	mu       sync.Mutex
 	group    group // its tracked set is guarded by mu
@@ -230,6 +233,9 @@ func (h *handle) Signal(sig syscall.Signal) error {
 // first process and, once that process has ended, to the members outside of it. All
 // of the group, however it has spread, has the grace to end before it is killed.
 func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+	if !h.check {
+		defer h.driver.interruptPause(h.inst.Spec.ID, pauses.ErrStopped)()
+	}
 	h.mu.Lock()
 	h.stopping = true
 	if h.group.cg == nil && !h.dead && !h.released {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -43,6 +44,7 @@ type leased struct {
 
 // Stop implements workload.Handle.
 func (l *leased) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+	defer l.process.driver.interruptPause(l.process.inst.Spec.ID, pauses.ErrStopped)()
 	err := l.Handle.Stop(ctx, sig, grace)
 	if err == nil {
 		l.process.driver.disarm(l.process)

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -24,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -40,6 +42,12 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "keeper" {
 		if err := keeper.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	if len(os.Args) == 2 && os.Args[1] == pauses.Command {
+		if pauses.RunGuard() != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)
@@ -84,6 +92,7 @@ func open(t testing.TB, cfg Config) *Driver {
 	if cfg.Keeper == nil {
 		cfg.Keeper = ownKeeper(t)
 	}
+	cfg.Guard = []string{ownKeeper(t)[0], pauses.Command}
 	if cfg.Collector == nil {
 		cfg.Collector = []string{ownKeeper(t)[0], output.Command}
 	}
@@ -192,7 +201,7 @@ func conform(t *testing.T, image string) {
 				defer mu.Unlock()
 				n++
 				cfg := cfg
-				cfg.Dir = filepath.Join(cfg.Dir, string(rune('a'+n)))
+				cfg.Dir = filepath.Join(cfg.Dir, strconv.Itoa(n))
 				return fresh(t, cfg)
 			},
 			Restart: func(t *testing.T, old workload.Driver) workload.Driver {

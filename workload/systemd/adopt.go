@@ -12,8 +12,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/godbus/dbus/v5"
+
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -142,15 +145,18 @@ func (d *Driver) adopt(ctx context.Context, u listed, id workload.CopyID) (*hand
 	return h, nil
 }
 
-// readUnit reads a unit's state into its handle.
+// readUnit reads an adopted unit's state into its handle, and resumes the unit if it is paused.
 func (d *Driver) readUnit(ctx context.Context, h *handle) error {
-	for _, iface := range []string{pid1.Service, pid1.Unit} {
+	var read [2]map[string]dbus.Variant
+	for i, iface := range []string{pid1.Service, pid1.Unit} {
 		props, err := d.bus.getAll(ctx, h.unit, iface)
 		if err != nil {
 			return err
 		}
 		h.properties(iface, props)
+		read[i] = props
 	}
+	h.resumeAdopted(read[0], read[1])
 	return nil
 }
 
@@ -175,6 +181,7 @@ func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string
 	if err != nil {
 		return err
 	}
+	defer s.gate.Interrupt(pauses.ErrReplaced)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err = d.vacate(ctx, s, id); err == nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
 const (
@@ -69,6 +70,11 @@ func (d *Driver) check(ctx context.Context, s *slot, p *prepared, w *os.File) er
 
 // runBeside runs a command beside a copy, in a unit of its own, until it ends or ctx does.
 func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...property) (result string, svc service, err error) {
+	launched, leave, err := s.gate.Admit(ctx)
+	if err != nil {
+		return "", svc, checkEnded(ctx, err)
+	}
+	defer leave()
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	first, props := d.checkProps(s, p)
 	if p.image != nil && first.Pid == 0 {
@@ -80,7 +86,9 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	props = slices.Concat(props, more, files)
-	if result, svc, err = newKeptUnit(d.bus, unit).run(ctx, props); err != nil {
+	kept := newKeptUnit(d.bus, unit)
+	kept.started = func() { launched(pauses.Part{Group: unit}) } // see findGroups
+	if result, svc, err = kept.run(ctx, props); err != nil {
 		return "", svc, errors.Join(checkEnded(ctx, err), d.bus.undo(ctx, unit))
 	}
 	if err := d.bus.undo(ctx, unit); err != nil {

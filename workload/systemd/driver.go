@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
@@ -26,6 +27,7 @@ type Config struct {
 	Dir    string   // the agent's data_dir
 	Host   string   // GANGLION_HOST
 	Keeper []string // command line of a keeper (keeper.Run), for copies under a lease; empty: there can be none
+	Guard  []string // command line of the guard of a pause (pauses.RunGuard); empty: no running copy can be paused
 	// Launcher is the command line of container.RunLauncher, without the file. Empty: no copy can run an image.
 	Launcher []string
 	Output   *output.Store // default: one of the driver's own, under Dir/output
@@ -92,6 +94,7 @@ type slot struct {
 	piped   bool     // the copy writes to pipes
 
 	current atomic.Pointer[handle] // same as live, for checks, which must not wait for a Start
+	gate    pauses.Gate            // has its own lock, and is passed before mu is taken
 }
 
 // setLive makes h the slot's current unit. The caller holds the lock.
@@ -177,6 +180,9 @@ func (d *Driver) Close() error {
 	d.closed = true
 	d.mu.Unlock()
 	slots := d.slots()
+	for _, s := range slots {
+		s.gate.Interrupt(ErrClosed)()
+	}
 	d.collecting.Wait()
 	d.bus.close()
 	for _, s := range slots {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
 const sigkill = int32(syscall.SIGKILL)
@@ -276,6 +277,7 @@ func (h *handle) Signal(sig syscall.Signal) error {
 // it restarts nothing, and it sends the signal to all processes of the copy. The
 // agent enforces the grace period.
 func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+	defer h.d.interruptPause(h.spec.ID, pauses.ErrStopped)()
 	h.mu.Lock()
 	h.stopping = true
 	h.mu.Unlock()

@@ -16,10 +16,11 @@ type keptUnit struct {
 	name    string
 	results chan string   // of the start job
 	ended   chan struct{} // the unit may have ended
+	started func()        // called at the end of each job; it must not block
 }
 
 func newKeptUnit(b *bus, name string) *keptUnit {
-	return &keptUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1)}
+	return &keptUnit{bus: b, name: name, results: make(chan string, 1), ended: make(chan struct{}, 1), started: func() {}}
 }
 
 // run returns the result of the start job and the exit. It reads the exit from the unit, because
@@ -64,6 +65,7 @@ func (k *keptUnit) properties(iface string, props map[string]dbus.Variant) {
 }
 
 func (k *keptUnit) jobDone(result string) {
+	k.started()
 	select {
 	case k.results <- result:
 	default:

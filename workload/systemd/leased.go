@@ -144,7 +144,7 @@ func (d *Driver) follow(h *handle, spec workload.Spec, watch *keeper.Watch, st k
 		h.release()
 		k.Run()
 	}
-	return k
+	return &leased{Handle: k, unit: h}
 }
 
 // first returns the first process of the copy, which is not the unit's if that is a keeper.

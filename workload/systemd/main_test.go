@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
 
 const patience = 20 * time.Second
@@ -38,6 +39,12 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == keeper.Command {
 		if err := keeper.Run(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	if len(os.Args) == 2 && os.Args[1] == pauses.Command {
+		if pauses.RunGuard() != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)
@@ -84,6 +91,7 @@ func open(t testing.TB, dir string) *Driver {
 	}
 	d, err := New(Config{
 		Dir: dir, Host: "h1", Keeper: []string{exe, keeper.Command}, Collector: []string{exe, output.Command}, Launcher: []string{exe, container.Command},
+		Guard:  []string{exe, pauses.Command},
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	if err != nil {

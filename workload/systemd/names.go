@@ -17,6 +17,7 @@ const (
 	unitPrefix      = "ganglion-"
 	checkPrefix     = "ganglion.check-" // no app's name has a dot: never taken for a copy
 	collectorPrefix = "ganglion.collector-"
+	guardPrefix     = "ganglion.guard-"
 	userPrefix      = "ganglion.user-"
 	copySlice       = "ganglion.slice"
 	unitSuffix      = ".service"

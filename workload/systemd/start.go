@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -18,6 +19,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err != nil {
 		return nil, err
 	}
+	defer s.gate.Interrupt(pauses.ErrStarted)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := ctx.Err(); err != nil {

@@ -30,6 +30,7 @@ type Host struct {
 	doubled  []workload.CopyID
 	ends     map[workload.CopyID]workload.End      // of copies that run once, until forgotten
 	secrets  map[workload.CopyID][]workload.Secret // the files of secrets
+	pauses   map[workload.CopyID]*pause
 	hideExit bool
 	watch    func(workload.Instance, *workload.Exit)
 }
@@ -55,6 +56,7 @@ func NewHost(name string) *Host {
 		name: name, booted: time.Now().Add(-time.Hour), procs: map[workload.CopyID]*proc{}, state: map[workload.CopyID]bool{},
 		faults: map[workload.CopyID][]error{}, gates: map[workload.CopyID]chan struct{}{},
 		ends: map[workload.CopyID]workload.End{}, secrets: map[workload.CopyID][]workload.Secret{},
+		pauses: map[workload.CopyID]*pause{},
 	}
 }
 
@@ -89,6 +91,7 @@ func (h *Host) Watch(f func(workload.Instance, *workload.Exit)) {
 }
 
 func (h *Host) notify(inst workload.Instance, e *workload.Exit) {
+	h.endPause(inst.Spec.ID, errInterrupted)
 	if h.watch != nil {
 		h.watch(inst, e)
 	}
@@ -318,10 +321,9 @@ func (m *Memory) handle(p *proc) workload.Handle {
 
 // Exec implements workload.Driver.
 func (m *Memory) Exec(ctx context.Context, spec workload.Spec, argv []string) ([]byte, error) {
-	if err := ctx.Err(); err != nil {
+	if err := m.host.lockUnpaused(ctx, spec.ID); err != nil {
 		return nil, err
 	}
-	m.host.mu.Lock()
 	n, loggedIn := 0, false
 	if p := m.host.procs[spec.ID]; p != nil {
 		n, loggedIn = p.inst.Start, p.logsIn()
@@ -357,6 +359,7 @@ func (m *Memory) Purge(_ context.Context, id workload.CopyID) error {
 	if m.host.procs[id] != nil {
 		return fmt.Errorf("purge %s: the copy is running; stop it first", id)
 	}
+	m.host.endPause(id, errInterrupted)
 	delete(m.host.state, id)
 	return nil
 }
@@ -378,6 +381,7 @@ func (h *memoryHandle) Exited() <-chan workload.Exit { return h.exited }
 func (h *memoryHandle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
 	h.host.mu.Lock()
 	h.proc.stopping = true
+	h.host.endPause(h.proc.inst.Spec.ID, errInterrupted)
 	h.host.mu.Unlock()
 	if grace > 0 {
 		_ = h.Signal(sig)

@@ -72,6 +72,7 @@ func Run(t *testing.T, h Harness) {
 			c.f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs})
 		})
 	}
+	t.Run("Pause", func(t *testing.T) { runPauses(t, h) })
 	if h.Attaches {
 		t.Run("Attach", func(t *testing.T) { runAttach(t, h) })
 	}

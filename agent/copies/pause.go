@@ -1,0 +1,106 @@
+package copies
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Pause stops everything that can write to the copy's directory, for at most limit. resume ends
+// the pause; it returns an error if the pause did not hold throughout: limit passed
+// (workload.ErrPauseLimit), or the copy exited or was started, restarted or stopped. A command
+// that would begin beside the copy waits for the end of the pause. A copy that does not run, or
+// that this host does not know, can be paused too.
+//
+// Pause first waits for an earlier pause of the copy, for a start or stop in progress, and for a
+// check that is repeated because of a pause. ctx bounds only the call. resume may be called again.
+func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+	driver, ok := m.cfg.Driver.(workload.Pauser)
+	if !ok {
+		return nil, fmt.Errorf("pause %s: the driver of this host cannot pause copies", id)
+	}
+	select {
+	case <-m.adopted: // before that, the driver would take a running copy for a stopped one
+	case <-ctx.Done():
+		return nil, fmt.Errorf("pause %s: wait for the adoption of copies: %w", id, ctx.Err())
+	}
+	turn := m.pauses.turnOf(id)
+	if err := turn.take(ctx); err != nil {
+		return nil, fmt.Errorf("pause %s: wait for another pause or a check: %w", id, err)
+	}
+	turn.edges.Add(1)
+	over := func() {
+		turn.edges.Add(1)
+		turn.give()
+	}
+	end, err := driver.Pause(ctx, id, limit)
+	if err != nil {
+		over()
+		return nil, err
+	}
+	finish := sync.OnceValue(func() error {
+		defer over()
+		return end()
+	})
+	late := time.AfterFunc(limit+pauseSlack, func() { _ = finish() }) // a caller that hangs must not hold up checks
+	return func() error {
+		late.Stop()
+		return finish()
+	}, nil
+}
+
+// pauseSlack lets the driver's limit pass first, so that resume reports it.
+const pauseSlack = 10 * time.Millisecond
+
+// pauseTurns holds a turn for each copy that was ever paused.
+type pauseTurns struct{ turns sync.Map }
+
+// pauseTurn is held by one pause of a copy, or by one check that no pause may overlap.
+type pauseTurn struct {
+	held  chan struct{} // cap 1
+	edges atomic.Uint64 // counts the beginnings and ends of pauses; odd during one
+}
+
+func (p *pauseTurns) turnOf(id workload.CopyID) *pauseTurn {
+	t, _ := p.turns.LoadOrStore(id, &pauseTurn{held: make(chan struct{}, 1)})
+	return t.(*pauseTurn)
+}
+
+func (p *pauseTurns) edges(id workload.CopyID) uint64 {
+	if t, ok := p.turns.Load(id); ok {
+		return t.(*pauseTurn).edges.Load()
+	}
+	return 0
+}
+
+func (t *pauseTurn) take(ctx context.Context) error {
+	select {
+	case t.held <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (t *pauseTurn) give() { <-t.held }
+
+// unpaused returns the result of a probe that no pause has influenced. A probe that overlaps a
+// pause and does not pass is repeated, and the next pause waits for it. Frequent pauses therefore
+// cannot hide a copy that hangs.
+func (p *pauseTurns) unpaused(ctx context.Context, id workload.CopyID, probe func() workload.Probed) workload.Probed {
+	before := p.edges(id)
+	result := probe()
+	if result.Outcome == workload.Passed || before%2 == 0 && p.edges(id) == before {
+		return result
+	}
+	turn := p.turnOf(id)
+	if turn.take(ctx) != nil {
+		return workload.Probed{Outcome: workload.Unknown, Why: result.Why}
+	}
+	defer turn.give()
+	return probe()
+}

@@ -1,0 +1,100 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+func (r *rig) pause(id workload.CopyID, limit time.Duration) (resume func() error) {
+	r.t.Helper()
+	resume, err := r.m.Pause(r.t.Context(), id, limit)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return resume
+}
+
+func TestPausesTakeTurnsAndEnd(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		db := copyOf("db", 0)
+		resume := r.pause(db, time.Minute)
+		r.set(assign("db", 0, 1))
+		if resume() == nil {
+			t.Error("the pause has held through a start")
+		}
+		forgotten := r.pause(db, time.Second)
+		resume = r.pause(db, time.Minute)
+		if err := forgotten(); !errors.Is(err, workload.ErrPauseLimit) || !r.host.Paused(db) {
+			t.Errorf("the first pause: %v; the second holds: %v", err, r.host.Paused(db))
+		}
+		if err := resume(); err != nil || r.host.Paused(db) {
+			t.Errorf("resume: %v; still paused: %v", err, r.host.Paused(db))
+		}
+		resume = r.pause(db, time.Minute)
+		r.set()
+		pass(10 * time.Second)
+		if resume() == nil || len(r.host.Running()) > 0 {
+			t.Errorf("a stop during a pause: %v, and %v runs", resume(), r.host.Running())
+		}
+	})
+}
+
+func TestPauseWaitsForAdoption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, err := New(newRig(t).cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := m.Pause(ctx, copyOf("db", 0), time.Second); err == nil {
+			t.Error("a copy that may run unadopted was paused")
+		}
+	})
+}
+
+func strictCheck(argv ...string) intent.Check {
+	return intent.Check{Type: intent.CheckExec, Command: argv, Every: intent.Second, Timeout: intent.Second, Failures: 1, Grace: intent.Second}
+}
+
+func TestPauseFailsNoCheck(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		db := copyOf("db", 0)
+		r.set(assign("db", 0, 1, check(strictCheck("exit", "0"))))
+		pass(time.Minute)
+		before := r.told(db)
+		for range 5 {
+			resume := r.pause(db, time.Hour)
+			pass(2 * time.Minute)
+			if err := resume(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		pass(time.Minute)
+		wantStrings(t, "events", r.told(db), before...)
+	})
+}
+
+func TestPausesHideNoFailure(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		db := copyOf("db", 0)
+		resume := r.pause(db, time.Second)
+		r.set(assign("db", 0, 1, check(strictCheck("sleep"))))
+		for range 40 {
+			_ = resume() // a start ends the pause
+			resume = r.pause(db, time.Second)
+			pass(500 * time.Millisecond)
+		}
+		_ = resume()
+		if told := r.told(db); !slices.Contains(told, "unhealthy") {
+			t.Errorf("events %q of a copy that hangs", told)
+		}
+	})
+}

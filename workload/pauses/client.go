@@ -1,0 +1,83 @@
+//go:build linux
+
+package pauses
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Timeouts for a guard to start, and to answer once its pause is over. They allow for a starved
+// machine.
+const (
+	guardStart  = 10 * time.Second
+	guardAnswer = 2 * time.Second
+)
+
+// StartGuard starts a guard process with socket as its standard input, where it outlives the
+// agent. It need not wait for the exec. kill ends a guard that does not answer.
+type StartGuard func(ctx context.Context, socket *os.File) (kill func(), err error)
+
+// guarded has a guard carry out a task until ctx ends, and calls begun once all processes have
+// stopped. It returns when they run again: with nil if the pause has held until the end of ctx.
+func guarded(ctx context.Context, start StartGuard, task Task, begun func()) error {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("make a socket for its guard: %w", err)
+	}
+	_ = unix.SetNonblock(fds[0], true) // for deadlines; it cannot fail on a new socket
+	conn, theirs := os.NewFile(uintptr(fds[0]), "guard"), os.NewFile(uintptr(fds[1]), "agent")
+	defer conn.Close()
+	kill, err := start(ctx, theirs)
+	theirs.Close()
+	if err != nil {
+		return fmt.Errorf("start its guard: %w", err)
+	}
+	if task.Record != "" {
+		_ = os.WriteFile(task.Record, nil, 0o600) // a full disk must not prevent the pause
+		defer os.Remove(task.Record)              //nolint:errcheck // it may not have been written
+	}
+	r, err := follow(ctx, conn, task, begun)
+	if err == nil {
+		return r.err()
+	}
+	resume := func() {
+		for _, part := range task.Parts {
+			part.Resume()
+		}
+	}
+	resume() // at once, because the kill may have to wait for PID 1
+	kill()
+	resume()
+	return fmt.Errorf("its guard has ended or does not answer: %w", err)
+}
+
+// follow sends the task and returns the guard's last reply.
+func follow(ctx context.Context, conn *os.File, task Task, begun func()) (r reply, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return r, err
+	}
+	_ = conn.SetDeadline(time.Now().Add(guardStart + task.Limit))
+	if err := json.NewEncoder(conn).Encode(task); err != nil {
+		return r, err
+	}
+	defer context.AfterFunc(ctx, func() {
+		_ = raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_WR) })
+		_ = conn.SetDeadline(time.Now().Add(guardAnswer))
+	})()
+	replies := json.NewDecoder(conn)
+	if err := replies.Decode(&r); err != nil || r.Err != "" {
+		return r, err
+	}
+	late := time.AfterFunc(task.Limit+guardAnswer, func() { _ = conn.SetDeadline(time.Now()) })
+	defer late.Stop()
+	begun()
+	err = replies.Decode(&r)
+	return r, err
+}

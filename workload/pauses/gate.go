@@ -1,0 +1,170 @@
+//go:build linux
+
+package pauses
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Reasons for Interrupt.
+var (
+	ErrStarted  = errors.New("the copy was started")
+	ErrStopped  = errors.New("the copy was stopped")
+	ErrReplaced = errors.New("the copy's directory was removed or replaced")
+)
+
+// Gate orders the pauses of one copy with the driver's other work on it. The zero value is ready.
+type Gate struct {
+	mu       sync.Mutex
+	busy     int     // starts, stops and launches of commands in progress
+	hold     *hold   // nil: no pause
+	commands []*Part // that run beside the copy
+	changed  chan struct{}
+}
+
+// hold is one pause.
+type hold struct {
+	end   context.CancelCauseFunc
+	ended chan struct{} // closed when the processes run again
+	err   error         // valid then
+}
+
+// lockWhen locks the gate at a moment when ready is true.
+func (g *Gate) lockWhen(ctx context.Context, ready func() bool) error {
+	for ctx.Err() == nil {
+		g.mu.Lock()
+		if ready() {
+			return nil
+		}
+		if g.changed == nil {
+			g.changed = make(chan struct{})
+		}
+		changed := g.changed
+		g.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+func (g *Gate) change(f func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f()
+	if g.changed != nil {
+		close(g.changed)
+		g.changed = nil
+	}
+}
+
+// Interrupt ends a pause for the reason why, and waits until the processes run. No pause begins
+// before done is called. The caller must hold no lock that the describe function of Pause takes.
+func (g *Gate) Interrupt(why error) (done func()) {
+	g.mu.Lock()
+	g.busy++
+	h := g.hold
+	g.mu.Unlock()
+	if h != nil {
+		h.end(why)
+		<-h.ended
+	}
+	return func() { g.change(func() { g.busy-- }) }
+}
+
+// Admit waits until a command may be launched beside the copy. No pause begins until launched
+// names the command's processes, or done is called. Pauses include them until done is called.
+func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err error) {
+	if err := g.lockWhen(ctx, func() bool { return g.hold == nil }); err != nil {
+		return nil, nil, err
+	}
+	g.busy++
+	g.mu.Unlock()
+	var part *Part
+	launched = func(p Part) {
+		g.change(func() {
+			if part == nil {
+				part = &p
+				g.busy, g.commands = g.busy-1, append(g.commands, part)
+			}
+		})
+	}
+	done = func() {
+		g.change(func() {
+			if part == nil {
+				g.busy--
+				part = &Part{}
+			}
+			g.commands = slices.DeleteFunc(g.commands, func(p *Part) bool { return p == part })
+		})
+	}
+	return launched, done, nil
+}
+
+// Pause implements workload.Pauser for one copy. describe gets a task with the commands beside the
+// copy, and adds the copy. It is called while no start or stop is in progress.
+func (g *Gate) Pause(ctx context.Context, id workload.CopyID, limit time.Duration, start StartGuard, describe func(context.Context, *Task) error) (resume func() error, err error) {
+	if err := g.lockWhen(ctx, func() bool { return g.hold == nil && g.busy == 0 }); err != nil {
+		return nil, fmt.Errorf("pause %s: wait for a start, a stop or another pause: %w", id, err)
+	}
+	life, end := context.WithCancelCause(context.Background())
+	h, task := &hold{end: end, ended: make(chan struct{})}, Task{Limit: limit}
+	for _, part := range g.commands {
+		task.Parts = append(task.Parts, *part)
+	}
+	g.hold = h
+	g.mu.Unlock()
+	begun := make(chan struct{})
+	go func() {
+		defer close(h.ended)
+		defer g.change(func() { g.hold = nil })
+		defer end(nil)
+		err := describe(life, &task)
+		if err == nil {
+			err = carryOut(life, start, task, func() { close(begun) })
+		}
+		if why := context.Cause(life); why != nil && !errors.Is(why, errReleased) {
+			err = why
+		}
+		if err != nil {
+			h.err = fmt.Errorf("pause %s: %w", id, err)
+		}
+	}()
+	resume = func() error {
+		end(errReleased)
+		<-h.ended
+		return h.err
+	}
+	select {
+	case <-begun:
+		return resume, nil
+	case <-ctx.Done():
+		end(ctx.Err())
+	case <-h.ended:
+	}
+	return nil, resume()
+}
+
+// carryOut is guarded, except that a copy without processes needs no guard.
+func carryOut(ctx context.Context, start StartGuard, task Task, begun func()) error {
+	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.empty() }) {
+		return guarded(ctx, start, task, begun)
+	}
+	limit := time.NewTimer(task.Limit)
+	defer limit.Stop()
+	begun()
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-limit.C:
+		return workload.ErrPauseLimit
+	}
+}

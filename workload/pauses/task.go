@@ -1,0 +1,121 @@
+//go:build linux
+
+package pauses
+
+import (
+	"errors"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// Process identifies a process, also after its end. The zero value is none.
+type Process struct {
+	Pid   int    `json:"pid"`
+	Start uint64 `json:"start"` // clock ticks since boot
+}
+
+func (p Process) runs() bool {
+	st, err := program.ReadStat(p.Pid)
+	return err == nil && st.Start == p.Start && st.Running() && !st.Exiting
+}
+
+// Part names the processes of a copy, or of one command beside it.
+type Part struct {
+	// Group is the directory of their cgroup v2.
+	Group string `json:"group,omitempty"`
+	// Without a group they are Leader, the processes that have Mark (NAME=value) in their
+	// environment, and the descendants and sessions of all these.
+	Leader Process `json:"leader,omitzero"`
+	Mark   string  `json:"mark,omitempty"`
+	// Keeper is a keeper that is in Group or has Mark. It is not paused.
+	Keeper Process `json:"keeper,omitzero"`
+}
+
+// Task is one pause. After an upgrade the guard is newer than the agent, so fields are only added.
+type Task struct {
+	Limit time.Duration `json:"limit"`
+	// First is the first process of the copy, if that runs. Its exit ends the pause: a restart
+	// into a frozen group would block the keeper.
+	First Process `json:"first,omitzero"`
+	Parts []Part  `json:"parts"`
+	// Record names an empty file that exists during the pause, for the next agent. Empty: none.
+	Record string `json:"-"`
+}
+
+// SetFirst names the first process of a copy that is not over.
+func (t *Task) SetFirst(i workload.Instance) error {
+	if i.Pid == 0 {
+		return errors.New("the copy is about to be restarted")
+	}
+	t.First = Process{Pid: i.Pid, Start: i.StartTime}
+	return nil
+}
+
+// reply is a line from the guard. The first says that the pause has begun, the second that it has
+// ended. An error is the last line.
+type reply struct {
+	Err   string `json:"err,omitempty"`
+	Limit bool   `json:"limit,omitempty"` // the error is workload.ErrPauseLimit
+}
+
+func replyOf(err error) reply {
+	if err == nil {
+		return reply{}
+	}
+	return reply{Err: err.Error(), Limit: errors.Is(err, workload.ErrPauseLimit)}
+}
+
+func (r reply) err() error {
+	switch {
+	case r.Limit:
+		return workload.ErrPauseLimit
+	case r.Err != "":
+		return errors.New(r.Err)
+	}
+	return nil
+}
+
+// brake is a way to stop the processes of a Part.
+type brake interface {
+	// prepare does the slow work, while the processes still run.
+	prepare() error
+	// stop is called until it reports that no process runs.
+	stop() (stopped bool, err error)
+	// held reports whether all processes are still stopped.
+	held() bool
+	// release lets the processes run, and cleanUp undoes prepare.
+	release()
+	cleanUp()
+}
+
+func (p Part) brake() brake {
+	if p.Group != "" {
+		return &freezer{Part: p}
+	}
+	return &stopper{Part: p}
+}
+
+// Resume resumes the processes of a Part whose guard has failed to.
+func (p Part) Resume() {
+	if p.Group != "" {
+		f := freezer{Part: p, frozen: true}
+		f.release()
+		f.cleanUp()
+		return
+	}
+	s := stopper{Part: p}
+	_ = s.prepare() // the members that it has found are resumed anyway
+	s.signalled = s.members
+	s.release()
+}
+
+// empty reports whether a Part has no process.
+func (p Part) empty() bool {
+	if p.Group != "" {
+		return !hasEvent(p.Group, "populated 1")
+	}
+	s := stopper{Part: p}
+	return s.prepare() == nil && len(s.members) == 0
+}

@@ -1,0 +1,101 @@
+//go:build linux
+
+package process
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
+)
+
+// pausedFile lies among the records of a copy while it is paused. Without it, the next agent could
+// not distinguish a pause from an operator's SIGSTOP or freeze.
+const pausedFile = "paused"
+
+// Pause implements workload.Pauser.
+func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+	s, err := d.slot(id)
+	if err != nil {
+		return nil, err
+	}
+	return s.gate.Pause(ctx, id, limit, d.startGuard, func(_ context.Context, task *pauses.Task) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, mark := range s.orphans {
+			task.Parts = append(task.Parts, pauses.Part{Mark: NonceVar + "=" + mark})
+		}
+		if s.live == nil {
+			return nil
+		}
+		task.Parts = append(task.Parts, s.live.part()) // a copy that has exited may have left processes
+		first := s.first.Load()
+		if first == nil || s.live.gone.Load() {
+			return nil
+		}
+		task.Record = filepath.Join(d.dirs.recordDir(id), pausedFile)
+		return task.SetFirst(*first)
+	})
+}
+
+// part names the processes of a copy or a command, for a pause.
+func (h *handle) part() pauses.Part {
+	mark := NonceVar + "=" + h.mark
+	switch {
+	case h.cgroup != "":
+		return pauses.Part{Group: h.cgroup}
+	case h.group.cg != nil:
+		return pauses.Part{Group: h.group.cg.Path}
+	case h.isKeeper && !h.gone.Load():
+		return pauses.Part{Mark: mark, Keeper: h.process()}
+	}
+	return pauses.Part{Mark: mark, Leader: h.process()}
+}
+
+func (h *handle) process() pauses.Process {
+	return pauses.Process{Pid: h.inst.Pid, Start: h.inst.StartTime}
+}
+
+// startGuard implements pauses.StartGuard. The guard stays in the agent's cgroup: a kill of that
+// group also ends the copies, which are below it.
+func (d *Driver) startGuard(_ context.Context, socket *os.File) (kill func(), err error) {
+	if len(d.cfg.Guard) == 0 {
+		return nil, workload.ErrNoHelpers
+	}
+	cmd := &exec.Cmd{
+		Path: d.cfg.Guard[0], Args: d.cfg.Guard, Dir: "/", Env: []string{}, Stdin: socket,
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("execute %s: %w", cmd.Path, err)
+	}
+	kill = func() { _ = cmd.Process.Kill() }
+	if reap := func() { _ = cmd.Wait() }; !d.spawn(reap) {
+		kill()
+		reap()
+		return nil, ErrClosed
+	}
+	return kill, nil
+}
+
+// interruptPause ends a pause of the copy, and admits no other before done is called.
+func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
+	s, err := d.slot(id)
+	if err != nil {
+		return func() {} // Close has ended all pauses
+	}
+	return s.gate.Interrupt(why)
+}
+
+// resumeAdopted resumes a copy whose guard was killed together with the last agent.
+func (h *handle) resumeAdopted(cgroup string) {
+	if os.Remove(filepath.Join(h.driver.dirs.recordDir(h.inst.Spec.ID), pausedFile)) == nil {
+		pauses.Part{Group: cgroup, Mark: NonceVar + "=" + h.mark, Leader: h.process()}.Resume()
+	}
+}

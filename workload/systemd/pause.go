@@ -1,0 +1,139 @@
+//go:build linux
+
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/keeper"
+	"github.com/ganglion-mesh/ganglion/workload/pauses"
+)
+
+// logNotice is the log level below which PID 1 reports each start and end of a unit.
+const logNotice = int32(5)
+
+var errNoCgroupV2 = errors.New("this host mounts no control groups of version 2; boot it with systemd.unified_cgroup_hierarchy=1")
+
+// Pause implements workload.Pauser.
+func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+	s, err := d.slot(id)
+	if err != nil {
+		return nil, err
+	}
+	return s.gate.Pause(ctx, id, limit, d.startGuard, func(ctx context.Context, task *pauses.Task) error {
+		if h := s.running(); h != nil && !h.over() {
+			if err := task.SetFirst(h.first()); err != nil {
+				return err
+			}
+			task.Parts = append(task.Parts, h.part(h.unit, h.Instance().Pid))
+		}
+		return d.findGroups(ctx, task)
+	})
+}
+
+// part names the processes of the unit, whose main process is main.
+func (h *handle) part(group string, main int) pauses.Part {
+	part := pauses.Part{Group: group}
+	if h.spec.Lease != nil {
+		part.Keeper = pauses.Process{Pid: main, Start: startTime(main)}
+	}
+	return part
+}
+
+// findGroups replaces the names of units in a task by the directories of their groups. It drops
+// the units that have ended.
+func (d *Driver) findGroups(ctx context.Context, task *pauses.Task) error {
+	units := task.Parts
+	task.Parts = nil
+	for _, part := range units {
+		props, err := d.bus.getAll(ctx, part.Group, pid1.Service)
+		if err != nil {
+			return fmt.Errorf("find the control group of %s: %w", part.Group, err)
+		}
+		if text(props, "ControlGroup") == "" {
+			continue
+		}
+		if part.Group = groupDir(props); part.Group == "" {
+			return errNoCgroupV2
+		}
+		task.Parts = append(task.Parts, part)
+	}
+	return nil
+}
+
+// groupDir returns the directory of a service's cgroup v2; empty if it has none.
+func groupDir(service map[string]dbus.Variant) string {
+	group := text(service, "ControlGroup")
+	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
+		if _, err := os.Stat(filepath.Join(root, "cgroup.controllers")); err == nil && group != "" {
+			return filepath.Join(root, group)
+		}
+	}
+	return ""
+}
+
+// startGuard implements pauses.StartGuard. The guard is a unit, so that no signal to the agent's
+// unit reaches it.
+func (d *Driver) startGuard(ctx context.Context, socket *os.File) (kill func(), err error) {
+	if len(d.cfg.Guard) == 0 {
+		return nil, workload.ErrNoHelpers
+	}
+	unit := guardPrefix + d.tag + nonce() + unitSuffix
+	err = d.bus.submit(ctx, unit, []property{
+		prop("Description", "ganglion guard of a pause"),
+		prop("ExecStart", []execStart{command(d.cfg.Guard[0], d.cfg.Guard, workload.Spec{})}),
+		prop("StandardInputFileDescriptor", dbus.UnixFD(socket.Fd())),
+		prop("StandardOutput", "null"), prop("StandardError", "journal"),
+		prop("DefaultDependencies", false),
+		prop("CollectMode", "inactive-or-failed"),
+		prop("OOMScoreAdjust", int32(-900)),
+		prop("LogLevelMax", logNotice),
+	})
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = d.bus.kill(ctx, unit, "all", sigkill) // it has usually ended
+	}, err
+}
+
+// interruptPause ends a pause of the copy, and admits no other before done is called.
+func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
+	s, err := d.slot(id)
+	if err != nil {
+		return func() {} // Close has ended all pauses
+	}
+	return s.gate.Interrupt(why)
+}
+
+// resumeAdopted resumes a unit whose guard was killed together with the last agent. It leaves an
+// operator's systemctl freeze alone.
+func (h *handle) resumeAdopted(service, unit map[string]dbus.Variant) {
+	part := h.part(groupDir(service), int(serviceOf(service).mainPID))
+	byOperator := strings.HasPrefix(text(unit, "FreezerState"), "fr") // freezing or frozen, also by a parent
+	if part.Group != "" && (part.Keeper.Pid != 0 || !byOperator && pauses.Frozen(part.Group)) {
+		part.Resume()
+	}
+}
+
+// leased is a copy under a keeper.
+type leased struct {
+	*keeper.Handle
+	unit *handle
+}
+
+// Stop implements workload.Handle.
+func (l *leased) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+	defer l.unit.d.interruptPause(l.unit.spec.ID, pauses.ErrStopped)()
+	return l.Handle.Stop(ctx, sig, grace)
+}
