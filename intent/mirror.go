@@ -1,9 +1,6 @@
 package intent
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
 // Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
 // covers all volumes of a copy.
@@ -73,7 +70,12 @@ func (a App) Backup() (Backup, bool) {
 
 // BeginsFromMirror reports whether a copy whose home is lost starts from its mirror by itself.
 func (a App) BeginsFromMirror() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.OnLoss == OnLossMirror })
+	for _, v := range a.Volumes {
+		if v.OnLoss == OnLossMirror {
+			return true
+		}
+	}
+	return false
 }
 
 func (m Mirror) withDefaults() Mirror {

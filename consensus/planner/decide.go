@@ -34,6 +34,8 @@ type planner struct {
 	addresses    *addressPlanner
 	transfers    *transferPlanner
 	avoids       *avoidPlanner
+	recoveries   *recoveryPlanner
+	mirrors      *mirrorPlanner
 	surge        *surgePlanner
 	replacements *replacementPlanner
 	balance      *balancePlanner
@@ -54,6 +56,8 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p.addresses = &addressPlanner{view, gate, d}
 	p.transfers = &transferPlanner{view, d}
 	p.avoids = &avoidPlanner{view, sc, d}
+	p.recoveries = &recoveryPlanner{view, gate, sc, d}
+	p.mirrors = &mirrorPlanner{view: view, gate: gate, draft: d}
 	p.surge = &surgePlanner{view, gate, sc, d}
 	p.replacements = &replacementPlanner{view, gate, sc, d}
 	p.balance = &balancePlanner{view, gate, d, p.replacements}
@@ -76,6 +80,8 @@ func (p *planner) decide() Decision {
 	p.stages.plan()
 	p.avoids.plan()
 	for _, a := range p.view.apps {
+		p.recoveries.plan(a)
+		p.mirrors.plan(a)
 		if a.IsJob() {
 			p.jobs.watchRun(a)
 			continue

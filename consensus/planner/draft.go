@@ -19,6 +19,7 @@ type draft struct {
 	ends      []topology.EndLease
 	addresses []topology.Grant
 	transfers []topology.SetTransfer
+	mirrors   []topology.Command // changes of holders, and the leader's own recoveries
 	stages    []topology.SetStage
 	unfit     []topology.UnfitHost // hosts on which replacements were given up
 	returned  []uint64             // entries of the rebalance budget whose window is over
@@ -183,6 +184,7 @@ func (d *draft) decision() Decision {
 	for _, x := range d.transfers {
 		d.out.Commands = append(d.out.Commands, topology.Command{SetTransfer: &x})
 	}
+	d.out.Commands = append(d.out.Commands, d.mirrors...)
 	for _, s := range d.stages {
 		d.out.Commands = append(d.out.Commands, topology.Command{SetStage: &s})
 	}
@@ -230,7 +232,7 @@ func (d *draft) placeCommand(ops []op) *topology.Place {
 		} else {
 			place.Remove = append(place.Remove, o.remove)
 		}
-		if from, ok := d.view.leavesData(o); ok {
+		if from, ok := d.view.leavesData(o); ok || o.transfer != 0 {
 			place.Rehomed = append(place.Rehomed, topology.Rehomed{Copy: o.put.Key(), Transfer: o.transfer})
 			if o.move != nil && o.transfer == 0 {
 				o.move.Reason = topology.EmptyReason(from)

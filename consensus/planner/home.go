@@ -77,7 +77,7 @@ type transferPlanner struct {
 // plan advances each transfer of an app by one step.
 func (p *transferPlanner) plan(a *appPlan) {
 	for _, c := range a.copies {
-		if x, ok := p.view.state.Transfer(c.Key()); ok && !c.touched && !p.draft.full() {
+		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !c.touched && !p.draft.full() {
 			if why := p.step(a, c, x); why != "" {
 				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why)})
 			}
@@ -96,7 +96,7 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return "host " + x.To + " is lost"
 	case !to.fresh || to.obs.Suspect:
 		return ""
-	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty()):
+	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty() || a.Spec.BeginsFromMirror()):
 		return "host " + x.From + " is lost"
 	}
 	n := a.need(c.Key(), c.Version, c.Ports)

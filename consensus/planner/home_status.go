@@ -19,8 +19,9 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 	}
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
-		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(key)}
+		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(key), Number: h.Data.ID}
 		d.Bytes, d.Written = dataUsage(sb.view.homeHost(&h), key, h.Checkpoint)
+		sb.addMirror(a, h, &d, st)
 		if why := h.Checkpoint.Loss.Why; why != "" && sb.view.obs.Now.Sub(time.UnixMilli(h.LossAt)) < showEmptyFor {
 			d.Loss = why
 			if st.State == topology.AppSteady && st.Why == "" {
@@ -39,9 +40,14 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 			}
 			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
 			if at := strings.Index(cs.Why, "waits for "+h.Host+", "+hasDataText); at >= 0 {
+				if d.Moving == nil {
+					st.Copies[i].Why += sb.view.mirrorHint(a, h)
+				}
 				st.Copies[i].DataWait = st.Copies[i].Why[at:]
 			}
-			if m := d.Moving; m != nil && cs.Why == "" {
+			if m := d.Moving; m != nil && m.From != "" {
+				st.Copies[i].Why, st.Copies[i].DataWait = "starts on "+m.To+" from "+m.From, ""
+			} else if m != nil && cs.Why == "" {
 				st.Copies[i].Why = "moves with its data to " + m.To
 			}
 		}
@@ -59,10 +65,14 @@ func (sb *statusBuilder) moving(key topology.CopyKey) *topology.Moving {
 	switch {
 	case !sb.view.obs.Hosts[x.To].Alive:
 		o.Why = "waits for " + x.To + ", which is off"
-	case !sb.view.obs.Hosts[x.From].Alive && !x.Empty && !o.Done:
+	case !sb.view.obs.Hosts[x.From].Alive && !x.Empty && !x.Recovers() && !o.Done:
 		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host, or begin without the data: ganglion move %s %s --empty", x.From, hasDataText, key, x.To)
 	}
-	return &topology.Moving{To: x.To, Bytes: o.Bytes, Total: o.Total, Stopped: x.Final, Why: o.Why}
+	m := &topology.Moving{To: x.To, Bytes: o.Bytes, Total: o.Total, Stopped: x.Final, Why: o.Why}
+	if x.Recovers() {
+		m.From = x.Source.String()
+	}
+	return m
 }
 
 // MoveTo returns why a host would not take a copy that a user moves there; empty if it would.

@@ -226,7 +226,7 @@ func transfersTo(transfers []topology.AppTransfer, host string) map[uint64]topol
 	out := map[uint64]topology.TransferObs{}
 	for _, x := range transfers {
 		if x.To == host {
-			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final}
+			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final || x.Recovers()}
 		}
 	}
 	return out

@@ -242,6 +242,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.RecordData != nil:
 		ed.homes.recordData(*c.RecordData)
 		return nil
+	case c.SetHolders != nil:
+		return ed.homes.setHolders(*c.SetHolders)
+	case c.Backup != nil:
+		return ed.homes.requestBackup(*c.Backup)
 	case c.ServiceRange != nil:
 		return ed.services.setRange(*c.ServiceRange)
 	case c.RotateGossip != nil:

@@ -39,7 +39,7 @@ type HostAssignments struct {
 	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // outside of apps, by name; those of apps are in Assignments
 	Stages   []RuleStage     `json:"stages,omitempty"`   // stages of both kinds of reflexes, by name
 
-	Secrets []SecretRef `json:"secrets,omitempty"` // the values that Assignments name, sorted; the host fetches them
+	Secrets []SecretRef `json:"secrets,omitempty"` // the values that Assignments and Targets name, sorted; the host fetches them
 
 	SignaturesRequired bool        `json:"signatures_required,omitempty"` // Signing.Required
 	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures that admitted Packages
@@ -47,6 +47,8 @@ type HostAssignments struct {
 	ImageRootOff bool `json:"image_root_off,omitempty"` // Images.RootOff
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
+	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
+	Targets   []TargetOrder   `json:"targets,omitempty"`   // that the host backs up to or restores from, by name
 
 	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see GossipRotation; a host that is behind fetches the keys
@@ -77,6 +79,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		out.Assignments = append(out.Assignments, app.assignment(*p))
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
+	out.Mirrors, out.Targets = s.mirrors.of(host), share.targets()
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
 }
@@ -131,13 +134,44 @@ func (h hostShare) packages() []Package {
 // transfers lists the transfers that a host takes part in.
 func (h hostShare) transfers() (list []TransferOrder) {
 	for x := range values(h.state.transfers) {
-		if x.Empty || x.From != h.host && x.To != h.host {
+		if x.Empty || x.From != h.host && x.To != h.host && x.Source.Holder.Host != h.host {
 			continue
 		}
 		app, _ := h.state.apps.Get([]byte(x.App))
 		list = append(list, TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.assigned(app.Version), Created: app.Created})
 	}
 	return list
+}
+
+// targets returns the backup targets that a host uses.
+func (h hostShare) targets() (list []TargetOrder) {
+	if h.state.targets.Len() == 0 {
+		return nil
+	}
+	used := map[string]bool{}
+	for o := range prefixed(h.state.mirrors.tree, h.host) {
+		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host
+	}
+	for x := range values(h.state.transfers) {
+		used[x.Source.Target] = used[x.Source.Target] || x.To == h.host
+	}
+	for t := range values(h.state.targets) {
+		if used[t.Spec.Name] {
+			o, _ := h.state.targetOrder(t.Spec.Name)
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// Target returns a backup target that the host uses.
+func (s HostAssignments) Target(name string) (TargetOrder, bool) {
+	for _, o := range s.Targets {
+		if o.Spec.Name == name {
+			return o, true
+		}
+	}
+	return TargetOrder{}, false
 }
 
 // stages returns the stages of the mesh's reflexes, and of the reflexes of the host's apps.

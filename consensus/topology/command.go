@@ -44,6 +44,8 @@ type Command struct {
 	MoveCopy     *MoveCopy        `json:"move_copy,omitempty"`
 	SetTransfer  *SetTransfer     `json:"set_transfer,omitempty"`
 	RecordData   *RecordData      `json:"record_data,omitempty"`
+	SetHolders   *SetHolders      `json:"set_holders,omitempty"`
+	Backup       *RequestBackup   `json:"request_backup,omitempty"`
 	ServiceRange *SetServiceRange `json:"set_service_range,omitempty"`
 	RotateGossip *RotateGossip    `json:"rotate_gossip,omitempty"`
 	PutSecret    *PutSecret       `json:"put_secret,omitempty"`

@@ -22,6 +22,9 @@ type Home struct {
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	LossAt     int64      `json:"loss_at,omitempty"` // when Checkpoint.Loss was recorded, like Older.At
+
+	Holders   []Holder `json:"holders,omitempty"`
+	Requested uint64   `json:"requested,omitempty"` // index of the last RequestBackup
 }
 
 // Data names the data of a copy. A host uses a directory that was made for other data only
@@ -81,7 +84,7 @@ func (a App) withHome(h Home) []Home {
 // checkHomes checks the invariants of homes in a snapshot.
 func (a App) checkHomes() error {
 	for i, h := range a.Homes {
-		if h.N < 0 || h.N >= intent.MaxCopies || i > 0 && h.N <= a.Homes[i-1].N {
+		if h.N < 0 || h.N >= intent.MaxCopies || i > 0 && h.N <= a.Homes[i-1].N || len(h.Holders) > MaxHolders {
 			return fmt.Errorf("the home of copy %d is invalid", h.N)
 		}
 	}
@@ -107,7 +110,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	h, ok := app.Home(p.N)
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	switch {
-	case !ok || h.IsOn(host.Host):
+	case !ok || h.IsOn(host.Host) && (r == nil || r.Transfer == 0):
 		return nil
 	case r == nil:
 		return reject(RejectConflict, "place copy %s: its data is on host %s; decide again", p.Key(), h.Host)
@@ -116,7 +119,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	case r.Transfer == 0:
 		return nil
 	}
-	if x, ok := ed.state.Transfer(p.Key()); !ok || x.ID != r.Transfer || x.To != p.Host || !x.Final && !x.Empty {
+	if x, ok := ed.state.Transfer(p.Key()); !ok || x.ID != r.Transfer || x.To != p.Host || !x.Final && !x.Empty && !x.Recovers() {
 		return reject(RejectConflict, "place copy %s: its data has not arrived on host %s; decide again", p.Key(), p.Host)
 	}
 	return nil
@@ -143,14 +146,19 @@ func (ed *homeEditor) record(p Placement, r *Rehomed) {
 	}
 	host, _ := ed.state.hosts.Get([]byte(p.Host))
 	old, had := app.Home(p.N)
+	x, moved := ed.state.Transfer(p.Key())
+	moved = moved && r != nil && r.Transfer == x.ID && !x.Empty
+	if moved && x.Recovers() {
+		ed.set(app, app.withHome(ed.recovered(old, host.Host, x)))
+		return
+	}
 	if had && old.IsOn(host.Host) {
 		return
 	}
 	h := Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Older: old.Older}
 	if had {
-		x, moved := ed.state.Transfer(p.Key())
-		if moved = moved && r.Transfer == x.ID && !x.Empty; moved {
-			h.Data = Data{ID: x.ID, Origin: DataMoved}
+		if moved {
+			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.holdersAfter(host.Name, x), old.Requested
 			h.Checkpoint, h.LossAt = old.Checkpoint, old.LossAt
 			h.Checkpoint.Serial, h.Checkpoint.Nonce = 0, 0 // the new host has yet to put the data in place
 		} else {
@@ -164,7 +172,7 @@ func (ed *homeEditor) set(e *AppEntry, homes []Home) {
 	next := e.App
 	next.Homes = homes
 	ed.state.apps = insert(ed.state.apps, e.Spec.Name, newAppEntry(next, e))
-	ed.tx.changed = true
+	ed.tx.changed, ed.tx.rehomed[e.Spec.Name] = true, true
 }
 
 // checkSpec rejects a specification that replaces a used volume by an empty one. A volume's
@@ -194,9 +202,13 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 // followSpec updates the homes after a change of specification. When an app gets its first
 // volume, each copy's current host becomes its home.
 func (ed *homeEditor) followSpec(next *App, before App) {
+	_, hadMirror := before.Spec.Mirror()
+	_, hasMirror := next.Spec.Mirror()
 	switch {
 	case !next.KeepsData():
 		next.Homes = nil
+	case hadMirror && !hasMirror:
+		next.Homes = withoutHolders(next.Homes)
 	case !before.KeepsData():
 		next.Homes = nil
 		for p := range prefixed(ed.state.copies, next.Spec.Name) {
@@ -210,6 +222,7 @@ func (ed *homeEditor) followSpec(next *App, before App) {
 // forgetHost drops the homes of per-host copies on a removed host, because no copy waits for
 // them. From RetentionLevel on, it keeps those on another mesh's host of the same name.
 func (ed *homeEditor) forgetHost(host Host) {
+	ed.forgetHolder(host.Name)
 	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
 	for _, a := range ed.state.Apps() {
 		if !a.Spec.PerHost || !slices.ContainsFunc(a.Homes, there) {

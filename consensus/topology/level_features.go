@@ -125,6 +125,11 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "a backup target", Fields: []string{
 		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget", "topology.Command.RecordChore", "topology.image.BackupTargets",
 	}},
+	{Level: RetentionLevel, Name: "a start from a mirror or backup", Fields: []string{"topology.MoveCopy.Source"}},
+	{Level: RetentionLevel, Fields: []string{
+		"topology.Command.SetHolders", "topology.Command.Backup", "topology.Home.Holders", "topology.Home.Requested",
+		"topology.Transfer.Source", "topology.SetTransfer.Arrived",
+	}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

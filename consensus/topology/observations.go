@@ -84,6 +84,8 @@ type HostObs struct {
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.
 	Checkpoints []CopyCheckpoint `json:"-"`
+	// Mirrors are those that the host holds.
+	Mirrors map[CopyKey]MirrorObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
 	WellFor time.Duration

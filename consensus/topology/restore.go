@@ -237,8 +237,8 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	}
 	now, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
 	next := now.App
-	next.Created = saved.Created // it is the same app: hosts may have its data still
-	next.Homes = saved.Homes
+	next.Created = saved.Created             // it is the same app: hosts may have its data still
+	next.Homes = withoutHolders(saved.Homes) // they have given their mirrors up
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
 	next.Versions = maps.Clone(saved.Versions)
 	if next.Versions == nil {

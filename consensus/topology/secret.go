@@ -229,7 +229,7 @@ func (x Secrets) keeps(r SecretRef) bool {
 	return ok && v.ID == r.ID
 }
 
-// AssignedSecrets returns the values that the copies on a host use, sorted.
+// AssignedSecrets returns the values that the copies and the backups on a host use, sorted.
 func AssignedSecrets(s *State, host string) (list []SecretRef) {
 	if s.secrets.Len() == 0 {
 		return nil
@@ -241,6 +241,9 @@ func AssignedSecrets(s *State, host string) (list []SecretRef) {
 				list = append(list, SecretRef{name, v.Version, v.ID})
 			}
 		}
+	}
+	for _, o := range (hostShare{s, host}).targets() {
+		list = append(list, o.Secrets...)
 	}
 	slices.SortFunc(list, SecretRef.compare)
 	return slices.Compact(list)

@@ -195,6 +195,7 @@ func (im image) state() (*State, error) {
 	}
 	for _, a := range im.Apps {
 		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
+		s.mirrors.replace(nil, a.mirrorOrders())
 	}
 	for _, t := range im.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)

@@ -131,7 +131,10 @@ func (im image) checkTransfers(s *State) error {
 	}
 	for _, x := range im.Transfers {
 		p, ok := s.copies.Get(copyKey(x.Key()))
-		if _, known := s.hosts.Get([]byte(x.To)); !ok || !known || p.Host != x.From || x.ID == 0 || x.ID > s.revision {
+		if ok = ok && p.Host == x.From; x.Recovers() {
+			ok = s.recoverable(x)
+		}
+		if _, known := s.hosts.Get([]byte(x.To)); !ok || !known || x.ID == 0 || x.ID > s.revision {
 			return fmt.Errorf("transfer of copy %s is invalid", x.Key())
 		}
 	}

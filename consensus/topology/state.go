@@ -40,6 +40,7 @@ type State struct {
 	onHost    *iradix.Tree[*Placement] // the same, by host and copyKey
 	orphans   orphanSet
 	transfers *iradix.Tree[*AppTransfer] // by copyKey
+	mirrors   mirrorIndex
 	tokens    *iradix.Tree[PutToken]
 	leases    *iradix.Tree[*Lease]     // by app
 	revoked   *iradix.Tree[Revocation] // by host id
@@ -88,6 +89,7 @@ func New() *State {
 		onHost:    iradix.New[*Placement](),
 		orphans:   orphanSet{iradix.New[*Orphan]()},
 		transfers: iradix.New[*AppTransfer](),
+		mirrors:   mirrorIndex{iradix.New[*MirrorOrder]()},
 		tokens:    iradix.New[PutToken](),
 		leases:    iradix.New[*Lease](),
 		revoked:   iradix.New[Revocation](),

@@ -185,6 +185,11 @@ type CopyData struct {
 	Stayed    string    `json:"stayed,omitempty"` // why the last move of the copy did not take place
 	// Loss is why the copy may have lost writes in the last 7 days.
 	Loss string `json:"loss,omitempty"`
+	// Number changes when the copy gets other data, or its data another home.
+	Number uint64 `json:"number,omitempty"`
+
+	Mirror *MirrorStatus `json:"mirror,omitempty"` // nil: the app declares none
+	Backup *BackupStatus `json:"backup,omitempty"`
 }
 
 // Moving is the progress of a data transfer.
@@ -192,8 +197,9 @@ type Moving struct {
 	To      string `json:"to"`
 	Bytes   int64  `json:"bytes"` // copied so far
 	Total   int64  `json:"total"`
-	Stopped bool   `json:"stopped"`       // the copy has stopped; its last writes are being copied
-	Why     string `json:"why,omitempty"` // why the transfer is stalled
+	Stopped bool   `json:"stopped"`        // the copy has stopped; its last writes are being copied
+	Why     string `json:"why,omitempty"`  // why the transfer is stalled
+	From    string `json:"from,omitempty"` // the mirror or backup, in a recovery
 }
 
 // RunStatus is how a run of a job ended. Its times are those of the leader's

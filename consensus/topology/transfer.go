@@ -17,6 +17,8 @@ type Transfer struct {
 	Empty bool `json:"empty,omitempty"`
 	// Paced stops the copy only within the disruption budget, as in a drain.
 	Paced bool `json:"paced,omitempty"`
+
+	Source Source `json:"source,omitzero"`
 }
 
 // AppTransfer is a Transfer with its app.
@@ -45,7 +47,7 @@ type TransferObs struct {
 	Why    string // why the transfer is stalled
 }
 
-// Rehomed is a copy that a Place starts away from its home. Transfer is the transfer that
+// Rehomed is a copy that a Place starts away from its home, or on recovered data. Transfer is the transfer that
 // brought the data. If it is 0, the home is lost and the copy starts empty.
 type Rehomed struct {
 	Copy     CopyKey `json:"copy"`
@@ -63,6 +65,8 @@ type MoveCopy struct {
 	// Restore gives a copy whose home was removed a new one, where it waits until a user has put its
 	// files in place.
 	Restore bool `json:"restore,omitempty"`
+
+	Source Source `json:"source,omitzero"`
 }
 
 // SetTransfer records that the copy of a Transfer has stopped where it was, or, with Ended,
@@ -72,6 +76,8 @@ type SetTransfer struct {
 	ID    uint64  `json:"id"`
 	Final bool    `json:"final,omitempty"`
 	Ended string  `json:"ended,omitempty"`
+	// Arrived ends a recovery without placing the copy: the target becomes its home.
+	Arrived bool `json:"arrived,omitempty"`
 }
 
 // Transfer returns the transfer of a copy's data, if one is under way.
@@ -103,6 +109,8 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "move copy %s: there is no host %q", key, Clip(c.Host))
+	case c.Source != Source{}:
+		return ed.beginRecovery(e, host.Host, c)
 	case e.Spec.PerHost:
 		return ed.movePerHost(e, host.Host, c)
 	case c.N < 0 || c.N >= intent.MaxCopies:
@@ -132,7 +140,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 		ed.tx.annotate(next)
 		return nil
 	}
-	if x, ok := ed.state.Transfer(key); ok && x.To == c.Host && x.Empty == c.Empty {
+	if x, ok := ed.state.Transfer(key); ok && x.To == c.Host && x.Empty == c.Empty && !x.Recovers() {
 		return nil
 	}
 	ed.end(key)
@@ -174,6 +182,7 @@ func (ed *transferEditor) giveUpMissing(e *AppEntry, key CopyKey) {
 		return
 	}
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
+	h.Holders = nil // they set their mirrors aside
 	ed.homes.set(e, e.withHome(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
@@ -232,6 +241,8 @@ func (ed *transferEditor) set(c SetTransfer) *Rejected {
 		ed.end(c.Copy)
 		ed.noteStay(c.Copy, "to "+x.To+": "+c.Ended)
 		return nil
+	case c.Arrived:
+		return ed.arrive(c.Copy, x)
 	}
 	if p, ok := ed.state.copies.Get(copyKey(c.Copy)); ok && !p.Stopped {
 		return reject(RejectConflict, "move copy %s: it is not stopped on host %s", c.Copy, x.From)
@@ -252,13 +263,17 @@ func (ed *transferEditor) noteStay(key CopyKey, why string) {
 
 func (ed *transferEditor) put(x AppTransfer) {
 	ed.state.transfers, _, _ = ed.state.transfers.Insert(copyKey(x.Key()), &x)
-	ed.tx.touched[x.From], ed.tx.touched[x.To], ed.tx.changed = true, true, true
+	ed.touch(x.Transfer)
+}
+
+func (ed *transferEditor) touch(x Transfer) {
+	ed.tx.touched[x.From], ed.tx.touched[x.To], ed.tx.touched[x.Source.Holder.Host], ed.tx.changed = true, true, true, true
 }
 
 func (ed *transferEditor) end(key CopyKey) {
 	if x, ok := ed.state.Transfer(key); ok {
 		ed.state.transfers, _, _ = ed.state.transfers.Delete(copyKey(key))
-		ed.tx.touched[x.From], ed.tx.touched[x.To], ed.tx.changed = true, true, true
+		ed.touch(x)
 	}
 }
 
@@ -270,7 +285,12 @@ func (ed *transferEditor) sweep() {
 	for _, x := range ed.state.Transfers() {
 		p, placed := ed.state.copies.Get(copyKey(x.Key()))
 		_, to := ed.state.hosts.Get([]byte(x.To))
-		if app, ok := ed.state.apps.Get([]byte(x.App)); !ok || !app.KeepsData() || app.Spec.PerHost || !placed || p.Host != x.From || !to {
+		app, _ := ed.state.App(x.App)
+		due := app.KeepsData() && !app.Spec.PerHost && placed && p.Host == x.From
+		if x.Recovers() {
+			due = ed.state.recoverable(x)
+		}
+		if !due || !to {
 			ed.end(x.Key())
 		}
 	}

@@ -20,6 +20,7 @@ type txn struct {
 	touched map[string]bool  // hosts whose assignments changed
 	dirty   map[string]bool  // apps whose placements changed
 	shifted map[CopyKey]bool // copies whose placements changed
+	rehomed map[string]bool  // apps whose homes changed
 	facts   []Fact           // for the outbox
 
 	secretsChanged bool // a secret was stored
@@ -27,7 +28,7 @@ type txn struct {
 
 func newTxn(s *State, index uint64, c Command) *txn {
 	draft := *s
-	return &txn{state: &draft, index: index, by: c.By, at: c.At, touched: map[string]bool{}, dirty: map[string]bool{}, shifted: map[CopyKey]bool{}}
+	return &txn{state: &draft, index: index, by: c.By, at: c.At, touched: map[string]bool{}, dirty: map[string]bool{}, shifted: map[CopyKey]bool{}, rehomed: map[string]bool{}}
 }
 
 // commit finishes the new state. It drops unused versions, raises the index of changed
@@ -37,6 +38,10 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 		t.notePlaced(name)
 		t.forgetVersions(name)
 		t.touchPackages(before, name)
+		t.rehomed[name] = true
+	}
+	for name := range t.rehomed {
+		t.followMirrors(before, name)
 	}
 	for name := range t.touched {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {

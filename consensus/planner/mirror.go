@@ -1,0 +1,162 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// mirrorPlanner chooses the holders of mirrors.
+type mirrorPlanner struct {
+	view  *meshView
+	gate  *failureGate
+	draft *draft
+
+	held map[string]int // mirrors by host; nil until a holder is chosen
+}
+
+// plan gives each copy of an app its holders. It changes nothing while a copy's home is away,
+// because a mirror may then be all that is left of the data.
+func (p *mirrorPlanner) plan(a *appPlan) {
+	m, ok := a.Spec.Mirror()
+	if !ok {
+		return
+	}
+	for _, h := range a.Homes {
+		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
+		_, moves := p.view.state.Transfer(key)
+		if home := p.view.homeHost(&h); home == nil || !home.fresh || moves || h.Checkpoint.Missing != "" || len(p.draft.mirrors) >= maxOps {
+			continue
+		}
+		hosts := p.holders(a, h, m)
+		if !slices.EqualFunc(hosts, h.Holders, func(host string, x topology.Holder) bool { return host == x.Host }) {
+			p.draft.mirrors = append(p.draft.mirrors, topology.Command{SetHolders: &topology.SetHolders{Copy: key, Data: h.Data.ID, Hosts: hosts}})
+		}
+	}
+}
+
+// holders returns the hosts that are to hold the mirrors of a copy. A holder that is replaced stays
+// at the end of the list until the others have whole mirrors.
+func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []string {
+	var sound, spare []string
+	for _, x := range h.Holders {
+		if x.Host != h.Host && len(sound) < m.Hosts && !p.toReplace(a, p.view.byName[x.Host], m) {
+			sound = append(sound, x.Host)
+		} else {
+			spare = append(spare, x.Host)
+		}
+	}
+	for len(sound) < m.Hosts {
+		next := p.choose(a, h, slices.Concat(sound, spare))
+		if next == nil {
+			break
+		}
+		sound = append(sound, next.Name)
+	}
+	isHome := func(host string) bool { return host == h.Host }
+	_, saved := a.Spec.Backup()
+	switch {
+	case len(sound) == 0 && saved: // restic needs a mirror, so the home holds one
+		sound, spare = []string{h.Host}, slices.DeleteFunc(spare, isHome)
+	case slices.ContainsFunc(sound, func(host string) bool { return p.view.mirrorOn(host, a, h).Taken == 0 }):
+	case len(sound) == m.Hosts:
+		spare = nil
+	default:
+		spare = slices.DeleteFunc(spare, isHome)
+	}
+	all := append(sound, spare...)
+	return all[:min(len(all), topology.MaxHolders)]
+}
+
+// toReplace reports whether a holder is being removed, or has been off for longer than a reboot takes.
+func (p *mirrorPlanner) toReplace(a *appPlan, h *hostPlan, m intent.Mirror) bool {
+	return h.Removing || p.draft.longLost(a, h, m) && !a.frozen && !p.gate.blocks()
+}
+
+// longLost reports whether a host has been off for m.LostAfter, and else requests a decision for then.
+func (d *draft) longLost(a *appPlan, h *hostPlan, m intent.Mirror) bool {
+	if h.obs.Alive {
+		return false
+	}
+	left := max(m.LostAfter.Std()-h.obs.DownFor, a.lostIn(h))
+	d.wake(left)
+	return left <= 0
+}
+
+// choose returns the best further holder, or nil. It prefers a host that has restic if that is
+// needed, one where the copy may run, another value of the spread label, and few mirrors.
+func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (best *hostPlan) {
+	_, saved := a.Spec.Backup()
+	spread := a.Spec.Place.Spread
+	var least [4]int
+	for _, h := range p.view.hosts {
+		if !h.mayHold() || h.Name == home.Host || slices.Contains(taken, h.Name) {
+			continue
+		}
+		p.countMirrors()
+		score := [4]int{
+			one(saved && !h.obs.Restic), one(a.fit(h).refused != ""),
+			one(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]), p.held[h.Name],
+		}
+		if best == nil || slices.Compare(score[:], least[:]) < 0 {
+			best, least = h, score
+		}
+	}
+	if best != nil {
+		p.held[best.Name]++
+	}
+	return best
+}
+
+// mayHold reports whether a host can become a holder.
+func (h *hostPlan) mayHold() bool {
+	return h.fresh && h.Drain == topology.DrainNone && h.obs.Disk == "" && h.knowsMirrors()
+}
+
+func (h *hostPlan) knowsMirrors() bool {
+	return topology.RetentionLevel+h.obs.LevelsBehind <= topology.Level
+}
+
+func (p *mirrorPlanner) countMirrors() {
+	if p.held != nil {
+		return
+	}
+	p.held = map[string]int{}
+	for _, a := range p.view.apps {
+		for _, h := range a.Homes {
+			for _, x := range h.Holders {
+				p.held[x.Host]++
+			}
+		}
+	}
+}
+
+func one(yes bool) int {
+	if yes {
+		return 1
+	}
+	return 0
+}
+
+// mirrorOn returns a host's last report on its mirror of a copy; zero if it has none.
+func (v *meshView) mirrorOn(host string, a *appPlan, h topology.Home) topology.MirrorObs {
+	holder, ok := h.Holder(host)
+	if o := v.obs.Hosts[host].Mirrors[topology.CopyKey{App: a.Spec.Name, N: h.N}]; ok && o.ID == holder.ID {
+		return o
+	}
+	return topology.MirrorObs{}
+}
+
+// newestMirror returns the newest whole mirror of a copy on a host that answers, other than its home.
+// The home's checkpoints order the mirrors; its clock only decides between those of one checkpoint.
+func (v *meshView) newestMirror(a *appPlan, h topology.Home) (holder topology.Holder, newest topology.MirrorObs) {
+	for _, x := range h.Holders {
+		o := v.mirrorOn(x.Host, a, h)
+		if o.Taken != 0 && x.Host != h.Host && v.byName[x.Host].obs.Alive && cmp.Or(cmp.Compare(o.Serial, newest.Serial), cmp.Compare(o.Taken, newest.Taken)) > 0 {
+			holder, newest = x, o
+		}
+	}
+	return holder, newest
+}

@@ -1,0 +1,197 @@
+package planner
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// recoveryPlanner starts copies on data from a mirror or a backup.
+type recoveryPlanner struct {
+	view      *meshView
+	gate      *failureGate
+	scheduler *scheduler
+	draft     *draft
+}
+
+// plan advances the recoveries of an app, and begins those that on_loss asks for.
+func (p *recoveryPlanner) plan(a *appPlan) {
+	for _, h := range a.Homes {
+		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
+		x, moves := p.view.state.Transfer(key)
+		switch {
+		case p.draft.full():
+			return
+		case x.Recovers():
+			if why := p.step(a, h, x); why != "" {
+				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: key, ID: x.ID, Ended: topology.Clip(why)})
+			}
+		case !moves && h.N == 0 && a.Spec.BeginsFromMirror():
+			p.failOver(a, h)
+		}
+	}
+}
+
+// failOver begins the recovery of a singleton whose home has been lost for long enough.
+func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
+	m, _ := a.Spec.Mirror()
+	if home := p.view.homeHost(&h); !a.Spec.Singleton || a.Stopped || home != nil && !p.draft.longLost(a, home, m) {
+		return
+	}
+	if a.frozen || p.gate.blocks() || a.lease.live {
+		p.draft.wake(a.lease.left)
+		return
+	}
+	holder, newest := p.view.newestMirror(a, h)
+	if newest.Taken == 0 {
+		return
+	}
+	if to := p.scheduler.recoveryHost(a, h, holder.Host); to != nil {
+		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{
+			App: a.Spec.Name, N: h.N, Host: to.Name, Source: topology.Source{Holder: holder, Taken: newest.Taken, Auto: true},
+		}})
+	}
+}
+
+// step advances a recovery: the target gets the data, the copy stops where it was, and then it
+// starts on the target. It returns a reason if the recovery must be aborted.
+func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
+	to, c := p.view.byName[x.To], a.copy(h.N)
+	got, home, holder := to.obs.Transfers[x.ID], p.view.homeHost(&h), p.view.byName[x.Source.Holder.Host]
+	switch {
+	case a.lost(to):
+		return "host " + x.To + " is lost"
+	case x.Source.Auto && home != nil && home.obs.Alive:
+		return "host " + x.From + " has returned"
+	case !got.Done && holder != nil && a.lost(holder):
+		return "host " + holder.Name + ", which has the mirror, is lost"
+	case !to.fresh || to.obs.Suspect || c != nil && c.touched:
+		return ""
+	case got.Why != "" && !x.Source.Auto: // the leader would only begin again
+		return got.Why
+	}
+	if why := a.recoveryRefusal(h, to); why != "" {
+		return "host " + x.To + " is ruled out: " + why
+	}
+	lost := c != nil && a.lost(c.host)
+	switch {
+	case !got.Done:
+	case c == nil, a.IsJob() && (lost || c.Stopped && c.gone()):
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: h.N}, ID: x.ID, Arrived: true})
+	case a.IsJob(): // its run ends first
+	case !lost && !c.Stopped:
+		if c.host.fresh {
+			next := c.Placement
+			next.Leaving = "it starts from " + x.Source.String()
+			p.draft.put(a, c, next, "")
+		}
+	case (lost || c.gone()) && !c.leased():
+		c.host.free(a, c.Placement)
+		next := a.recoveryNeed(h).placeOn(to, c.Version)
+		c.host.take(a, c.Placement)
+		p.draft.put(a, c, next, "it starts from "+x.Source.String())
+		p.draft.ops[len(p.draft.ops)-1].transfer = x.ID
+	}
+	return ""
+}
+
+// copy returns regular copy n, or nil if it has no placement.
+func (a *appPlan) copy(n int) *copyPlan {
+	if i, ok := findCopy(a.copies, n); ok {
+		return a.copies[i]
+	}
+	return nil
+}
+
+// recoveryNeed returns a copy's requirements for the target of a recovery.
+func (a *appPlan) recoveryNeed(h topology.Home) *need {
+	if c := a.copy(h.N); c != nil {
+		return a.freeNeed(c)
+	}
+	n := a.need(topology.CopyKey{App: a.Spec.Name, N: h.N}, a.Version, nil)
+	n.home, n.moving = nil, true
+	return n
+}
+
+// recoveryRefusal returns why a host would not take a recovered copy, or "". The host that the copy
+// is placed on always does, if its agent knows recoveries.
+func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
+	c := a.copy(h.N)
+	switch {
+	case !to.knowsMirrors():
+		return "with an agent of an earlier release, which knows no mirrors"
+	case c != nil && c.host == to && to.obs.Alive:
+		return ""
+	}
+	return to.refuses(a.recoveryNeed(h))
+}
+
+// recoveryHost returns the preferred host if it takes a recovered copy, or else the best other one, or nil.
+func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string) *hostPlan {
+	if to := sc.view.byName[preferred]; to != nil && a.recoveryRefusal(h, to) == "" {
+		return to
+	}
+	n := a.recoveryNeed(h)
+	if a.Spec.PerHost {
+		for _, other := range a.Homes {
+			if !sc.view.state.Stranded(other) {
+				n.tried = append(n.tried, other.Host)
+			}
+		}
+	}
+	return sc.choose(n)
+}
+
+// Recovery completes a user's request to start a copy from a backup, or from its newest mirror if
+// c has no Source. Without a Host it chooses one: the holder of the mirror, or the home.
+func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy) (topology.MoveCopy, error) {
+	view := newMeshView(s, obs)
+	i := slices.IndexFunc(view.apps, func(a *appPlan) bool { return a.Spec.Name == c.App })
+	if i < 0 {
+		return c, errors.New("there is no such app")
+	}
+	a := view.apps[i]
+	h, ok := a.Home(c.N)
+	if !ok {
+		return c, fmt.Errorf("it has no volume, or was never placed (ganglion status %s)", c.App)
+	}
+	if c.Source == (topology.Source{}) {
+		holder, newest := view.newestMirror(a, h)
+		if home := view.homeHost(&h); home != nil && home.obs.Alive && h.Checkpoint.Missing == "" {
+			return c, fmt.Errorf("host %s answers and has newer data; leave --from-mirror out", h.Host)
+		}
+		if newest.Taken == 0 {
+			return c, errors.New(noMirrorReason(view, a, h))
+		}
+		c.Source = topology.Source{Holder: holder, Taken: newest.Taken}
+	}
+	if to := view.byName[c.Host]; to != nil {
+		if why := a.recoveryRefusal(h, to); why != "" {
+			return c, fmt.Errorf("host %s is ruled out: %s", c.Host, why)
+		}
+		return c, nil
+	}
+	sc := &scheduler{view, newFailureGate(view)}
+	to := sc.recoveryHost(a, h, cmp.Or(c.Source.Holder.Host, h.Host))
+	if to == nil {
+		return c, errors.New(sc.refusal(a.recoveryNeed(h)))
+	}
+	c.Host = to.Name
+	return c, nil
+}
+
+// noMirrorReason returns why newestMirror has found none.
+func noMirrorReason(v *meshView, a *appPlan, h topology.Home) string {
+	for _, x := range h.Holders {
+		if x.Host != h.Host && !v.byName[x.Host].fresh {
+			return "host " + x.Host + ", which holds its mirror, does not answer"
+		}
+	}
+	if _, saved := a.Spec.Backup(); saved {
+		return "no other host has a whole mirror; restore a backup: ganglion backup restore " + a.Spec.Name
+	}
+	return "no other host has a whole mirror"
+}

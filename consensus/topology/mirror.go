@@ -1,0 +1,230 @@
+package topology
+
+import (
+	"slices"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Holder is a host that keeps a mirror of a copy's data. The first holder of a copy also makes its
+// backups.
+type Holder struct {
+	Host string `json:"host"`
+	ID   uint64 `json:"id"` // index at which the host became a holder; it names the mirror there
+}
+
+// MaxHolders bounds the holders of a copy, with those that are being replaced.
+const MaxHolders = 2*intent.MaxMirrors + 1
+
+// SetHolders sets the holders of a copy's data. A host that is a holder already keeps its mirror.
+type SetHolders struct {
+	Copy  CopyKey  `json:"copy"`
+	Data  uint64   `json:"data"` // Data.ID for which they were chosen
+	Hosts []string `json:"hosts,omitempty"`
+}
+
+// RequestBackup asks for a backup of each copy of an app, or of copy N.
+type RequestBackup struct {
+	App string `json:"app"`
+	N   *int   `json:"n,omitempty"`
+}
+
+// MirrorOrder is one mirror as its home and its holder receive it.
+type MirrorOrder struct {
+	Copy    CopyKey       `json:"copy"`
+	Home    string        `json:"home"`
+	Data    Data          `json:"data"`
+	Holder  Holder        `json:"holder"`
+	Mirror  intent.Mirror `json:"mirror"`
+	Volumes []string      `json:"volumes"` // intent.App.VolumeDirs
+
+	// Backup is set if this holder makes the backups. Requested is Home.Requested.
+	Backup    intent.Backup `json:"backup,omitzero"`
+	Requested uint64        `json:"requested,omitempty"`
+}
+
+// MirrorObs is a mirror as its holder reports it.
+type MirrorObs struct {
+	Copy CopyKey `json:"copy"`
+	ID   uint64  `json:"id"` // Holder.ID
+	// Taken is the time up to which the mirror has all writes, in Unix milliseconds by the home's
+	// clock; 0: no round is complete. Serial is that of the home's checkpoint then.
+	Taken   int64  `json:"taken,omitempty"`
+	Serial  uint64 `json:"serial,omitempty"`
+	Bytes   int64  `json:"bytes,omitempty"`
+	PauseMS int64  `json:"pause_ms,omitempty"` // of the last round
+	TookMS  int64  `json:"took_ms,omitempty"`
+	Done    int64  `json:"done,omitempty"` // bytes of the first round, while it runs
+	Total   int64  `json:"total,omitempty"`
+	Why     string `json:"why,omitempty"` // why rounds fail
+
+	Backup BackupObs `json:"backup,omitzero"`
+}
+
+// BackupObs is the state of a copy's backups, as the holder that makes them reports it.
+type BackupObs struct {
+	Snapshot string `json:"snapshot,omitempty"` // restic's id of the last one
+	Taken    int64  `json:"taken,omitempty"`    // MirrorObs.Taken of its content
+	Served   uint64 `json:"served,omitempty"`   // the last MirrorOrder.Requested whose attempt has ended
+	Running  bool   `json:"running,omitempty"`
+	Done     int64  `json:"done,omitempty"` // bytes, while one runs
+	Total    int64  `json:"total,omitempty"`
+	Why      string `json:"why,omitempty"` // why the last attempt failed
+}
+
+// mirrorOrders returns the orders of all mirrors of an app.
+func (a App) mirrorOrders() (list []MirrorOrder) {
+	mirror, ok := a.Spec.Mirror()
+	if !ok {
+		return nil
+	}
+	volumes := a.Spec.VolumeDirs()
+	backup, saved := a.Spec.Backup()
+	for _, h := range a.Homes {
+		for i, holder := range h.Holders {
+			o := MirrorOrder{Copy: CopyKey{a.Spec.Name, h.N}, Home: h.Host, Data: h.Data, Holder: holder, Mirror: mirror, Volumes: volumes}
+			if saved && i == 0 {
+				o.Backup, o.Requested = backup, h.Requested
+			}
+			list = append(list, o)
+		}
+	}
+	return list
+}
+
+// mirrorIndex finds the orders of a host's mirrors. It follows from the apps, and is not stored.
+type mirrorIndex struct {
+	tree *iradix.Tree[*MirrorOrder]
+}
+
+// keys returns the keys of an order: one for its home, and one for its holder.
+func (o MirrorOrder) keys() [2][]byte {
+	return [2][]byte{append(hostKey(o.Home, o.Copy), o.Holder.Host...), append(hostKey(o.Holder.Host, o.Copy), o.Holder.Host...)}
+}
+
+func (x *mirrorIndex) replace(old, now []MirrorOrder) {
+	for _, o := range old {
+		for _, key := range o.keys() {
+			x.tree, _, _ = x.tree.Delete(key)
+		}
+	}
+	for _, o := range now {
+		for _, key := range o.keys() {
+			x.tree, _, _ = x.tree.Insert(key, &o)
+		}
+	}
+}
+
+// of returns the orders that name a host.
+func (x mirrorIndex) of(host string) (list []MirrorOrder) {
+	for o := range prefixed(x.tree, host) {
+		list = append(list, *o)
+	}
+	return list
+}
+
+// followMirrors updates the index after a change of an app, and marks the hosts whose orders differ.
+func (t *txn) followMirrors(before *State, name string) {
+	was, _ := before.App(name)
+	is, _ := t.state.App(name)
+	old, now := was.mirrorOrders(), is.mirrorOrders()
+	if len(old)+len(now) == 0 || sameStored(old, now) {
+		return
+	}
+	t.state.mirrors.replace(old, now)
+	for _, o := range slices.Concat(old, now) {
+		t.touched[o.Home], t.touched[o.Holder.Host] = true, true
+	}
+}
+
+func (ed *homeEditor) setHolders(c SetHolders) *Rejected {
+	e, ok := ed.state.apps.Get([]byte(c.Copy.App))
+	if !ok {
+		return unknownApp("mirror", c.Copy.App)
+	}
+	h, ok := e.Home(c.Copy.N)
+	if !ok || h.Data.ID != c.Data {
+		return reject(RejectConflict, "mirror copy %s: its data has moved; decide again", c.Copy)
+	}
+	if len(c.Hosts) > MaxHolders {
+		return reject(RejectInvalid, "mirror copy %s: %d holders, the limit is %d", c.Copy, len(c.Hosts), MaxHolders)
+	}
+	var holders []Holder
+	for i, host := range c.Hosts {
+		if _, ok := ed.state.Host(host); !ok || slices.Contains(c.Hosts[:i], host) {
+			return reject(RejectConflict, "mirror copy %s: host %q is not in the mesh, or is named twice", c.Copy, Clip(host))
+		}
+		holder, ok := h.Holder(host)
+		if !ok {
+			holder = Holder{Host: host, ID: ed.tx.index}
+		}
+		holders = append(holders, holder)
+	}
+	if !slices.Equal(holders, h.Holders) {
+		h.Holders = holders
+		ed.set(e, e.withHome(h))
+	}
+	return nil
+}
+
+// Holder returns the holder on a host.
+func (h Home) Holder(host string) (Holder, bool) {
+	i := slices.IndexFunc(h.Holders, func(x Holder) bool { return x.Host == host })
+	if i < 0 {
+		return Holder{}, false
+	}
+	return h.Holders[i], true
+}
+
+// holdersBut returns the holders of h that are not on a host.
+func (h Home) holdersBut(host string) (list []Holder) {
+	for _, x := range h.Holders {
+		if x.Host != host {
+			list = append(list, x)
+		}
+	}
+	return list
+}
+
+// withoutHolders returns homes without their holders.
+func withoutHolders(homes []Home) []Home {
+	homes = slices.Clone(homes)
+	for i := range homes {
+		homes[i].Holders = nil
+	}
+	return homes
+}
+
+// forgetHolder drops a removed host from the holders of all copies.
+func (ed *homeEditor) forgetHolder(host string) {
+	for _, o := range ed.state.mirrors.of(host) {
+		e, _ := ed.state.apps.Get([]byte(o.Copy.App))
+		if h, ok := e.Home(o.Copy.N); ok && o.Holder.Host == host {
+			h.Holders = h.holdersBut(host)
+			ed.set(e, e.withHome(h))
+		}
+	}
+}
+
+func (ed *homeEditor) requestBackup(c RequestBackup) *Rejected {
+	e, ok := ed.state.apps.Get([]byte(c.App))
+	if !ok {
+		return unknownApp("back up", c.App)
+	}
+	if _, ok := e.Spec.Backup(); !ok {
+		return reject(RejectInvalid, "back up app %s: it declares no backup; add backup { to = \"TARGET\" } to a volume", c.App)
+	}
+	homes, found := slices.Clone(e.Homes), false
+	for i, h := range homes {
+		if c.N == nil || *c.N == h.N {
+			homes[i].Requested, found = ed.tx.index, true
+		}
+	}
+	if !found {
+		return reject(RejectUnknown, "back up app %s: no such copy has data yet (ganglion volume list)", c.App)
+	}
+	ed.set(e, homes)
+	return nil
+}
