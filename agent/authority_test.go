@@ -133,6 +133,8 @@ var endpoints = []struct {
 	{"GET /v1/apps/{app}/history", "/v1/apps/none/history", nil, anyMember},
 	{"POST /v1/apps/{app}/rollback", "/v1/apps/none/rollback", api.RollbackRequest{}, anyMember},
 	{"POST /v1/apps/{app}/move", "/v1/apps/none/move", api.MoveRequest{Host: "h2"}, anyMember},
+	{"POST /v1/apps/{app}/recover", "/v1/apps/none/recover", api.RecoverRequest{}, anyMember},
+	{"POST /v1/apps/{app}/backup", "/v1/apps/none/backup", nil, anyMember},
 	{"POST /v1/apps/{app}/scale", "/v1/apps/none/scale", api.ScaleRequest{}, anyMember},
 	{"GET /v1/intents", "", nil, anyMember},
 	{"POST /v1/apps/{app}/{verb}", "/v1/apps/none/stop", nil, anyMember},
@@ -218,7 +220,8 @@ var endpoints = []struct {
 	{"GET /v1/local/logs/{app}/{n}", "/v1/local/logs/none/0", nil, anyMember},
 	{"POST /v1/exec/{app}", "/v1/exec/none", nil, "handed-on operator local"},
 	{"POST /v1/local/exec/{app}/{n}", "/v1/local/exec/none/0", nil, "handed-on operator local"},
-	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""}, // only the host that a copy moves to
+	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""},      // only the host that a copy moves to
+	{"POST /v1/local/mirrors/{app}/{id}", "/v1/local/mirrors/none/1", nil, ""}, // only the holder
 	{"POST /v1/report", "", api.Report{Host: "h2"}, "host"},
 	{"POST /v1/report/changes", "", api.ReportChanges{Host: "h2"}, "host"},
 	{"GET /v1/names", "", nil, anyMember},

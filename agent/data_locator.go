@@ -22,9 +22,18 @@ type dataLocator struct {
 
 // dataSource returns the client and URL that fetch a transfer from another host.
 func (l *dataLocator) dataSource(host string, id uint64) (*http.Client, string, error) {
+	return l.bulk(host, "/v1/local/data/"+strconv.FormatUint(id, 10))
+}
+
+// mirrorHome returns the client and URL that fetch a round of a mirror.
+func (l *dataLocator) mirrorHome(o topology.MirrorOrder) (*http.Client, string, error) {
+	return l.bulk(o.Home, fmt.Sprintf("/v1/local/mirrors/%s/%d?copy=%d", o.Copy.App, o.Holder.ID, o.Copy.N))
+}
+
+func (l *dataLocator) bulk(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
-			return l.links.BulkHTTP(), "https://" + addr + "/v1/local/data/" + strconv.FormatUint(id, 10), nil
+			return l.links.BulkHTTP(), "https://" + addr + path, nil
 		}
 	}
 	return nil, "", fmt.Errorf("host %s does not answer", host)

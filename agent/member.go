@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
@@ -86,6 +87,7 @@ type member struct {
 	secrets      hostSecrets
 	boot         *bootWatch
 	data         *data.Keeper
+	mirrors      *mirrors.Keeper
 	stored       *data.Meter
 	copies       *copies.Manager
 	usage        usageMeter
@@ -181,7 +183,7 @@ func (m *member) run(ctx context.Context) error {
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, stored: m.stored,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored,
 			driver: m.driver, decommission: m.decommission, room: m.events.room, memory: totalMemory(),
 		},
 	}
@@ -199,6 +201,7 @@ func (m *member) run(ctx context.Context) error {
 		{"senses", m.reflexes.Run},
 		{"copies", m.copies.Run},
 		{"data of copies", m.data.Run},
+		{"mirrors", m.mirrors.Run},
 		{"mesh port", m.mux.Run},
 		{"gossip", m.pool.Run},
 		{"address", address.run},
@@ -282,6 +285,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.cache.update()
 	m.secrets.cache.Want(now)
 	m.reflexes.Deploying(now)
+	m.mirrors.Set(now)
 	m.data.Set(now)
 	m.copies.Set(now)
 	m.services.Wake()

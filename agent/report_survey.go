@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/services"
@@ -31,6 +32,7 @@ type hostSurvey struct {
 	copies       *copies.Manager
 	services     *services.Keeper
 	data         *data.Keeper
+	mirrors      *mirrors.Keeper
 	stored       *data.Meter
 	driver       hostDriver
 	decommission *decommission
@@ -67,7 +69,7 @@ func (r *hostSurvey) report() api.Report {
 	}
 	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
-	rep.Data = r.data.Checkpoints()
+	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
 	rep.Reach = new(r.prober.Result())
 	rep.Kernel, _ = r.self.Clock()
 	rep.Clock = r.cfg.Seams.now().UnixMilli()

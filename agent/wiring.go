@@ -85,7 +85,7 @@ func (m *member) openWork() error {
 	m.backups = backups.New(backups.Config{Secret: m.secrets.vault.Open, CacheDir: m.store.path(dirRestic), Logger: m.log})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
-	if m.data, err = data.New(m.dataConfig()); err != nil {
+	if err := m.openData(); err != nil {
 		return err
 	}
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
@@ -114,6 +114,7 @@ func (m *member) openWork() error {
 	if stored := m.assignments.Current(); stored.MeshID != "" {
 		m.cache.update()
 		m.secrets.cache.Want(stored)
+		m.mirrors.Set(stored)
 		m.data.Set(stored)
 		m.copies.Resume(stored)
 	}
@@ -140,7 +141,7 @@ func (m *member) openAPI() {
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
-		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 	})
@@ -199,8 +200,7 @@ func (m *member) frozen(app string) workload.Freeze {
 
 // dataConfig puts incoming data beside the copies' directories, so that a rename moves it into
 // place. The path includes the mesh id, because transfer ids are unique only within a mesh.
-func (m *member) dataConfig() data.Config {
-	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
+func (m *member) dataConfig(locator *dataLocator) data.Config {
 	apps := m.driver.apps
 	if apps == "" {
 		apps = m.store.path(dirApps)

@@ -368,6 +368,8 @@ type Report struct {
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
 
+	Mirrors []topology.MirrorObs `json:"mirrors,omitempty"` // that the host holds
+
 	Services *ServicesReport `json:"services,omitempty"` // null: the agent knows no service addresses
 
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days

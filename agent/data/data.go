@@ -17,10 +17,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
 // DirName is the directory of a Keeper beside those of the apps.
@@ -38,6 +40,8 @@ type Config struct {
 	// Where asks the leader which hosts have the data of an app's copies. Known is false if
 	// there is no such app.
 	Where func(ctx context.Context, app string) (data []topology.CopyData, known bool, err error)
+	// Mirrors has the mirrors that this host holds, and restores backups.
+	Mirrors *mirrors.Keeper
 	// Usage returns the last measurement of a copy's files.
 	Usage func(workload.CopyID) Usage
 	// Runs reports whether a copy runs in the generation of its placement.
@@ -68,7 +72,7 @@ type Keeper struct {
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) (*Keeper, error) {
-	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
+	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Mirrors == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
 	return &Keeper{
@@ -193,7 +197,7 @@ func (k *Keeper) Reports() (out []Report) {
 // Files of a Keeper in Config.Dir:
 //
 //	APP.N.id           the marker of a copy
-//	APP.N.sent         a note: the copy is to go from here with its data
+//	APP.N.sent         a note: the copy is to go from here with its data, or has a mirror
 //	incoming/ID        the directory of a transfer.Receiver
 //	incoming/ID/done   a note: all of it is there
 const (
@@ -242,5 +246,11 @@ func (c *Config) save(path string, v any) error {
 func (k *Keeper) Clear() error {
 	k.settling.Lock()
 	defer k.settling.Unlock()
-	return removeIncoming(k.cfg.Dir)
+	if err := removeIncoming(filepath.Join(k.cfg.Dir, incomingDir)); err != nil {
+		return err
+	}
+	if err := k.cfg.Mirrors.Clear(); err != nil {
+		return err
+	}
+	return transfer.Remove(k.cfg.Dir)
 }

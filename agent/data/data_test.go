@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -116,8 +117,9 @@ func (n *net) start(h *host) {
 		Where: func(context.Context, string) ([]topology.CopyData, bool, error) {
 			return []topology.CopyData{{Copy: db.String(), Host: n.where["db"]}}, true, nil
 		},
-		Usage: func(workload.CopyID) Usage { return Usage{} },
-		Runs:  func(topology.Placement) bool { return false },
+		Mirrors: mirrors.New(mirrors.Config{Dir: filepath.Join(h.apps, DirName)}),
+		Usage:   func(workload.CopyID) Usage { return Usage{} },
+		Runs:    func(topology.Placement) bool { return false },
 		Changed: func() {
 			select {
 			case h.changed <- struct{}{}:

@@ -31,7 +31,11 @@ func (k *Keeper) Flush(id workload.CopyID) error {
 	if flushEach(root) == nil && flushPath(root.Name()) == nil {
 		return nil
 	}
-	dir, err := root.Open(".")
+	return flushFileSystem(root.Name())
+}
+
+func flushFileSystem(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}

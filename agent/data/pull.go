@@ -3,6 +3,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type note struct {
 	Era uint64 `json:"era"` // in which ID counts
 	ID  uint64 `json:"id"`
 	To  string `json:"to"`
+	// Mirror names the mirror on this host that has the data of a complete transfer.
+	Mirror uint64 `json:"mirror,omitempty"`
 }
 
 func noteOf(era uint64, o topology.TransferOrder) note {
@@ -57,6 +60,7 @@ type pull struct {
 	ended chan struct{} // closed when run has returned
 
 	// Used by run alone:
+	plain   bool // a mirror on this host cannot be used
 	passes  int
 	before  int64 // bytes that the last pass received, -1 if there was none
 	retry   time.Duration
@@ -151,7 +155,8 @@ func (p *pull) step(ctx context.Context, order topology.TransferOrder, news <-ch
 	begun := time.Now()
 	res, err := p.pass(ctx, order, news)
 	took := time.Since(begun)
-	none := errors.Is(err, transfer.ErrNoSource)
+	none := errors.Is(err, transfer.ErrNoSource) && !order.Recovers()
+	order.Final = order.Final || order.Recovers() // nothing writes to a mirror or a backup
 	if none && order.Final {
 		err = p.none()
 	}
@@ -163,7 +168,7 @@ func (p *pull) step(ctx context.Context, order topology.TransferOrder, news <-ch
 	case order.Final && !none && !res.Exact:
 		return p.failed(order, errors.New("something still writes to it"))
 	case order.Final && !none:
-		err = p.k.cfg.save(p.k.done(order.ID), p.note)
+		err = p.complete()
 	}
 	if order.Final {
 		if err != nil {
@@ -189,7 +194,7 @@ func (p *pull) failed(order topology.TransferOrder, err error) (rest time.Durati
 	if p.trouble.IsZero() {
 		p.trouble = time.Now()
 	}
-	if errors.As(err, new(*transfer.RoomError)) || time.Since(p.trouble) >= patience {
+	if errors.As(err, new(*transfer.RoomError)) || order.Source.Snapshot != "" || time.Since(p.trouble) >= patience {
 		p.set(func(o *topology.TransferObs) { o.Why = whyNot(order, err) })
 	}
 	rest = p.retry
@@ -203,7 +208,7 @@ func (p *pull) none() error {
 	if err := errors.Join(transfer.Remove(tree), os.Mkdir(tree, 0o700)); err != nil {
 		return err
 	}
-	return p.k.cfg.save(p.k.done(p.note.ID), p.note)
+	return p.complete()
 }
 
 // enough reports whether the copy may be stopped after this pass: the next will be short, or
@@ -241,7 +246,16 @@ func (p *pull) pass(ctx context.Context, o topology.TransferOrder, news <-chan s
 		case <-ctx.Done():
 		}
 	})
-	client, url, err := p.k.cfg.Source(o.From, o.ID)
+	res, err := p.fetch(ctx, o)
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errNews) {
+		err = errNews
+	}
+	return res, err
+}
+
+// receive runs one pass from another host.
+func (p *pull) receive(ctx context.Context, o topology.TransferOrder, from string) (transfer.Result, error) {
+	client, url, err := p.k.cfg.Source(from, o.ID)
 	if err != nil {
 		return transfer.Result{}, err
 	}
@@ -264,11 +278,7 @@ func (p *pull) pass(ctx context.Context, o topology.TransferOrder, news <-chan s
 		p.track(nil)
 		r.Close()
 	}()
-	res, err := r.Pass(ctx)
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errNews) {
-		err = errNews
-	}
-	return res, err
+	return r.Pass(ctx)
 }
 
 // track sets the receiver whose progress is reported, and keeps the last figures of the previous one.
@@ -287,8 +297,8 @@ func whyNot(o topology.TransferOrder, err error) string {
 	switch {
 	case errors.As(err, &room):
 		return fmt.Sprintf("no room on the disk of host %s: %d MB are needed and %d MB are free", o.To, room.Need>>20+1, room.Free>>20)
-	case errors.Is(err, os.ErrPermission):
+	case errors.Is(err, os.ErrPermission), o.Source.Snapshot != "":
 		return err.Error()
 	}
-	return fmt.Sprintf("copy the data from host %s: %v", o.From, err)
+	return fmt.Sprintf("copy the data from host %s: %v", cmp.Or(o.Source.Holder.Host, o.From), err)
 }

@@ -3,6 +3,7 @@
 package data
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,12 +23,15 @@ var ErrNotOrdered = errors.New("no transfer of data to that host is under way he
 func (k *Keeper) Serve(ctx context.Context, host string, id uint64) (http.Handler, error) {
 	s, _ := k.current()
 	i := slices.IndexFunc(s.Transfers, func(o topology.TransferOrder) bool {
-		return o.ID == id && o.To == host && o.From == k.cfg.Host
+		return o.ID == id && o.To == host && o.Source.Snapshot == "" && cmp.Or(o.Source.Holder.Host, o.From) == k.cfg.Host
 	})
 	if i < 0 {
 		return nil, ErrNotOrdered
 	}
 	copy := noteOf(s.Era, s.Transfers[i]).copy()
+	if from := s.Transfers[i].Source.Holder; from.ID != 0 {
+		return k.serveMirror(copy, from.ID), nil
+	}
 	j := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == copy })
 	if j < 0 {
 		return nil, ErrNotOrdered

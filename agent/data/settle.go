@@ -73,8 +73,11 @@ func (k *Keeper) settle(ctx context.Context, id workload.CopyID, want topology.D
 			return err
 		}
 	case stepPlace:
-		// If the tree is gone, it took its place before a crash.
-		if tree := filepath.Join(in, transfer.Data); exists(tree) {
+		tree := filepath.Join(in, transfer.Data)
+		if err := k.takeMirror(ctx, want.ID, tree); err != nil {
+			return err
+		}
+		if exists(tree) { // else it took its place before a crash
 			if err := k.cfg.Dirs.ReplaceDir(ctx, id, tree); err != nil {
 				return err
 			}

@@ -19,21 +19,25 @@ import (
 // tidyEvery is how often a Keeper looks for data that copies have left or are to have.
 const tidyEvery = 20 * time.Second
 
-// noteSent records which copies may leave with their data. This host may never see the
-// assignments that stop them, if the next ones follow at once. A note that a full disk refuses
-// is tried again at each call.
+// noteSent records which copies may leave with their data, or start elsewhere from a mirror. This
+// host may never see the assignments that stop them, if the next ones follow at once. A note that
+// a full disk refuses is tried again at each call.
 func (k *Keeper) noteSent(s topology.HostAssignments) {
+	var leaving []note
 	for _, o := range s.Transfers {
-		n := noteOf(s.Era, o)
-		path := k.cfg.file(n.copy(), sentSuffix)
-		if o.From != k.cfg.Host {
-			continue
+		if o.From == k.cfg.Host {
+			leaving = append(leaving, noteOf(s.Era, o))
 		}
-		var old note
-		if err := durable.Read(path, fileFormat, &old); err == nil && old == n {
-			continue
+	}
+	for _, o := range s.Mirrors {
+		if o.Home == k.cfg.Host {
+			leaving = append(leaving, note{App: o.Copy.App, N: o.Copy.N})
 		}
-		k.unsaved[path] = n
+	}
+	for _, n := range leaving {
+		if path := k.cfg.file(n.copy(), sentSuffix); durable.Read(path, fileFormat, new(note)) != nil {
+			k.unsaved[path] = n
+		}
 	}
 	for path, n := range k.unsaved {
 		if err := k.cfg.save(path, n); err != nil {
@@ -55,7 +59,7 @@ func (k *Keeper) tidy(ctx context.Context) {
 			k.log.Warn("read a note of data of a copy", "error", err)
 			continue
 		}
-		if moves(s, n.copy()) {
+		if moves(s, n.copy()) || strings.HasSuffix(path, sentSuffix) && k.mirrored(s, n.copy()) {
 			continue
 		}
 		if placed(s, n.copy()) { // it has stayed, or come back
@@ -82,6 +86,11 @@ func (k *Keeper) tidy(ctx context.Context) {
 // moves reports whether the data of a copy is on its way from or to this host.
 func moves(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.App == id.App && o.N == id.N })
+}
+
+// mirrored reports whether this host is the home of a copy with a mirror.
+func (k *Keeper) mirrored(s topology.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return workload.CopyID(o.Copy) == id && o.Home == k.cfg.Host })
 }
 
 // placed reports whether a copy is to run here, or would if it were not stopped.

@@ -189,6 +189,7 @@ func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
+		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
@@ -202,6 +203,15 @@ func sameReport(a, b api.Report) bool {
 func sameTransfer(a, b api.TransferReport) bool {
 	a.Bytes, a.Total, b.Bytes, b.Total = 0, 0, 0, 0
 	return a == b
+}
+
+// sameMirror reports whether a and b differ only in figures that each round changes.
+func sameMirror(a, b topology.MirrorObs) bool {
+	lasting := func(o topology.MirrorObs) topology.MirrorObs {
+		o.Backup.Done, o.Backup.Total = 0, 0
+		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Backup: o.Backup}
+	}
+	return lasting(a) == lasting(b)
 }
 
 // Forget drops the records of a host that left the roster.
@@ -388,7 +398,14 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		if ho.Transfers == nil {
 			ho.Transfers = make(map[uint64]topology.TransferObs)
 		}
-		ho.Transfers[t.ID] = topology.TransferObs{Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: clip.Text(t.Why)}
+		ho.Transfers[t.ID] = topology.TransferObs{Synced: t.Synced, Done: t.Done, Bytes: t.Bytes, Total: t.Total, Why: topology.Clip(t.Why)}
+	}
+	for _, m := range r.Mirrors {
+		if ho.Mirrors == nil {
+			ho.Mirrors = make(map[topology.CopyKey]topology.MirrorObs)
+		}
+		m.Why, m.Backup.Why, m.Backup.Snapshot = topology.Clip(m.Why), topology.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
+		ho.Mirrors[m.Copy] = m
 	}
 	ho.Copies = make(map[topology.CopyKey]topology.CopyObs, len(r.Copies))
 	for _, c := range r.Copies {

@@ -14,9 +14,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // agentsAPI serves the requests that agents send to each other.
@@ -31,6 +33,7 @@ type agentsAPI struct {
 	reports HostReports
 	grants  Grants
 	data    *data.Keeper
+	mirrors *mirrors.Keeper
 	access  *access
 	log     *slog.Logger
 
@@ -245,4 +248,27 @@ func (s *agentsAPI) dataFor(r *http.Request) (http.Handler, error) {
 		return nil, api.Errorf(api.CodeDenied, "read data of transfer %d from host %s to host %s: %v", id, s.self.Name, c.peer.Host, err)
 	}
 	return h, err
+}
+
+// serveMirror serves one round of a copy's mirror to its holder. Errors are as in serveData.
+func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
+	h, err := s.mirrorFor(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	h.ServeHTTP(w, r)
+}
+
+func (s *agentsAPI) mirrorFor(r *http.Request) (http.Handler, error) {
+	c, err := callerOf(r)
+	if err != nil {
+		return nil, err
+	}
+	n, err := copyNumber(r)
+	id, badID := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if err != nil || n == nil || badID != nil || c.local || !c.isHost(c.peer.Host) {
+		return nil, mirrors.ErrNotOrdered
+	}
+	return s.mirrors.Serve(topology.Holder{Host: c.peer.Host, ID: id}, workload.CopyID{App: r.PathValue("app"), N: *n})
 }

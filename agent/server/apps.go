@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -20,6 +21,7 @@ type appsAPI struct {
 	view *leaderView
 
 	packages *packagesAPI
+	backups  *backups.Keeper
 }
 
 // postApply declares intents. The command carries the Modified index of each compared app and

@@ -37,7 +37,11 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	}
 	from, _ := state.Placement(key)
 	if a, _ := state.App(app); len(a.Spec.Volumes) > 0 && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
-		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host, or begin without the data: ganglion move %s %s --empty", key, from.Host, key, req.Host)
+		way := "begin without the data: ganglion move " + key.String() + " " + req.Host + " --empty"
+		if _, err := planner.Recovery(state, obs, topology.MoveCopy{App: app, N: key.N, Host: req.Host}); err == nil {
+			way = "start from the mirror: ganglion move " + key.String() + " " + req.Host + " --from-mirror"
+		}
+		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host, or %s", key, from.Host, way)
 	}
 	left := slices.DeleteFunc(s.view.undeclared(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})

@@ -40,14 +40,19 @@ func (s *targetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
 	}
 	list.Backups = visible(r, list.Backups, func(b api.Backup) string { return b.Copy })
 	for i, t := range list.Targets {
-		if scoped && t.Error != "" { // restic's words name the repository
-			t.Error = "it cannot be read; an operator of the whole mesh can see why"
-		}
 		if scoped {
-			list.Targets[i] = api.BackupTarget{Name: t.Name, Error: t.Error}
+			list.Targets[i] = api.BackupTarget{Name: t.Name, Error: targetError(r, t.Error)}
 		}
 	}
 	return list, nil
+}
+
+// targetError hides restic's words, which name the repository, from an operator of named apps.
+func targetError(r *http.Request, why string) string {
+	if why != "" && rightsOf(r).Scoped() {
+		return "it cannot be read; an operator of the whole mesh can see why"
+	}
+	return why
 }
 
 // deleteTarget removes a target. Its repository stays as it is.

@@ -22,7 +22,7 @@ func (s *Server) routeLive(cfg *Config, to *dispatcher, view *leaderView) *liveA
 }
 
 func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveAPI) {
-	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs}
+	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
 	s.mux.HandleFunc("GET /v1/intents", readAny, to.atLeader(apps.getIntents))
@@ -30,6 +30,8 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, to.atLeader(apps.getHistory))
 	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, to.atLeader(apps.postRollback))
 	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, to.atLeader(apps.postMove))
+	s.mux.HandleFunc("POST /v1/apps/{app}/recover", writeApp, to.atLeader(apps.postRecover))
+	s.mux.HandleFunc("POST /v1/apps/{app}/backup", writeApp, to.atLeader(apps.postBackup))
 	s.mux.HandleFunc("POST /v1/secret-rollout", writeMesh, to.atLeader(apps.postSecretRollout))
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
@@ -127,9 +129,10 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
-		reports: cfg.Reports, grants: cfg.Grants, waits: cfg.Waits, data: cfg.Data, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
+		reports: cfg.Reports, grants: cfg.Grants, waits: cfg.Waits, data: cfg.Data, mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
 	}
 	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", asAgent, agents.serveData)
+	s.mux.HandleFunc("POST /v1/local/mirrors/{app}/{id}", asAgent, agents.serveMirror)
 	s.mux.HandleFunc("POST /v1/report", asAgent, to.here(agents.postReport))
 	s.mux.HandleFunc("POST /v1/report/changes", asAgent, to.here(agents.postReportChanges))
 	s.mux.HandleFunc("POST /v1/duplicate", asAgent, to.here(agents.postDuplicate))

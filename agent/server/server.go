@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
@@ -54,6 +55,7 @@ type Config struct {
 	Sample    func(context.Context, api.SampleRequest) api.Samples // measures for live programs
 	Outputs   *output.Store                                        // nil: the driver keeps no output
 	Data      *data.Keeper
+	Mirrors   *mirrors.Keeper
 	Artifacts *artifact.Store
 	Packages  *packages.Keeper
 	Vault     *secrets.Vault

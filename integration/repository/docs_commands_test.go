@@ -92,7 +92,8 @@ var (
 var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy"}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
-	"backup": {"list"},
+	"volume": {"list"},
+	"backup": {"now", "restore", "list"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
 // commands are those that the help lists, and the sub-commands of groups.

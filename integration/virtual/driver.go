@@ -76,6 +76,14 @@ func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
 	return d.Driver.Purge(ctx, id)
 }
 
+// Pause implements workload.Pauser.
+func (d *lifeDriver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (func() error, error) {
+	if err := d.alive(ctx); err != nil {
+		return nil, err
+	}
+	return d.Driver.(workload.Pauser).Pause(ctx, id, limit)
+}
+
 // SecretFiles implements workload.SecretsDriver.
 func (d *lifeDriver) SecretFiles() workload.SecretFiles {
 	return lifeSecrets{d.Driver.(workload.SecretsDriver).SecretFiles(), d}

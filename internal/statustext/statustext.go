@@ -83,6 +83,12 @@ func Moving(d topology.CopyData) string {
 	if m.Bytes+m.Total == 0 {
 		line = fmt.Sprintf("%s: moves with its data to %s", d.Copy, m.To)
 	}
+	if m.From != "" {
+		line = fmt.Sprintf("%s: starts on %s from %s", d.Copy, m.To, textfile.OneLine(m.From))
+		if m.Total > 0 {
+			line += "; " + Progress(m.Bytes, m.Total) + " copied"
+		}
+	}
 	if m.Stopped {
 		line += "; it has stopped on " + d.Host + ", and what it wrote last is copied"
 	}

@@ -15,7 +15,7 @@ import (
 
 func backupCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "backup", Short: "Manage the backups of volumes and of the mesh", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
-	cmd.AddCommand(listBackupsCommand(c))
+	cmd.AddCommand(backUpNowCommand(c), restoreBackupCommand(c), listBackupsCommand(c))
 	return cmd
 }
 

@@ -20,16 +20,16 @@ runs, then the copy stops, its last writes are copied, and it starts on HOST. If
 anything fails before that, the copy starts again where it was. To end a move that is
 under way, move the copy back to its host.
 
+With --from-mirror a copy whose host is off starts on HOST from its newest mirror.
 With --empty the copy starts on HOST without its data, which stays where it is.
 With --restore, a copy whose host was removed waits on HOST for files from a backup.`
 
 // moveCmd is one move command.
 type moveCmd struct {
-	cli            *cli
-	empty, restore bool
-	detach, yes    bool
-	timeout        time.Duration
-	format         *format
+	cli             *cli
+	empty, restore  bool
+	fromMirror, yes bool
+	waitFlags
 }
 
 func moveCommand(c *cli) *cobra.Command {
@@ -37,10 +37,9 @@ func moveCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "move APP[/COPY] HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: args(cobra.ExactArgs(2))}
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
 	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until its files are put back")
-	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the move has begun")
+	cmd.Flags().BoolVar(&m.fromMirror, "from-mirror", false, "its host is off: start it from its newest mirror, without the later writes")
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
-	durationFlag(cmd, &m.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
-	m.format = formatFlag(cmd)
+	m.addTo(cmd, "move")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := parseTarget("move", args[0])
 		if err != nil {
@@ -57,6 +56,12 @@ func moveCommand(c *cli) *cobra.Command {
 func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	if m.empty && m.restore {
 		return usagef("move: give --empty or --restore, not both")
+	}
+	if m.fromMirror {
+		if m.empty || m.restore {
+			return usagef("move: --from-mirror goes with neither --empty nor --restore")
+		}
+		return recoverCopy(ctx, m.cli, t, api.RecoverRequest{Host: host}, m.yes, m.waitFlags)
 	}
 	if m.empty {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
@@ -93,7 +98,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	return nil
 }
 
-// copyDataLine says where the data of a copy is.
+// copyDataLine says where the data of a copy is, with a further line for its mirror and its backup.
 func copyDataLine(d topology.CopyData, now time.Time) string {
 	if d.Moving != nil {
 		return statustext.Moving(d)
@@ -114,6 +119,12 @@ func copyDataLine(d topology.CopyData, now time.Time) string {
 	}
 	if d.Stayed != "" {
 		line += "; its last move failed, " + textfile.OneLine(d.Stayed)
+	}
+	if d.Mirror != nil {
+		line += "\n" + d.Copy + ": mirror: " + statustext.Mirror(*d.Mirror, now)
+	}
+	if d.Backup != nil {
+		line += "\n" + d.Copy + ": backup: " + statustext.Backup(*d.Backup, now)
 	}
 	return line
 }

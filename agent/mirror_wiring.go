@@ -1,0 +1,55 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/backups"
+	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// secretPatience is for how long a backup waits for the voters to send the secrets of its target.
+const secretPatience = 30 * time.Second
+
+// openData builds the keepers of the copies' data and of the mirrors, which call each other.
+func (m *member) openData() (err error) {
+	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
+	cfg := m.dataConfig(locator)
+	m.mirrors = mirrors.New(mirrors.Config{
+		Host: m.self.Name, Mesh: m.self.MeshName(), Dir: cfg.Dir, Removed: m.driver.removed, Home: locator.mirrorHome,
+		Source:   func(id workload.CopyID, want topology.Data) (string, uint64, error) { return m.data.Source(id, want) },
+		Promised: func(id workload.CopyID, mirror uint64) bool { return m.data.Promised(id, mirror) },
+		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (func() error, error) {
+			return m.copies.Pause(ctx, id, limit)
+		},
+		Repository: m.repository, Changed: func() { notify.Send(m.reportNow) }, Logger: m.log,
+	})
+	cfg.Mirrors = m.mirrors
+	m.data, err = data.New(cfg)
+	return err
+}
+
+// repository returns the repository of a target, once this host has its secrets.
+func (m *member) repository(ctx context.Context, o topology.TargetOrder) (restic.Repository, error) {
+	ctx, cancel := context.WithTimeout(ctx, secretPatience)
+	defer cancel()
+	return backups.Repository(o, func(name string, version int) ([]byte, error) {
+		for {
+			changed := m.secrets.cache.Changed()
+			if value, err := m.secrets.cache.Get(name, version); value != nil || err != nil {
+				return value, err
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+				return nil, fmt.Errorf("no voter has sent secret %s to host %s", name, m.self.Name)
+			}
+		}
+	}, m.store.path(dirRestic))
+}

@@ -1,0 +1,260 @@
+//go:build linux
+
+package mirrors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+const (
+	// The wait after a failed round grows from retryAfter to retryMost, or to Mirror.Every if that is less.
+	retryAfter = time.Second
+	retryMost  = time.Minute
+	// patience is for how long a home may be out of reach before that is reported. A restart of its
+	// agent takes less time.
+	patience = 30 * time.Second
+)
+
+// holder keeps one mirror on this host.
+type holder struct {
+	k    *Keeper
+	name name
+
+	stop    context.CancelFunc
+	stopped <-chan struct{}
+	turn    chan struct{} // cap 1: held during a round
+	rounds  chan struct{} // cap 1: wakes keep
+	backups chan struct{} // cap 1: wakes backUp
+
+	mu      sync.Mutex
+	users   sync.WaitGroup // of mirror; none is added once ended is set
+	ended   bool
+	mirror  *transfer.Mirror // nil until it is open
+	order   topology.MirrorOrder
+	obs     topology.MirrorObs
+	failing time.Time // since when rounds fail; zero: the last one did not
+}
+
+func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder {
+	ctx, stop := context.WithCancel(ctx)
+	h := &holder{
+		k: k, name: nameOf(o), order: o, stop: stop, stopped: ctx.Done(), obs: topology.MirrorObs{Copy: o.Copy, ID: o.Holder.ID},
+		turn: make(chan struct{}, 1), rounds: make(chan struct{}, 1), backups: make(chan struct{}, 1),
+	}
+	if _, done, err := h.use(); err == nil { // so that the first report has the stored state; a round reports an error
+		done()
+	}
+	last := h.lastBackup()
+	h.users.Go(func() { h.keep(ctx) })
+	h.users.Go(func() { h.backUp(ctx, last) })
+	return h
+}
+
+var errEnded = errors.New("this host no longer holds the mirror")
+
+// use returns the mirror, which stays open until done is called.
+func (h *holder) use() (m *transfer.Mirror, done func(), err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ended {
+		return nil, nil, errEnded
+	}
+	if h.mirror == nil {
+		if h.mirror, err = transfer.OpenMirror(transfer.MirrorConfig{Dir: h.k.dir(h.name)}); err != nil {
+			return nil, nil, err
+		}
+	}
+	h.users.Add(1)
+	return h.mirror, h.users.Done, nil
+}
+
+// end stops all work on the mirror, and closes it.
+func (h *holder) end() {
+	h.mu.Lock()
+	h.ended = true
+	h.mu.Unlock()
+	h.stop()
+	h.users.Wait()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.mirror != nil {
+		_ = h.mirror.Close() // its state is on disk
+		h.mirror = nil
+	}
+}
+
+// bound returns a context that also ends with the holder.
+func (h *holder) bound(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case <-h.stopped:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() { cancel(); watching.Wait() }
+}
+
+func (h *holder) update(o topology.MirrorOrder) {
+	h.mu.Lock()
+	before := h.order
+	h.order = o
+	h.mu.Unlock()
+	if o.Mirror != before.Mirror || o.Data != before.Data {
+		notify.Send(h.rounds)
+	}
+	notify.Send(h.backups)
+}
+
+func (h *holder) current() topology.MirrorOrder {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.order
+}
+
+// set changes the reported state.
+func (h *holder) set(change func(*topology.MirrorObs)) {
+	h.mu.Lock()
+	change(&h.obs)
+	h.mu.Unlock()
+	h.k.cfg.Changed()
+}
+
+func (h *holder) report() topology.MirrorObs {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	obs := h.obs
+	if h.mirror == nil {
+		return obs
+	}
+	if st, whole := h.mirror.State(); whole {
+		obs.Taken, obs.Serial, obs.Bytes, obs.PauseMS = st.Taken.UnixMilli(), st.Serial, st.Bytes, st.Pause.Milliseconds()
+	} else {
+		obs.Done, obs.Total = h.mirror.Progress()
+	}
+	return obs
+}
+
+// keep runs rounds until ctx ends. They begin Mirror.Every apart, and take at most half of the time.
+func (h *holder) keep(ctx context.Context) {
+	for retry := retryAfter; ctx.Err() == nil; {
+		begun := time.Now()
+		err := h.round(ctx)
+		took, every := time.Since(begun), h.current().Mirror.Every.Std()
+		rest := max(every-took, took)
+		switch {
+		case err == nil:
+			retry = retryAfter
+		case lasting(err): // a retry would only pause the copy more often
+			rest = min(rest, max(retryMost, took))
+		default:
+			rest, retry = min(retry, every), min(2*retry, retryMost)
+		}
+		wait(ctx, h.rounds, rest)
+	}
+}
+
+// lasting reports whether a round has failed for a reason that a quick retry does not change.
+func lasting(err error) bool {
+	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.RoomError)) || errors.As(err, new(*transfer.EmptiedError))
+}
+
+var errRecovering = errors.New("a copy starts from it")
+
+// round brings the mirror to a state of the copy that is later than the call.
+func (h *holder) round(ctx context.Context) error {
+	ctx, release := h.bound(ctx)
+	defer release()
+	select {
+	case h.turn <- struct{}{}:
+		defer func() { <-h.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	begun, before := time.Now(), h.report()
+	err := h.fetch(ctx, h.current())
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		h.k.cfg.Logger.Debug("mirror a copy", "copy", h.name.copy.String(), "error", err)
+	}
+	h.set(func(o *topology.MirrorObs) {
+		switch {
+		case err == nil:
+			h.failing, o.Why = time.Time{}, ""
+			if before.Taken != 0 { // the first round says nothing about the next
+				o.TookMS = time.Since(begun).Milliseconds()
+			}
+		case errors.Is(err, transfer.ErrNoSource) && before.Taken == 0: // the copy has yet to start
+		case h.failing.IsZero() && !lasting(err):
+			h.failing = begun
+		case lasting(err) || time.Since(h.failing) >= patience:
+			o.Why = whyNot(h.order, err)
+		}
+	})
+	if after := h.report(); after.Why != before.Why && after.Why != "" {
+		h.k.cfg.Logger.Warn("a mirror is not kept up to date", "copy", h.name.copy.String(), "why", after.Why)
+	}
+	if err == nil && before.Taken == 0 {
+		notify.Send(h.backups)
+	}
+	return err
+}
+
+func (h *holder) fetch(ctx context.Context, o topology.MirrorOrder) error {
+	s, _ := h.k.current()
+	if slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool {
+		return x.App == o.Copy.App && x.N == o.Copy.N && x.Source.Holder == o.Holder
+	}) {
+		return errRecovering
+	}
+	m, done, err := h.use()
+	if err != nil {
+		return err
+	}
+	defer done()
+	client, url, err := h.k.cfg.Home(o)
+	if err != nil {
+		return err
+	}
+	// The files belong to the agent's user. A driver hands them over at the copy's start.
+	_, err = m.Round(ctx, transfer.RoundConfig{Client: client, URL: url, Volumes: o.Volumes})
+	return err
+}
+
+// whyNot formats the error of a round for users.
+func whyNot(o topology.MirrorOrder, err error) string {
+	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
+		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; raise that, or back up a dump that a job writes to a volume of its own", e.Limit)
+	}
+	if e, ok := errors.AsType[*transfer.RoomError](err); ok {
+		return fmt.Sprintf("no room on the disk of host %s: %d MB are needed and %d MB are free", o.Holder.Host, e.Need>>20+1, e.Free>>20)
+	}
+	if e, ok := errors.AsType[*transfer.EmptiedError](err); ok {
+		return fmt.Sprintf("its directory %s is empty or missing on %s, so the mirror keeps its files; if that is intended, put a file there", e.Volume, o.Home)
+	}
+	return fmt.Sprintf("fetch it from host %s: %v", o.Home, err)
+}
+
+// wait waits for a signal, or for some time.
+func wait(ctx context.Context, signal <-chan struct{}, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+	case <-signal:
+	case <-t.C:
+	}
+}

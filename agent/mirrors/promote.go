@@ -1,0 +1,98 @@
+//go:build linux
+
+package mirrors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+// ErrUnfit means that rounds cannot bring a mirror up to date, though a transfer may work.
+var ErrUnfit = errors.New("the mirror cannot be brought up to date")
+
+// Whole returns the number of the whole mirror of a copy on this host, or 0.
+func (k *Keeper) Whole(id workload.CopyID) (mirror uint64) {
+	for n, h := range k.all() {
+		if n.copy == id && h.report().Taken != 0 {
+			return n.id
+		}
+	}
+	return 0
+}
+
+// Refresh brings a mirror to a state of its copy that is later than the call.
+func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64) (transfer.MirrorState, error) {
+	h := k.all()[name{id, mirror}]
+	if h == nil {
+		return transfer.MirrorState{}, ErrUnfit
+	}
+	if err := h.round(ctx); lasting(err) {
+		return transfer.MirrorState{}, errors.Join(ErrUnfit, err)
+	} else if err != nil {
+		return transfer.MirrorState{}, err
+	}
+	_, st, release, err := h.rest(ctx)
+	if err == nil {
+		release()
+	}
+	return st, err
+}
+
+// Rest returns the tree of a whole mirror, which stays unchanged until release is called.
+func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, release func(), err error) {
+	h := k.all()[name{id, mirror}]
+	if h == nil {
+		return "", nil, errEnded
+	}
+	tree, _, release, err = h.rest(ctx)
+	return tree, release, err
+}
+
+func (h *holder) rest(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
+	m, done, err := h.use()
+	if err != nil {
+		return "", st, nil, err
+	}
+	ctx, cancel := h.bound(ctx)
+	defer cancel()
+	tree, st, wake, err := m.Rest(ctx)
+	if err != nil {
+		done()
+		return "", st, nil, err
+	}
+	return tree, st, func() { wake(); done() }, nil
+}
+
+// Take ends a mirror, and renames its tree to the unused path to. After a crash it can be called
+// again: it does nothing if the tree has gone.
+func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to string) error {
+	n := name{id, mirror}
+	if h := k.all()[n]; h != nil {
+		h.end()
+	}
+	k.moving.Lock()
+	defer k.moving.Unlock()
+	tree := filepath.Join(k.dir(n), transfer.Data)
+	if _, err := os.Lstat(tree); errors.Is(err, fs.ErrNotExist) {
+		return transfer.Remove(k.dir(n))
+	}
+	whole, err := finish(ctx, k.dir(n))
+	if err == nil && !whole {
+		err = errors.New("it is not whole")
+	}
+	if err == nil {
+		err = program.MoveDir(tree, to)
+	}
+	if err != nil {
+		return fmt.Errorf("start %s from its mirror in %s: %w", id, k.dir(n), err)
+	}
+	return transfer.Remove(k.dir(n))
+}

@@ -1,0 +1,69 @@
+//go:build linux
+
+package mirrors
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+// ErrNotOrdered means that this host's assignments have no such mirror on the caller.
+var ErrNotOrdered = errors.New("that host holds no such mirror of a copy here")
+
+// stoppedPause replaces max_pause for a copy that has stopped for a move: nothing waits for it.
+const stoppedPause = 10 * time.Minute
+
+func senderName(o topology.MirrorOrder) string { return nameOf(o).String() + "." + o.Holder.Host }
+
+// Serve returns the handler of one round of a local copy's mirror. The current assignments must
+// name the holder.
+func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
+	s, _ := k.current()
+	i := slices.IndexFunc(s.Mirrors, func(o topology.MirrorOrder) bool {
+		return o.Home == k.cfg.Host && o.Holder == holder && workload.CopyID(o.Copy) == id
+	})
+	if i < 0 {
+		return nil, ErrNotOrdered
+	}
+	o := s.Mirrors[i]
+	capture := transfer.Capture{
+		MaxPause: o.Mirror.MaxPause.Std(),
+		Pause: func(ctx context.Context, limit time.Duration) (func() error, error) {
+			return k.cfg.Pause(ctx, id, limit)
+		},
+	}
+	if slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
+		capture.MaxPause = stoppedPause
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := k.send(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
+			http.Error(w, err.Error(), http.StatusGone)
+		} else if err != nil {
+			http.Error(w, err.Error(), http.StatusConflict)
+		}
+	}), nil
+}
+
+// send answers with one round. It returns an error only if it has written nothing.
+func (k *Keeper) send(w http.ResponseWriter, r *http.Request, o topology.MirrorOrder, c transfer.Capture) error {
+	dir, serial, err := k.cfg.Source(workload.CopyID(o.Copy), o.Data)
+	if err != nil {
+		return err
+	}
+	sender, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(k.cfg.Dir, sentDir, senderName(o))})
+	if err != nil {
+		return err
+	}
+	defer sender.Close()
+	c.Serial = serial
+	sender.Serve(w, r, c)
+	return nil
+}

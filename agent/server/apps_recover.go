@@ -1,0 +1,127 @@
+package server
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// postBackup asks for a backup of each copy of an app, or of one.
+func (s *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, err
+	}
+	res, err := commit(r, s.raft, topology.Command{Backup: &topology.RequestBackup{App: r.PathValue("app"), N: n}})
+	return api.BackupResponse{Revision: res.Revision}, err
+}
+
+// postRecover starts a copy from a mirror or a backup.
+func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, err
+	}
+	var req api.RecoverRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	key, err := copyToRecover(state, r.PathValue("app"), n)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := state.Host(req.Host); !ok && req.Host != "" {
+		return nil, api.Errorf(api.CodeNotFound, "recover %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
+	}
+	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
+	if req.Backup != nil {
+		b, err := s.findBackup(r, state, key, *req.Backup)
+		if err != nil {
+			return nil, err
+		}
+		resp.Backup, move.Source = &b, topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli()}
+	}
+	if move, err = planner.Recovery(state, obs, move); err != nil {
+		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)
+	}
+	app, _ := state.App(key.App)
+	home, _ := app.Home(key.N)
+	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
+	if req.DryRun {
+		return resp, nil
+	}
+	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
+	resp.Revision = res.Revision
+	return resp, err
+}
+
+// copyToRecover returns copy n, or the only copy of the app that has data if n is nil.
+func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey, error) {
+	a, ok := state.App(app)
+	switch {
+	case !ok:
+		return topology.CopyKey{}, api.Errorf(api.CodeNotFound, "recover app %q: no such app in mesh %s; apply its declaration first", app, state.MeshName())
+	case n != nil:
+		return topology.CopyKey{App: app, N: *n}, nil
+	case len(a.Homes) == 0:
+		return topology.CopyKey{}, api.Errorf(api.CodeRejected, "recover app %s: it has no volume, or was never placed (ganglion status %[1]s)", app)
+	case len(a.Homes) > 1:
+		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "recover app %s: %d copies have data; name one, as in %[1]s/%[3]d (ganglion volume list %[1]s)", app, len(a.Homes), a.Homes[0].N)
+	}
+	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil
+}
+
+// findBackup reads the targets for the backup from which a copy is to start.
+func (s *appsAPI) findBackup(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (api.Backup, error) {
+	want.Of = cmp.Or(want.Of, key.String())
+	name, _, _ := strings.Cut(want.Of, "/")
+	if err := checkCovered(r, "restore a backup of", name); err != nil {
+		return api.Backup{}, err
+	}
+	app, _ := state.App(name)
+	declared, _ := app.Spec.Backup()
+	if rightsOf(r).Scoped() && (want.Mesh != "" || declared.To == "" || cmp.Or(want.Target, declared.To) != declared.To) {
+		return api.Backup{}, outOfScope(r, "restore from another mesh, or from a target that the app does not declare")
+	}
+	list, err := s.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(want.Target, declared.To), Of: want.Of, Mesh: want.Mesh})
+	if err != nil {
+		return api.Backup{}, err
+	}
+	for _, t := range list.Targets {
+		if t.Error != "" { // it may have a newer backup
+			return api.Backup{}, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, targetError(r, t.Error))
+		}
+	}
+	return chooseBackup(list.Backups, key, want)
+}
+
+// chooseBackup returns the last backup of a list that matches.
+func chooseBackup(list []api.Backup, key topology.CopyKey, want api.BackupChoice) (api.Backup, error) {
+	of := clip.Text(want.Of)
+	if want.ID != "" {
+		list = slices.DeleteFunc(list, func(b api.Backup) bool { return b.ID != want.ID })
+	}
+	switch {
+	case len(list) == 0:
+		return api.Backup{}, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s)", key, of)
+	case slices.ContainsFunc(list, func(b api.Backup) bool { return b.Copy != list[0].Copy }):
+		return api.Backup{}, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, of, clip.Text(list[0].Copy))
+	}
+	for _, b := range slices.Backward(list) {
+		if want.At.IsZero() || !b.Taken.Truncate(time.Second).After(want.At) { // lists show whole seconds
+			return b, nil
+		}
+	}
+	return api.Backup{}, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, of, list[0].Taken.UTC().Format(time.RFC3339))
+}

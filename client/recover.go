@@ -1,0 +1,92 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
+)
+
+// Recover starts a copy such as "db/0" from its mirror or from a backup. Its present data goes to
+// removed/. An app with one copy needs no number. Do not wait for a dry run.
+func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
+	app, query := splitTarget(target)
+	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
+	judge := func(_ context.Context, list []AppStatus) verdict { return judgeRecovery(resp, list) }
+	return newChange(c, resp, knownRoute(err), goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
+}
+
+// judgeRecovery checks whether a copy has its new data, and is ready on it if it is to run.
+func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
+	if len(list) == 0 {
+		return deleted(r.Copy)
+	}
+	st := list[0]
+	for _, d := range st.Data {
+		switch {
+		case d.Copy != r.Copy:
+		case d.Moving != nil:
+			return verdict{wait: statustext.Moving(d), mark: fmt.Sprint(d.Moving.Bytes)}
+		case d.Number < r.Revision:
+			return failed(OutcomeFailed, st, "it keeps its data on %s: %s", d.Host, cmp.Or(d.Stayed, "somebody else has ended the recovery"))
+		}
+	}
+	for _, cp := range st.Copies {
+		if cp.ID == r.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped {
+			return verdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), wait: statustext.Copy(cp)}
+		}
+	}
+	return verdict{done: true}
+}
+
+// BackUp backs up each copy of an app, or one such as "db/0", apart from its schedule.
+func (c *Client) BackUp(ctx context.Context, target string) (*Change[api.BackupResponse], error) {
+	app, query := splitTarget(target)
+	resp, err := post[api.BackupResponse](ctx, c, appPath(app, "backup"), query, struct{}{})
+	judge := func(_ context.Context, list []AppStatus) verdict { return judgeBackup(target, list) }
+	return newChange(c, resp, knownRoute(err), goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
+}
+
+// judgeBackup checks whether the requested backups of an app or copy have ended.
+func judgeBackup(target string, list []AppStatus) verdict {
+	if len(list) == 0 {
+		return deleted(target)
+	}
+	var waits, failures []string
+	for _, d := range list[0].Data {
+		switch {
+		case d.Copy != target && list[0].App != target:
+		case d.Backup == nil:
+			return failed(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
+		case d.Backup.Pending:
+			waits = append(waits, d.Copy+": "+pendingBackup(d))
+		case d.Backup.Why != "":
+			failures = append(failures, "back up "+d.Copy+": "+d.Backup.Why)
+		}
+	}
+	switch wait := strings.Join(waits, "; "); {
+	case wait != "":
+		return verdict{wait: wait, mark: wait}
+	case len(failures) > 0:
+		return failed(OutcomeFailed, list[0], "%s", strings.Join(failures, "; "))
+	}
+	return verdict{done: true}
+}
+
+func pendingBackup(d topology.CopyData) string {
+	if b := d.Backup; b.Total > 0 || d.Mirror == nil {
+		return statustext.Backup(*b, time.Now())
+	}
+	for _, h := range d.Mirror.Holders {
+		if h.Host == d.Backup.Host && h.Total > 0 {
+			return "its first mirror has " + statustext.Progress(h.Done, h.Total)
+		}
+	}
+	return cmp.Or(d.Mirror.Why, "its mirror is brought up to date")
+}

@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// waitFlags are the options of a command that waits for the transfer of data.
+type waitFlags struct {
+	detach  bool
+	timeout time.Duration
+	format  *format
+}
+
+func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
+	cmd.Flags().BoolVar(&w.detach, "detach", false, "return when the "+what+" has begun")
+	durationFlag(cmd, &w.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
+	w.format = formatFlag(cmd)
+}
+
+// recoverCopy starts a copy from a mirror or a backup, after it has named the data and asked.
+func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool, w waitFlags) error {
+	if !yes {
+		req.DryRun = true
+		planned, err := c.mesh().Recover(ctx, t.String(), req)
+		if err != nil {
+			return err
+		}
+		r := planned.Response
+		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoveredData(r, time.Now()), r.From)
+		if err := c.confirm(false, "start "+r.Copy+" from "+recoveredData(r, time.Now()), question); err != nil {
+			return err
+		}
+		if req.DryRun, req.Host = false, r.To; r.Backup != nil {
+			req.Backup.ID = r.Backup.ID
+		}
+	}
+	change, err := c.mesh().Recover(ctx, t.String(), req)
+	if err != nil {
+		return err
+	}
+	r, verb := change.Response, "starts"
+	from := recoveredData(r, time.Now())
+	if !w.detach {
+		if _, err := change.Wait(ctx, w.timeout); err != nil {
+			return fmt.Errorf("start %s from %s: %w", r.Copy, from, err)
+		}
+		verb = "has its data"
+	}
+	if w.format.json() {
+		return c.printJSON(r)
+	}
+	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
+	return nil
+}
+
+// recoveredData names the data of a recovery and its age.
+func recoveredData(r api.RecoverResponse, now time.Time) string {
+	what := "the mirror on " + r.Holder
+	if b := r.Backup; b != nil {
+		what = textfile.Escaped("backup " + b.ID + " of " + b.Copy + " in " + b.Target)
+	}
+	return fmt.Sprintf("%s, taken %s (%s)", what, topology.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
+}
+
+const restoreLong = `Replaces the data of a copy with its newest backup. The copy runs on while restic
+writes the backup to the disk; then it restarts on that data. The data that it had
+goes to removed/ on its host. If anything fails before that, the copy keeps its data.
+
+With --as the backup goes to another app, which must be declared and have a volume.`
+
+func restoreBackupCommand(c *cli) *cobra.Command {
+	var (
+		want         api.BackupChoice
+		at, as, host string
+		yes          bool
+		w            waitFlags
+	)
+	cmd := &cobra.Command{Use: "restore APP[/COPY]", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: args(cobra.ExactArgs(1))}
+	cmd.Flags().StringVar(&at, "at", "", "take the last backup up to this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' or 2h (ago)")
+	cmd.Flags().StringVar(&want.ID, "id", "", "take the backup with this id")
+	cmd.Flags().StringVar(&as, "as", "", "give the data to this APP[/COPY] instead")
+	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: its home, if that answers)")
+	cmd.Flags().StringVar(&want.Target, "target", "", "read this backup target (default: the one that APP declares)")
+	cmd.Flags().StringVar(&want.Mesh, "mesh", "", "take a backup that the mesh of this name made")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	w.addTo(cmd, "restore")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if _, err := parseTarget("backup restore", args[0]); err != nil {
+			return err
+		}
+		to, err := parseTarget("backup restore", cmp.Or(as, args[0]))
+		if err != nil {
+			return err
+		}
+		if as != "" {
+			want.Of = args[0]
+		}
+		if at != "" {
+			if want.At, err = parseInstant(at, time.Now()); err != nil {
+				return err
+			}
+		}
+		return recoverCopy(cmd.Context(), c, to, api.RecoverRequest{Host: host, Backup: &want}, yes, w)
+	}
+	return cmd
+}
+
+// parseInstant reads a time or an age. A time without a zone is in that of now, and a day alone
+// means its end.
+func parseInstant(s string, now time.Time) (time.Time, error) {
+	s = strings.TrimSpace(s)
+	var age longDuration
+	if age.Set(strings.TrimSuffix(s, " ago")) == nil && age >= 0 {
+		return now.Add(-time.Duration(age)), nil
+	}
+	if day, err := time.ParseInLocation(time.DateOnly, s, now.Location()); err == nil {
+		return day.AddDate(0, 0, 1).Add(-time.Second), nil
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		if t, err := time.ParseInLocation(layout, strings.ToUpper(strings.Replace(s, " ", "T", 1)), now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, usagef("--at %q: want a time such as 2026-03-01T12:00:00Z or '2026-03-01 12:00', or an age such as 2h", s)
+}
+
+func backUpNowCommand(c *cli) *cobra.Command {
+	var w waitFlags
+	cmd := &cobra.Command{Use: "now APP[/COPY]", Short: "Back up the volumes of an app at once", Args: args(cobra.ExactArgs(1))}
+	w.addTo(cmd, "backup")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t, err := parseTarget("backup now", args[0])
+		if err != nil {
+			return err
+		}
+		change, err := c.mesh().BackUp(cmd.Context(), t.String())
+		if err != nil {
+			return err
+		}
+		saved := []topology.CopyData{}
+		if !w.detach {
+			result, err := change.Wait(cmd.Context(), w.timeout)
+			if err != nil {
+				return err
+			}
+			for _, d := range result.Apps[0].Data {
+				if t.copy == "" || d.Copy == t.String() {
+					saved = append(saved, d)
+				}
+			}
+		}
+		if w.format.json() {
+			return c.printJSON(saved)
+		}
+		if w.detach {
+			fmt.Fprintf(c.out, "%s: a backup is requested (ganglion volume list %s)\n", t, t.app)
+		}
+		for _, d := range saved {
+			fmt.Fprintf(c.out, "%s: backed up to %s as %s\n", d.Copy, d.Backup.Target, textfile.Escaped(d.Backup.Snapshot))
+		}
+		return nil
+	}
+	return cmd
+}
