@@ -35,7 +35,8 @@ func (k *Keeper) noteSent(s topology.HostAssignments) {
 		}
 	}
 	for _, n := range leaving {
-		if path := k.cfg.file(n.copy(), sentSuffix); durable.Read(path, fileFormat, new(note)) != nil {
+		var old note
+		if path := k.cfg.file(n.copy(), sentSuffix); durable.Read(path, fileFormat, &old) != nil || old.copy() != n.copy() {
 			k.unsaved[path] = n
 		}
 	}
