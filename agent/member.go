@@ -45,8 +45,9 @@ const (
 	dirApps     = "apps"   // of copies' directories
 	dirOutput   = "output" // of copies
 
-	dirArtifacts = "artifacts"
-	dirRestic    = "restic" // the cache of restic
+	dirArtifacts  = "artifacts"
+	dirRestic     = "restic"      // the cache of restic
+	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
 )
 
 // member is this host as part of one mesh. It builds the parts, gives each the others that

@@ -88,6 +88,7 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 			s.Mesh = meshMetrics(state, m.leader.Observations(state), st.Peers)
 			if s.Mesh != nil {
 				s.Mesh.LiveHeld = m.programs.Held(state)
+				s.Mesh.BackupChores = m.backups.Chores()
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
@@ -76,13 +77,22 @@ func (m *member) openWork() error {
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
 		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Logger: m.log,
-		Beside: func(ctx context.Context, node *consensus.Node) { m.programs.Lead(ctx, node) },
+		Beside: func(ctx context.Context, node *consensus.Node) {
+			var chores sync.WaitGroup
+			defer chores.Wait()
+			chores.Go(func() { m.backups.Lead(ctx, node) })
+			m.programs.Lead(ctx, node)
+		},
 	})
 	m.programs = programs.New(programs.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Permit: server.Permit, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
-	m.backups = backups.New(backups.Config{Secret: m.secrets.vault.Open, CacheDir: m.store.path(dirRestic), Logger: m.log})
+	m.backups = backups.New(backups.Config{
+		Raft: m.raft, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Snapshot: func(ctx context.Context) (topology.Backup, error) { return m.api.Snapshot(ctx) },
+		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
+	})
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
 	if err := m.openData(); err != nil {

@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
 
 // BackupQuery selects backups. An empty field selects all, except Mesh.
 type BackupQuery struct {
@@ -31,4 +35,23 @@ type BackupTarget struct {
 	Name        string   `json:"name"`
 	Error       string   `json:"error,omitempty"`        // why its backups could not be listed
 	OtherMeshes []string `json:"other_meshes,omitempty"` // that have backups in it
+
+	Chores []BackupChore `json:"chores,omitempty"`
 }
+
+// BackupChore is the state of one kind of work that the leader does on a target.
+type BackupChore struct {
+	Target    string             `json:"target"`
+	Kind      topology.ChoreKind `json:"kind"`
+	Running   bool               `json:"running,omitempty"`
+	Done      time.Time          `json:"done,omitzero"`  // the end of the last success
+	Tried     time.Time          `json:"tried,omitzero"` // the end of the last attempt
+	Next      time.Time          `json:"next"`
+	Successes int                `json:"successes"`
+	Failures  int                `json:"failures"`       // since the last success, or the last change of the target
+	Why       string             `json:"why,omitempty"`  // why the last attempt failed
+	Late      bool               `json:"late,omitempty"` // its time on the schedule passed hours ago without a success
+}
+
+// Trouble reports whether the chore has failed or is late.
+func (c BackupChore) Trouble() bool { return c.Why != "" || c.Late }

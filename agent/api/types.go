@@ -55,6 +55,8 @@ type Mesh struct {
 	ImageRoot    string `json:"image_root,omitempty"` // the setting: "on" or "off"
 
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
+
+	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.

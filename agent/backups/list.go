@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -20,33 +19,7 @@ const (
 	meshSubject = "mesh"
 	// listLimit is below the time for which an agent waits for the leader's answer.
 	listLimit = 35 * time.Second
-	// listsAtOnce bounds the memory that readers can claim: each restic takes about 100 MB.
-	listsAtOnce = 3
 )
-
-// Config configures a Keeper. Every field is required.
-type Config struct {
-	// Secret decrypts a value of a secret.
-	Secret   func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
-	CacheDir string
-	Logger   *slog.Logger
-}
-
-// Keeper uses the backup targets at the leader. Its methods are safe for concurrent use.
-type Keeper struct {
-	cfg   Config
-	lists chan struct{} // one for each list that is being read
-}
-
-// New returns a Keeper. It starts no goroutine.
-func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, lists: make(chan struct{}, listsAtOnce)}
-}
-
-func (k *Keeper) open(ctx context.Context, state *topology.State, target string) (restic.Repository, error) {
-	o, _ := topology.TargetOrderOf(state, target)
-	return Repository(o, func(name string, version int) ([]byte, error) { return k.cfg.Secret(ctx, state, name, version) }, k.cfg.CacheDir)
-}
 
 // List reads the backups from the repositories. A target that cannot be read has an Error in the
 // result. Only an unknown target fails the call, with an error of the API.
@@ -58,9 +31,10 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 		q.Mesh = state.MeshName()
 	}
 	out := api.Backups{Targets: []api.BackupTarget{}, Backups: []api.Backup{}}
+	chores := k.Chores()
 	for _, t := range state.BackupTargets() {
 		if q.Target == "" || q.Target == t.Spec.Name {
-			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name})
+			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: choresIn(chores, t.Spec.Name)})
 		}
 	}
 	found := make([][]api.Backup, len(out.Targets))
@@ -90,7 +64,8 @@ func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target st
 	case <-ctx.Done():
 		return nil, fmt.Errorf("list snapshots in %s: the leader is busy with other lists; try again", target)
 	}
-	repo, err := k.open(ctx, state, target)
+	t, _ := state.BackupTarget(target)
+	repo, err := k.open(ctx, state, t)
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,8 @@ const (
 	hostAlive
 	voters
 	gateClosed
+	choreTrouble
+	choreDone
 	appWanted
 	appReady
 	appState
@@ -77,6 +79,9 @@ var families = [...]struct {
 	copyStart:    {"ganglion_copy_start_time_seconds", gauge, []string{"app", "copy"}, "Unix time at which the running copy started."},
 	copyCPU:      {"ganglion_copy_cpu_seconds_total", counter, []string{"app", "copy"}, "CPU time of all processes of the copy."},
 	copyMemory:   {"ganglion_copy_memory_bytes", gauge, []string{"app", "copy"}, "Memory of all processes of the copy."},
+
+	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
+	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
 
 	hostAlive:  {"ganglion_host_alive", gauge, []string{"member"}, "1 if the leader counts the enrolled host as alive."},
 	voters:     {"ganglion_raft_voters", gauge, []string{"state"}, "Voters, by whether they answer the leader."},
@@ -186,6 +191,12 @@ func collectMesh(put sink, m *Mesh) {
 	put(voters, float64(m.HealthyVoters), "healthy")
 	put(voters, float64(m.UnhealthyVoters), "unhealthy")
 	put(gateClosed, oneIf(m.GateClosed))
+	for _, c := range m.BackupChores {
+		put(choreTrouble, oneIf(c.Trouble()), c.Target, string(c.Kind))
+		if !c.Done.IsZero() {
+			put(choreDone, float64(c.Done.Unix()), c.Target, string(c.Kind))
+		}
+	}
 	for set, held := range m.LiveHeld {
 		put(liveHeld, oneIf(held), set)
 	}

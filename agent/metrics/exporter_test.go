@@ -48,6 +48,7 @@ func leading() *Snapshot {
 		HasLeader: true, Leader: true, Voter: true,
 		Mesh: &Mesh{
 			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1, LiveHeld: map[string]bool{"infra": true},
+			BackupChores: []api.BackupChore{{Target: "nas", Kind: topology.ChoreCheck, Done: time.Unix(1000, 0)}, {Target: "nas", Kind: topology.ChoreMesh, Late: true}},
 			Apps: []topology.AppStatus{
 				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}},
 				{App: "web", State: topology.AppDegraded, Want: 2, Ready: 1, Rollout: topology.Rollout{Outcome: topology.OutcomeDone}},

@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -34,6 +35,7 @@ type Mesh struct {
 	UnhealthyVoters int
 	GateClosed      bool
 	LiveHeld        map[string]bool // whether the live program of each set has a trouble
+	BackupChores    []api.BackupChore
 }
 
 // Copy is a copy on this host.

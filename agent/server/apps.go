@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -68,7 +69,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err != nil {
 		return nil, err
 	}
-	if err := checkDeclaration(r, state, req, in); err != nil {
+	if err := cmp.Or(checkDeclaration(r, state, req, in), checkMeshBackups(r, state, in.BackupTargets)); err != nil {
 		return nil, err
 	}
 	warnings, err := api.Warnings(in, state.Declared(""))

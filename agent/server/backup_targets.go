@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http"
 	"strings"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // targetsAPI serves the backup targets, at the leader.
@@ -53,6 +56,31 @@ func targetError(r *http.Request, why string) string {
 		return "it cannot be read; an operator of the whole mesh can see why"
 	}
 	return why
+}
+
+// postCheck begins a check of a target.
+func (s *targetsAPI) postCheck(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return s.keeper.Check(state, r.PathValue("name"))
+}
+
+// checkMeshBackups refuses the holder of a token a new or changed target that takes the keys of the mesh.
+func checkMeshBackups(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
+	if _, ok := operatorOf(r); !ok {
+		return nil
+	}
+	for _, t := range targets {
+		stored, _ := state.BackupTarget(t.Name)
+		is, _ := json.Marshal(t) // strings and numbers only
+		was, _ := json.Marshal(stored.Spec)
+		if t.Mesh != nil && !bytes.Equal(is, was) {
+			return api.Errorf(api.CodeDenied, "declare backup target %s: its mesh block sends it the keys of the mesh; %s", clip.Text(t.Name), readKeys.remedy())
+		}
+	}
+	return nil
 }
 
 // deleteTarget removes a target. Its repository stays as it is.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -28,6 +29,7 @@ type meshAPI struct {
 
 	certLife time.Duration // see Config.CertificateLife
 	secrets  *secretsAPI
+	backups  *backups.Keeper
 }
 
 // getMesh returns the identity, settings and voters of the mesh.
@@ -60,6 +62,8 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	}
 	if rightsOf(r).Scoped() {
 		m.Balance = "" // it names the copy that moves
+	} else {
+		m.BackupChores = s.backups.Chores()
 	}
 	return m, nil
 }

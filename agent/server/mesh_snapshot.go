@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"strings"
 	"time"
@@ -18,16 +19,36 @@ import (
 // getSnapshot returns the state and observations of one instant. It omits the keys, because it
 // may pass through hosts that must not have them.
 func (s *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := s.view.instant(r.Context())
+	b, err := s.snapshot(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	var file bytes.Buffer
-	b := topology.Backup{State: state.WithoutSecrets(), Seen: obs, Voters: s.view.voterNames(), Saved: time.Now(), By: s.host.Version().Version}
 	if err := b.Write(&file); err != nil {
 		return nil, err
 	}
 	return api.Snapshot{Data: file.Bytes()}, nil
+}
+
+func (s *meshAPI) snapshot(ctx context.Context) (topology.Backup, error) {
+	state, obs, err := s.view.instant(ctx)
+	if err != nil {
+		return topology.Backup{}, err
+	}
+	return topology.Backup{State: state.WithoutSecrets(), Seen: obs, Voters: s.view.voterNames(), Saved: time.Now(), By: s.host.Version().Version}, nil
+}
+
+// Snapshot returns the mesh's snapshot with its keys, while this host leads.
+func (s *Server) Snapshot(ctx context.Context) (topology.Backup, error) {
+	b, err := s.mesh.snapshot(ctx)
+	if err != nil {
+		return b, err
+	}
+	keys, err := s.mesh.keys(ctx)
+	if err == nil {
+		b.State, err = b.State.WithKeys(keys)
+	}
+	return b, err
 }
 
 // getKeys returns the keys of the mesh from a voter's own state, to local root or an operator.
@@ -40,21 +61,29 @@ func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	if !c.local && (c.peer.Role != trust.RoleOperator || c.via != "") {
 		return nil, api.Errorf(api.CodeDenied, "read the keys of the mesh: only through the socket of a voter, or as an operator")
 	}
+	keys, err := s.keys(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	s.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
+	return api.Keys{Keys: keys}, nil
+}
+
+func (s *meshAPI) keys(ctx context.Context) (topology.Trust, error) {
 	node := s.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
-		return nil, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", s.self.MeshName(), s.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", s.self.MeshName(), s.self.Name)
 	}
 	keys := node.State().Trust()
 	if len(keys.CAKey) == 0 {
-		return nil, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
 	}
 	needed := topology.SecretsOf(node.State()).Keys()
-	if err := s.secrets.vault.Fetch(r.Context(), needed); err != nil && !secrets.IsLost(err) {
-		return nil, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
+	if err := s.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
+		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
 	}
-	s.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
 	keys.SecretKeys = s.secrets.vault.AllKeys()
-	return api.Keys{Keys: keys}, nil
+	return keys, nil
 }
 
 // postRestore restores the declarations of a backup, or previews the changes.
@@ -69,6 +98,11 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	state, obs, err := s.view.instant(r.Context())
 	if err != nil {
 		return nil, err
+	}
+	for _, t := range req.Restore.BackupTargets {
+		if err := checkMeshBackups(r, state, []intent.BackupTarget{t.Spec}); err != nil {
+			return nil, err
+		}
 	}
 	if req.NewMesh {
 		req.Restore = req.Restore.Into(state)

@@ -53,6 +53,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
 	targets := &targetsAPI{raft: cfg.Mesh.Raft, keeper: cfg.Backups}
 	s.mux.HandleFunc("GET /v1/backups", readAny, to.atLeader(targets.getBackups))
+	s.mux.HandleFunc("POST /v1/backup-targets/{name}/check", writeMesh, to.atLeader(targets.postCheck))
 	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, to.atLeader(targets.deleteTarget))
 }
 
@@ -70,8 +71,9 @@ func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
 func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secrets *secretsAPI, live *liveAPI) {
 	settings := &meshAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
-		view: view, secrets: secrets, live: live, log: cfg.Logger, certLife: cfg.CertificateLife,
+		view: view, secrets: secrets, live: live, backups: cfg.Backups, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
+	s.mesh = settings
 	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
 	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))
 	s.mux.HandleFunc("GET /v1/peers", readAny, to.atLeader(settings.getPeers))

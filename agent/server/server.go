@@ -165,6 +165,7 @@ type Server struct {
 	host   string
 	access *access
 	mux    *routeTable
+	mesh   *meshAPI
 }
 
 // New returns a Server. It starts no goroutine.

@@ -154,6 +154,18 @@ groups:
         annotations:
           summary: 'Live program {{ $labels.set }} is held. See: ganglion live show {{ $labels.set }}'
 
+      - alert: GanglionBackupChoreFailing
+        expr: |
+          max by (mesh, target, chore) (
+            ganglion_backup_chore_trouble == 1
+            or ALERTS{alertname="GanglionBackupChoreFailing"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The chore {{ $labels.chore }} of backup target {{ $labels.target }} fails or is late. See: ganglion backup list'
+
       - alert: GanglionFrozen
         expr: max by (mesh) (ganglion_frozen + ganglion_frozen_apps) > 0
         for: 1h

@@ -165,6 +165,8 @@ tests:
       - {series: 'ganglion_events_unsent{mesh="m", host="h1"}', values: '3x120'}
       - {series: 'ganglion_live_held{mesh="m", host="h1", set="infra"}', values: '1x120'}
       - {series: 'ganglion_live_held{mesh="m", host="h1", set="well"}', values: '0x120'}
+      - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="check"}', values: '1x120'}
+      - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="mesh"}', values: '0x120'}
       - {series: 'ganglion_certificate_expiry_timestamp_seconds{mesh="m", host="h1"}', values: '2592600x120'}
     alert_rule_test:
       - eval_time: 5m
@@ -183,6 +185,12 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, set: infra, severity: warning}
             exp_annotations: {summary: 'Live program infra is held. See: ganglion live show infra'}
+      - {eval_time: 29m, alertname: GanglionBackupChoreFailing}
+      - eval_time: 30m
+        alertname: GanglionBackupChoreFailing
+        exp_alerts:
+          - exp_labels: {mesh: m, target: nas, chore: check, severity: warning}
+            exp_annotations: {summary: 'The chore check of backup target nas fails or is late. See: ganglion backup list'}
       - {eval_time: 59m, alertname: GanglionFrozen}
       - eval_time: 1h
         alertname: GanglionFrozen

@@ -218,6 +218,7 @@ func readBackup(c *cli, path string) (topology.Backup, error) {
 
 func restoreCommand(c *cli) *cobra.Command {
 	var yes, newMesh bool
+	var packages string
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore the declarations in a snapshot",
 		Long: `Restores the declarations in FILE to the mesh that it was saved from, in a new era.
@@ -235,14 +236,15 @@ returns when the change is committed, and ganglion status shows the progress.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&newMesh, "new-mesh", false, "allow a snapshot of another mesh")
+	cmd.Flags().StringVar(&packages, "packages", "", "push the packages in this directory, from a backup of the mesh")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return restoreSnapshot(cmd.Context(), c, args[0], api.RestoreRequest{NewMesh: newMesh}, yes, f.json())
+		return restoreSnapshot(cmd.Context(), c, args[0], packages, api.RestoreRequest{NewMesh: newMesh}, yes, f.json())
 	}
 	return cmd
 }
 
-func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRequest, yes, asJSON bool) error {
+func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api.RestoreRequest, yes, asJSON bool) error {
 	what := "restore " + path
 	if !yes && (!c.asks || path == "-") {
 		c.asks = false // standard input is the snapshot, or is not a terminal
@@ -267,13 +269,20 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRe
 		fmt.Fprintln(c.errs, textfile.Escaped(v.Loss())+"; the files stay on their hosts")
 	}
 	if req.NewMesh {
-		printNotSaved(c, req.Restore.Apps)
+		printNotSaved(c, req.Restore.Apps, packages != "")
 	}
 	for _, name := range resp.LostSecrets {
 		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
 	}
 	if err := c.confirm(yes, what, fmt.Sprintf("Take mesh %s back to that?", line.Mesh)); err != nil {
 		return err
+	}
+	if packages != "" {
+		n, err := c.mesh().RestorePackages(ctx, packages)
+		if err != nil {
+			return fmt.Errorf("%s: %w", what, err)
+		}
+		fmt.Fprintf(c.errs, "packages pushed from %s: %d\n", packages, n)
 	}
 	req.Check = false
 	if resp, err = c.mesh().Restore(ctx, req); err != nil {
@@ -287,7 +296,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path string, req api.RestoreRe
 }
 
 // printNotSaved names the data and the packages of apps, which no snapshot holds.
-func printNotSaved(c *cli, apps []topology.App) {
+func printNotSaved(c *cli, apps []topology.App, hasPackages bool) {
 	for _, a := range apps {
 		for _, h := range a.Homes {
 			id := topology.CopyKey{App: a.Spec.Name, N: h.N}
@@ -299,7 +308,7 @@ func printNotSaved(c *cli, apps []topology.App) {
 				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
 			}
 		}
-		if run := a.Spec.Run; run.Image != "" || strings.HasPrefix(run.Artifact, "sha256:") { // hosts fetch a URL by themselves
+		if run := a.Spec.Run; !hasPackages && (run.Image != "" || strings.HasPrefix(run.Artifact, "sha256:")) { // hosts fetch a URL by themselves
 			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
 		}
 	}

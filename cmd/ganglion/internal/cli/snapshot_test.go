@@ -219,7 +219,7 @@ func TestRestoreNamesThePackagesThatItLacks(t *testing.T) {
 		{intent.Run{Artifact: "https://example.org/shop.tgz", Digest: "sha256:1"}, false},
 	} {
 		var errs bytes.Buffer
-		printNotSaved(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}})
+		printNotSaved(&cli{errs: &errs}, []topology.App{{Spec: intent.App{Name: "web", Run: tc.run}}}, false)
 		if strings.Contains(errs.String(), "image of web is not in the snapshot") != tc.named {
 			t.Errorf("%+v: %q", tc.run, &errs)
 		}

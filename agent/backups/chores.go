@@ -1,0 +1,243 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+const (
+	// checkParts is the number of checks that together read all data of a repository.
+	checkParts = 30
+	// A scheduled chore tries a locked repository again every lockRetry, and fails after lockPatience.
+	// A backup holds a lock, and that of a dead host expires after 30 minutes.
+	lockRetry    = time.Minute
+	lockPatience = time.Hour
+	// clockCheck bounds a wait for a time of day, because the clock may be set.
+	clockCheck = 10 * time.Minute
+)
+
+// Lead does the chores for one term of office, which ends with ctx.
+func (k *Keeper) Lead(ctx context.Context, node *consensus.Node) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for ctx.Err() == nil {
+		state := node.State()
+		k.follow(ctx, node, state, &running)
+		select {
+		case <-ctx.Done():
+		case <-node.Changed(state.Revision()):
+		}
+	}
+	k.follow(ctx, node, topology.New(), &running)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	clear(k.requests)
+}
+
+// follow gives each target a worker, and ends those of repositories that are no longer declared.
+func (k *Keeper) follow(ctx context.Context, node *consensus.Node, state *topology.State, running *sync.WaitGroup) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for name, w := range k.workers {
+		if t, _ := state.BackupTarget(name); t.Spec.Repository != w.repository {
+			w.cancel()
+			delete(k.workers, name)
+		}
+	}
+	for _, t := range state.BackupTargets() {
+		if k.workers[t.Spec.Name] == nil {
+			ctx, cancel := context.WithCancel(ctx)
+			w := &worker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1)}
+			k.workers[w.target] = w
+			running.Go(func() { w.run(ctx) })
+		}
+	}
+}
+
+// Chores returns the state of the chores of all targets.
+func (k *Keeper) Chores() (list []api.BackupChore) {
+	k.mu.Lock() // before the state is read: a chore that no longer runs has its record there
+	defer k.mu.Unlock()
+	node := k.cfg.Raft.Node()
+	if node == nil {
+		return nil
+	}
+	for _, t := range node.State().BackupTargets() {
+		list = append(list, choresOf(t, time.Now())...)
+	}
+	for i, c := range list {
+		w := k.workers[c.Target]
+		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target]
+	}
+	return list
+}
+
+// Check requests a check of a target, and returns the state of that chore before it. The chore is
+// Running until the outcome is recorded, or until this host no longer leads.
+func (k *Keeper) Check(state *topology.State, target string) (api.BackupChore, error) {
+	t, ok := state.BackupTarget(target)
+	if !ok {
+		return api.BackupChore{}, mesh.Rejection(topology.UnknownBackupTarget("check", target))
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.requests[target] = true
+	if w := k.workers[target]; w != nil {
+		notify.Send(w.wake)
+	}
+	before := choresOf(t, time.Now())[0]
+	before.Running = true
+	return before, nil
+}
+
+// worker does the chores of one repository, one at a time.
+type worker struct {
+	k                  *Keeper
+	node               *consensus.Node
+	target, repository string
+	cancel             context.CancelFunc
+	wake               chan struct{} // cap 1: a check was requested
+
+	running topology.ChoreKind // guarded by k.mu
+}
+
+func (w *worker) run(ctx context.Context) {
+	var lockedSince time.Time
+	for ctx.Err() == nil {
+		state := w.node.State()
+		t, _ := state.BackupTarget(w.target)
+		if t.Spec.Repository != w.repository { // follow ends this worker, unless the target is back by then
+			w.wait(ctx, w.node.Changed(state.Revision()), clockCheck)
+			continue
+		}
+		now := time.Now()
+		next := nextChore(t, now)
+		kind, requested := w.begin(next, now)
+		if kind == "" {
+			w.wait(ctx, w.node.Changed(state.Revision()), min(next.Next.Sub(now), clockCheck))
+			continue
+		}
+		err := w.do(ctx, t, kind, requested)
+		if e, ok := errors.AsType[*restic.Error](err); !ok || e.Kind != restic.KindLocked {
+			lockedSince = time.Time{}
+		} else if lockedSince.IsZero() {
+			lockedSince = now
+		}
+		if !requested && !lockedSince.IsZero() && time.Since(lockedSince) < lockPatience {
+			w.wait(ctx, nil, lockRetry)
+			continue
+		}
+		lockedSince = time.Time{}
+		w.record(ctx, kind, err)
+	}
+}
+
+// begin marks the chore that is to run now, and returns its kind; empty if there is none.
+func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested bool) {
+	w.k.mu.Lock()
+	defer w.k.mu.Unlock()
+	requested = w.k.requests[w.target]
+	delete(w.k.requests, w.target)
+	switch {
+	case requested:
+		w.running = topology.ChoreCheck
+	case next.Next.After(now):
+		w.running = ""
+	default:
+		w.running = next.Kind
+	}
+	return w.running, requested
+}
+
+func (w *worker) wait(ctx context.Context, changed <-chan struct{}, most time.Duration) {
+	timer := time.NewTimer(most)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-changed:
+	case <-w.wake:
+	case <-timer.C:
+	}
+}
+
+func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested bool) error {
+	select {
+	case w.k.chores <- struct{}{}:
+		defer func() { <-w.k.chores }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	repo, err := w.k.open(ctx, w.node.State(), t)
+	if err != nil {
+		return err
+	}
+	if kind == topology.ChoreMesh {
+		return w.k.backUpMesh(ctx, repo)
+	}
+	// Only the first check initialises: later, a missing repository is a loss. Unless it was requested,
+	// it takes no lock, because the first backups or restores begin now.
+	if t.Check.Done == 0 {
+		if err := repo.Init(ctx); err != nil || !requested {
+			return err
+		}
+	}
+	return w.check(ctx, repo, t.Check.Count%checkParts+1)
+}
+
+// check checks the repository, and then removes old backups. In a damaged repository the old ones may
+// be the only good ones.
+func (w *worker) check(ctx context.Context, repo restic.Repository, part int) error {
+	if err := repo.Check(ctx, part, checkParts); err != nil {
+		return err
+	}
+	list, err := repo.Snapshots(ctx)
+	if err != nil {
+		return err
+	}
+	state, err := w.k.cfg.Raft.Settled(ctx) // a deposed leader must not follow an old keep
+	if err != nil {
+		return err
+	}
+	for _, r := range retentions(state, w.target, list) {
+		if err := repo.Forget(ctx, r.subject, r.keep); err != nil {
+			return err
+		}
+	}
+	return repo.Prune(ctx)
+}
+
+// record commits the outcome of a chore, unless the worker has ended meanwhile.
+func (w *worker) record(ctx context.Context, kind topology.ChoreKind, failure error) {
+	if ctx.Err() != nil {
+		return
+	}
+	outcome := topology.RecordChore{Target: w.target, Repository: w.repository, Kind: kind, At: time.Now().Unix()}
+	if failure != nil {
+		outcome.Why = failure.Error()
+		w.k.cfg.Logger.Warn("a chore of a backup target has failed", "target", w.target, "chore", kind, "error", failure)
+	}
+	res, err := w.node.Apply(ctx, topology.Command{RecordChore: &outcome})
+	if err == nil && res.Err != nil {
+		err = res.Err
+	}
+	if err != nil && ctx.Err() == nil { // the chore is still due
+		w.k.cfg.Logger.Warn("record a chore of a backup target", "target", w.target, "chore", kind, "error", err)
+		pause.For(ctx, firstRetry)
+	}
+}
+
+// choresIn returns those of the chores that belong to a target.
+func choresIn(all []api.BackupChore, target string) []api.BackupChore {
+	return slices.DeleteFunc(slices.Clone(all), func(c api.BackupChore) bool { return c.Target != target })
+}

@@ -1,0 +1,130 @@
+package backups
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// The names in a backup of the mesh. Each package is named by the digits of its digest.
+const (
+	snapshotFile = "mesh.snap"
+	packagesDir  = "packages"
+)
+
+// fetchLimit is how long a backup waits for all the packages that the leader lacks.
+const fetchLimit = 30 * time.Minute
+
+// backUpMesh backs up the mesh's snapshot and the packages in use. A missing package fails the chore,
+// but only after all else is in the repository.
+func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository) error {
+	b, err := k.cfg.Snapshot(ctx)
+	if err != nil {
+		return fmt.Errorf("take the mesh's snapshot: %w", err)
+	}
+	dir, err := k.stage(b)
+	defer os.RemoveAll(dir) //nolint:errcheck // the next agent removes the rest
+	if err != nil {
+		return fmt.Errorf("write the mesh's snapshot: %w; check the leader's data_dir", err)
+	}
+	var missing error
+	fetching, cancel := context.WithTimeout(ctx, fetchLimit)
+	defer cancel()
+	for d, p := range packagesInUse(b.State) {
+		if err := k.stagePackage(fetching, p, d, filepath.Join(dir, packagesDir, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
+			missing = fmt.Errorf("the backup of the mesh lacks package %s: %w; push it again (ganglion artifact list)", d.Short(), err)
+		}
+	}
+	_, err = repo.Backup(ctx, restic.Backup{
+		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: meshSubject},
+		Dir:     dir, Paths: []string{snapshotFile, packagesDir}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(),
+	})
+	if err != nil {
+		return err
+	}
+	return missing
+}
+
+// stage writes the snapshot into a new private directory.
+func (k *Keeper) stage(b topology.Backup) (dir string, err error) {
+	if err := os.MkdirAll(k.cfg.StagingDir, 0o700); err != nil {
+		return "", err
+	}
+	if dir, err = os.MkdirTemp(k.cfg.StagingDir, ""); err != nil {
+		return "", err
+	}
+	var file bytes.Buffer
+	if err := b.Write(&file); err != nil {
+		return dir, err
+	}
+	if err := os.WriteFile(filepath.Join(dir, snapshotFile), file.Bytes(), 0o600); err != nil {
+		return dir, err
+	}
+	return dir, os.Mkdir(filepath.Join(dir, packagesDir), 0o700)
+}
+
+// packagesInUse returns the packages of apps, named images and live programs, without those that only
+// a user's rollback can need.
+func packagesInUse(state *topology.State) map[artifact.Digest]topology.Package {
+	all := state.StandingPackages()
+	for _, app := range state.Apps() {
+		all = append(all, app.Packages()...)
+	}
+	inUse := map[artifact.Digest]topology.Package{}
+	for _, p := range all {
+		if ref, ok, err := packages.RefOf(p.Run()); ok && err == nil {
+			inUse[ref.Digest] = p
+		}
+	}
+	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
+		delete(inUse, artifact.Digest(p.Digest))
+	}
+	return inUse
+}
+
+// stagePackage fetches a package if this host lacks it, and links it to path.
+func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifact.Digest, path string) error {
+	for {
+		changed := k.cfg.Packages.Changed()
+		st := k.cfg.Packages.Store(p.Run())
+		if st.Ready {
+			break
+		}
+		if st.Failed || ctx.Err() != nil {
+			return errors.New(st.Why)
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(time.Second): // a request for a package expires unless it is repeated
+		}
+	}
+	from, err := k.cfg.Artifacts.Open(d)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	if os.Link(from.Name(), path) == nil {
+		return nil
+	}
+	to, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) // the packages have a file system of their own
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, from)
+	if err = errors.Join(err, to.Close()); err != nil {
+		_ = os.Remove(path)
+	}
+	return err
+}

@@ -1,0 +1,110 @@
+package backups
+
+import (
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent/cron"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+const (
+	// The wait after a failed chore doubles from firstRetry to longestRetry.
+	firstRetry   = time.Minute
+	longestRetry = 4 * time.Hour
+	// lateAfter is how long after its time on the schedule a chore may end.
+	lateAfter = 6 * time.Hour
+	// never stands for the next time of a schedule that has none.
+	never = 5 * 365 * 24 * time.Hour
+)
+
+// choresOf returns the state of a target's chores, the check first.
+func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
+	for _, kind := range []topology.ChoreKind{topology.ChoreCheck, topology.ChoreMesh} {
+		c, schedule, ok := t.Chore(kind)
+		if !ok {
+			continue
+		}
+		planned := timeOf(c.Since)
+		if c.Done != 0 {
+			planned = nextOn(schedule, timeOf(c.Done))
+		}
+		list = append(list, api.BackupChore{
+			Target: t.Spec.Name, Kind: kind, Done: timeOf(c.Done), Tried: timeOf(c.Tried), Next: due(c, schedule, now),
+			Successes: c.Count, Failures: c.Failures, Why: c.Why, Late: now.Sub(planned) > lateAfter,
+		})
+	}
+	return list
+}
+
+// due returns the time at which a chore runs next. It is in the past if the chore is overdue.
+func due(c topology.Chore, schedule string, now time.Time) time.Time {
+	tried := timeOf(c.Tried)
+	switch {
+	case c.Tried == 0, tried.After(now): // the clock was set back
+		return now
+	case c.Why == "":
+		return nextOn(schedule, tried)
+	case c.Failures == 0: // the target or a secret has changed since the failure
+		return tried
+	}
+	retry := tried.Add(min(firstRetry<<min(c.Failures-1, 10), longestRetry))
+	return slices.MinFunc([]time.Time{retry, nextOn(schedule, tried)}, time.Time.Compare)
+}
+
+// nextChore returns the chore of a target that is due first.
+func nextChore(t topology.BackupTarget, now time.Time) api.BackupChore {
+	return slices.MinFunc(choresOf(t, now), func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
+}
+
+func nextOn(schedule string, after time.Time) time.Time {
+	if s, err := cron.Parse(schedule); err == nil {
+		if next := s.Next(after); !next.IsZero() {
+			return next
+		}
+	}
+	return after.Add(never)
+}
+
+func timeOf(unix int64) time.Time {
+	if unix == 0 {
+		return time.Time{}
+	}
+	return time.Unix(unix, 0).UTC()
+}
+
+// retention says which snapshots of one subject stay.
+type retention struct {
+	subject restic.Subject
+	keep    restic.Keep
+}
+
+// retentions returns the subjects in a target that may have too many snapshots. Without a declaration
+// that backs a subject up to the target, all its snapshots stay. Each Keep covers the newest one.
+func retentions(state *topology.State, target string, list []restic.Snapshot) (out []retention) {
+	seen := map[restic.Subject]int{}
+	for _, s := range list {
+		keep, ok := keepOf(state, target, s.Subject)
+		if seen[s.Subject]++; ok && seen[s.Subject] == max(keep.Last, 1)+1 {
+			out = append(out, retention{s.Subject, keep})
+		}
+	}
+	return out
+}
+
+func keepOf(state *topology.State, target string, s restic.Subject) (_ restic.Keep, declared bool) {
+	t, _ := state.BackupTarget(target)
+	var key topology.CopyKey
+	switch {
+	case s.Mesh != state.MeshName():
+	case s.Name == meshSubject && t.Spec.Mesh != nil:
+		return restic.Keep(t.Spec.Mesh.Keep), true
+	case key.UnmarshalText([]byte(s.Name)) == nil:
+		app, _ := state.App(key.App)
+		b, ok := app.Spec.Backup()
+		return restic.Keep(b.Keep), ok && b.To == target
+	}
+	return restic.Keep{}, false
+}

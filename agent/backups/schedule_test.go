@@ -1,0 +1,81 @@
+package backups
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+func TestWhenAChoreIsDueAndLate(t *testing.T) {
+	midnight := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	at := func(d time.Duration) int64 { return midnight.Add(d).Unix() }
+	const h, m = time.Hour, time.Minute
+	for name, c := range map[string]struct {
+		chore     topology.Chore
+		now, next time.Duration
+		late      bool
+	}{
+		"new":                {topology.Chore{Since: at(h)}, h, h, false},
+		"never done":         {topology.Chore{Since: at(h)}, 8 * h, 8 * h, true},
+		"done":               {topology.Chore{Done: at(h), Tried: at(h)}, 2 * h, 24 * h, false},
+		"missed":             {topology.Chore{Done: at(h), Tried: at(h)}, 29 * h, 24 * h, false},
+		"missed for long":    {topology.Chore{Done: at(h), Tried: at(h)}, 31 * h, 24 * h, true},
+		"clock set back":     {topology.Chore{Done: at(90 * h), Tried: at(90 * h)}, h, h, false},
+		"failed once":        {topology.Chore{Done: at(0), Tried: at(h), Why: "x", Failures: 1}, h, h + m, false},
+		"failed three times": {topology.Chore{Done: at(0), Tried: at(h), Why: "x", Failures: 3}, h, h + 4*m, false},
+		"failed often":       {topology.Chore{Done: at(0), Tried: at(h), Why: "x", Failures: 99}, h, 5 * h, false},
+		"schedule is sooner": {topology.Chore{Done: at(0), Tried: at(23 * h), Why: "x", Failures: 99}, 23 * h, 24 * h, false},
+		"target was changed": {topology.Chore{Done: at(0), Tried: at(h), Why: "x"}, h, h, false},
+	} {
+		got := nextChore(topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily"}, Check: c.chore}, midnight.Add(c.now))
+		if !got.Next.Equal(midnight.Add(c.next)) || got.Late != c.late {
+			t.Errorf("%s: next after %v, late %v; want %v, %v", name, got.Next.Sub(midnight), got.Late, c.next, c.late)
+		}
+	}
+}
+
+func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	target := topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily", Mesh: &intent.MeshBackup{Schedule: "@daily"}}}
+	first := nextChore(target, now).Kind
+	target.Check = topology.Chore{Done: now.Unix(), Tried: now.Unix()}
+	if got := fmt.Sprint(first, " ", nextChore(target, now).Kind); got != "check mesh" {
+		t.Errorf("the order is %s", got)
+	}
+}
+
+func TestRetentionSparesWhatNoDeclarationCovers(t *testing.T) {
+	w := topologytest.NewWorld(t)
+	w.Must(topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("x")}))})
+	saved := func(name, to string, keep intent.Keep) intent.App {
+		return topologytest.NewApp(name, 1, func(a *intent.App) {
+			a.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: to, Keep: keep}}}
+		})
+	}
+	one := intent.Keep{Last: 1}
+	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{
+		Apps: []intent.App{saved("db", "a", intent.Keep{Daily: 7}), saved("few", "a", intent.Keep{Last: 3}), saved("moved", "b", one), topologytest.NewApp("plain", 1)},
+		BackupTargets: []intent.BackupTarget{
+			{Name: "a", Repository: "/a", Password: "pw", Mesh: &intent.MeshBackup{Keep: one}}, {Name: "b", Repository: "/b", Password: "pw"},
+		},
+	}.Normalize()}})
+	var list []restic.Snapshot
+	for range 3 {
+		for _, name := range []string{"db/0", "few/0", "moved/0", "plain/0", "gone/0", "mesh", "odd"} {
+			list = append(list, restic.Snapshot{Subject: restic.Subject{Mesh: "main", Name: name}}, restic.Snapshot{Subject: restic.Subject{Mesh: "other", Name: name}})
+		}
+	}
+	for target, want := range map[string]string{
+		"a": "[{{main db/0} {0 0 7 0 0 0}} {{main mesh} {1 0 0 0 0 0}}]",
+		"b": "[{{main moved/0} {1 0 0 0 0 0}}]",
+	} {
+		if got := fmt.Sprint(retentions(w.State, target, list)); got != want {
+			t.Errorf("target %s: %s, want %s", target, got, want)
+		}
+	}
+}
