@@ -5,7 +5,6 @@ package transfer
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"time"
@@ -66,12 +65,14 @@ func (s *scan) file(p place, a attr) (uint64, error) {
 		s.spared = spared + time.Since(begun)
 	}
 	after, err := s.tree.stat(f)
-	switch {
-	case err != nil:
+	if err != nil && s.last {
 		return 0, s.failed(p, err)
-	case after.stamp() != before.stamp() && s.last:
-		return 0, fmt.Errorf("%q was written during the last pass, by a program that was not paused", p.path)
-	case after.stamp() != before.stamp():
+	}
+	if err := s.undisturbed(p, before, after); err != nil {
+		return 0, err
+	}
+	switch { // the ops are out, so the ledger must get the entry in any case
+	case err != nil || after.stamp() != before.stamp():
 		s.deferred++
 	case trusted:
 		e.Have = before.stamp()
@@ -97,13 +98,13 @@ func (s *scan) emitAll(list ...op) error {
 // first. That is left out in a pause, and for a file that has just changed: the next pass reads those
 // again. FICLONE waits for dirty pages, so they are always written out ahead of it.
 func (s *scan) prepare(f *os.File) (a attr, trusted bool, err error) {
-	now := time.Now()
+	begun, now := time.Now(), fileClock()
 	if a, err = s.tree.stat(f); err != nil {
 		return a, false, err
 	}
 	if !s.paused && !s.tree.volatile && (!s.tree.recent(a, now) || s.canClone && a.Size >= cloneSize) {
-		trusted = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
-		s.spared += time.Since(now)
+		trusted = writeOut(int(f.Fd()))
+		s.spared += time.Since(begun)
 		a, err = s.tree.stat(f)
 	}
 	switch {
@@ -114,6 +115,16 @@ func (s *scan) prepare(f *os.File) (a attr, trusted bool, err error) {
 		err = unix.EFBIG
 	}
 	return a, trusted && !s.tree.recent(a, now), err
+}
+
+// writeOut makes the pages of a file clean, and reports whether that worked. On overlayfs,
+// sync_file_range succeeds without reaching them. It is preferred elsewhere, as it waits for no journal.
+func writeOut(fd int) bool {
+	var vol unix.Statfs_t
+	if unix.Fstatfs(fd, &vol) != nil || vol.Type == unix.OVERLAYFS_SUPER_MAGIC {
+		return unix.Fdatasync(fd) == nil
+	}
+	return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE|unix.SYNC_FILE_RANGE_WAIT_AFTER) == nil
 }
 
 // keeps reports whether the holder's entry is a file that may be written in place. Of the names
@@ -232,7 +243,7 @@ func (s *scan) compareClones() error {
 
 // scratch returns a file in dir that has no name.
 func scratch(dir string) (*os.File, error) {
-	f, err := os.OpenFile(dir+"/scratch", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := os.CreateTemp(dir, "scratch")
 	if err != nil {
 		return nil, err
 	}

@@ -88,6 +88,11 @@ func (m *Mirror) load() error {
 	if err := os.MkdirAll(m.cfg.Dir, 0o700); err != nil {
 		return err
 	}
+	// A killed process may have replaced or removed the state without a flush. The tree must not
+	// change while a power cut can bring the earlier state back.
+	if err := durable.SyncDir(m.cfg.Dir); err != nil {
+		return err
+	}
 	b, err := os.ReadFile(filepath.Join(m.cfg.Dir, stateFile))
 	if missing(err) {
 		return nil

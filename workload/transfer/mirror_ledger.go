@@ -72,6 +72,7 @@ type ledger struct {
 	tx      *bbolt.Tx
 	err     error
 	writes  int  // in the open transaction
+	batch   int  // writes after which it is committed
 	changed bool // bHeld was written
 	undo    bool // writes to bHeld are logged
 }
@@ -82,7 +83,7 @@ const (
 )
 
 // openLedger opens the ledger of this boot in dir, or an empty one if fresh. It removes all others.
-func openLedger(dir, boot string, fresh bool) (*ledger, error) {
+func openLedger(dir, boot string, batch int, fresh bool) (*ledger, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -100,12 +101,12 @@ func openLedger(dir, boot string, fresh bool) (*ledger, error) {
 		Timeout: time.Second, NoSync: true, NoGrowSync: true, NoStatistics: true, FreelistType: bbolt.FreelistMapType,
 	})
 	if err != nil && !fresh {
-		return openLedger(dir, boot, true)
+		return openLedger(dir, boot, batch, true)
 	}
 	if err != nil {
 		return nil, err
 	}
-	x := &ledger{db: db}
+	x := &ledger{db: db, batch: batch}
 	x.tx, x.err = db.Begin(true)
 	return x, nil
 }
@@ -164,7 +165,7 @@ func (x *ledger) write(bucket, key, value []byte) {
 
 // limit commits a transaction that has grown large.
 func (x *ledger) limit() {
-	if x.writes >= maxWrites {
+	if x.writes >= x.batch {
 		_ = x.commit() // x.err keeps the error
 	}
 }

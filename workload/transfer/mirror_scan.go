@@ -26,8 +26,9 @@ type scan struct {
 	*round
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
-	last   bool // nothing writes
-	paused bool // writers wait for this pass
+	last   bool  // nothing writes
+	paused bool  // writers wait for this pass
+	begun  int64 // nanoseconds
 
 	ops       int                // emitted
 	deferred  int                // entries that are left to the last pass
@@ -59,7 +60,7 @@ type place struct {
 }
 
 func (s *scan) run() error {
-	s.names = map[inode]mainName{}
+	s.names, s.begun = map[inode]mainName{}, time.Now().UnixNano()
 	s.ledger.drop(bNames)
 	key := entryKey(0, ".")
 	if err := s.directory(place{int(s.top.Fd()), ".", ".", key, s.ledger.entry(key)}); err != nil {
@@ -127,9 +128,26 @@ func (t *tree) recent(a attr, now time.Time) bool {
 	return a.Ctime > since || a.Mtime > since && a.Mtime < now.Add(t.racy).UnixNano()
 }
 
-// failed handles an error in reading an entry. A live pass leaves an entry that was replaced to the last one.
+// fileClock returns the time by the clock that stamps files. It lags behind time.Now.
+func fileClock() time.Time {
+	var ts unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &ts) // without it, all files count as recent
+	return time.Unix(ts.Unix())
+}
+
+// undisturbed fails a last pass if an entry that it has read has changed since the pass began.
+// A ctime in the future is from before the clock was set back.
+func (s *scan) undisturbed(p place, before, after attr) error {
+	if s.last && (after.stamp() != before.stamp() || after.Ctime > s.begun && after.Ctime <= time.Now().UnixNano()) {
+		return fmt.Errorf("%q was written during the last pass, by a program that was not paused", p.path)
+	}
+	return nil
+}
+
+// failed handles an error in opening an entry. A live pass leaves the entry to the last pass whatever
+// the error is: a writer may have removed it, replaced it by another type, changed its mode or leased it.
 func (s *scan) failed(p place, err error) error {
-	if !s.last && (gone(err) || errors.Is(err, unix.EINVAL)) {
+	if !s.last {
 		s.deferred++
 		return nil
 	}
@@ -190,7 +208,7 @@ func (s *scan) meta(k opKind, a attr, x []xattr, target []byte) (op, held) {
 
 // directory visits the entries that the holder has, and lists the directory only if it has changed.
 func (s *scan) directory(p place) error {
-	now := time.Now()
+	now := fileClock()
 	dir, err := openAt(p.dir, p.name, unix.O_DIRECTORY)
 	if err != nil {
 		return s.failed(p, err)
@@ -221,6 +239,12 @@ func (s *scan) directory(p place) error {
 			}
 			return s.check()
 		})
+	}
+	if err == nil && s.last {
+		var after attr
+		if after, err = s.tree.stat(dir); err == nil {
+			err = s.undisturbed(p, a, after)
+		}
 	}
 	if err != nil || current && s.ops == ops {
 		return err

@@ -39,12 +39,13 @@ type Capture struct {
 
 // Sender serves the rounds of one holder's Mirror. It keeps no file open between rounds.
 type Sender struct {
-	cfg      SenderConfig
-	boot     string
-	racy     time.Duration
-	maxNames int
-	read     atomic.Int64 // bytes of file content, in all rounds
-	total    atomic.Int64 // bytes of the tree in the last pass
+	cfg       SenderConfig
+	boot      string
+	racy      time.Duration
+	maxNames  int
+	maxWrites int
+	read      atomic.Int64 // bytes of file content, in all rounds
+	total     atomic.Int64 // bytes of the tree in the last pass
 
 	serving sync.Mutex // held during a round
 	mu      sync.Mutex
@@ -66,7 +67,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
-	return &Sender{cfg: cfg, boot: boot, racy: racy, maxNames: maxNames, cancel: func(error) {}}, nil
+	return &Sender{cfg: cfg, boot: boot, racy: racy, maxNames: maxNames, maxWrites: maxWrites, cancel: func(error) {}}, nil
 }
 
 // Close ends a running round, and waits for it.
@@ -152,7 +153,7 @@ func (r *round) open(body io.Reader) (err error) {
 		switch {
 		case o.Kind == opHello && r.hello == nil:
 			r.hello = o.Hello
-			if r.ledger, err = openLedger(r.cfg.Work, r.boot, r.hello.Key != nil); err == nil && r.hello.Key != nil {
+			if r.ledger, err = openLedger(r.cfg.Work, r.boot, r.maxWrites, r.hello.Key != nil); err == nil && r.hello.Key != nil {
 				list.ledger = r.ledger
 				r.ledger.setEntry(entryKey(0, "."), held{Kind: kindDir, ID: r.ledger.next(bHeld)})
 			}
