@@ -9,8 +9,11 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"strconv"
 	"sync"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
@@ -57,9 +60,9 @@ func cutAfter(client *http.Client, left int64) *http.Client {
 func TestMirrorIsAlwaysWhole(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 10) {
 		t.Logf("seed %d", seed)
-		p, rng := tempPair(t), rand.New(rand.NewPCG(seed, 2))
-		if seed%2 == 0 {
-			p.sender.maxNames = 0
+		p, rng := memoryPair(t), rand.New(rand.NewPCG(seed, 2))
+		if seed%2 == 1 { // as in a large tree
+			p.sender.maxNames, p.sender.maxWrites = 0, 3
 		}
 
 		late := rand.New(rand.NewPCG(seed, 3))
@@ -107,7 +110,7 @@ func (p *pair) idle() {
 
 // Writers that run during the live passes and right after the pause leave no trace in the mirror.
 func TestMirrorEqualsTheTreeAtThePause(t *testing.T) {
-	p := tempPair(t)
+	p := memoryPair(t)
 	ctx, stop := context.WithCancel(context.Background())
 	var writing sync.WaitGroup
 	defer writing.Wait()
@@ -121,6 +124,23 @@ func TestMirrorEqualsTheTreeAtThePause(t *testing.T) {
 			}
 		})
 	}
+	// One more writer makes entries of all types change places.
+	p.write(t, "types/0", []byte("file"))
+	p.write(t, "types/1/file", nil)
+	must(t, os.Symlink("0", p.path("types/2")), unix.Mkfifo(p.path("types/3"), 0o600), unix.Mknod(p.path("types/4"), unix.S_IFSOCK|0o600, 0))
+	writing.Go(func() {
+		rng := rand.New(rand.NewPCG(1, 5))
+		name := func() string { return p.path("types/" + strconv.Itoa(rng.IntN(6))) }
+		for ; ctx.Err() == nil; runtime.Gosched() {
+			p.writers.RLock()
+			for range 100 {
+				if a, b := name(), name(); unix.Renameat2(unix.AT_FDCWD, a, unix.AT_FDCWD, b, unix.RENAME_EXCHANGE) != nil {
+					_ = os.Rename(a, b) // to the name that is free
+				}
+			}
+			p.writers.RUnlock()
+		}
+	})
 	for range 3 * len(tiertest.Seeds(t, 10)) {
 		_, err := p.try()
 		must(t, err)

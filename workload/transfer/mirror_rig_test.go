@@ -67,6 +67,18 @@ func newPair(t testing.TB, home, holder string) *pair {
 
 func tempPair(t testing.TB) *pair { return newPair(t, t.TempDir(), t.TempDir()) }
 
+// memoryPair has its holder in memory, where a flush does not wait for the files of other tests.
+func memoryPair(t testing.TB) *pair { return newPair(t, t.TempDir(), memoryDir(t)) }
+
+func memoryDir(t testing.TB) string {
+	dir, err := os.MkdirTemp("/dev/shm", "mirror")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { must(t, Remove(dir)) })
+	return dir
+}
+
 func (p *pair) reopen(t testing.TB) {
 	t.Helper()
 	if p.Mirror != nil {
