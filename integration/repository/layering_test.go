@@ -85,6 +85,7 @@ var house = map[string]room{
 	"workload/removed":                {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
 	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
 	"workload/restic/restictest":      {may: []string{"internal/tiertest", "internal/waittest"}, why: "an S3 server, for tests"},
+	"workload/filecopy":               {why: "copies files as a tar stream, for agents and clients: knows no volume"},
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":               {may: []string{"workload/bootclock", "internal/durable"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
@@ -109,7 +110,7 @@ var house = map[string]room{
 	"agent/reach":             {pure: true, why: "who tries which port of whom, and what follows: stepped in virtual time"},
 	"agent/api":               {may: []string{"intent", "intent/expr", "intent/cron", "consensus/topology", "events", "reflexes", "agent/names", "agent/reach"}, why: "what travels between agents and clients, and what of it is refused: no machinery"},
 	"agent/mirrors":           {may: []string{"agent/backups", "consensus/topology", "intent/cron", "workload", "workload/program", "workload/removed", "workload/restic", "workload/transfer", "internal/"}, why: "the mirrors and backups that a host makes; it knows no copy, driver or connection"},
-	"agent/data":              {may: []string{"agent/api", "agent/mirrors", "intent", "internal/notify", "internal/pause", "consensus/topology", "workload", "workload/program", "workload/removed", "workload/transfer", "internal/durable"}, why: "the data of copies and its way between hosts: who asks for it, and over what, is not its business"},
+	"agent/data":              {may: []string{"agent/api", "agent/mirrors", "intent", "internal/notify", "internal/pause", "consensus/topology", "workload", "workload/filecopy", "workload/program", "workload/removed", "workload/transfer", "internal/durable"}, why: "the data of copies and its way between hosts: who asks for it, and over what, is not its business"},
 	"agent/secrets":           {may: []string{"agent/api", "agent/mesh", "consensus", "consensus/topology", "internal/"}, why: "keys and values of secrets; knows no copy and no driver"},
 	"agent/packages":          {may: []string{"intent", "workload/artifact", "internal/pause"}, why: "gets and keeps packages, whoever runs from them and whoever has them"},
 	"agent/copies":            {may: []string{"intent", "consensus/topology", "events", "workload", "workload/bootclock", "reflexes/senses", "agent/packages", "internal/durable", "internal/pause"}, why: "runs copies through the Driver contract, whoever the driver is"},
@@ -123,7 +124,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"client", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
+	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/filecopy", "workload/image/", "workload/program", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
 
 	"cmd/ganglion":                             {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
 	"cmd/ganglion/internal/cli":                {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},

@@ -1,0 +1,141 @@
+// Package filecopy copies a file or a directory as a tar stream, by the rules of cp -r. Both ends
+// work below an os.Root, so neither a link nor a name in the stream leads out of it.
+//
+// The first entry of a stream is the file or directory itself. The name "." stands for the content
+// of a directory. The entries of a directory follow it directly.
+package filecopy
+
+import (
+	"archive/tar"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"syscall"
+)
+
+// NameOf returns the name that the source p has in a stream.
+func NameOf(p string) string {
+	if name := path.Base(p); name != ".." && name != "/" {
+		return name
+	}
+	return "."
+}
+
+// Pack writes the file or directory name of root to w, under the name as. It follows name if that
+// is a link, and no link below it. It returns how many sockets, pipes and devices it has left out.
+// After an error the stream has no end marker.
+func Pack(w io.Writer, root *os.Root, name, as string) (skipped int, err error) {
+	info, err := root.Stat(name)
+	if err != nil {
+		return 0, failed("read", as, err)
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		return 0, failed("read", as, errors.New("it is neither a file nor a directory"))
+	}
+	p := &packer{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
+	if err := p.entry(root, name, as, info); err != nil {
+		return p.skipped, err
+	}
+	return p.skipped, p.out.Close()
+}
+
+const bufferSize = 128 << 10
+
+type packer struct {
+	out     *tar.Writer
+	buf     []byte
+	skipped int
+}
+
+func (p *packer) entry(in *os.Root, name, as string, info fs.FileInfo) error {
+	switch {
+	case info.IsDir():
+		return p.dir(in, name, as, info)
+	case info.Mode().IsRegular():
+		return failed("read", as, p.file(in, name, as))
+	case info.Mode().Type() == fs.ModeSymlink:
+		target, err := in.Readlink(name)
+		if err != nil {
+			return failed("read", as, err)
+		}
+		return p.header(&tar.Header{Typeflag: tar.TypeSymlink, Name: as, Linkname: target}, info)
+	}
+	p.skipped++
+	return nil
+}
+
+func (p *packer) header(h *tar.Header, info fs.FileInfo) error {
+	h.Mode, h.ModTime, h.Format = int64(info.Mode().Perm()), info.ModTime(), tar.FormatPAX
+	return p.out.WriteHeader(h)
+}
+
+func (p *packer) dir(in *os.Root, name, as string, info fs.FileInfo) error {
+	dir, err := openDir(in, name)
+	if err != nil {
+		return failed("read", as, err)
+	}
+	defer dir.Close()
+	entries, err := fs.ReadDir(dir.FS(), ".")
+	if err != nil {
+		return failed("read", as, err)
+	}
+	if err := p.header(&tar.Header{Typeflag: tar.TypeDir, Name: as + "/"}, info); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		inner := path.Join(as, e.Name())
+		info, err := dir.Lstat(e.Name())
+		if err = failed("read", inner, err); err == nil {
+			err = p.entry(dir, e.Name(), inner, info)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a running program may delete its files
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *packer) file(in *os.Root, name, as string) error {
+	f, err := in.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe may have replaced it
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() {
+		return errChanged
+	}
+	if err := p.header(&tar.Header{Typeflag: tar.TypeReg, Name: as, Size: info.Size()}, info); err != nil {
+		return err
+	}
+	n, err := io.CopyBuffer(p.out, io.LimitReader(f, info.Size()), p.buf)
+	if err == nil && n < info.Size() {
+		return errChanged
+	}
+	return err
+}
+
+var errChanged = errors.New("it changed while it was read; stop the program that writes it")
+
+// openDir opens a directory. The suffix keeps it from waiting for a pipe of that name.
+func openDir(in *os.Root, name string) (*os.Root, error) { return in.OpenRoot(name + "/.") }
+
+// failed names the entry that err is about, in place of the system call and its path. It returns
+// nil for nil.
+func failed(verb, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err
+	} else if e, ok := errors.AsType[*os.LinkError](err); ok {
+		err = e.Err
+	}
+	return fmt.Errorf("%s %q: %w", verb, name, err)
+}

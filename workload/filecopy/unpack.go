@@ -1,0 +1,255 @@
+package filecopy
+
+import (
+	"archive/tar"
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// TempName returns a new name for a file or directory that is not complete yet.
+func TempName() string { return ".ganglion-cp-" + rand.Text()[:12] }
+
+// Options of Unpack.
+type Options struct {
+	// Name, if set, is the name that the first entry must have. The sender then cannot choose which
+	// entry of the destination it replaces.
+	Name string
+	// Inherit makes a process of root give each entry the owner of the directory that it is put into.
+	Inherit bool
+}
+
+// Unpack puts the file or directory of a stream into dest if that is a directory of root, and
+// otherwise gives it the name dest. Existing directories keep their mode and their other entries.
+//
+// Each file and each new directory gets its name only when it is complete and flushed.
+func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
+	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), inherit: opt.Inherit && os.Geteuid() == 0}
+	defer u.abort()
+	h, err := u.next()
+	if err != nil {
+		return err
+	}
+	if opt.Name != "" && h.Name != opt.Name {
+		return fmt.Errorf("the stream has %q in place of %q", h.Name, opt.Name)
+	}
+	if err := u.first(root, dest, h); err != nil {
+		return err
+	}
+	for {
+		h, err := u.next()
+		if errors.Is(err, io.EOF) {
+			return u.leave(0)
+		}
+		if err == nil {
+			err = u.below(h)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+type unpacker struct {
+	in      *tar.Reader
+	buf     []byte
+	inherit bool
+	open    []*directory // the one that takes the first entry, then those down to the last entry
+}
+
+// directory is a directory that entries are put into.
+type directory struct {
+	*os.Root
+	uid, gid int
+	entry    string      // its name in the stream
+	made     *tar.Header // nil: it was there before
+	name     string      // its name in its parent
+	temp     string      // the name that it has until it is complete, if that is another
+}
+
+func (u *unpacker) next() (*tar.Header, error) {
+	h, err := u.in.Next()
+	if err != nil {
+		return nil, err
+	}
+	if h.Name = path.Clean(h.Name); !filepath.IsLocal(h.Name) || h.Name == "." && h.Typeflag != tar.TypeDir {
+		return nil, fmt.Errorf("the stream has the entry %q, which is outside of the destination", h.Name)
+	}
+	return h, nil
+}
+
+// first decides where the first entry goes, and puts it there.
+func (u *unpacker) first(root *os.Root, dest string, h *tar.Header) error {
+	wantsDir := strings.HasSuffix(dest, "/") || strings.HasSuffix(dest, "/.")
+	dest = path.Clean(dest)
+	parent, name := path.Dir(dest), path.Base(dest)
+	switch info, err := root.Stat(dest); {
+	case err == nil && info.IsDir():
+		parent, name = dest, path.Base(h.Name)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return failed("write", dest, err)
+	case wantsDir && h.Typeflag != tar.TypeDir:
+		return failed("write into", dest, errors.New("no such directory"))
+	}
+	if err := u.enter(root, parent, &directory{}); err != nil {
+		return failed("write into", parent, err)
+	}
+	return failed("write", name, u.put(name, h))
+}
+
+// below puts a later entry into its directory, and completes the directories that have ended.
+func (u *unpacker) below(h *tar.Header) error {
+	depth := len(u.open)
+	for depth > 1 && u.open[depth-1].entry != path.Dir(h.Name) {
+		depth--
+	}
+	if depth == 1 || h.Name == "." {
+		return fmt.Errorf("the stream has the entry %q, which does not follow its directory", h.Name)
+	}
+	if err := u.leave(depth); err != nil {
+		return err
+	}
+	return failed("write", h.Name, u.put(path.Base(h.Name), h))
+}
+
+func (u *unpacker) last() *directory { return u.open[len(u.open)-1] }
+
+// put makes an entry of the last open directory.
+func (u *unpacker) put(name string, h *tar.Header) error {
+	in := u.last()
+	old, err := in.Lstat(name)
+	switch isDir := h.Typeflag == tar.TypeDir; {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case isDir && err != nil:
+		return u.mkdir(name, h)
+	case isDir && old.IsDir():
+		return u.enter(in.Root, name, &directory{entry: h.Name})
+	case isDir:
+		return errors.New("a directory cannot replace the file of that name")
+	case err == nil && !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
+		return errors.New("a file cannot replace the directory, socket, pipe or device of that name")
+	}
+	temp := TempName()
+	switch h.Typeflag {
+	case tar.TypeReg:
+		err = u.write(temp, h)
+	case tar.TypeSymlink:
+		if err = in.Symlink(h.Linkname, temp); err == nil && u.inherit {
+			err = in.Lchown(temp, in.uid, in.gid)
+		}
+	default:
+		err = errors.New("only files, directories and symbolic links are copied")
+	}
+	if err == nil {
+		err = in.Rename(temp, name)
+	}
+	if err != nil {
+		_ = in.Remove(temp) // it may not have been made
+	}
+	return err
+}
+
+func (u *unpacker) write(name string, h *tar.Header) error {
+	in := u.last()
+	f, err := in.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, u.in, u.buf); err == nil { // File.ReadFrom would ignore buf
+		err = u.describe(f, in, name, h)
+	}
+	return cmp.Or(err, f.Close())
+}
+
+// describe gives the new entry name of in its owner, mode and time, and flushes it.
+func (u *unpacker) describe(f *os.File, in *directory, name string, h *tar.Header) error {
+	if u.inherit {
+		if err := f.Chown(in.uid, in.gid); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(f.Chmod(fs.FileMode(h.Mode).Perm()), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
+}
+
+// mkdir makes a directory. One inside a new directory needs no temporary name of its own.
+func (u *unpacker) mkdir(name string, h *tar.Header) error {
+	in, dir := u.last(), &directory{entry: h.Name, made: h, name: name}
+	if in.made == nil {
+		dir.temp = TempName()
+		name = dir.temp
+	}
+	if err := in.Mkdir(name, 0o700); err != nil {
+		return err
+	}
+	if err := u.enter(in.Root, name, dir); err != nil {
+		_ = in.Remove(name)
+		return err
+	}
+	dir.uid, dir.gid = in.uid, in.gid
+	return nil
+}
+
+// enter opens a directory and makes it the last open one.
+func (u *unpacker) enter(in *os.Root, name string, dir *directory) (err error) {
+	if dir.Root, err = openDir(in, name); err != nil {
+		return err
+	}
+	info, err := dir.Stat(".")
+	if err != nil {
+		dir.Close()
+		return err
+	}
+	st := info.Sys().(*syscall.Stat_t)
+	dir.uid, dir.gid = int(st.Uid), int(st.Gid)
+	u.open = append(u.open, dir)
+	return nil
+}
+
+// leave completes and closes directories until depth of them are open.
+func (u *unpacker) leave(depth int) error {
+	for len(u.open) > depth {
+		dir := u.last()
+		if err := u.complete(dir); err != nil {
+			return failed("write", cmp.Or(dir.entry, "."), err)
+		}
+		dir.Close()
+		u.open = u.open[:len(u.open)-1]
+	}
+	return nil
+}
+
+func (u *unpacker) complete(dir *directory) error {
+	f, err := dir.Open(".")
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if dir.made == nil {
+		return f.Sync()
+	}
+	in := u.open[len(u.open)-2]
+	if err := u.describe(f, in, cmp.Or(dir.temp, dir.name), dir.made); err != nil || dir.temp == "" {
+		return err
+	}
+	return in.Rename(dir.temp, dir.name)
+}
+
+// abort closes the open directories, and removes those that are new.
+func (u *unpacker) abort() {
+	for i := len(u.open) - 1; i >= 0; i-- {
+		u.open[i].Close()
+		if temp := u.open[i].temp; temp != "" {
+			_ = u.open[i-1].RemoveAll(temp) // the caller gets the error that caused this
+		}
+	}
+}
