@@ -221,6 +221,8 @@ var endpoints = []struct {
 	{"GET /v1/local/logs/{app}/{n}", "/v1/local/logs/none/0", nil, anyMember},
 	{"POST /v1/exec/{app}", "/v1/exec/none", nil, "handed-on operator local"},
 	{"POST /v1/local/exec/{app}/{n}", "/v1/local/exec/none/0", nil, "handed-on operator local"},
+	{"POST /v1/cp/{app}", "/v1/cp/none", nil, "handed-on operator local"},
+	{"POST /v1/local/cp/{app}/{n}", "/v1/local/cp/none/0", nil, "handed-on operator local"},
 	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""},      // only the host that a copy moves to
 	{"POST /v1/local/mirrors/{app}/{id}", "/v1/local/mirrors/none/1", nil, ""}, // only the holder
 	{"POST /v1/report", "", api.Report{Host: "h2"}, "host"},

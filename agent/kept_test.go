@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
@@ -99,7 +100,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 		t.Errorf("the event does not name %s: %s", moved[0].Path, told)
 	}
 	h.awaitReady(t, "db", 1)
-	bringBack(t, moved[0].Path, filepath.Dir(filepath.Dir(file)))
+	h.bringBack(t, moved[0].Path, "db")
 	there("brought back", true)
 
 	write(t, file)
@@ -158,27 +159,19 @@ func (h *host) renames(t *testing.T, from, to string) {
 	}
 }
 
-// bringBack runs the two lines of docs/data.md that bring data back. from and to are
-// directories of copies.
-func bringBack(t *testing.T, from, to string) {
+// bringBack runs the line of docs/data.md that brings data back, from the old directory of a copy.
+func (h *host) bringBack(t *testing.T, from, app string) {
 	t.Helper()
 	page, err := os.ReadFile("../docs/data.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var lines []string
-	for line := range strings.Lines(string(page)) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "cp -a $OLD") || strings.HasPrefix(line, "chown -R --reference=$NEW") {
-			lines = append(lines, line)
-		}
+	line := regexp.MustCompile(`ganglion cp /var/lib/ganglion/removed/shop/[^/]+(\S+) store:(\S+)`).FindStringSubmatch(string(page))
+	if line == nil {
+		t.Fatal("docs/data.md has no such line")
 	}
-	if len(lines) != 2 {
-		t.Fatalf("docs/data.md has the lines %q", lines)
-	}
-	cmd := exec.Command("sh", "-ec", strings.Join(lines, "\n"))
-	cmd.Env = append(os.Environ(), "OLD="+from, "NEW="+to)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+	if err := client.New(client.Config{Agent: h.Client}).CopyTo(t.Context(), from+line[1], app, line[2]); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -154,6 +154,7 @@ func (m *member) openAPI() {
 		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
+		Clear: m.clearCopy,
 	})
 }
 
@@ -191,15 +192,17 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
-		Clear: func(ctx context.Context, id workload.CopyID, created uint64) error {
-			return m.assignments.clear(ctx, d, id, created)
-		},
-		Data: m.data.Settle, Flush: m.data.Flush,
+		Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1
 		},
 	}
+}
+
+// clearCopy removes the files of an earlier app of the same name.
+func (m *member) clearCopy(ctx context.Context, id workload.CopyID, created uint64) error {
+	return m.assignments.clear(ctx, m.driver.driver, id, created)
 }
 
 // frozen returns the freeze that applies to an app's copies.

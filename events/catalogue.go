@@ -74,6 +74,7 @@ func Catalogue() []Kind {
 		kindOf[AppRestarted](app), kindOf[AppStopped](app), kindOf[AppMoved](app),
 		kindOf[AppFenced](app), kindOf[AppNeedsHuman](app), kindOf[AppAfterTimeout](app), kindOf[AppReloaded](app), kindOf[AppDataRemoved](app),
 		kindOf[AppExec](app),
+		kindOf[AppFilesCopied](app),
 
 		kindOf[RolloutStarted](rollout), kindOf[RolloutProgressed](rollout), kindOf[RolloutDone](rollout),
 		kindOf[RolloutFailed](rollout), kindOf[RolloutRolledback](rollout), kindOf[RolloutHeld](rollout),

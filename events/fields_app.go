@@ -101,6 +101,13 @@ type AppDataRemoved struct {
 	Until string `json:"until"` // when it is deleted, or earlier if the disk is full
 }
 
+// AppFilesCopied: a user copies files into or out of a volume of the copy.
+type AppFilesCopied struct {
+	Path      string `json:"path"`      // the volume and the path in it, at most 1 KiB
+	Direction string `json:"direction"` // "into" or "out of"
+	By        string `json:"by"`        // who copies them
+}
+
 // AppExec: a user runs a command beside the copy.
 type AppExec struct {
 	Command  string `json:"command"`            // the command line, at most 1 KiB

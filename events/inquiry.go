@@ -77,7 +77,7 @@ func (e Event) before(o Event) bool {
 // events that explain nothing.
 func aspectOf(e Event) string {
 	switch e.Kind() {
-	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec":
+	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
 		return ""
 	case "host.booted":
 		return "boot"

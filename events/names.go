@@ -37,6 +37,7 @@ func (AppReloaded) EventType() string     { return "app.reloaded" }
 func (AppNeedsHuman) EventType() string   { return "app.needs_human" }
 func (AppDataRemoved) EventType() string  { return "app.data_removed" }
 func (AppExec) EventType() string         { return "app.exec" }
+func (AppFilesCopied) EventType() string  { return "app.files_copied" }
 
 func (RolloutStarted) EventType() string    { return "rollout.started" }
 func (RolloutProgressed) EventType() string { return "rollout.progressed" }

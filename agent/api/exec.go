@@ -88,9 +88,14 @@ func ReadFrame(r io.Reader) (kind byte, data []byte, err error) {
 // Exec runs a command beside copy n, or beside the first running copy if n is "". It sends
 // the frames from in, and closes in when ctx ends. The caller closes the returned stream.
 func (c *Client) Exec(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
+	return c.exchange(ctx, "/v1/exec/", app, n, in)
+}
+
+// exchange sends frames to a route of an app, and returns those of the answer.
+func (c *Client) exchange(ctx context.Context, route, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
 	// The transport waits for a read of the body even when the request is cancelled.
 	context.AfterFunc(ctx, func() { in.Close() })
-	target := c.base + "/v1/exec/" + url.PathEscape(app)
+	target := c.base + route + url.PathEscape(app)
 	if n != "" {
 		target += "?copy=" + url.QueryEscape(n)
 	}
@@ -101,7 +106,7 @@ func (c *Client) Exec(ctx context.Context, app, n string, in io.ReadCloser) (io.
 	req.Header.Set("Expect", "100-continue") // an agent that refuses it does not wait for the end of in
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return nil, c.lost(http.MethodGet, "/v1/exec/"+app, err)
+		return nil, c.lost(http.MethodGet, route+app, err)
 	}
 	if resp.StatusCode >= 300 {
 		defer resp.Body.Close()

@@ -150,8 +150,8 @@ func (ms *markers) missing(id workload.CopyID, m marker) error {
 	if dir == "" {
 		return nil
 	}
-	return fmt.Errorf("its data is missing: put %s back and run ganglion restart %s, or begin without the data: ganglion move %s %s --empty",
-		filepath.Join(ms.cfg.Dirs.CopyDir(id), dir), id, id, ms.cfg.Host)
+	return fmt.Errorf("its data is missing: put %s back (ganglion cp BACKUP/. %s:%s) and run ganglion restart %s, or begin without the data: ganglion move %s %s --empty",
+		filepath.Join(ms.cfg.Dirs.CopyDir(id), dir), id, filepath.Base(dir), id, id, ms.cfg.Host)
 }
 
 // updateAll updates the markers of all assigned copies, and returns the checkpoints that the mesh

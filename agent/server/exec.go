@@ -27,6 +27,12 @@ func duplex(w http.ResponseWriter, r *http.Request) {
 
 // postExec forwards a command and both streams to the host of the copy.
 func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
+	s.relay(w, r, "run a command in", "/v1/local/exec/", firstRunning)
+}
+
+// relay forwards both streams of a request to a route on the host of the copy that pick returns.
+// Errors begin with op.
+func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route string, pick func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
 	duplex(w, r)
 	defer endInput(w)
 	who, err := callerOf(r)
@@ -38,17 +44,17 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, err)
 		return
 	}
-	c, why := firstRunning(copies)
+	c, why := pick(copies)
 	if c.ID == "" {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "run a command in %s: %s", r.PathValue("app"), why))
+		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", op, r.PathValue("app"), why))
 		return
 	}
 	m, ok := gossip.Find(s.pool.Members(), c.Host)
 	if !ok {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "run a command in %s: gossip does not know its host %s", c.ID, c.Host))
+		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: gossip does not know its host %s", op, c.ID, c.Host))
 		return
 	}
-	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+"/v1/local/exec/"+c.ID, r.Body)
+	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+route+c.ID, r.Body)
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -57,7 +63,7 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 	defer endInputWith(r.Context(), w)() // the transport resets the stream only after its read of the body
 	resp, err := s.links.Bulk.RoundTrip(req)
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeUnknown, "run a command in %s on host %s: %v", c.ID, c.Host, err))
+		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s %s on host %s: %v", op, c.ID, c.Host, err))
 		return
 	}
 	defer resp.Body.Close()

@@ -172,6 +172,10 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/runs/{app}", readApp, logs.getLocalRuns)
 	s.mux.HandleFunc("POST /v1/exec/{app}", execApp, logs.postExec)
 	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", execApp, logs.postLocalExec)
+
+	files := &filesAPI{outputAPI: logs, data: cfg.Data, clear: cfg.Clear}
+	s.mux.HandleFunc("POST /v1/cp/{app}", execApp, files.postCp)
+	s.mux.HandleFunc("POST /v1/local/cp/{app}/{n}", execApp, files.postLocalCp)
 }
 
 func (s *Server) routePackages(cfg *Config, to *dispatcher) *packagesAPI {

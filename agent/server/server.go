@@ -61,6 +61,8 @@ type Config struct {
 	Vault     *secrets.Vault
 	Redact    func(app, text string) string // masks secrets in the output of copies
 
+	Clear data.ClearFunc
+
 	Recorder *events.Recorder
 	Emit     func(events.Draft)
 	Logger   *slog.Logger

@@ -46,6 +46,7 @@ var phrases = map[string]string{
 	"app.after_timeout":   "${it} starts on ${here} without waiting longer for ${apps}",
 	"app.data_removed":    "The data of ${it} was set aside in ${path} on ${here}",
 	"app.exec":            "${by} ran a command beside ${it}: ${command}",
+	"app.files_copied":    "${by} copied files ${direction} ${path} of ${it}",
 	"rollout.started":     "The rollout of version ${version} of ${it} began",
 	"rollout.progressed":  "Version ${version} of ${it} runs in ${updated} of ${want} copies",
 	"rollout.done":        "Version ${version} of ${it} is rolled out",

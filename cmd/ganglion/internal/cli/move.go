@@ -36,7 +36,7 @@ func moveCommand(c *cli) *cobra.Command {
 	m := &moveCmd{cli: c}
 	cmd := &cobra.Command{Use: "move APP[/COPY] HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: args(cobra.ExactArgs(2))}
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
-	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until its files are put back")
+	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until ganglion cp has put its files back")
 	cmd.Flags().BoolVar(&m.fromMirror, "from-mirror", false, "its host is off: start it from its newest mirror, without the later writes")
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
 	m.addTo(cmd, "move")

@@ -1,0 +1,85 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+)
+
+// CpStart is the first frame that a client sends to POST /v1/cp/{app}. A tar stream follows in
+// frames of the kind FrameStdin, or is answered in those of the kind FrameStdout.
+type CpStart struct {
+	// Path is VOLUME or VOLUME/PATH, or the absolute path at which the copy sees a file of a volume.
+	Path string `json:"path"`
+	Into bool   `json:"into,omitempty"` // the client sends the files
+}
+
+// CpEnd is the last frame of the answer. Without Error, all files were sent, or are on disk.
+type CpEnd struct {
+	Error   string `json:"error,omitempty"`
+	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
+}
+
+// Cp is like Exec for files of copy n, or of the only copy if n is "". The first frame of in is a
+// CpStart.
+func (c *Client) Cp(ctx context.Context, app, n string, in io.ReadCloser) (io.ReadCloser, error) {
+	return c.exchange(ctx, "/v1/cp/", app, n, in)
+}
+
+// FrameWriter writes a stream of bytes to W as frames of one kind.
+type FrameWriter struct {
+	W    io.Writer
+	Kind byte
+}
+
+func (f FrameWriter) Write(p []byte) (n int, err error) {
+	for n < len(p) {
+		part := p[n:min(len(p), n+MaxFrame)]
+		if err := WriteFrame(f.W, f.Kind, part); err != nil {
+			return n, err
+		}
+		n += len(part)
+	}
+	return n, nil
+}
+
+// CpReader reads the tar stream in the frames of R. It returns io.EOF only at an empty frame or a
+// CpEnd without an error, so that a broken connection never looks like the end of the files.
+type CpReader struct {
+	R   io.Reader
+	End CpEnd // set by the frame that holds it
+
+	rest []byte
+	err  error
+}
+
+func (c *CpReader) Read(p []byte) (int, error) {
+	if len(c.rest) == 0 && c.err == nil {
+		c.rest, c.err = c.next()
+	}
+	n := copy(p, c.rest)
+	c.rest = c.rest[n:]
+	return n, c.err
+}
+
+func (c *CpReader) next() ([]byte, error) {
+	kind, data, err := ReadFrame(c.R)
+	switch {
+	case CodeOf(err) == CodeDenied:
+		return nil, err
+	case err != nil:
+		return nil, errors.New("the connection broke")
+	case kind == FrameEnd:
+		if err := json.Unmarshal(data, &c.End); err != nil {
+			return nil, err
+		}
+		if c.End.Error != "" {
+			return nil, errors.New(c.End.Error)
+		}
+		return nil, io.EOF
+	case len(data) == 0:
+		return nil, io.EOF
+	}
+	return data, nil
+}

@@ -1,0 +1,223 @@
+//go:build linux
+
+package data
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+)
+
+// stateDir is STATE_DIR in a copy's directory. It is also its name in a user's path.
+const stateDir = "state"
+
+// ClearFunc removes a copy's directory if it was left by an app of the same name that was declared
+// before the index created.
+type ClearFunc func(ctx context.Context, id workload.CopyID, created uint64) error
+
+// locate returns the directory of the volume that a user's path names, relative to that of the
+// copy, and the path inside it. The path keeps a slash at its end.
+func locate(app intent.App, p string) (dir, inside string, err error) {
+	name, inside, _ := strings.Cut(p, "/")
+	if path.IsAbs(p) {
+		for n, v := range app.Volumes { // the volumes of an image may be nested
+			if rest, ok := strings.CutPrefix(p+"/", v.Path+"/"); ok && len(v.Path) > len(app.Volumes[name].Path) {
+				name, inside = n, strings.TrimSuffix(rest, "/")
+			}
+		}
+	}
+	_, declared := app.Volumes[name]
+	if !declared && name != stateDir {
+		names := slices.Sorted(maps.Keys(app.Volumes))
+		if len(names) == 0 {
+			return "", "", fmt.Errorf("app %s has no volume; begin the path with %s for its STATE_DIR", app.Name, stateDir)
+		}
+		return "", "", fmt.Errorf("the path is in no volume of app %s; begin it with %s", app.Name, strings.Join(names, " or "))
+	}
+	if inside = "./" + inside; !filepath.IsLocal(inside) {
+		return "", "", fmt.Errorf("the path leads out of volume %s", name)
+	}
+	if !declared {
+		return stateDir, inside, nil
+	}
+	return app.VolumeDir(name), inside, nil
+}
+
+// assignedHere returns the assignment of a copy, and whether its data is moving.
+func (k *Keeper) assignedHere(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
+	s, _ := k.current()
+	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id })
+	if i < 0 {
+		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, k.cfg.Host, id.App)
+	}
+	return s.Assignments[i], moves(s, id), nil
+}
+
+// prepare does what the first start of a copy would do to its directory. Otherwise a user could
+// read other data than the copy's, or write files that the start removes.
+func (k *Keeper) prepare(ctx context.Context, a topology.Assignment, clearDir ClearFunc) error {
+	id := copyOf(a)
+	if err := clearDir(ctx, id, a.Created); err != nil {
+		return err
+	}
+	k.settling.Lock()
+	defer k.settling.Unlock()
+	settled := func() bool {
+		held, err := k.markers.read(a)
+		return err == nil && next(a.Data, held.ID, k.has(id, a.Data)) == stepNone
+	}
+	if settled() {
+		return nil
+	}
+	if err := k.settle(ctx, id, a.Data); err != nil && !settled() { // a missing volume is no obstacle
+		return err
+	}
+	return nil
+}
+
+// ReadFiles writes the file or directory p of a copy to w, as filecopy.Pack does.
+func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer, clearDir ClearFunc) (skipped int, err error) {
+	a, _, err := k.assignedHere(id)
+	if err != nil {
+		return 0, err
+	}
+	dir, inside, err := locate(a.Spec, p)
+	if err != nil {
+		return 0, err
+	}
+	if err := k.prepare(ctx, a, clearDir); err != nil {
+		return 0, err
+	}
+	volume, err := k.openVolume(id, dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, fmt.Errorf("the volume has no directory on host %s: %s has not started there, or its data is missing", k.cfg.Host, id)
+	}
+	if err != nil {
+		return 0, err
+	}
+	defer volume.Close()
+	return filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
+}
+
+// WriteFiles puts the stream r at the path p of a copy, as filecopy.Unpack does.
+func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, clearDir ClearFunc) error {
+	a, moving, err := k.assignedHere(id)
+	if err != nil {
+		return err
+	}
+	if moving {
+		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
+	}
+	dir, inside, err := locate(a.Spec, p)
+	if err != nil {
+		return err
+	}
+	if err := k.prepare(ctx, a, clearDir); err != nil {
+		return err
+	}
+	unpack := func(volume *os.Root) error {
+		defer volume.Close()
+		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: true})
+	}
+	volume, err := k.openVolume(id, dir)
+	if err == nil {
+		err = unpack(volume)
+	} else if errors.Is(err, fs.ErrNotExist) {
+		err = k.makeVolume(a, dir, unpack)
+	}
+	if err != nil {
+		return err
+	}
+	if now, moving, err := k.assignedHere(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
+		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
+	}
+	return flushPath(filepath.Join(k.cfg.Dirs.CopyDir(id), dir))
+}
+
+// openVolume opens a directory below that of a copy. The copy may have put links anywhere there.
+func (k *Keeper) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
+	own, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
+	if err != nil {
+		return nil, err
+	}
+	defer own.Close()
+	return own.OpenRoot(dir + "/.")
+}
+
+// makeVolume makes the directory of a volume with the content that fill gives it; fill closes its
+// argument. The directory appears in one step, so that missing data stays missing until all is back.
+func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
+	own, err := k.makeCopyDir(a)
+	if err != nil {
+		return fmt.Errorf("make the directory of %s: %w", copyOf(a), err)
+	}
+	defer own.Close()
+	info, err := own.Lstat(stateDir) // in the directory of an image's copy, only this has the copy's user
+	if err != nil {
+		if info, err = own.Stat("."); err != nil {
+			return err
+		}
+	}
+	mkdir := func(name string) error {
+		if err := own.Mkdir(name, 0o700); err != nil || os.Geteuid() != 0 {
+			return err
+		}
+		owner := info.Sys().(*syscall.Stat_t)
+		return own.Lchown(name, int(owner.Uid), int(owner.Gid))
+	}
+	if err := mkdir(path.Dir(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	temp := filecopy.TempName()
+	defer own.RemoveAll(temp) //nolint:errcheck // it is only there after another error
+	if err := mkdir(temp); err != nil {
+		return err
+	}
+	volume, err := own.OpenRoot(temp + "/.")
+	if err == nil {
+		err = fill(volume)
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := own.Lstat(dir); err == nil { // a copy may have mounted it
+		return fmt.Errorf("%s has got a directory for the volume meanwhile; copy the files again", copyOf(a))
+	}
+	return own.Rename(temp, dir)
+}
+
+// makeCopyDir opens the directory of a copy. If there is none, it makes one as a transfer would.
+func (k *Keeper) makeCopyDir(a topology.Assignment) (*os.Root, error) {
+	spec := workload.Spec{ID: copyOf(a), User: a.Spec.Run.User}
+	dir := k.cfg.Dirs.CopyDir(spec.ID)
+	if exists(dir) {
+		return os.OpenRoot(dir)
+	}
+	if a.Spec.Run.Image != "" {
+		spec.Container = &workload.Container{}
+	}
+	uid, gid, err := k.cfg.Dirs.FilesOwner(spec)
+	if err != nil {
+		return nil, err
+	}
+	if err := cmp.Or(durable.MkdirAll(filepath.Dir(dir), 0o711), os.Mkdir(dir, 0o700), os.Lchown(dir, uid, gid)); err != nil {
+		return nil, err
+	}
+	return os.OpenRoot(dir)
+}

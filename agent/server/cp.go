@@ -1,0 +1,95 @@
+package server
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// filesAPI copies files into and out of the volumes of copies.
+type filesAPI struct {
+	*outputAPI
+	data  *data.Keeper
+	clear data.ClearFunc
+}
+
+// postCp forwards both streams to the host of the copy.
+func (s *filesAPI) postCp(w http.ResponseWriter, r *http.Request) {
+	s.relay(w, r, "reach the files of", "/v1/local/cp/", onlyCopy)
+}
+
+// onlyCopy returns the one copy of the list if it has a host, or why there is none. Each copy has
+// files of its own, so the first of several is no answer.
+func onlyCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why string) {
+	switch {
+	case len(copies) == 0:
+		return c, "it has no such copy (ganglion status)"
+	case len(copies) > 1:
+		return c, "it has several copies; name one, as in " + copies[0].ID
+	case copies[0].Host == "":
+		return c, copies[0].ID + " is on no host: " + copies[0].Why
+	}
+	return copies[0], ""
+}
+
+// postLocalCp copies files into or out of a copy of this host; see api.CpStart.
+func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
+	duplex(w, r)
+	defer endInputWith(r.Context(), w)()
+	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
+	if err != nil {
+		api.WriteError(w, api.Invalid(err))
+		return
+	}
+	var start api.CpStart
+	kind, first, err := api.ReadFrame(r.Body)
+	if err != nil || kind != api.FrameStart || json.Unmarshal(first, &start) != nil {
+		api.WriteError(w, api.Errorf(api.CodeInvalid, "copy files of %s: the request names no path", id))
+		return
+	}
+	told := events.AppFilesCopied{Path: commandText([]string{start.Path}), Direction: "out of", By: requester(r)}
+	if start.Into {
+		told.Direction = "into"
+	}
+	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), told))
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.WriteHeader(http.StatusOK)
+	_ = http.NewResponseController(w).Flush() // seen at the next write
+	var end api.CpEnd
+	if start.Into {
+		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body}, s.clear)
+	} else {
+		out := bufio.NewWriterSize(api.FrameWriter{W: whileActive{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
+		if end.Skipped, err = s.data.ReadFiles(r.Context(), id, start.Path, out, s.clear); err == nil {
+			err = out.Flush()
+		}
+	}
+	if err != nil {
+		end.Error = err.Error()
+	}
+	_ = api.WriteJSONFrame(flushing{w}, api.FrameEnd, end) // the client has gone
+	if start.Into {
+		_, _ = io.Copy(io.Discard, r.Body) // a client whose write fails may drop the answer unread
+	}
+}
+
+// whileActive is a writer that fails after ctx has ended, as it does with the caller's token.
+type whileActive struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (a whileActive) Write(p []byte) (int, error) {
+	if err := context.Cause(a.ctx); err != nil {
+		return 0, err
+	}
+	return a.w.Write(p)
+}

@@ -1,0 +1,153 @@
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/filecopy"
+)
+
+// CopyFrom copies the file or directory at path in a copy to the local path dest, by the rules of
+// cp -r. Target is a copy such as "db/0", or an app with one copy. Path begins with the name of a
+// volume, or is the absolute path at which the copy sees the file.
+func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error {
+	root, name, err := openLocal(dest)
+	if err != nil {
+		return escapedError{err}
+	}
+	defer root.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answer, err := c.cp(ctx, target, api.CpStart{Path: path}, io.NopCloser(strings.NewReader("")))
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	defer c.progress("")
+	files := &api.CpReader{R: answer}
+	if err = filecopy.Unpack(&meter{r: files, show: c.showCopied}, root, name, filecopy.Options{Name: filecopy.NameOf(path)}); err == nil {
+		_, err = io.Copy(io.Discard, files)
+	}
+	return c.copied(ctx, files.End.Skipped, err)
+}
+
+// CopyTo is the reverse of CopyFrom. When it returns nil, the files are on the disk of the copy's
+// host, and belong to the owner of the directory that they were put into.
+func (c *Client) CopyTo(ctx context.Context, source, target, path string) error {
+	if _, err := os.Stat(source); err != nil {
+		return escapedError{err}
+	}
+	root, name, err := openLocal(source)
+	if err != nil {
+		return escapedError{err}
+	}
+	defer root.Close()
+	call, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r, w := io.Pipe()
+	answer, err := c.cp(call, target, api.CpStart{Path: path, Into: true}, r)
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	defer c.progress("")
+	ended := make(chan error, 1)
+	go func() {
+		_, err := io.Copy(io.Discard, &api.CpReader{R: answer})
+		ended <- err
+		cancel() // after an error, the agent takes no more files
+	}()
+	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.showCopied}
+	out := bufio.NewWriterSize(sent, 128<<10)
+	skipped, err := filecopy.Pack(out, root, name, filecopy.NameOf(source))
+	if err != nil && !sent.failed {
+		cancel()
+		<-ended
+		return c.copied(ctx, 0, err)
+	}
+	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // the answer explains a failure
+	return c.copied(ctx, skipped, <-ended)
+}
+
+// cp sends start and then the frames of rest. It closes rest when ctx ends.
+func (c *Client) cp(ctx context.Context, target string, start api.CpStart, rest io.ReadCloser) (io.ReadCloser, error) {
+	agent, err := c.agent()
+	if err != nil {
+		return nil, err
+	}
+	var first bytes.Buffer
+	if err := api.WriteJSONFrame(&first, api.FrameStart, start); err != nil {
+		return nil, err
+	}
+	app, n, _ := strings.Cut(target, "/")
+	answer, err := agent.Cp(ctx, app, n, struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(&first, rest), rest})
+	if lacksRoute(err) {
+		return nil, api.Errorf(api.CodeNotFound, "this agent or that of the copy's host is of an earlier release; upgrade it (ganglion hosts shows the versions)")
+	}
+	return answer, err
+}
+
+func (c *Client) showCopied(n int64) { c.progress("copied " + artifact.Bytes(n).String()) }
+
+// copied reports how the copying of files has ended.
+func (c *Client) copied(ctx context.Context, skipped int, err error) error {
+	if err != nil {
+		return cmp.Or[error](ctx.Err(), escapedError{err})
+	}
+	if skipped > 0 {
+		c.notifyf(NoticeWarning, "sockets, pipes and devices were left out: %d", skipped)
+	}
+	return nil
+}
+
+// openLocal opens the directory at a local path, or else the one above it. It returns the name of
+// the path in that directory.
+func openLocal(path string) (root *os.Root, name string, err error) {
+	slash := ""
+	if strings.HasSuffix(path, "/") || strings.HasSuffix(path, "/.") {
+		slash = "/"
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, "", &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		root, err = os.OpenRoot(path)
+		return root, ".", err
+	}
+	path = filepath.Clean(path)
+	root, err = os.OpenRoot(filepath.Dir(path))
+	return root, filepath.Base(path) + slash, err
+}
+
+// writeMeter is a writer that reports its progress every 4 MiB.
+type writeMeter struct {
+	w        io.Writer
+	n, shown int64
+	show     func(int64)
+	failed   bool
+}
+
+func (m *writeMeter) Write(p []byte) (int, error) {
+	n, err := m.w.Write(p)
+	m.failed = err != nil
+	if m.n += int64(n); m.n-m.shown >= 4<<20 {
+		m.shown = m.n
+		m.show(m.n)
+	}
+	return n, err
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func cpCommand(c *cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "cp SOURCE DEST", Short: "Copy files into or out of a volume, wherever its copy is",
+		Long: `Copies a file or a directory between this machine and a volume of a copy, which may be
+running, stopped or finished. One of SOURCE and DEST is APP[/COPY]:VOLUME[/PATH]. The
+absolute path at which the copy sees the file works too, and the name state is STATE_DIR.
+
+If DEST is a directory, SOURCE is put into it. A SOURCE that ends in /. stands for its
+content. A file gets its name only when it is complete and on disk. In a volume it belongs
+to the owner of its directory. Only those who may use exec may use cp.`,
+		Example: "  ganglion cp db:data/dump.sql .\n  ganglion cp ./seed db/0:data/\n  ganglion cp ./backup/. db:/var/lib/redis",
+		Args:    args(cobra.ExactArgs(2)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return copyFiles(cmd.Context(), c, args[0], args[1])
+		},
+	}
+}
+
+// inCopy splits an argument of the form APP[/COPY]:PATH. A local path with a colon begins with a
+// slash or a dot.
+func inCopy(arg string) (target, path string, ok bool) {
+	target, path, ok = strings.Cut(arg, ":")
+	return target, path, ok && !strings.HasPrefix(arg, "/") && !strings.HasPrefix(arg, ".")
+}
+
+func copyFiles(ctx context.Context, c *cli, source, dest string) error {
+	what := "cp " + textfile.AsTyped(source) + " " + textfile.AsTyped(dest)
+	name, path, out := inCopy(source)
+	local := dest
+	switch to, at, into := inCopy(dest); {
+	case out && into:
+		return usagef("%s: both paths are in copies; copy to this machine first, and write ./ before a local name with a colon", what)
+	case !out && !into:
+		return usagef("%s: neither path is in a copy; write one as APP:VOLUME/PATH", what)
+	case into:
+		name, path, local = to, at, source
+	}
+	if local == "" || local == "-" {
+		return usagef("%s: name a local file or directory; ganglion exec -i passes streams", what)
+	}
+	t, err := parseTarget(what, name)
+	if err != nil {
+		return err
+	}
+	if out {
+		err = c.mesh().CopyFrom(ctx, t.String(), path, local)
+	} else {
+		err = c.mesh().CopyTo(ctx, local, t.String(), path)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("%s: interrupted; only complete files were kept", what)
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
