@@ -40,11 +40,16 @@ type result struct {
 // command runs the real binary to its end.
 func command(t *testing.T, env []string, args ...string) result {
 	t.Helper()
+	return commandWithInput(t, env, "", args...)
+}
+
+func commandWithInput(t *testing.T, env []string, input string, args ...string) result {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, rig.Binary(t), args...)
 	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &errs
 	cmd.Env = append(demo.PlainEnv(), env...)
 	cmd.Run()
 	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
@@ -132,10 +137,17 @@ func noTrace(t *testing.T, dir string) {
 	}
 }
 
-// TestDev runs a mesh as dev does, uses it by the real commands and interrupts
-// it with copies running.
-func TestDev(t *testing.T) {
-	dev := exec.Command(rig.Binary(t), "dev", "--hosts", "2")
+// devMesh is a running ganglion dev.
+type devMesh struct {
+	env       []string
+	dir, page string
+}
+
+// startDev runs ganglion dev. At the end of the test it interrupts it, with copies running, and
+// checks that nothing is left.
+func startDev(t *testing.T, hosts int) (m devMesh) {
+	t.Helper()
+	dev := exec.Command(rig.Binary(t), "dev", "--hosts", strconv.Itoa(hosts))
 	var errs bytes.Buffer
 	dev.Stderr, dev.Env = &errs, demo.PlainEnv()
 	stdout, err := dev.StdoutPipe()
@@ -145,39 +157,37 @@ func TestDev(t *testing.T) {
 	if err := dev.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := false
-	defer func() {
-		if !ended {
-			dev.Process.Signal(os.Interrupt)
-			dev.Wait()
+	t.Cleanup(func() {
+		dev.Process.Signal(os.Interrupt)
+		if err := dev.Wait(); err != nil {
+			t.Errorf("dev: %v\n%s", err, errs.String())
 		}
-	}()
+		if m.dir != "" {
+			noTrace(t, m.dir)
+		}
+	})
 	printed := make([]byte, 0, 4096)
 	for !bytes.Contains(printed, []byte("with ^C")) {
 		buf := make([]byte, 4096)
 		n, err := stdout.Read(buf)
 		if err != nil {
-			t.Fatalf("dev: %v\n%s%s", err, printed, errs.String())
+			t.Fatalf("dev: %v\n%s", err, printed)
 		}
 		printed = append(printed, buf[:n]...)
 	}
 	_, rest, _ := strings.Cut(string(printed), "export ")
 	addr := strings.Fields(rest)[0]
-	dir := filepath.Dir(filepath.Dir(strings.TrimPrefix(addr, "GANGLION_ADDR=unix://")))
-
 	_, rest, _ = strings.Cut(string(printed), "In a browser:")
-	if resp, err := http.Get(strings.Fields(rest)[0]); err != nil || resp.StatusCode != http.StatusOK {
+	return devMesh{[]string{addr}, filepath.Dir(filepath.Dir(strings.TrimPrefix(addr, "GANGLION_ADDR=unix://"))), strings.Fields(rest)[0]}
+}
+
+// TestDev runs a mesh as dev does, and uses it by the real commands.
+func TestDev(t *testing.T) {
+	m := startDev(t, 2)
+	if resp, err := http.Get(m.page); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("the page: %v, %v", resp, err)
 	}
-	useDev(t, []string{addr}, dir)
-
-	dev.Process.Signal(os.Interrupt)
-	err = dev.Wait()
-	ended = true
-	if err != nil {
-		t.Errorf("dev: %v\n%s", err, errs.String())
-	}
-	noTrace(t, dir)
+	useDev(t, m.env, m.dir)
 }
 
 // useDev goes through the commands against a real mesh of two hosts.

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +29,7 @@ func TestRollbackKnowsVolumes(t *testing.T) {
 	w.Must(Command{Rollback: &Rollback{App: "db"}})
 	w.settle()
 	now, _ := w.App("db").Home(0)
-	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/one" || now != before {
+	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/one" || !reflect.DeepEqual(now, before) {
 		t.Errorf("after the rollback: %+v, its data on %+v, before on %+v", a, now, before)
 	}
 }

@@ -23,7 +23,7 @@ type mirrored struct {
 	m *Mesh
 }
 
-const lostAfter = 3 * time.Minute
+const lostAfter = time.Minute
 
 func withMirror(t *testing.T, m *Mesh, db intent.App, onLoss string) mirrored {
 	m.Form()
