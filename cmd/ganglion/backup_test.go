@@ -66,7 +66,7 @@ func TestBackUpAndRestore(t *testing.T) {
 	run(0, "backed up", "backup", "now", "db")
 	inState("db", "echo third > row", "")
 	run(0, "in disk, ", "volume", "list")
-	run(1, "declares no backup", "backup", "now", "other")
+	run(2, "declares no backup", "backup", "now", "other")
 
 	run(2, "--yes", "backup", "restore", "db")
 	run(1, "the oldest backup of db/0", "backup", "restore", "db", "--at", "2001-01-01", "--yes")

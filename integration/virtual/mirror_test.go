@@ -176,8 +176,8 @@ func TestSingletonFailsOverToItsMirror(t *testing.T) {
 	})
 }
 
-// A lost holder is replaced, a move to the holder takes the last writes, and an emptied volume
-// leaves the mirror as it was.
+// A lost holder is replaced, a move to the holder takes the last writes, and the mirror outlives
+// both an emptied volume and the removal of its home.
 func TestMirrorFollowsItsCopy(t *testing.T) {
 	Run(t, Config{Hosts: 4, Seed: 3}, func(t *testing.T, m *Mesh) {
 		d := withMirror(t, m, App("db", 1), "")
@@ -203,6 +203,13 @@ func TestMirrorFollowsItsCopy(t *testing.T) {
 		}
 		d.await(3*time.Minute, "a late mirror", func(c topology.CopyData) bool { return c.Mirror.Late && strings.Contains(c.Mirror.Why, "empty") })
 		home.Crash()
+		m.Await(3*time.Minute, "the home removed", func(ctx context.Context) error {
+			var resp api.RemoveResponse
+			if err := next.Post(ctx, "/v1/hosts/"+home.Name+"/remove", nil, api.RemoveRequest{Force: true}, &resp); err != nil || !resp.Done {
+				return fmt.Errorf("%+v, %w", resp, err)
+			}
+			return nil
+		})
 		d.recover(next)
 		d.expect("second")
 	})
