@@ -167,6 +167,11 @@ func (h *holder) backUpOnce(ctx context.Context, o topology.MirrorOrder, target 
 
 // snapshot runs restic on the volumes of the resting mirror.
 func (h *holder) snapshot(ctx context.Context, o topology.MirrorOrder, repo restic.Repository) (restic.Snapshot, error) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	h.mu.Lock()
+	h.endBackup = end
+	h.mu.Unlock()
 	tree, st, release, err := h.rest(ctx)
 	if err != nil {
 		return restic.Snapshot{}, err

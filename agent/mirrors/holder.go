@@ -42,13 +42,15 @@ type holder struct {
 	order   topology.MirrorOrder
 	obs     topology.MirrorObs
 	failing time.Time // since when rounds fail; zero: the last one did not
+
+	endBackup context.CancelCauseFunc // of the last run of restic
 }
 
 func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder {
 	ctx, stop := context.WithCancel(ctx)
 	h := &holder{
 		k: k, name: nameOf(o), order: o, stop: stop, stopped: ctx.Done(), obs: topology.MirrorObs{Copy: o.Copy, ID: o.Holder.ID},
-		turn: make(chan struct{}, 1), rounds: make(chan struct{}, 1), backups: make(chan struct{}, 1),
+		turn: make(chan struct{}, 1), rounds: make(chan struct{}, 1), backups: make(chan struct{}, 1), endBackup: func(error) {},
 	}
 	if _, done, err := h.use(); err == nil { // so that the first report has the stored state; a round reports an error
 		done()

@@ -46,14 +46,24 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 	return st, err
 }
 
-// Rest returns the tree of a whole mirror, which stays unchanged until release is called.
+var errYielded = errors.New("it has given way to the start of the copy from its mirror")
+
+// Rest returns the tree of a mirror in its newest state, which stays unchanged until release is
+// called. A backup that holds the tree at an older state is ended, and the call has to be repeated.
 func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, release func(), err error) {
 	h := k.all()[name{id, mirror}]
 	if h == nil {
 		return "", nil, errEnded
 	}
-	tree, _, release, err = h.rest(ctx)
-	return tree, release, err
+	tree, st, release, err := h.rest(ctx)
+	if err != nil || st.Taken.UnixMilli() == h.report().Taken {
+		return tree, release, err
+	}
+	release()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.endBackup(errYielded)
+	return "", nil, errors.New("a backup still reads the mirror")
 }
 
 func (h *holder) rest(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {

@@ -203,13 +203,7 @@ func TestMirrorFollowsItsCopy(t *testing.T) {
 		}
 		d.await(3*time.Minute, "a late mirror", func(c topology.CopyData) bool { return c.Mirror.Late && strings.Contains(c.Mirror.Why, "empty") })
 		home.Crash()
-		m.Await(3*time.Minute, "the home removed", func(ctx context.Context) error {
-			var resp api.RemoveResponse
-			if err := next.Post(ctx, "/v1/hosts/"+home.Name+"/remove", nil, api.RemoveRequest{Force: true}, &resp); err != nil || !resp.Done {
-				return fmt.Errorf("%+v, %w", resp, err)
-			}
-			return nil
-		})
+		m.forceRemove(home)
 		d.recover(next)
 		d.expect("second")
 	})
