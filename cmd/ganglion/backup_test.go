@@ -22,6 +22,10 @@ app "db" {
   run { command = ["/bin/sh", "-c", "cd $STATE_DIR; [ -e row ] || echo first > row; exec sleep 1000"] }
   update { healthy_for = "100ms" }
   volume "data" {
+    mirror {
+      every     = "1h"
+      max_pause = "30s"
+    }
     backup {
       to       = "disk"
       schedule = "@yearly"
