@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -33,6 +34,11 @@ const (
 	copyStart
 	copyCPU
 	copyMemory
+
+	mirrorLate
+	mirrorTaken
+	backupLate
+	backupTaken
 
 	hostAlive
 	voters
@@ -82,6 +88,11 @@ var families = [...]struct {
 
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
+
+	mirrorLate:  {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
+	mirrorTaken: {"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time up to which the newest mirror on another host has all writes of the copy."},
+	backupLate:  {"ganglion_backup_late", gauge, []string{"app", "copy"}, "1 if the last backup of the copy has failed, or one is overdue."},
+	backupTaken: {"ganglion_backup_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time of the content of the last backup of the copy."},
 
 	hostAlive:  {"ganglion_host_alive", gauge, []string{"member"}, "1 if the leader counts the enrolled host as alive."},
 	voters:     {"ganglion_raft_voters", gauge, []string{"state"}, "Voters, by whether they answer the leader."},
@@ -205,12 +216,31 @@ func collectMesh(put sink, m *Mesh) {
 		put(appReady, float64(a.Ready), a.App)
 		put(appState, 1, a.App, string(a.State))
 		put(appLevel, 1, a.App, string(overview.AppLevel(a)))
+		for _, d := range a.Data {
+			collectData(put, d)
+		}
 		switch {
 		case a.Rollout == topology.Rollout{}:
 		case a.Rollout.Outcome == "":
 			put(appRollout, 1, a.App, "running")
 		default:
 			put(appRollout, 1, a.App, string(a.Rollout.Outcome))
+		}
+	}
+}
+
+func collectData(put sink, d topology.CopyData) {
+	app, n, _ := strings.Cut(d.Copy, "/")
+	if m := d.Mirror; m != nil {
+		put(mirrorLate, oneIf(m.Late), app, n)
+		if !m.Taken.IsZero() {
+			put(mirrorTaken, float64(m.Taken.UnixMilli())/1e3, app, n)
+		}
+	}
+	if b := d.Backup; b != nil {
+		put(backupLate, oneIf(b.Late), app, n)
+		if !b.Taken.IsZero() {
+			put(backupTaken, float64(b.Taken.UnixMilli())/1e3, app, n)
 		}
 	}
 }

@@ -50,7 +50,11 @@ func leading() *Snapshot {
 			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1, LiveHeld: map[string]bool{"infra": true},
 			BackupChores: []api.BackupChore{{Target: "nas", Kind: topology.ChoreCheck, Done: time.Unix(1000, 0)}, {Target: "nas", Kind: topology.ChoreMesh, Late: true}},
 			Apps: []topology.AppStatus{
-				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}},
+				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}, Data: []topology.CopyData{
+					{Copy: "db/0", Mirror: &topology.MirrorStatus{Taken: time.UnixMilli(2500)}, Backup: &topology.BackupStatus{Taken: time.Unix(2, 0), Late: true}},
+					{Copy: "db/1", Mirror: &topology.MirrorStatus{Late: true}, Backup: &topology.BackupStatus{}},
+					{Copy: "db/2"},
+				}},
 				{App: "web", State: topology.AppDegraded, Want: 2, Ready: 1, Rollout: topology.Rollout{Outcome: topology.OutcomeDone}},
 			},
 		},

@@ -74,6 +74,30 @@ groups:
         annotations:
           summary: 'An update of {{ $labels.app }} has failed and is halted. See: ganglion status {{ $labels.app }}'
 
+      - alert: GanglionMirrorLate
+        expr: |
+          max by (mesh, app, copy) (
+            ganglion_mirror_late == 1
+            or ALERTS{alertname="GanglionMirrorLate"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The mirror of {{ $labels.app }}/{{ $labels.copy }} is late. See: ganglion why {{ $labels.app }}/{{ $labels.copy }}'
+
+      - alert: GanglionBackupLate
+        expr: |
+          max by (mesh, app, copy) (
+            ganglion_backup_late == 1
+            or ALERTS{alertname="GanglionBackupLate"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The backup of {{ $labels.app }}/{{ $labels.copy }} has failed or is late. See: ganglion why {{ $labels.app }}/{{ $labels.copy }}'
+
       - alert: GanglionHostLost
         expr: |
           max by (mesh, member) (

@@ -44,6 +44,38 @@ tests:
           - exp_labels: {mesh: m, app: web, severity: critical}
             exp_annotations: {summary: 'No copy of web is ready. See: ganglion why web'}
       - {eval_time: 4m, alertname: GanglionAppDown}
+  - name: a late mirror stays pending through an election, and then recovers
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h1"}', values: '0 0 stale'}
+      - {series: 'ganglion_mirror_late{mesh="m", host="h1", app="db", copy="0"}', values: '1 1 stale'}
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h2"}', values: '_ _ _ 0x12'}
+      - {series: 'ganglion_mirror_late{mesh="m", host="h2", app="db", copy="0"}', values: '_ _ _ 1x8 0x3'}
+      - {series: 'ganglion_mirror_late{mesh="m", host="h2", app="db", copy="1"}', values: '_ _ _ 0x12'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: GanglionMirrorLate}
+      - eval_time: 5m
+        alertname: GanglionMirrorLate
+        exp_alerts:
+          - exp_labels: {mesh: m, app: db, copy: "0", severity: warning}
+            exp_annotations: {summary: 'The mirror of db/0 is late. See: ganglion why db/0'}
+      - {eval_time: 6m, alertname: GanglionMirrorLate}
+  - name: a late backup stays pending through an election, and then recovers
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h1"}', values: '0 0 stale'}
+      - {series: 'ganglion_backup_late{mesh="m", host="h1", app="db", copy="0"}', values: '1 1 stale'}
+      - {series: 'ganglion_failure_gate_closed{mesh="m", host="h2"}', values: '_ _ _ 0x12'}
+      - {series: 'ganglion_backup_late{mesh="m", host="h2", app="db", copy="0"}', values: '_ _ _ 1x8 0x3'}
+      - {series: 'ganglion_backup_late{mesh="m", host="h2", app="db", copy="1"}', values: '_ _ _ 0x12'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: GanglionBackupLate}
+      - eval_time: 5m
+        alertname: GanglionBackupLate
+        exp_alerts:
+          - exp_labels: {mesh: m, app: db, copy: "0", severity: warning}
+            exp_annotations: {summary: 'The backup of db/0 has failed or is late. See: ganglion why db/0'}
+      - {eval_time: 6m, alertname: GanglionBackupLate}
   - name: an app without a ready copy is critical in any state
     interval: 30s
     input_series:
