@@ -12,13 +12,14 @@ import (
 )
 
 // Answer says in at most three lines how an app, a copy such as "web/2", or a host is: its state,
-// the cause, and the remedy. It returns nothing for an unknown name.
+// the cause, and the remedy. Lines about mirrors and backups follow. It returns nothing for an
+// unknown name.
 func Answer(in Input, target string, now time.Time) (lines []string) {
 	t := Judge(in).answer(target, now)
 	if t.Command == command("why", cmp.Or(t.App, target)) {
 		t.Advice, t.Command = "", ""
 	}
-	for _, line := range []string{t.Text, t.Why, sentences(t.Advice, t.Command)} {
+	for _, line := range append([]string{t.Text, t.Why, sentences(t.Advice, t.Command)}, dataLines(in.Apps, target, now)...) {
 		if line = strings.TrimSpace(Printable(line)); line != "" {
 			lines = append(lines, line)
 		}
@@ -56,6 +57,9 @@ func (v Verdicts) answer(target string, now time.Time) Trouble {
 func copyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	if i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == id }); i > 0 {
 		st.Copies = slices.Concat(st.Copies[i:i+1], st.Copies[:i], st.Copies[i+1:])
+	}
+	if i := slices.IndexFunc(st.Data, func(d topology.CopyData) bool { return d.Copy == id }); i > 0 {
+		st.Data = slices.Concat(st.Data[i:i+1], st.Data[:i], st.Data[i+1:])
 	}
 	return st
 }

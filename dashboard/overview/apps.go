@@ -40,6 +40,8 @@ type Copy struct {
 	Since   time.Time `json:"since,omitzero"`
 	Usage
 	Address Address `json:"address,omitzero"`
+	Mirror  string  `json:"mirror,omitempty"` // in words; empty: the app declares none
+	Backup  string  `json:"backup,omitempty"`
 	// Restarts counts the restarts in each of the last 60 minutes, the oldest first; nil: none.
 	Restarts []int `json:"restarts,omitempty"`
 }
@@ -78,6 +80,7 @@ func (v Verdicts) apps(now time.Time) []App {
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			c.Restarts = in.History.restartsByMinute(cs.ID, now)
+			c.Mirror, c.Backup = mirrorAndBackup(dataOf(st, cs.ID), now)
 			if cs.Pid != 0 && cs.State != topology.CopyLost {
 				c.Usage = in.Usage[Place{cs.Host, cs.ID}]
 			}

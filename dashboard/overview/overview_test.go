@@ -223,7 +223,7 @@ func TestLose(t *testing.T) {
 	w := Lose(in.Apps, []string{"h1", "h2"}, topology.Preview{Rest: topology.Rest{
 		Moves: []topology.Move{{Copy: key("a1", 0), From: "h2", To: "h3"}},
 		Down:  []topology.Down{{Copy: key("a0", 0), Reason: "it has data"}},
-	}})
+	}}, now)
 	want := []Fate{{"a0/0", "h1", "", "it has data"}, {"a0/1", "h2", "", ""}, {"a1/0", "h2", "h3", ""}, {"a2/1", "h1", "", ""}}
 	if w.Text != "Without h1 and h2, 1 copy would move and 3 would be down. App a0 would stop." || w.Level != Critical || !slices.Equal(w.Fates, want) {
 		t.Errorf("got %+v", w)

@@ -11,11 +11,14 @@ import (
 // remedy returns the advice for a copy that is not ready, and the command that follows it.
 func (v Verdicts) remedy(st topology.AppStatus, c topology.CopyStatus) (advice, line string) {
 	awaited := cmp.Or(c.WaitsFor, c.Host)
+	advice, line = recovery(st, c)
 	switch {
 	case c.WaitsFor != "" && slices.ContainsFunc(v.in.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && drained(h) }):
 		return "Let host " + awaited + " take copies again:", command("undrain", awaited)
 	case st.Frozen && (c.State == topology.CopyLost && len(st.Data) == 0 || v.in.Mesh.Frozen != nil && v.in.Mesh.Frozen.Hard && c.NoPlace == ""):
 		return endFreeze, command("thaw")
+	case line != "":
+		return advice, line
 	case c.State == topology.CopyLost || c.WaitsFor != "":
 		return "Bring host " + awaited + " back. If it is gone for good:", command("remove", awaited, "--force")
 	case c.DataWait != "":

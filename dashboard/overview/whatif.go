@@ -17,6 +17,8 @@ type WhatIf struct {
 	Held  string   `json:"held,omitempty"` // why nothing would move
 	Fates []Fate   `json:"fates"`          // of the copies that would be affected
 	Down  []string `json:"down"`           // the apps that would have no copy left
+
+	Losses []DataLoss `json:"losses,omitempty"`
 }
 
 // Fate is what would become of one copy.
@@ -28,9 +30,12 @@ type Fate struct {
 }
 
 // Lose describes the plan for the loss of hosts.
-func Lose(apps []topology.AppStatus, lost []string, p topology.Preview) WhatIf {
+func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
 	planned := plannedFates(p)
 	w := WhatIf{Level: Well, Held: sentence(p.Held), Fates: []Fate{}, Down: []string{}}
+	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
+		w.Level = Warning
+	}
 	moves := 0
 	for _, st := range apps {
 		left := 0
@@ -88,7 +93,9 @@ func live(st topology.AppStatus) []topology.CopyStatus {
 func plannedFates(p topology.Preview) map[string]Fate {
 	gaps := map[string]string{}
 	for _, s := range p.Singletons {
-		gaps[s.App] = "down for at most " + (time.Duration(s.WindowMS) * time.Millisecond).String()
+		if !s.WaitsForData {
+			gaps[s.App] = "down for at most " + (time.Duration(s.WindowMS) * time.Millisecond).String()
+		}
 	}
 	out := map[string]Fate{}
 	for _, m := range p.Moves {

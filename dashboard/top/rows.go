@@ -87,7 +87,14 @@ func copyRow(c overview.Copy) row {
 	for _, n := range c.Restarts {
 		restarts += n
 	}
-	r.details = []string{"State:    " + c.State, "Host:     " + c.Host, "Version:  " + c.Version, "Address:  " + c.Address.Text, fmt.Sprintf("Restarts: %d in the last hour", restarts), "", c.Why}
+	r.details = []string{"State:    " + c.State, "Host:     " + c.Host, "Version:  " + c.Version, "Address:  " + c.Address.Text, fmt.Sprintf("Restarts: %d in the last hour", restarts)}
+	if c.Mirror != "" {
+		r.details = append(r.details, "Mirror:   "+c.Mirror)
+	}
+	if c.Backup != "" {
+		r.details = append(r.details, "Backup:   "+c.Backup)
+	}
+	r.details = append(r.details, "", c.Why)
 	return r
 }
 

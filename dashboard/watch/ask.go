@@ -31,7 +31,7 @@ func plan(ctx context.Context, mesh *client.Client, apps []topology.AppStatus, h
 	if err != nil {
 		return overview.WhatIf{}, err
 	}
-	return overview.Lose(apps, hosts, p), nil
+	return overview.Lose(apps, hosts, p, time.Now()), nil
 }
 
 // Answer returns overview.Answer for the present state and the events that led to it. It returns

@@ -78,6 +78,8 @@ const Facts = ({ app, copy }) => html`
     <div><dt>Memory</dt><dd>${bytes(copy.memory)}</dd></div>
     <div class="wide"><dt>Address</dt><dd class="mono"><${Address} address=${copy.address} /></dd></div>
     ${app.service && html`<div class="wide"><dt>In the mesh</dt><dd class="mono">${app.service}</dd></div>`}
+    ${copy.mirror && html`<div class="wide"><dt>Mirror</dt><dd>${copy.mirror}</dd></div>`}
+    ${copy.backup && html`<div class="wide"><dt>Backup</dt><dd>${copy.backup}</dd></div>`}
   </dl>
   ${copy.why && html`<p>${copy.why}</p>`}`;
 

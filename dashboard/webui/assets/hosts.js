@@ -59,11 +59,14 @@ const Host = memo(({ host, away, fates, toggle, go }) => {
 
 const WhatIf = ({ answer: { value, error }, clear }) => {
   const [down, more] = useFirst(value?.fates.filter((fate) => fate.why) ?? [], 3, 'reasons');
+  const [losses, moreLosses] = useFirst(value?.losses ?? [], 3, 'copies with data');
   return html`
     <div class="whatif" role="status">
       <div>
         <p><b>What if?</b> ${value && html`<${Icon} level=${value.level} /> `}${error ?? value?.text ?? 'Asking the leader…'} <span class="quiet">Nothing is changed.</span></p>
         ${value?.held && html`<p>${value.held}</p>`}
+        ${losses.map((loss) => html`<p>${loss.text} ${loss.command && html`<code>${loss.command}</code>`}</p>`)}
+        ${moreLosses}
         ${down.map((fate) => html`<p class="quiet">${fate.copy}: ${fate.why}</p>`)}
         ${more}
       </div>

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +28,9 @@ func planCommand(c *cli) *cobra.Command {
 effect of losing or draining hosts: the copies that would move, find no place or
 be down, and the capacity left on each host. PATH and these flags can be
 combined. Nothing is changed.
+
+With --lose it also says how much each copy with volumes would lose, and how it
+would start again from its mirror or its backup.
 
 The plan simulates the leader's decisions until the mesh is steady. It assumes
 that live hosts follow their assignments and that new copies are healthy. With
@@ -63,12 +68,21 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 	if err != nil {
 		return err
 	}
+	var loss overview.WhatIf
+	if len(req.Lose) > 0 && from == "" {
+		if apps, err := c.mesh().Apps(ctx); err == nil { // the plan stands without it
+			loss = overview.Lose(apps, req.Lose, preview, time.Now())
+		}
+	}
 	if f.json() {
-		err = c.printJSON(preview)
+		err = c.printJSON(planJSON{preview, loss.Losses})
 	} else {
 		printPreview(c, preview, len(req.Lose)+len(req.Drain) > 0, f.wide())
-		if len(req.Lose) > 0 && len(args)+len(req.Drain) == 0 && from == "" {
-			printLoss(ctx, c, req.Lose, preview)
+		for _, l := range loss.Losses {
+			fmt.Fprintln(c.out, overview.Printable(strings.TrimSpace(l.Text+" "+l.Command)))
+		}
+		if loss.Text != "" && len(args)+len(req.Drain) == 0 {
+			fmt.Fprintln(c.out, loss.Text) // the verdict that the page gives
 		}
 	}
 	switch {
@@ -81,11 +95,10 @@ func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, 
 	return err
 }
 
-// printLoss ends the plan for a loss of hosts with the verdict that the page gives.
-func printLoss(ctx context.Context, c *cli, lost []string, p topology.Preview) {
-	if apps, err := c.mesh().Apps(ctx); err == nil { // the plan stands without it
-		fmt.Fprintln(c.out, overview.Lose(apps, lost, p).Text)
-	}
+// planJSON is the output of plan -o json.
+type planJSON struct {
+	topology.Preview
+	Losses []overview.DataLoss `json:"losses,omitempty"`
 }
 
 // changes reports whether the request would change anything.

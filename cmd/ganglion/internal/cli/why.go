@@ -20,9 +20,10 @@ import (
 func whyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "why APP[/COPY] | HOST", Short: "Say what is wrong and why, and show the events that led to it",
-		Long: `Begins with the state of an app or a host, its cause, and the remedy. Then it
-prints the events behind the present state of the app, the copy or the host, each
-cause before its effect, from the recorders of all hosts. It needs no leader.
+		Long: `Begins with the state of an app or a host, its cause, and the remedy, and with
+the mirrors and backups of an app. Then it prints the events behind the present
+state of the app, the copy or the host, each cause before its effect, from the
+recorders of all hosts. It needs no leader.
 For a whole app it covers the last change and the copies: unhealthy ones first,
 and among those the most recent first.`,
 		Args: args(cobra.ExactArgs(1)),

@@ -1,0 +1,118 @@
+package overview
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// DataLoss is what the loss of hosts would do to the data of one copy.
+type DataLoss struct {
+	Copy string `json:"copy"`
+	Home string `json:"home"`
+	// HomeLost is false if the copy would keep its data and lose its last mirror.
+	HomeLost bool `json:"home_lost"`
+	// Holder has the newest mirror that would be left; empty: none would. MayLoseMS is how much of
+	// the last writes that mirror may lack.
+	Holder    string    `json:"holder,omitempty"`
+	MayLoseMS int64     `json:"may_lose_ms,omitempty"`
+	Backup    time.Time `json:"backup,omitzero"`     // the time of the content of the last backup
+	StartsOn  string    `json:"starts_on,omitempty"` // where the copy would start by itself
+	Text      string    `json:"text"`
+	Command   string    `json:"command,omitempty"` // follows Text, and would start the copy
+}
+
+// dataLosses lists the copies that would lose their home, and then those that would lose their
+// last mirror.
+func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]Fate, now time.Time) []DataLoss {
+	off := slices.Clone(lost)
+	for _, h := range p.Capacity {
+		if h.State == topology.CapacityLost {
+			off = append(off, h.Host)
+		}
+	}
+	var homes, mirrors []DataLoss
+	for _, st := range apps {
+		for _, d := range st.Data {
+			left, gone := mirrorsAfter(d, lost, off)
+			switch {
+			case slices.Contains(lost, d.Host):
+				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, now))
+			case len(gone) > 0 && left.Host == "":
+				text := fmt.Sprintf("%s %s of %s.", hostsNamed(gone), plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
+				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
+			}
+		}
+	}
+	return append(homes, mirrors...)
+}
+
+// mirrorsAfter returns the newest whole mirror of a copy on a host that is not off, and the lost
+// hosts that hold one. A mirror on the home does not count.
+func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
+	if d.Mirror == nil {
+		return newest, nil
+	}
+	for _, h := range d.Mirror.Holders {
+		switch {
+		case h.Taken.IsZero() || h.Host == d.Host:
+		case slices.Contains(lost, h.Host):
+			gone = append(gone, h.Host)
+		case !slices.Contains(off, h.Host) && h.Taken.After(newest.Taken):
+			newest = h
+		}
+	}
+	return newest, gone
+}
+
+// lostHome describes a copy without its home. The plan starts it on the host to, unless that is empty.
+func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to string, now time.Time) DataLoss {
+	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
+	if left.Host != "" {
+		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(left.Taken).Milliseconds())
+		l.Text = d.Copy + " would lose up to " + roundedUp(l.MayLoseMS) + " of writes. "
+		if l.StartsOn = to; to != "" {
+			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
+		} else {
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", fromMirror(d.Copy, left.Host)
+		}
+		return l
+	}
+	switch {
+	case d.Mirror == nil:
+		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
+	case len(gone) > 0:
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + plural(len(gone), "mirror", "mirrors") + " on " + list(gone) + "."
+	default:
+		l.Text = d.Copy + " has no mirror on another host that answers."
+	}
+	switch {
+	case !l.Backup.IsZero():
+		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it:"
+		l.Command = command("backup", "restore", d.Copy)
+	case d.Backup != nil:
+		l.Text += " No backup of it in " + d.Backup.Target + " is known."
+	}
+	return l
+}
+
+func lastBackup(d topology.CopyData) time.Time {
+	if d.Backup == nil {
+		return time.Time{}
+	}
+	return d.Backup.Taken
+}
+
+// roundedUp returns a span in one unit, such as "40 s", and never less than it is.
+func roundedUp(ms int64) string {
+	span, unit, name := time.Duration(ms)*time.Millisecond, time.Second, "s"
+	switch {
+	case span > 2*time.Hour:
+		unit, name = time.Hour, "h"
+	case span > 2*time.Minute:
+		unit, name = time.Minute, "min"
+	}
+	return fmt.Sprint(int64((span+unit-1)/unit), " ", name)
+}
