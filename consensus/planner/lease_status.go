@@ -38,6 +38,9 @@ func failovers(now, planned *topology.State, obs topology.Observations) []topolo
 			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), or(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
 			WaitsForData: e.KeepsData() && !e.Spec.BeginsEmpty(),
 		})
+		if m, ok := e.Spec.Mirror(); ok && e.Spec.BeginsFromMirror() {
+			list[len(list)-1].MirrorAfterMS = m.LostAfter.Std().Milliseconds()
+		}
 	}
 	return list
 }

@@ -244,6 +244,8 @@ type Failover struct {
 	FenceMS int64 `json:"fence_ms"`
 	// WaitsForData is set if the copy waits for the host with its volumes. No window bounds that.
 	WaitsForData bool `json:"waits_for_data,omitempty"`
+	// MirrorAfterMS is set if the copy ends that wait after this time, and starts from its mirror.
+	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
 }
 
 // WithoutPolicies returns the state without required signatures, image_root=off and reflex stages.

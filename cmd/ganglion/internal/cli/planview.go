@@ -58,7 +58,11 @@ func singletonTable(list []topology.Failover) *table {
 	t := newTable("SINGLETON", "DOWN IF ITS HOST IS LOST", "AND THE LEADER WITH IT")
 	for _, f := range list {
 		at := func(ms int64) string { return "at most " + (time.Duration(ms) * time.Millisecond).String() }
-		if f.WaitsForData {
+		if f.MirrorAfterMS > 0 {
+			at = func(ms int64) string {
+				return (time.Duration(max(ms, f.MirrorAfterMS)) * time.Millisecond).String() + ", then from its mirror"
+			}
+		} else if f.WaitsForData {
 			at = func(int64) string { return "until the host is back" }
 		}
 		t.row(f.App, at(f.WindowMS), at(f.WindowMS+f.LeaderMS))
