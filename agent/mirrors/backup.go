@@ -75,7 +75,7 @@ func (h *holder) backUp(ctx context.Context, last backupRecord) {
 		attempt := fmt.Sprint(target, o.Requested)
 		due := last.dueIn(o, target.Spec.Repository, time.Now())
 		switch {
-		case o.Backup.To == "", h.report().Taken == 0 && o.Requested <= last.Served:
+		case o.Backup.To == "", target.Opening, h.report().Taken == 0 && o.Requested <= last.Served:
 			select {
 			case <-ctx.Done():
 			case <-h.backups:

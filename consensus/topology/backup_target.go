@@ -53,6 +53,12 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 	return Chore{}, "", false
 }
 
+// opening reports whether the first check has yet to try the present repository and credentials.
+// A directory has a lock for its initialisation.
+func (t BackupTarget) opening() bool {
+	return !t.Spec.Local() && t.Check.Done == 0 && t.Check.Failures == 0
+}
+
 // DeleteTarget removes a target that no app uses. The repository stays as it is.
 type DeleteTarget struct {
 	Name string `json:"name"`
@@ -71,6 +77,9 @@ type RecordChore struct {
 type TargetOrder struct {
 	Spec    intent.BackupTarget `json:"spec"`
 	Secrets []SecretRef         `json:"secrets"` // the current values, by name
+	// Opening is set while the leader is to initialise the repository. Backups wait for that, because
+	// two hosts that initialise remote storage at once damage the repository.
+	Opening bool `json:"opening,omitempty"`
 }
 
 // BackupTargetKey is the key of a target in PutIntents.Expect, beside the names of apps.
@@ -95,7 +104,7 @@ func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetO
 
 func (s *State) targetOrder(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
-	o := TargetOrder{Spec: t.Spec}
+	o := TargetOrder{Spec: t.Spec, Opening: t.opening()}
 	for _, secret := range t.Spec.SecretNames() {
 		x, _ := s.secrets.Get(secret)
 		v, _ := x.Value(x.Current)
@@ -269,6 +278,9 @@ func (ed *targetEditor) record(c RecordChore) *Rejected {
 	if c.Kind == ChoreMesh {
 		t.Mesh = chore
 	} else {
+		if t.opening() {
+			ed.tx.touchAll()
+		}
 		t.Check = chore
 	}
 	ed.save(t)

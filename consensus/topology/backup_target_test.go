@@ -149,3 +149,21 @@ func TestBackupTargetsAreKept(t *testing.T) {
 		t.Errorf("with an earlier voter: %v", err)
 	}
 }
+
+func TestBackupsWaitUntilTheLeaderHasOpenedRemoteStorage(t *testing.T) {
+	const repository = "b2:bucket"
+	w := withTargetSecrets(t)
+	checked := func(why string) Command {
+		return Command{RecordChore: &RecordChore{Target: "offsite", Repository: repository, Kind: ChoreCheck, At: 1, Why: why}}
+	}
+	for i, step := range []struct {
+		c       Command
+		opening bool
+	}{{putTarget("", "/a"), false}, {putTarget("", repository), true}, {checked("denied"), false}, {w.nextValue("key"), true}, {checked(""), false}} {
+		before := w.State.AssignmentsOf("h1").Index
+		w.Must(step.c)
+		if o, _ := TargetOrderOf(w.State, "offsite"); o.Opening != step.opening || w.State.AssignmentsOf("h1").Index == before {
+			t.Errorf("step %d: opening is %v, or hosts do not learn of it", i, o.Opening)
+		}
+	}
+}
