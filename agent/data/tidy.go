@@ -23,22 +23,22 @@ const tidyEvery = 20 * time.Second
 // host may never see the assignments that stop them, if the next ones follow at once. A note that
 // a full disk refuses is tried again at each call.
 func (k *Keeper) noteSent(s topology.HostAssignments) {
-	var leaving []note
-	for _, o := range s.Transfers {
-		if o.From == k.cfg.Host {
-			leaving = append(leaving, noteOf(s.Era, o))
-		}
-	}
 	for _, o := range s.Mirrors {
-		if o.Home == k.cfg.Host {
-			leaving = append(leaving, note{App: o.Copy.App, N: o.Copy.N})
+		if path := k.cfg.file(workload.CopyID(o.Copy), sentSuffix); o.Home == k.cfg.Host && !exists(path) {
+			k.unsaved[path] = note{App: o.Copy.App, N: o.Copy.N}
 		}
 	}
-	for _, n := range leaving {
-		var old note
-		if path := k.cfg.file(n.copy(), sentSuffix); durable.Read(path, fileFormat, &old) != nil || old.copy() != n.copy() {
-			k.unsaved[path] = n
+	for _, o := range s.Transfers {
+		n := noteOf(s.Era, o)
+		path := k.cfg.file(n.copy(), sentSuffix)
+		if o.From != k.cfg.Host {
+			continue
 		}
+		var old note
+		if err := durable.Read(path, fileFormat, &old); err == nil && old == n {
+			continue
+		}
+		k.unsaved[path] = n
 	}
 	for path, n := range k.unsaved {
 		if err := k.cfg.save(path, n); err != nil {
