@@ -60,6 +60,7 @@ type Keeper struct {
 	assigned topology.HostAssignments
 	heard    bool // Set was called
 	holders  map[name]*holder
+	senders  map[string]sender // by senderName
 }
 
 // name identifies a mirror on its holder.
@@ -90,7 +91,7 @@ const sweepAgain = 20 * time.Second
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), restic: make(chan struct{}, 1), holders: map[name]*holder{}}
+	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), restic: make(chan struct{}, 1), holders: map[name]*holder{}, senders: map[string]sender{}}
 }
 
 func (k *Keeper) dir(n name) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
@@ -175,6 +176,7 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 	sent, _ := os.ReadDir(filepath.Join(k.cfg.Dir, sentDir)) // there may be none
 	for _, e := range sent {
 		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == k.cfg.Host && senderName(o) == e.Name() }) {
+			k.closeSender(e.Name())
 			err = errors.Join(err, os.RemoveAll(filepath.Join(k.cfg.Dir, sentDir, e.Name())))
 		}
 	}

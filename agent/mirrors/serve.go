@@ -58,12 +58,53 @@ func (k *Keeper) send(w http.ResponseWriter, r *http.Request, o topology.MirrorO
 	if err != nil {
 		return err
 	}
-	sender, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(k.cfg.Dir, sentDir, senderName(o))})
+	sender, err := k.senderFor(senderName(o), dir)
 	if err != nil {
 		return err
 	}
-	defer sender.Close()
 	c.Serial = serial
 	sender.Serve(w, r, c)
 	return nil
+}
+
+// sender is a transfer.Sender of a directory.
+type sender struct {
+	*transfer.Sender
+	dir string
+}
+
+// senderFor returns the one Sender of a holder, so that its new round ends the one before.
+func (k *Keeper) senderFor(name, dir string) (*transfer.Sender, error) {
+	k.mu.Lock()
+	s, ok := k.senders[name]
+	k.mu.Unlock()
+	if ok && s.dir != dir { // the copy has another user
+		k.closeSender(name)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if s, ok := k.senders[name]; ok {
+		return s.Sender, nil
+	}
+	opened, err := transfer.OpenSender(transfer.SenderConfig{Dir: dir, Work: filepath.Join(k.cfg.Dir, sentDir, name)})
+	if err == nil {
+		k.senders[name] = sender{opened, dir}
+	}
+	return opened, err
+}
+
+// closeSender ends the round of a holder, and forgets its Sender.
+func (k *Keeper) closeSender(name string) {
+	k.mu.Lock()
+	s, ok := k.senders[name]
+	k.mu.Unlock()
+	if !ok {
+		return
+	}
+	_ = s.Close() // it only waits
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.senders[name] == s {
+		delete(k.senders, name)
+	}
 }

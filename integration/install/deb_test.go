@@ -414,8 +414,7 @@ func (d *deb) again() {
 	d.b.must("ganglion", "apply", "/root/web.hcl")
 	d.b.ready("web", 1)
 
-	// The data from before the purge is brought back as the guide says, to a copy that has
-	// another user now.
+	// The data from before the purge is brought back by hand, to a copy that has another user now.
 	d.b.must("ganglion", "stop", "web")
 	d.b.must("sh", "-ec", "OLD=$(echo /tmp/kept/web/*) NEW=/var/lib/ganglion/apps/web/0\n"+
 		"cp -a $OLD/state/. $NEW/state\nchown -R --reference=$NEW/. $NEW/state")
