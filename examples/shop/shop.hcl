@@ -10,7 +10,9 @@ app "db" {
   }
   secret "db-password" {}
   port "pg" { static = 5432 }
-  volume "data" {}
+  volume "data" {
+    mirror { every = "5s" }
+  }
   check "exec" {
     command = ["pg_isready"]
     every   = "2s"

@@ -24,13 +24,22 @@ const outage = 10 * time.Second
 
 // orders is what the customers have seen.
 type orders struct {
-	confirmed      []string
+	confirmed      []order
 	failed, streak int // streak counts the successes since the last failure
 	lastError      error
 	failingSince   time.Time
 	server         string // the header of the last answer
 	asked          int    // answers of the mesh during outages
+	gone           *host  // is lost for good, and gets no orders
 }
+
+// order is an item with the time of its confirmation.
+type order struct {
+	item string
+	at   time.Time
+}
+
+func (o order) String() string { return o.item + o.at.Format(" at 15:04:05.000") }
 
 // customers order five times a second, from each host in turn.
 type customers struct {
@@ -72,6 +81,9 @@ func (c *customers) seen() (now orders) {
 }
 
 func (c *customers) order(h *host, item string) (ok bool) {
+	if h == c.seen().gone {
+		return false
+	}
 	resp, err := c.client.Post("http://"+h.addr+"/"+item, "", nil)
 	if err == nil {
 		if resp.Body.Close(); resp.StatusCode != http.StatusOK {
@@ -86,7 +98,7 @@ func (c *customers) order(h *host, item string) (ok bool) {
 			o.failed, o.streak, o.lastError, o.failingSince = o.failed+1, 0, err, cmp.Or(o.failingSince, time.Now())
 			return
 		}
-		o.confirmed, o.streak, o.failingSince, o.server = append(o.confirmed, item), o.streak+1, time.Time{}, resp.Header.Get("Server")
+		o.confirmed, o.streak, o.failingSince, o.server = append(o.confirmed, order{item, time.Now()}), o.streak+1, time.Time{}, resp.Header.Get("Server")
 	})
 	return err == nil
 }

@@ -3,6 +3,8 @@
 package install
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,11 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
-var shopHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2"}, Disk: "/var/lib", FileSystem: "ext4"}
+var shopHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2", "restic"}, Disk: "/var/lib", FileSystem: "ext4"}
 
 func TestBuildShopHosts(t *testing.T) { nspawn.Prepare(t, shopHost) }
 
@@ -26,12 +29,14 @@ type shop struct {
 	admin     *host  // has the files, and is off only in the power cut
 	lan       string // the network namespace of the switch and the customers
 	customers *customers
+	// atRisk is the time whose confirmed orders may be missing.
+	atRisk struct{ from, to time.Time }
 }
 
 const shopDir = "/root/examples/shop"
 
 // TestShop takes the shop through its life under steady writes. After each step it must take
-// orders, and have each one that it has confirmed.
+// orders, and have each one that it has confirmed. Only the loss of a host may cost the last ones.
 func TestShop(t *testing.T) {
 	s := openShop(t)
 	for _, step := range []struct {
@@ -45,6 +50,7 @@ func TestShop(t *testing.T) {
 		{"move", s.moveDatabase},
 		{"host off", s.hostOff},
 		{"power cut", s.powerCut},
+		{"host lost for good", s.hostLost},
 	} {
 		begun, failed := time.Now(), s.customers.seen().failed
 		step.do()
@@ -122,7 +128,10 @@ func (s *shop) checkOrders() {
 	s.admin.ready("db", 1)
 	confirmed := s.customers.seen().confirmed
 	stored := s.query("SELECT item FROM orders")
-	if lost := slices.DeleteFunc(slices.Clone(confirmed), func(item string) bool { return slices.Contains(stored, item) }); len(lost) > 0 {
+	lost := slices.DeleteFunc(slices.Clone(confirmed), func(o order) bool {
+		return slices.Contains(stored, o.item) || o.at.After(s.atRisk.from) && o.at.Before(s.atRisk.to)
+	})
+	if len(lost) > 0 {
 		s.Errorf("%d of %d confirmed orders are lost: %v", len(lost), len(confirmed), lost)
 	}
 }
@@ -179,7 +188,9 @@ func (s *shop) hostOff() {
 	s.admin.await(func() error {
 		why, _ := s.admin.try("ganglion", "why", "web")
 		answer, _, _ := strings.Cut(why, "\n\n")
-		if !strings.Contains(answer, "needs db") || !strings.Contains(answer, "Bring host "+h.Name+" back") || s.customers.seen().asked == asked {
+		advised := strings.Contains(answer, "If host "+h.Name+" does not come back") ||
+			strings.Contains(answer, "Bring host "+h.Name+" back") // the first round after the move has not ended
+		if !strings.Contains(answer, "needs db") || !advised || s.customers.seen().asked == asked {
 			return fmt.Errorf("why web: %s", answer)
 		}
 		return nil
@@ -205,6 +216,60 @@ func (s *shop) powerCut() {
 		}
 		return nil
 	})
+}
+
+// hostLost takes the database's host away, and runs the command that the plan for that loss has
+// named. The third host then holds the mirror.
+func (s *shop) hostLost() {
+	h := s.databaseHost()
+	s.awaitMirror()
+	var (
+		plan  struct{ Losses []overview.DataLoss }
+		asked time.Time
+	)
+	s.admin.await(func() error {
+		asked = time.Now()
+		out, err := s.admin.try("ganglion", "plan", "--lose", h.Name, "-o", "json")
+		if json.Unmarshal([]byte(out), &plan) != nil || len(plan.Losses) != 1 || plan.Losses[0].Holder == "" {
+			return errors.Join(fmt.Errorf("the plan names no mirror: %s", out), err)
+		}
+		return nil
+	})
+	loss := plan.Losses[0]
+	nspawn.CutPower(s, h.Host)
+	s.unplug(h)
+	s.customers.note(func(o *orders) { o.gone = h })
+	s.admin.await(func() error {
+		if why, _ := s.admin.try("ganglion", "why", "db"); !strings.Contains(why, loss.Command) {
+			return fmt.Errorf("why db does not advise %q: %s", loss.Command, why)
+		}
+		return nil
+	})
+	s.atRisk.from, s.atRisk.to = asked.Add(-time.Duration(loss.MayLoseMS)*time.Millisecond), time.Now()
+	s.ganglion(append(strings.Fields(loss.Command)[1:], "--yes")...)
+	if holder := s.awaitMirror(); holder == loss.Holder || holder == h.Name {
+		s.Errorf("the new mirror is on %s", holder)
+	}
+}
+
+// awaitMirror waits for a mirror of the database that is later than the call, and returns its holder.
+func (s *shop) awaitMirror() (holder string) {
+	begun := time.Now()
+	s.admin.await(func() error {
+		st, err := s.admin.status("db")
+		if err != nil {
+			return err
+		}
+		if len(st.Data) != 1 || st.Data[0].Mirror == nil {
+			return fmt.Errorf("db has the data %+v", st.Data)
+		}
+		mirror := st.Data[0].Mirror
+		if holder = mirror.Host; !mirror.Taken.After(begun) {
+			return fmt.Errorf("db has no new mirror: %+v", mirror)
+		}
+		return nil
+	})
+	return holder
 }
 
 // unplug silences and clears the network namespace of a host, which outlives the host.
