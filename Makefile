@@ -15,7 +15,7 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants daemons images qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak qemu package packages
@@ -99,6 +99,10 @@ scale: deps
 # All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
 daemons: deps
 	$(GO) test -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
+
+# Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
+mirrors: deps
+	GANGLION_TEST_MIRRORS=50 $(GO) test -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
 
 # All nine container images, with both drivers; make test runs five of them.
 images: deps

@@ -17,6 +17,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
 	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
 	{"workload/restic", "TestRoundTripOnS3", "needs minio, which Debian lacks: packaging/test-deps.sh installs it where micromamba is"},
+	{"integration/install", "TestMirrorsOfDatabasesOpen/S3", "needs minio, which Debian lacks: packaging/test-deps.sh installs it where micromamba is"},
 	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},

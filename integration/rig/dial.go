@@ -29,6 +29,21 @@ func DialIn(ctx context.Context, path, network, addr string) (conn net.Conn, err
 	return conn, err
 }
 
+// ListenIn listens in the network namespace at a path.
+func ListenIn(path, network, addr string) (l net.Listener, err error) {
+	ns, err := netns.GetFromPath(path)
+	if err != nil {
+		return nil, err
+	}
+	defer ns.Close()
+	onSpareThread(func() {
+		if err = netns.Set(ns); err == nil {
+			l, err = net.Listen(network, addr)
+		}
+	})
+	return l, err
+}
+
 // onSpareThread runs f on a thread that ends afterwards. It is never the main thread, whose
 // namespace makes a process count as one of a host.
 func onSpareThread(f func()) {
