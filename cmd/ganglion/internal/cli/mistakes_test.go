@@ -50,7 +50,6 @@ func TestMistakesNameTheRemedy(t *testing.T) {
 		"lint web.hcl":                   "use ganglion validate web.hcl",
 		"ssh web":                        "use ganglion exec -it web -- sh",
 		"port-forward web 80":            "use ganglion endpoints web,",
-		"backup":                         "use ganglion snapshot save FILE",
 		"info":                           "use ganglion mesh",
 	} {
 		got := invocation{env: map[string]string{"GANGLION_ADDR": "unix:" + t.TempDir() + "/s"}}.run(t, strings.Fields(typed)...)

@@ -50,7 +50,6 @@ var otherWords = map[string]func(words []string) string{
 	"build":  always("docker build, and then docker save NAME | ganglion image push NAME"),
 	"pull":   always("ganglion apply PATH, which fetches the image that run.image names"),
 	"update": always("ganglion apply PATH with the changed file"),
-	"backup": always("ganglion snapshot save FILE, which holds the declarations but no data of apps"),
 	"edit": func(w []string) string {
 		return use("show", "APP", w) + " > app.hcl, edit the file, then ganglion apply app.hcl"
 	},
