@@ -65,7 +65,7 @@ func (c *Client) CopyTo(ctx context.Context, source, target, path string) error 
 	go func() {
 		_, err := io.Copy(io.Discard, &api.CpReader{R: answer})
 		ended <- err
-		cancel() // after an error, the agent takes no more files
+		cancel() // stop the upload: the agent stops reading after an error
 	}()
 	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.showCopied}
 	out := bufio.NewWriterSize(sent, 128<<10)
