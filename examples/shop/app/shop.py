@@ -26,7 +26,7 @@ class Shop(BaseHTTPRequestHandler):
             self.send_response_only(200)
         except psycopg2.Error as error:
             print(error, file=sys.stderr)
-            self.send_response_only(503 if isinstance(error, psycopg2.OperationalError) else 500)
+            self.send_response_only(500 if isinstance(error, psycopg2.ProgrammingError) else 503)
         self.end_headers()
 
 
