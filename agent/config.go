@@ -96,6 +96,8 @@ type Seams struct {
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
+	// HostStops reports whether the host shuts down, in place of PID 1.
+	HostStops func() bool
 	NoNATS    bool // no embedded server and no publisher
 	// NoWatch polls files instead of watching them, and turns the disk watch off. Virtual time
 	// stands still while a goroutine waits for the kernel.

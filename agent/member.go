@@ -179,13 +179,16 @@ func (m *member) run(ctx context.Context) error {
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
 	}
 	m.keys = newKeyKeeper(m, watch.accept)
+	down := &shutdown{
+		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.frozen, reportNow: m.reportNow, log: m.log,
+	}
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored,
-			driver: m.driver, decommission: m.decommission, room: m.events.room, memory: totalMemory(),
+			driver: m.driver, decommission: m.decommission, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
@@ -243,7 +246,7 @@ func (m *member) run(ctx context.Context) error {
 	if len(m.founding) > 0 {
 		parts = append(parts, service{"founding", m.found})
 	}
-	err := runServices(ctx, m.log, parts)
+	err := runServices(ctx, m.log, append(parts, service{"shutdown", down.run}))
 	joins.joins.Wait()
 	m.router.Close()
 	return errors.Join(err, m.events.recorder.Close())

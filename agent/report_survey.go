@@ -37,6 +37,7 @@ type hostSurvey struct {
 	driver       hostDriver
 	decommission *decommission
 	room         *room.Watch
+	shutdown     *shutdown
 
 	memory  int64
 	restic  resticProbe
@@ -71,9 +72,11 @@ func (r *hostSurvey) report() api.Report {
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
 	rep.Reach = new(r.prober.Result())
-	rep.Kernel, _ = r.self.Clock()
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
+	if !r.shutdown.begun.Load() { // a leader grants no lease to a host without a boot id
+		rep.Kernel, _ = r.self.Clock()
+	}
 	rep.Stages, rep.Notes = r.reflexes.Stages(), append(r.notes.List(), scratchNotes(rep.Disk, rep.Stored)...)
 	rep.Copies = make([]api.CopyReport, 0, len(all))
 	for _, c := range all {

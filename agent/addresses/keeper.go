@@ -118,7 +118,17 @@ func (k *Keeper) Set(sl topology.HostAssignments) {
 			delete(k.state.until, a)
 		}
 	}
-	k.state.leases, k.state.away = next, sl.Drain == topology.DrainDraining || sl.Drain == topology.DrainDrained || sl.Gone != nil
+	k.state.leases, k.state.away = next, k.state.halted || sl.Drain == topology.DrainDraining || sl.Drain == topology.DrainDrained || sl.Gone != nil
+	ring(k.bell)
+	ring(k.news)
+}
+
+// Halt gives up every address for the rest of this agent's life, because the host shuts down.
+// It does not block.
+func (k *Keeper) Halt() {
+	k.state.mu.Lock()
+	defer k.state.mu.Unlock()
+	k.state.halted, k.state.away = true, true
 	ring(k.bell)
 	ring(k.news)
 }

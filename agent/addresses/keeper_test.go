@@ -449,3 +449,19 @@ func TestClaimAfterOneThatFailedIsRenewed(t *testing.T) {
 		t.Error("nobody is told that there is a lease to renew")
 	}
 }
+
+// A host that shuts down returns the lease only after the address is gone, and wants no other.
+func TestHaltGivesTheAddressBack(t *testing.T) {
+	h := newHost(t)
+	h.claim(7)
+	if h.Halt(); len(h.Ended()) > 0 || len(h.Leases()) != 1 {
+		t.Fatalf("with the address on the interface: ended %v, renewed %v", h.Ended(), h.Leases())
+	}
+	h.Set(h.slice)
+	h.Step()
+	h.Want(rule, shared)
+	h.Step()
+	if h.on() || len(h.Ended()) != 1 || len(h.Leases())+len(h.Wants()) > 0 {
+		t.Errorf("on %t, ended %v, renewed %v, wants %v", h.on(), h.Ended(), h.Leases(), h.Wants())
+	}
+}

@@ -21,7 +21,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a lease is given back though that could not be noted", File: "agent/addresses/keeper.go", Old: "delete(k.state.ended, a) // and it may be used again", New: "_ = a"},
 	{Name: "a lease is given back while the host has its address", File: "agent/addresses/keeper.go", Old: "if k.state.held[a] != nil || good && k.state.wanted(a, now) {", New: "if good && k.state.wanted(a, now) {"},
 	{Name: "what another life left is not gone on with", File: "agent/addresses/record.go", Old: "if h.Boot == boot && h.Address.IsValid() {", New: "if h.Boot != boot && h.Address.IsValid() {"},
-	{Name: "a host that is emptied keeps it", File: "agent/addresses/keeper.go", Old: "k.state.leases, k.state.away = next, sl.Drain == topology.DrainDraining || sl.Drain == topology.DrainDrained || sl.Gone != nil", New: "k.state.leases, k.state.away = next, sl.Gone != nil"},
+	{Name: "a host that is emptied keeps it", File: "agent/addresses/keeper.go", Old: "k.state.leases, k.state.away = next, k.state.halted || sl.Drain == topology.DrainDraining || sl.Drain == topology.DrainDrained || sl.Gone != nil", New: "k.state.leases, k.state.away = next, sl.Gone != nil"},
 	{Name: "it is kept when nobody wants it", File: "agent/addresses/claim.go", Old: "		case len(left) == 0:\n			k.drop(h)\n			continue\n", New: "		case len(left) == 0:\n			continue\n"},
 	{Name: "no allowance for the lateness of the kernel", File: "workload/vip/vip.go", Old: "max((left - Late).Truncate(time.Second), 0)", New: "max((left + Late).Truncate(time.Second), 0)"},
 	{Name: "a lease is renewed for longer than it is good", File: "agent/leases/leases.go", Old: "return s.at + hold, s.life == h.life", New: "return s.at + hold + hold/2, s.life == h.life"},

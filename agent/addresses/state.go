@@ -16,7 +16,8 @@ type state struct {
 	write func([]byte) error // stores the record
 
 	mu      sync.Mutex
-	away    bool  // the host is draining or has left
+	away    bool  // the host is draining, has left or shuts down
+	halted  bool  // the host shuts down
 	denied  error // why the kernel forbids this agent to add addresses; nil until it does
 	leases  map[netip.Addr]topology.HeldLease
 	until   map[netip.Addr]time.Duration // expiry of the current leases, on the boot clock

@@ -39,12 +39,14 @@ func (k *Keeper) tend(h *holding) bool {
 	device, err := k.cfg.Device(addr)
 	k.state.mu.Lock()
 	l, good := k.state.good(addr)
-	until, away := k.state.until[addr], k.state.away
+	until, away, halted := k.state.until[addr], k.state.away, k.state.halted
 	k.state.mu.Unlock()
 	why := ""
 	switch {
 	case h.ending:
 		why = "it could not be removed before"
+	case halted:
+		why = "this host shuts down"
 	case away:
 		why = "this host is being emptied"
 	case err != nil:

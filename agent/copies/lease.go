@@ -32,6 +32,7 @@ type heldLeases struct {
 	// to another host.
 	ended   map[string]uint64
 	saved   map[string]uint64 // guarded by Manager.disk
+	halted  bool              // the host shuts down
 	adopted bool              // the copies that earlier agents left running are known
 }
 
@@ -154,6 +155,9 @@ func (m *Manager) giveBack() (list []topology.LeaseRef, ended map[string]uint64)
 // wants reports whether the mesh wants this host to run a singleton, regardless of local
 // stops. It is called with mu held.
 func (m *Manager) wants(app string) bool {
+	if m.halts(app) {
+		return false
+	}
 	for id, o := range m.orders {
 		if id.App == app && o.singleton && o.target.Stopped == "" {
 			return true
@@ -231,7 +235,21 @@ func (m *Manager) Fence(ctx context.Context) {
 	wg.Wait()
 }
 
+// HaltSingletons stops the singletons by their stop rules, because the host shuts down. Ended
+// lists each lease once its copy has ended. A frozen app keeps its copy and its lease, so that
+// it does not move. HaltSingletons does not wait.
+func (m *Manager) HaltSingletons() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.held.halted = true
+	m.signal()
+}
+
+// halts reports whether HaltSingletons applies to an app. It is called with mu held.
+func (m *Manager) halts(app string) bool { return m.held.halted && !m.cfg.Frozen(app).Frozen }
+
 const (
+	hostStops    = "its host shuts down"
 	noLease      = "waiting for its lease"
 	leaseNotGood = "waiting for its lease to be renewed"
 )
@@ -245,6 +263,9 @@ func (m *Manager) underLease(o order) order {
 	boot, _ := m.cfg.BootClock()
 	if _, ok := m.held.good(o.id.App, boot); !ok {
 		o.target.Stopped = noLease
+	}
+	if m.halts(o.id.App) {
+		o.target.Stopped = hostStops
 	}
 	return o
 }

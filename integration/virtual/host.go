@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent"
@@ -51,6 +52,7 @@ type life struct {
 	cancel context.CancelFunc
 	driver *lifeDriver
 	done   chan struct{} // closed when it has ended
+	stops  atomic.Bool   // the host shuts down
 	asked  bool          // the agent was asked to stop
 	mu     sync.Mutex
 
@@ -231,7 +233,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			},
 			Serve:     h.mesh.freshness.serve,
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
-			BootClock: h.bootClock(),
+			BootClock: h.bootClock(), HostStops: l.stops.Load,
 
 			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
 		},
@@ -279,6 +281,14 @@ func (h *Host) Stop() {
 	h.life.ask()
 	h.ended()
 	h.mesh.ledger.trouble(h.Name, "", agentDown)
+}
+
+// ShutDown switches the host off in order: its agent ends first, and knows why.
+func (h *Host) ShutDown() {
+	h.mesh.t.Helper()
+	h.life.stops.Store(true)
+	h.Stop()
+	h.Crash()
 }
 
 // ended waits for the agent to have ended, for a virtual half minute.

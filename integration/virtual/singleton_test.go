@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -186,6 +187,59 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 			if run := m.History().Running("db"); len(run) != 1 || run[0].Pid != before.Pid {
 				t.Fatalf("after %s: %v, was %v", after, run, before)
 			}
+		}
+	})
+}
+
+// A host that shuts down gives its lease back once the copy has ended, so nobody waits for the
+// lease. The copy ignores its stop signal, and the host leads in every second run.
+func TestShutdownGivesTheLeaseBack(t *testing.T) {
+	const grace = 4 * time.Second
+	seeds(t, 4, func(t *testing.T, seed uint64) {
+		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
+			m.Form()
+			db := Stubborn("db", 1, grace)
+			db.Count, db.Singleton = nil, true
+			m.Apply(db)
+			m.AwaitReady(20*time.Second, "db", 1)
+			holder := m.Host(m.History().Running("db")[0].Host)
+			for (m.Leader() == holder) != (seed%2 == 0) {
+				leader := m.Leader()
+				leader.Stop() // which hands leadership over
+				leader.Start()
+				m.AwaitMembers(60*time.Second, 3)
+				m.AwaitReady(30*time.Second, "db", 1)
+			}
+			if on := m.History().Running("db")[0].Host; on != holder.Name {
+				t.Fatalf("a restart of an agent moved it from %s to %s", holder.Name, on)
+			}
+			begun := time.Now()
+			holder.ShutDown()
+			if took := time.Since(begun); took < grace {
+				t.Errorf("the agent ended after %s, before its singleton", took)
+			}
+			m.moved(3*time.Second, "db", holder.Name)
+			holder.Start()
+			m.AwaitMembers(60*time.Second, 3)
+			m.AwaitReady(30*time.Second, "db", 1)
+			alone(t, m.History(), "db")
+		})
+	})
+}
+
+// A frozen singleton waits for its host, also if that shuts down in order.
+func TestShutdownInAFreezeMovesNoSingleton(t *testing.T) {
+	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.Apply(singleton("db"))
+		m.AwaitReady(20*time.Second, "db", 1)
+		holder := m.Host(m.History().Running("db")[0].Host)
+		post(m, "/v1/freeze", nil, api.FreezeRequest{})
+		awaitFrozen(m, 10*time.Second, 3, m.Hosts...)
+		holder.ShutDown()
+		Sleep(time.Minute)
+		if run := m.History().Running("db"); len(run) > 0 {
+			t.Errorf("it runs as %v", run)
 		}
 	})
 }

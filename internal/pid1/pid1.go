@@ -78,3 +78,20 @@ func (c Conn) Greet(ctx context.Context) error {
 		}
 	}
 }
+
+// Stopping reports whether the host is on its way to a reboot or a power-off.
+func Stopping(ctx context.Context) (bool, error) {
+	c, err := Dial(ctx, Socket)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	if err := c.Greet(ctx); err != nil {
+		return false, err
+	}
+	var state string
+	if err := c.Object(Name, Manager).CallWithContext(ctx, Properties+"Get", 0, Name+".Manager", "SystemState").Store(&state); err != nil {
+		return false, fmt.Errorf("read the state of PID 1: %w", err)
+	}
+	return state == "stopping", nil
+}

@@ -1,0 +1,89 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/addresses"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/pid1"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// The waits of an agent whose host shuts down. Together they stay below TimeoutStopSec of its unit.
+const (
+	shutdownAsk    = 2 * time.Second  // for PID 1 to say whether the host shuts down
+	shutdownStop   = 20 * time.Second // for the singletons to end
+	shutdownReport = 3 * time.Second  // for a leader to take the leases back
+	shutdownPoll   = 20 * time.Millisecond
+)
+
+// shutdown gives the leases of singletons and addresses back when the agent ends because its
+// host shuts down. If only the agent ends, it does nothing.
+type shutdown struct {
+	cfg         *Config
+	assignments *assignmentStore
+	copies      *copies.Manager
+	addresses   *addresses.Keeper
+	frozen      func(app string) workload.Freeze
+	reportNow   chan struct{}
+	log         *slog.Logger
+
+	begun atomic.Bool // the host takes no new lease
+}
+
+// run acts when ctx ends. It must be stopped before the parts that report and renew.
+func (s *shutdown) run(ctx context.Context) error {
+	<-ctx.Done()
+	ctx = context.WithoutCancel(ctx)
+	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
+	if len(assigned()) == 0 || !s.hostStops(ctx) {
+		return nil
+	}
+	s.begun.Store(true)
+	s.addresses.Halt()
+	s.copies.HaltSingletons()
+	notify.Send(s.reportNow)
+	inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
+	if s.await(ctx, shutdownStop, inUse) && s.await(ctx, shutdownReport, assigned) {
+		s.log.Info("this host shuts down, and has given its leases back")
+	} else {
+		s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
+	}
+	return nil
+}
+
+// await reports whether list became empty in time. It ignores frozen apps, which keep their leases.
+func (s *shutdown) await(ctx context.Context, longest time.Duration, list func() []topology.HeldLease) bool {
+	ctx, cancel := context.WithTimeout(ctx, longest)
+	defer cancel()
+	for slices.ContainsFunc(list(), func(l topology.HeldLease) bool { return topology.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
+		if !pause.For(ctx, shutdownPoll) {
+			return false
+		}
+	}
+	return true
+}
+
+// hostStops reports whether the host reboots or powers off. Only systemd can say so.
+func (s *shutdown) hostStops(ctx context.Context) bool {
+	if stops := s.cfg.Seams.HostStops; stops != nil {
+		return stops()
+	}
+	if !isPID1Systemd() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, shutdownAsk)
+	defer cancel()
+	stops, err := pid1.Stopping(ctx)
+	if err != nil {
+		s.log.Debug("ask whether the host shuts down", "error", err)
+	}
+	return stops
+}
