@@ -51,6 +51,9 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 		resp.Backup, move.Source = &b, topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli()}
+		if state, obs, err = s.view.instant(r.Context()); err != nil { // the list has taken seconds
+			return nil, err
+		}
 	}
 	if move, err = planner.Recovery(state, obs, move); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)

@@ -20,7 +20,7 @@ func (v *meshView) homeHost(h *topology.Home) *hostPlan {
 // strandedCopies returns the copies of an app that wait for files on a host outside the mesh.
 func (v *meshView) strandedCopies(a *appPlan) (keys []topology.CopyKey) {
 	for i, h := range a.Homes {
-		if h.Checkpoint.Filled != "" && v.homeHost(&a.Homes[i]) == nil && !a.Spec.BeginsEmpty() {
+		if h.Checkpoint.Filled != "" && v.homeHost(&a.Homes[i]) == nil && !a.BeginsWithout(h) {
 			keys = append(keys, topology.CopyKey{App: a.Spec.Name, N: h.N})
 		}
 	}
@@ -33,7 +33,7 @@ func (n *need) mayHaveData(h *hostPlan) bool { return n.home == nil || n.home.Is
 // releaseHome lets a copy begin without its data, if the host that has it is lost and the app's
 // volumes allow that.
 func (sc *scheduler) releaseHome(n *need) {
-	if n.home == nil || !n.app.Spec.BeginsEmpty() {
+	if n.home == nil || !n.app.BeginsWithout(*n.home) {
 		return
 	}
 	h := sc.view.homeHost(n.home)
@@ -46,7 +46,10 @@ func (sc *scheduler) releaseHome(n *need) {
 // changing numbers, because every new text emits an event.
 func (sc *scheduler) dataWaitReason(n *need) string {
 	h := sc.view.homeHost(n.home)
+	_, saved := n.app.Spec.Backup()
 	switch {
+	case h == nil && saved && n.home.Foreign():
+		return fmt.Sprintf("waits for %s, %s and is of the former mesh; to start from its backup: ganglion backup restore %s; to begin without the data: ganglion move %[3]s HOST --empty", n.home.Host, hasDataText, n.key)
 	case h == nil:
 		return fmt.Sprintf("waits for %s, %s and was removed from the mesh; to begin without the data: ganglion move %s HOST --empty; with a backup of it: --restore", n.home.Host, hasDataText, n.key)
 	case !h.obs.Alive:

@@ -30,7 +30,7 @@ type Home struct {
 // Data names the data of a copy. A host uses a directory that was made for other data only
 // if Origin allows it.
 type Data struct {
-	ID     uint64     `json:"id"` // index at which the data began, or that of the Transfer which brought it
+	ID     uint64     `json:"id"` // index at which the data began, or that of the Transfer which brought it; 0: see Home.Foreign
 	Origin DataOrigin `json:"origin,omitempty"`
 }
 
@@ -137,6 +137,16 @@ func (c Place) rehomed(key CopyKey) *Rehomed {
 
 // IsOn reports whether h is that host, and not one that got its name later.
 func (h Home) IsOn(host Host) bool { return h.Host == host.Name && h.HostID == host.ID }
+
+// Foreign reports whether the data is that of another mesh, and has yet to arrive in this one.
+func (h Home) Foreign() bool { return h.Data.ID == 0 }
+
+// BeginsWithout reports whether a copy begins empty by itself if the host of h is lost. The copy of
+// another mesh waits if it has a backup, because the backups of its empty volume would be the newest.
+func (a App) BeginsWithout(h Home) bool {
+	_, saved := a.Spec.Backup()
+	return a.Spec.BeginsEmpty() && (!saved || !h.Foreign())
+}
 
 // record sets the home of a copy that was just placed.
 func (ed *homeEditor) record(p Placement, r *Rehomed) {

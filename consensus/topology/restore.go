@@ -68,8 +68,8 @@ func (c Restore) Trimmed(present *State, obs Observations) Restore {
 }
 
 // Into returns c for present, a mesh other than the saved one. The hosts of the saved mesh mean
-// nothing there, so its placements are left out. A copy with data keeps its home, and so waits as
-// for a removed host.
+// nothing there, so its placements are left out. A copy with data keeps its home, which is then
+// Foreign, and so waits as for a removed host.
 func (c Restore) Into(present *State) Restore {
 	if c.MeshID == present.meshID {
 		return c
@@ -78,7 +78,8 @@ func (c Restore) Into(present *State) Restore {
 	for i, a := range c.Apps {
 		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
 		for _, h := range a.Homes {
-			if h.Checkpoint.Filled != "" && !(a.Spec.PerHost && a.Spec.BeginsEmpty()) {
+			h.Data.ID, h.Requested = 0, 0 // indexes of the other log
+			if h.Checkpoint.Filled != "" && !(a.Spec.PerHost && a.BeginsWithout(h)) {
 				c.Apps[i].Homes = append(c.Apps[i].Homes, h)
 			}
 		}

@@ -91,6 +91,16 @@ func (s *State) SignedBy(digest string) []string {
 	return list
 }
 
+// SignaturesOf returns the signatures of a package by the keys that are trusted now.
+func SignaturesOf(s *State, digest string) (texts []string) {
+	for sig := range prefixed(s.keyring.signatures, digest) {
+		if s.keyring.policy.Name(sig.Key) != "" {
+			texts = append(texts, sig.Text)
+		}
+	}
+	return texts
+}
+
 // keyring holds the signing policy and the signatures, and decides which packages are admitted.
 type keyring struct {
 	policy     Signing
