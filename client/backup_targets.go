@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -68,10 +69,6 @@ func (c *Client) RestorePackages(ctx context.Context, dir string) (int, error) {
 }
 
 func (c *Client) restorePackage(ctx context.Context, path, digest string) error {
-	agent, err := c.API()
-	if err != nil {
-		return err
-	}
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -81,7 +78,16 @@ func (c *Client) restorePackage(ctx context.Context, path, digest string) error 
 	if err != nil {
 		return err
 	}
-	if err := agent.PutArtifact(ctx, digest, "", f, info.Size()); err != nil {
+	return c.pushSaved(ctx, digest, f, info.Size())
+}
+
+// pushSaved sends a package of a backup as it is.
+func (c *Client) pushSaved(ctx context.Context, digest string, content io.Reader, size int64) error {
+	agent, err := c.API()
+	if err != nil {
+		return err
+	}
+	if err := agent.PutArtifact(ctx, digest, "", content, size); err != nil {
 		return err
 	}
 	_, err = c.spread(ctx, digest)

@@ -22,8 +22,8 @@ func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequ
 	return newChange(c, resp, knownRoute(err), goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
 }
 
-// judgeRecovery checks whether a copy has its new data, and is ready on it if it is to run.
-func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
+// judgeArrival checks whether a copy has its new data.
+func judgeArrival(r api.RecoverResponse, list []AppStatus) verdict {
 	if len(list) == 0 {
 		return deleted(r.Copy)
 	}
@@ -37,6 +37,15 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 			return failed(OutcomeFailed, st, "it keeps its data on %s: %s", d.Host, cmp.Or(d.Stayed, "somebody else has ended the recovery"))
 		}
 	}
+	return verdict{done: true}
+}
+
+// judgeRecovery checks whether a copy has its new data, and is ready on it if it is to run.
+func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
+	if v := judgeArrival(r, list); !v.done || len(list) == 0 {
+		return v
+	}
+	st := list[0]
 	for _, cp := range st.Copies {
 		if cp.ID == r.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped {
 			return verdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), wait: statustext.Copy(cp)}

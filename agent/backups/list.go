@@ -14,12 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-const (
-	// meshSubject names the backups of the mesh's own snapshot. The name of a copy has a slash.
-	meshSubject = "mesh"
-	// listLimit is below the time for which an agent waits for the leader's answer.
-	listLimit = 35 * time.Second
-)
+// listLimit is below the time for which an agent waits for the leader's answer.
+const listLimit = 35 * time.Second
 
 // List reads the backups from the repositories. A target that cannot be read has an Error in the
 // result. Only an unknown target fails the call, with an error of the API.
@@ -76,7 +72,7 @@ func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target st
 func selected(target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
 	for _, s := range list {
 		b := api.Backup{Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID}
-		if s.Name == meshSubject {
+		if s.Name == restic.MeshSubject {
 			b.Copy = ""
 		}
 		switch {

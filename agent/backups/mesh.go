@@ -17,12 +17,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// The names in a backup of the mesh. Each package is named by the digits of its digest.
-const (
-	snapshotFile = "mesh.snap"
-	packagesDir  = "packages"
-)
-
 // fetchLimit is how long a backup waits for all the packages that the leader lacks.
 const fetchLimit = 30 * time.Minute
 
@@ -42,13 +36,13 @@ func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository) error {
 	fetching, cancel := context.WithTimeout(ctx, fetchLimit)
 	defer cancel()
 	for d, p := range packagesInUse(b.State) {
-		if err := k.stagePackage(fetching, p, d, filepath.Join(dir, packagesDir, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
+		if err := k.stagePackage(fetching, p, d, filepath.Join(dir, restic.MeshPackages, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
 			missing = fmt.Errorf("the backup of the mesh lacks package %s: %w; push it again (ganglion artifact list)", d.Short(), err)
 		}
 	}
 	_, err = repo.Backup(ctx, restic.Backup{
-		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: meshSubject},
-		Dir:     dir, Paths: []string{snapshotFile, packagesDir}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(),
+		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: restic.MeshSubject},
+		Dir:     dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(),
 	})
 	if err != nil {
 		return err
@@ -68,10 +62,10 @@ func (k *Keeper) stage(b topology.Backup) (dir string, err error) {
 	if err := b.Write(&file); err != nil {
 		return dir, err
 	}
-	if err := os.WriteFile(filepath.Join(dir, snapshotFile), file.Bytes(), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, restic.MeshSnapshot), file.Bytes(), 0o600); err != nil {
 		return dir, err
 	}
-	return dir, os.Mkdir(filepath.Join(dir, packagesDir), 0o700)
+	return dir, os.Mkdir(filepath.Join(dir, restic.MeshPackages), 0o700)
 }
 
 // packagesInUse returns the packages of apps, named images and live programs, without those that only

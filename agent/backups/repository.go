@@ -5,8 +5,6 @@ package backups
 import (
 	"fmt"
 	"maps"
-	"net/url"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
@@ -30,11 +28,7 @@ func Repository(o topology.TargetOrder, secret func(name string, version int) ([
 	for variable, name := range o.Spec.Secrets {
 		r.Env[variable] = values[name]
 	}
-	// Before 0.16.1, restic takes the login of a REST server only from its URL.
-	if scheme, rest, ok := strings.Cut(r.Location, "://"); ok && strings.HasPrefix(scheme, "rest:") && r.Env["RESTIC_REST_USERNAME"] != "" {
-		r.Location = scheme + "://" + url.UserPassword(r.Env["RESTIC_REST_USERNAME"], r.Env["RESTIC_REST_PASSWORD"]).String() + "@" + rest
-	}
-	return r, nil
+	return r.WithLogin(), nil
 }
 
 // Subject returns the subject of the backups of a copy. mesh is the name of its mesh.

@@ -99,7 +99,7 @@ func keepOf(state *topology.State, target string, s restic.Subject) (_ restic.Ke
 	var key topology.CopyKey
 	switch {
 	case s.Mesh != state.MeshName():
-	case s.Name == meshSubject && t.Spec.Mesh != nil:
+	case s.Name == restic.MeshSubject && t.Spec.Mesh != nil:
 		return restic.Keep(t.Spec.Mesh.Keep), true
 	case key.UnmarshalText([]byte(s.Name)) == nil:
 		app, _ := state.App(key.App)

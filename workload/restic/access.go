@@ -33,6 +33,15 @@ func (r Repository) directory() (path string, ok bool) {
 	return path, ok || !scheme.MatchString(path)
 }
 
+// WithLogin returns r with the login of a REST server in its location. Before 0.16.1, restic does
+// not take it from the environment.
+func (r Repository) WithLogin() Repository {
+	if scheme, rest, ok := strings.Cut(r.Location, "://"); ok && strings.HasPrefix(scheme, "rest:") && r.Env["RESTIC_REST_USERNAME"] != "" {
+		r.Location = scheme + "://" + url.UserPassword(r.Env["RESTIC_REST_USERNAME"], r.Env["RESTIC_REST_PASSWORD"]).String() + "@" + rest
+	}
+	return r
+}
+
 // splitLocation returns the location without its credentials, and those.
 func (r Repository) splitLocation() (public string, secrets []string) {
 	public = r.Location

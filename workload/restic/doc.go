@@ -7,3 +7,10 @@
 // A snapshot has the host MESH/NAME and the tags ganglion, mesh=MESH, subject=NAME and
 // owner=UID:GID. Snapshots without these tags are never listed or forgotten.
 package restic
+
+// The names of a backup of the mesh itself.
+const (
+	MeshSubject  = "mesh"      // the name of a copy has a slash
+	MeshSnapshot = "mesh.snap" // with the keys
+	MeshPackages = "packages"  // each file is named by the digits of its digest
+)

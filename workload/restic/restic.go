@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/url"
 	"os/exec"
 	"path/filepath"
@@ -178,6 +179,16 @@ func (r Repository) Restore(ctx context.Context, id, dir string, progress func(d
 		err = r.run(ctx, c)
 	}
 	return r.failed(op, err)
+}
+
+// Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and
+// takes no lock.
+func (r Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
+	op := "read " + path + " from"
+	if !snapshotID.MatchString(id) {
+		return r.failed(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
+	}
+	return r.failed(op, r.probeAndRun(ctx, command{args: []string{"dump", "--quiet", "--no-lock", id, "/" + path}, urgent: true, raw: w}))
 }
 
 func (r Repository) hasSparse(ctx context.Context) (has bool) {

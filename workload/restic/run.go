@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -39,6 +40,7 @@ type command struct {
 	dir      string
 	urgent   bool              // run at normal priority
 	line     func(line []byte) // gets standard output; may be nil
+	raw      io.Writer         // gets standard output in place of line; may be nil
 	maxLine  int               // 0: the default
 	progress func(done, total int64)
 
@@ -145,6 +147,9 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		}
 	}}
 	cmd.Stdout, cmd.Stderr = stdout, stderr
+	if c.raw != nil {
+		cmd.Stdout = c.raw
+	}
 	err := runOnOwnThread(cmd, c.urgent)
 	stdout.flush()
 	stderr.flush()

@@ -78,7 +78,7 @@ func TestWrongInput(t *testing.T) {
 		{"login h1", 2, "no token"},
 		{"login h1 --token mesh1.t", 2, "read token"},
 		{"token nope", 2, "unknown command"},
-		{"recover", 2, "ganglion recover is not in this version yet"},
+		{"recover", 2, "--from"},
 		{"why", 2, "accepts 1 arg"},
 		{"why web/x", 2, `copy "x": want a number, as in web/0`},
 		{"rollback web --to 3", 1, "is the agent running?"},

@@ -32,14 +32,19 @@ func initCommand(c *cli) *cobra.Command {
 		if f.json() {
 			return c.printJSON(resp)
 		}
-		seeds := strings.Join(append([]string{resp.Seed}, resp.OtherSeeds...), ",")
-		fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, seeds, resp.Token)
-		if resp.Expires != nil {
-			fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
-		}
+		printCreated(c, resp)
 		return nil
 	}
 	return cmd
+}
+
+// printCreated prints the command by which hosts join a new mesh.
+func printCreated(c *cli, resp api.InitResponse) {
+	seeds := strings.Join(append([]string{resp.Seed}, resp.OtherSeeds...), ",")
+	fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, seeds, resp.Token)
+	if resp.Expires != nil {
+		fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", clockText(*resp.Expires))
+	}
 }
 
 func joinCommand(c *cli) *cobra.Command {

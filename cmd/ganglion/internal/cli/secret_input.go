@@ -21,7 +21,7 @@ var errInterrupted = errors.New("interrupted")
 // readSecret asks for the value of a secret on a terminal, and otherwise reads standard input.
 func readSecret(ctx context.Context, c *cli, name string, raw bool) (value []byte, err error) {
 	if f, ok := c.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		value, err = askSecret(ctx, c, f, name)
+		value, err = askHidden(ctx, c, f, func(t *term.Terminal) ([]byte, error) { return askTwice(t, name) })
 	} else if value, err = io.ReadAll(io.LimitReader(c.in, topology.MaxSecretBytes+1)); !raw && len(value) <= topology.MaxSecretBytes {
 		value = cleanSecret(value)
 	}
@@ -52,9 +52,8 @@ func cleanSecret(value []byte) []byte {
 	return text
 }
 
-// askSecret reads the value twice without echo. The second reading catches a typing error, and the
-// second line of a pasted file.
-func askSecret(ctx context.Context, c *cli, tty *os.File, name string) ([]byte, error) {
+// askHidden runs ask on a terminal without echo.
+func askHidden(ctx context.Context, c *cli, tty *os.File, ask func(*term.Terminal) ([]byte, error)) ([]byte, error) {
 	before, err := term.MakeRaw(int(tty.Fd()))
 	if err != nil {
 		return nil, err
@@ -64,10 +63,10 @@ func askSecret(ctx context.Context, c *cli, tty *os.File, name string) ([]byte, 
 	done := make(chan error, 1)
 	go func() { // not joined after a signal, which ends the process
 		var err error
-		value, err = askTwice(term.NewTerminal(struct {
+		value, err = ask(term.NewTerminal(struct {
 			io.Reader
 			io.Writer
-		}{tty, c.errs}, ""), name)
+		}{tty, c.errs}, ""))
 		done <- err
 	}()
 	select {
@@ -78,6 +77,8 @@ func askSecret(ctx context.Context, c *cli, tty *os.File, name string) ([]byte, 
 	}
 }
 
+// askTwice reads a value twice. The second reading catches a typing error, and the second line of a
+// pasted file.
 func askTwice(t *term.Terminal, name string) ([]byte, error) {
 	var typed [2]string
 	for i, prompt := range []string{"Value of " + name + ": ", "The same again: "} {

@@ -301,7 +301,9 @@ func printNotSaved(c *cli, apps []topology.App, hasPackages bool) {
 		for _, h := range a.Homes {
 			id := topology.CopyKey{App: a.Spec.Name, N: h.N}
 			next := fmt.Sprintf("it waits for ganglion move %s HOST --restore, or --empty", id)
-			if a.Spec.BeginsEmpty() {
+			if _, saved := a.Spec.Backup(); saved {
+				next = "it waits for ganglion backup restore " + id.String()
+			} else if a.Spec.BeginsEmpty() {
 				next = "it begins empty"
 			}
 			if h.Checkpoint.Filled != "" {

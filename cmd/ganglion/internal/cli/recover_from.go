@@ -1,0 +1,146 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// recoverFrom is recover --from.
+type recoverFrom struct {
+	client.RebuildRequest
+	passwordFile, at string
+	timeout          time.Duration
+}
+
+func (f *recoverFrom) addTo(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.Repository, "from", "", "all hosts are gone: the restic repository that has the backups of the mesh")
+	cmd.Flags().StringVar(&f.passwordFile, "password-file", "", "with --from: read the repository's password from this file")
+	cmd.Flags().StringVar(&f.Mesh, "mesh", "", "with --from: the name of the mesh, if the repository has several")
+	cmd.Flags().StringVar(&f.at, "at", "", "with --from: take the last backups up to this time, such as '2026-03-01 12:00' or 2h (ago)")
+	durationFlag(cmd, &f.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
+}
+
+func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
+	plan, err := f.plan(ctx, c)
+	if err != nil {
+		return err
+	}
+	printRebuild(c, plan, time.Now())
+	if plan.Resumes && len(plan.Copies) == 0 {
+		return nil
+	}
+	if err := c.confirm(yes, "recover mesh "+plan.Mesh, "Recover mesh "+plan.Mesh+"?"); err != nil {
+		return err
+	}
+	done, err := plan.Run(ctx, f.timeout)
+	for _, d := range done.Restored {
+		fmt.Fprintf(c.out, "%s: has its data on %s; %s\n", d.Copy, d.Host, textfile.OneLine(d.Loss))
+	}
+	for _, w := range done.Waiting {
+		fmt.Fprintf(c.errs, "%s waits: %s\n", w.Copy, textfile.OneLine(w.Why.Error()))
+	}
+	if done.Created != nil {
+		printCreated(c, *done.Created)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("recover mesh %s: %w; run the command again to go on", plan.Mesh, err)
+	case len(done.Waiting) > 0:
+		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; mend the cause or join more hosts, and run the command again", plan.Mesh, len(done.Waiting), len(plan.Copies))
+	}
+	fmt.Fprintf(c.out, "Mesh %s is recovered. ganglion status shows its apps as they start.\n", plan.Mesh)
+	return nil
+}
+
+// plan asks for what the flags leave open, and reads the repository.
+func (f *recoverFrom) plan(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
+	if f.at != "" {
+		if f.At, err = parseInstant(f.at, time.Now()); err != nil {
+			return nil, err
+		}
+	}
+	if f.Password, err = f.password(ctx, c); err != nil {
+		return nil, err
+	}
+	f.Environ = os.Environ()
+	plan, err = c.mesh().PlanRebuild(ctx, f.RebuildRequest)
+	choice, several := errors.AsType[*client.MeshChoiceError](err)
+	if !several {
+		return plan, err
+	}
+	if c.asks {
+		fmt.Fprintf(c.errs, "Which mesh (%s)? ", textfile.Escaped(strings.Join(choice.Meshes, ", ")))
+		if _, err := fmt.Fscanln(c.in, &f.Mesh); err == nil {
+			return c.mesh().PlanRebuild(ctx, f.RebuildRequest)
+		}
+	}
+	return nil, usagef("recover: %w", choice)
+}
+
+// password returns the repository's password, from restic's sources in restic's order.
+func (f *recoverFrom) password(ctx context.Context, c *cli) (string, error) {
+	named, _ := c.env("RESTIC_PASSWORD_FILE")
+	if file := cmp.Or(f.passwordFile, named); file != "" {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return "", usagef("read the repository's password: %w", err)
+		}
+		return string(cleanSecret(text)), nil // as secret set has read it
+	}
+	if password, _ := c.env("RESTIC_PASSWORD"); password != "" {
+		return password, nil
+	}
+	tty, ok := c.in.(*os.File)
+	if !ok || !c.asks {
+		return "", usagef("recover: there is no terminal to ask for the repository's password; give --password-file FILE, or set RESTIC_PASSWORD")
+	}
+	typed, err := askHidden(ctx, c, tty, func(t *term.Terminal) ([]byte, error) {
+		line, err := t.ReadPassword("Password of the repository: ")
+		if errors.Is(err, io.EOF) {
+			err = errInterrupted
+		}
+		return []byte(line), err
+	})
+	return string(typed), err
+}
+
+func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
+	when := func(t time.Time) string {
+		return fmt.Sprintf("taken %s (%s)", topology.Ago(now.Sub(t)), t.UTC().Format(time.RFC3339))
+	}
+	if plan.Resumes {
+		fmt.Fprintf(c.out, "Mesh %s has its declarations, and they stay. Copies that wait for their data: %d\n", plan.Mesh, len(plan.Copies))
+	} else {
+		fmt.Fprintf(c.out, "Mesh %s returns from backup %s, %s, with its settings, packages and secrets (%d):\n", plan.Mesh, plan.Backup, when(plan.Taken), plan.Secrets)
+		printChanges(c, plan.Changes)
+	}
+	for _, cp := range plan.Copies {
+		switch {
+		case cp.Target == "":
+			fmt.Fprintf(c.out, "%s has no backup, and will wait\n", cp.Copy)
+		case cp.Taken.IsZero():
+			fmt.Fprintf(c.out, "%s has no backup in this repository; it gets its last one in %s, or will wait\n", cp.Copy, cp.Target)
+		default:
+			fmt.Fprintf(c.out, "%s gets its backup in %s, %s\n", cp.Copy, cp.Target, when(cp.Taken))
+		}
+	}
+	if len(plan.Undeclared) > 0 {
+		fmt.Fprintf(c.out, "These have backups but no declaration, and do not return: %s\n", textfile.Escaped(strings.Join(plan.Undeclared, ", ")))
+	}
+	if !plan.Resumes {
+		fmt.Fprintln(c.out, "The old hosts must stay off: the new mesh writes and removes backups under the same name.")
+	}
+}

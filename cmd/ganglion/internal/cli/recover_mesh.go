@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+)
+
+const recoverLong = `Makes a working mesh after a disaster. It shows a plan and asks. If it is
+interrupted, run it again.
+
+With --from, all hosts are gone. On a new host, it creates the mesh again from the
+restic repository of a backup target: declarations, secrets, packages, images and
+volumes. It asks for the password, unless --password-file or RESTIC_PASSWORD gives
+it, and takes credentials from the environment as restic does. A copy whose data
+is not back waits; join more hosts if it needs them, and run the command again.`
+
+func recoverCommand(c *cli) *cobra.Command {
+	var (
+		from recoverFrom
+		yes  bool
+	)
+	cmd := &cobra.Command{Use: "recover", Short: "Bring the mesh back after the loss of its hosts", Long: recoverLong, Args: args(cobra.NoArgs)}
+	from.addTo(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if from.Repository == "" {
+			return usagef("recover: name the backups of the lost mesh with --from REPOSITORY")
+		}
+		return from.run(cmd.Context(), c, yes)
+	}
+	return cmd
+}
