@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
+	"github.com/ganglion-mesh/ganglion/agent/upgrade"
 	"github.com/ganglion-mesh/ganglion/internal/resident"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
@@ -28,6 +29,7 @@ var runsHelpers atomic.Bool
 //	PROGRAM pause-guard     pauses a copy for a mirror, and resumes it in time
 //	PROGRAM forwarder DIR   provides service addresses where the kernel does not
 //	PROGRAM collector DIR   collects the output of copies
+//	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
 // An agent never starts a program that has not called RunHelper. A copy that needs one of the
 // first four helpers then does not start or is not paused, and the reason names this function. For
@@ -49,6 +51,8 @@ func RunHelper() {
 	case len(args) == 3 && args[1] == output.Command:
 		resident.UnmapProgram()
 		err = output.RunCollector(args[2])
+	case len(args) == 3 && args[1] == upgrade.Command:
+		err = upgrade.RunGuard(args[2])
 	default:
 		runsHelpers.Store(true)
 		return

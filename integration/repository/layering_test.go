@@ -119,6 +119,10 @@ var house = map[string]room{
 	"agent/addresses":         {may: []string{"consensus/topology", "reflexes", "workload/vip"}, why: "keeps addresses under leases: who grants and renews those, and where it is noted, is not its business"},
 	"agent/leases":            {may: []string{"consensus/topology"}, pure: true, why: "leases are stepped in virtual time, on clocks that differ"},
 
+	"agent/upgrade":                      {may: []string{"agent/api", "workload/syspackage", "internal/durable", "internal/pause"}, why: "installs a package on this host, and goes back: knows no rollout"},
+	"workload/syspackage":                {may: []string{"workload/artifact"}, why: "reads what a deb or an rpm is, for agents and clients: installs nothing"},
+	"workload/syspackage/syspackagetest": {why: "makes such files, for tests"},
+
 	"dashboard/overview": {may: []string{"agent/api", "consensus/topology", "events", "intent", "internal/eventtext", "internal/statustext"}, pure: true, why: "puts the answers of the API into words; knows no screen"},
 	"dashboard/watch":    {may: []string{"client", "agent/api", "consensus/topology", "dashboard/overview", "events", "internal/notify", "internal/pause"}, why: "a client of the API: it knows no agent's inside"},
 	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},

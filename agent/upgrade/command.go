@@ -1,0 +1,53 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// commandTime bounds each command. The scripts of a package wait for the start of the agent.
+const commandTime = 3 * time.Minute
+
+// run returns the output of a command. Its error has the end of the output.
+func (h Host) run(ctx context.Context, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	defer cancel()
+	run := h.Run
+	if run == nil {
+		run = execute
+	}
+	out, err := run(ctx, argv...)
+	out = strings.TrimSpace(out)
+	switch {
+	case err == nil:
+		return out, nil
+	case ctx.Err() != nil:
+		return out, fmt.Errorf("%s did not end within %s", argv[0], commandTime)
+	}
+	return out, fmt.Errorf("%s: %w: %s", argv[0], err, tail(out))
+}
+
+func execute(ctx context.Context, argv ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=/root", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive"}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 5 * time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// tail returns the end of a text as one line.
+func tail(text string) string {
+	const longest = 240
+	line := strings.Join(strings.Fields(text), " ")
+	if len(line) > longest {
+		line = "…" + strings.ToValidUTF8(line[len(line)-longest:], "")
+	}
+	return line
+}

@@ -1,0 +1,191 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// When an agent has come up.
+const (
+	upTime    = 90 * time.Second // for all of the following
+	wellFor   = 10 * time.Second // one process of the agent must answer and reach the mesh for so long
+	mostStart = 3                // so many starts mean that the agent crashes
+	askTime   = 5 * time.Second
+	askEvery  = 500 * time.Millisecond
+)
+
+// guard carries out an upgrade.
+type guard struct {
+	Host
+	Record
+	// ask returns whether the agent serves its socket, and why it is not well.
+	ask func(ctx context.Context, socket string) (answers bool, err error)
+	log io.Writer
+}
+
+// RunGuard continues the upgrade in dir until it has an outcome. It may be killed at any point
+// and run again.
+func RunGuard(dir string) error {
+	g := &guard{Host: Host{Dir: dir}, ask: askAgent, log: os.Stderr}
+	return g.work(context.Background())
+}
+
+func (g *guard) work(ctx context.Context) (err error) {
+	if g.Record, err = g.Last(); err != nil {
+		return err
+	}
+	switch g.Phase {
+	case Prepared:
+		err = g.forward(ctx)
+	case Installing:
+		err = g.enter(Returning, "the installation was interrupted, as by a loss of power")
+	}
+	if err == nil && g.Phase == Returning {
+		err = g.back(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("upgrade to %s: %w", g.Version, err)
+	}
+	return g.tidy(ctx)
+}
+
+func (g *guard) enter(p Phase, reason string) error {
+	g.Phase, g.Reason = p, reason
+	fmt.Fprintln(g.log, "upgrade to", g.Version+":", p, reason)
+	return g.save(g.Record)
+}
+
+func (g *guard) forward(ctx context.Context) error {
+	if err := g.keepEarlier(ctx, g.Format); err != nil {
+		_ = os.RemoveAll(g.own(earlierDir)) // the disk may be full
+		return g.enter(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
+	}
+	if err := g.enter(Installing, ""); err != nil {
+		return err
+	}
+	before := g.invocation(ctx)
+	err := g.install(ctx, g.Format, g.packageFile(g.Format))
+	switch {
+	case errors.Is(err, errLocked):
+		return g.enter(Failed, err.Error()+"; nothing was changed")
+	case err != nil:
+		return g.enter(Returning, "the package could not be installed: "+err.Error())
+	}
+	if g.Answered, err = g.await(ctx, before); err != nil {
+		return g.enter(Returning, "the new agent "+err.Error())
+	}
+	return g.enter(Done, "")
+}
+
+// back returns to the earlier release. If its agent cannot start any more, the new agent has
+// raised a format or the level of the log, and only the new release can run here.
+func (g *guard) back(ctx context.Context) error {
+	before := g.invocation(ctx)
+	recorded, err := g.restoreEarlier(ctx, g.Format)
+	if err != nil {
+		return fmt.Errorf("restore the earlier release: %w", err) // systemd runs the guard again
+	}
+	now := "the earlier agent runs again"
+	switch answers, err := g.await(ctx, before); {
+	case err == nil:
+	case g.Answered && (!answers || errors.Is(err, errCrashes)):
+		if again := g.install(ctx, g.Format, g.packageFile(g.Format)); again == nil {
+			return g.enter(Failed, g.Reason+"; the earlier agent "+err.Error()+", so the new one is installed again")
+		}
+		fallthrough
+	default:
+		now = "the earlier agent is back, but " + err.Error()
+	}
+	if !recorded {
+		now += "; the package manager still lists " + g.Version + ": install a package to correct that"
+	}
+	return g.enter(Failed, g.Reason+"; "+now)
+}
+
+// invocation returns the id of the agent's present or last start.
+func (g *guard) invocation(ctx context.Context) string {
+	id, err := g.run(ctx, "systemctl", "show", "--property=InvocationID", "--value", agentUnit)
+	if err != nil {
+		return ""
+	}
+	return id
+}
+
+var errCrashes = errors.New("keeps ending")
+
+// await waits until an agent that started after before has been well for long enough. It
+// returns whether such an agent has answered at all. The error continues "the agent …".
+func (g *guard) await(ctx context.Context, before string) (answered bool, _ error) {
+	begun := time.Now()
+	if g.invocation(ctx) == before { // the host's policy, or a copy of files, restarts nothing
+		_, _ = g.run(ctx, "systemctl", "daemon-reload")
+		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // a failure shows below
+	}
+	var starts []string
+	for well := begun; ; pause.For(ctx, askEvery) {
+		id := g.invocation(ctx)
+		answers, err := g.ask(ctx, g.Socket)
+		if id == before || id == "" {
+			answers, err = false, errors.New("systemd has not started it")
+		} else if !slices.Contains(starts, id) {
+			starts, well = append(starts, id), time.Now()
+		}
+		if answered = answered || answers; err != nil {
+			well = time.Now()
+		}
+		switch {
+		case len(starts) >= mostStart:
+			return answered, fmt.Errorf("%w%s", errCrashes, g.lastWords(ctx, begun))
+		case time.Since(well) >= wellFor:
+			return true, nil
+		case err == nil || time.Since(begun) < upTime && ctx.Err() == nil:
+		case answers:
+			return answered, fmt.Errorf("did not reach the mesh within %s: %s", upTime, tail(err.Error()))
+		default:
+			return answered, fmt.Errorf("did not answer within %s%s", upTime, g.lastWords(ctx, begun))
+		}
+	}
+}
+
+// lastWords returns the last line of the agent's log, for the end of a reason.
+func (g *guard) lastWords(ctx context.Context, since time.Time) string {
+	out, err := g.run(ctx, "journalctl", "--quiet", "--unit="+agentUnit, "--identifier=ganglion", "--lines=1", "--output=cat",
+		"--since=@"+strconv.FormatInt(since.Unix(), 10))
+	if err != nil || out == "" {
+		return ""
+	}
+	return " (its last line: " + tail(out) + ")"
+}
+
+// askAgent uses only routes that every release has. An agent is well if the leader answers
+// through it, and has this host as alive.
+func askAgent(ctx context.Context, socket string) (answers bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, askTime)
+	defer cancel()
+	c, err := api.Dial("unix:"+socket, nil)
+	if err != nil {
+		return false, err
+	}
+	defer c.CloseIdle()
+	var v api.Version
+	if err := c.Get(ctx, "/v1/version", nil, &v); err != nil {
+		return false, err
+	}
+	var hosts []api.Host
+	if err := c.Get(ctx, "/v1/hosts", nil, &hosts); err != nil {
+		return true, errors.New("no leader answers through it")
+	}
+	if !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == v.Host && h.Status == "alive" }) {
+		return true, errors.New("the leader does not have this host as alive")
+	}
+	return true, nil
+}
