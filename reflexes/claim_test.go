@@ -259,3 +259,24 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 		t.Errorf("all claims fail: %+v, told %+v", x, c.told)
 	}
 }
+
+// In a round of reboots, all hosts that could take an address have just booted.
+func TestClaimAfterABootNeedsOnlyItsLease(t *testing.T) {
+	snap, err := newClaimant(t, claimRule).Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, paused := range []bool{false, true} {
+		c := &claimant{Engine: NewEngine(Config{Boot: "next", Seed: 1}), t: t}
+		if err := c.Restore(0, snap, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.SetRules(0, compile(t, claimRule))
+		if paused {
+			c.Step(0, []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
+		}
+		if acted, _ := c.step(true, Authority{Leased: true}); acted == paused {
+			t.Errorf("paused since the boot: %t; claimed: %t", paused, acted)
+		}
+	}
+}

@@ -75,7 +75,7 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 		return ReasonListening
 	case rung.op.class == ClassA:
 		return ReasonNone
-	case now < sg.guard.doubtUntil:
+	case now < sg.guard.doubtUntil && !(sg.guard.booted && rung.op.leased):
 		return ReasonDoubt
 	case a.GateShut:
 		return ReasonGate
