@@ -7,9 +7,11 @@ package upgrade
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -63,6 +65,7 @@ type Record struct {
 	Format  string `json:"format"`
 	Version string `json:"version"` // of the new package
 	From    string `json:"from"`    // the version of the earlier agent
+	To      string `json:"to"`      // that of the new one
 	Socket  string `json:"socket"`  // of the agent
 	Phase   Phase  `json:"phase"`
 	// Answered says that the new agent has served its socket, so it may have changed stored data.
@@ -113,12 +116,13 @@ func (h Host) packageFile(format string) string { return h.own(workDir + "/gangl
 
 // Request asks for an upgrade.
 type Request struct {
-	ID      uint64
-	Format  string // of the installed package
-	Package *os.File
-	From    string // the version of the running agent
-	Self    string // the file of the running program
-	Socket  string
+	ID       uint64
+	Format   string // of the installed package
+	Package  *os.File
+	Digest   string // of Package, as sha256:HEX
+	From, To string // the versions of the running agent and of the new one
+	Self     string // the file of the running program
+	Socket   string
 }
 
 // Begin checks the package and starts the guard. It changes nothing of the installation itself.
@@ -131,7 +135,7 @@ func (h Host) Begin(ctx context.Context, req Request) error {
 	if err != nil {
 		return fmt.Errorf("check the package: %w", err)
 	}
-	r := Record{ID: req.ID, Format: info.Format, Version: info.Version, From: req.From, Socket: req.Socket, Phase: Prepared}
+	r := Record{ID: req.ID, Format: info.Format, Version: info.Version, From: req.From, To: req.To, Socket: req.Socket, Phase: Prepared}
 	if err := h.prepare(ctx, req, r); err != nil {
 		r.Phase, r.Reason = Failed, "prepare the upgrade: "+err.Error()+"; nothing was changed"
 		return errors.Join(h.tidy(ctx), h.save(r))
@@ -140,11 +144,15 @@ func (h Host) Begin(ctx context.Context, req Request) error {
 }
 
 func check(req Request) (syspackage.Info, error) {
-	stat, err := req.Package.Stat()
+	sum := sha256.New()
+	size, err := io.Copy(sum, io.NewSectionReader(req.Package, 0, math.MaxInt64))
 	if err != nil {
 		return syspackage.Info{}, err
 	}
-	info, err := syspackage.Read(req.Package, stat.Size())
+	if fmt.Sprintf("sha256:%x", sum.Sum(nil)) != req.Digest {
+		return syspackage.Info{}, errors.New("its copy on this host is damaged: run ganglion artifact prune, and upgrade again")
+	}
+	info, err := syspackage.Read(req.Package, size)
 	if err == nil && (info.Format != req.Format || info.Arch != runtime.GOARCH) {
 		err = fmt.Errorf("it is the %s for %s, and this host needs the %s for %s", info.Format, info.Arch, req.Format, runtime.GOARCH)
 	}

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +32,7 @@ type machine struct {
 	since    time.Time // of the last start
 	unlocked time.Time // when the lock of the package manager is free
 	refuses  string    // a program whose package cannot be configured
+	rot      string    // is appended to the package on disk
 	passive  bool      // the scripts of packages restart nothing
 	migrated bool      // the earlier agent cannot read the data any more
 	cutIn    int       // the power fails at this command from now, repetitions apart; 0: never
@@ -141,13 +143,13 @@ func (m *machine) ask(context.Context, string) (bool, error) {
 
 func (m *machine) begin(content []byte) error {
 	file := filepath.Join(m.t.TempDir(), "package")
-	m.write(file, string(content))
+	m.write(file, string(content)+m.rot)
 	f, err := os.Open(file)
 	if err != nil {
 		m.t.Fatal(err)
 	}
 	defer f.Close()
-	return m.Begin(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Self: m.path(program)})
+	return m.Begin(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.path(program)})
 }
 
 // guard runs the guard as systemd would, and reports whether it ended by itself.
@@ -260,9 +262,13 @@ func TestUnfittingPackageIsRefused(t *testing.T) {
 	for want, content := range map[string][]byte{
 		"it is the package nginx, not ganglion": syspackagetest.File("deb", "nginx", "2", runtime.GOARCH),
 		"it is the deb for s390x":               syspackagetest.File("deb", "ganglion", "2", "s390x"),
+		"is damaged":                            syspackagetest.File("deb", "ganglion", "2", runtime.GOARCH),
 		"this host needs the deb":               syspackagetest.File("rpm", "ganglion", "2", runtime.GOARCH),
 	} {
 		onMachine(t, "deb", "good", func(m *machine) {
+			if want == "is damaged" {
+				m.rot = "x"
+			}
 			err := m.begin(content)
 			if own, _ := os.ReadDir(m.Dir); err == nil || !strings.Contains(err.Error(), want) || len(own) > 0 {
 				m.t.Errorf("got %v and the files %v, want %q", err, own, want)
