@@ -41,6 +41,7 @@ type Host struct {
 	dir     string
 	labels  map[string]string
 	seeds   []string // configured, from the next start on
+	token   string   // the file with the token for those seeds; empty: none
 	program []string // replaces the command of each copy, for apps that name real programs
 	boot    int
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
@@ -221,7 +222,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	cfg := agent.Config{
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
-		Seeds: h.seeds, TokenFile: "none",
+		Seeds: h.seeds, TokenFile: cmp.Or(h.token, "none"),
 		Version: "test", Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease,
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
