@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -74,6 +75,8 @@ func New(cfg Config) (_ *Agent, err error) {
 	if err := checkMounted(cfg.DataDir, cfg.Seams.fstab()); err != nil {
 		return nil, err
 	}
+	cfg.keptLog = new(debuginfo.Log)
+	cfg.Logger = cfg.keptLog.Keep(cfg.Logger)
 	a := &Agent{cfg: cfg, admit: make(chan admission, 1), ready: make(chan struct{}), lives: make(chan struct{})}
 	if a.store, err = openStore(cfg.DataDir); err != nil {
 		return nil, err
@@ -106,6 +109,10 @@ func New(cfg Config) (_ *Agent, err error) {
 	}
 	return a, nil
 }
+
+// RecordCrashes makes the Go runtime keep a crash of this process in the data directory, for
+// ganglion debug. It replaces an earlier call of debug.SetCrashOutput.
+func (a *Agent) RecordCrashes() error { return debuginfo.RecordCrashes(a.cfg.DataDir) }
 
 // Ready returns a channel that is closed when the socket is served.
 func (a *Agent) Ready() <-chan struct{} { return a.ready }

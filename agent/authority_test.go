@@ -169,6 +169,8 @@ var endpoints = []struct {
 	{"DELETE /v1/local/artifacts/{digest}", "/v1/local/artifacts/" + noPackage, nil, "host handed-on-agent local"},
 	{"POST /v1/local/artifacts/{digest}/fetch", "/v1/local/artifacts/" + noPackage + "/fetch", nil, "host handed-on-agent"},
 	{"POST /v1/hosts/{host}/retire", "/v1/hosts/h2/retire", nil, "host"},
+	{"GET /v1/debug", "", nil, "handed-on operator local"},
+	{"GET /v1/debug/{host}", "/v1/debug/none", nil, "handed-on operator local"},
 	{"GET /v1/keys", "", nil, anyMember},
 	{"POST /v1/keys/rotate", "", nil, "handed-on operator local"},
 	{"GET /v1/live", "", nil, anyMember},

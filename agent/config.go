@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
@@ -70,8 +71,9 @@ type Config struct {
 	Collector []string
 	Seams     Seams
 
-	roams   bool        // Advertise was found by the agent, and may change while it runs
-	natsTLS *tls.Config // from NATSCA
+	roams   bool           // Advertise was found by the agent, and may change while it runs
+	natsTLS *tls.Config    // from NATSCA
+	keptLog *debuginfo.Log // the last lines of Logger
 	helpers helperProgram
 }
 

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/eventtext"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -17,7 +18,7 @@ func (l *eventLog) logFrom(ctx context.Context, from uint64) error {
 	for {
 		err := l.recorder.Follow(ctx, from, func(e events.Event) bool {
 			if level, logged := logLevel(e); logged && l.log.Enabled(ctx, level) {
-				l.log.Log(ctx, level, eventtext.Of(e).Sentence)
+				l.log.Log(debuginfo.Unkept(ctx), level, eventtext.Of(e).Sentence) // it may quote the output of a copy
 			}
 			return true
 		})

@@ -154,7 +154,7 @@ func (m *member) openAPI() {
 		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
-		Clear: m.clearCopy,
+		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir,
 	})
 }
 

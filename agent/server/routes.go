@@ -178,6 +178,12 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/local/cp/{app}/{n}", execApp, files.postLocalCp)
 }
 
+func (s *Server) routeDebug(cfg *Config, to *dispatcher) {
+	report := &debugAPI{cfg: cfg, to: to}
+	s.mux.HandleFunc("GET /v1/debug", asAdmin, to.here(report.getHosts))
+	s.mux.HandleFunc("GET /v1/debug/{host}", asAdmin, report.getHost)
+}
+
 func (s *Server) routePackages(cfg *Config, to *dispatcher) *packagesAPI {
 	uploads := make(chan struct{}, maxUploads)
 	pkgs := &packagesAPI{

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
@@ -66,6 +67,8 @@ type Config struct {
 	Recorder *events.Recorder
 	Emit     func(events.Draft)
 	Logger   *slog.Logger
+	Log      *debuginfo.Log // the last lines of Logger
+	DataDir  string
 
 	CertificateLife time.Duration // of a host that renews its certificate
 
@@ -185,6 +188,7 @@ func New(cfg Config) *Server {
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)
+	s.routeDebug(&cfg, to)
 	return s
 }
 

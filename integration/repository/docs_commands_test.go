@@ -1,7 +1,6 @@
 package repository_test
 
 import (
-	"errors"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -158,7 +157,6 @@ func TestDocsCommands(t *testing.T) {
 	}
 	same(t, "commands", found, commands)
 	t.Run("keys", func(t *testing.T) { bin.checkKeys(t) })
-	t.Run("not yet", func(t *testing.T) { bin.checkLater(t) })
 	t.Run("shown", func(t *testing.T) { bin.checkShown(t, commands) })
 }
 
@@ -189,30 +187,6 @@ func (p program) checkKeys(t *testing.T) {
 		found = append(found, e.name)
 	}
 	same(t, "configuration keys in tables", found, agentKeys)
-}
-
-// checkLater checks that the commands below "Not yet" are known and refused.
-func (p program) checkLater(t *testing.T) {
-	_, list, _ := strings.Cut(text(t, "docs/commands.md"), "\n## Not yet\n")
-	list, _, _ = strings.Cut(list, "\n## ")
-	if len(ticked(list)) == 0 {
-		t.Fatalf("list of later commands: %q", list)
-	}
-	for _, command := range ticked(list) {
-		out, err := exec.Command(p.path, strings.Fields(command)...).CombinedOutput()
-		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 2 || !strings.Contains(string(out), "not in this version yet") {
-			t.Errorf("%s is called not yet, but it says %q (%v)", command, out, err)
-		}
-	}
-	m := regexp.MustCompile(`(?m)^var later = \[\]string\{(.*)\}$`).FindStringSubmatch(text(t, "cmd/ganglion/internal/cli/root.go"))
-	if m == nil {
-		t.Fatal("cmd/ganglion: where are the later commands?")
-	}
-	for name := range strings.SplitSeq(m[1], ", ") {
-		if name = strings.Trim(name, `"`); !slices.Contains(ticked(list), name) {
-			t.Errorf("%s is not yet, but docs/commands.md does not say so", name)
-		}
-	}
 }
 
 // typed finds commands as users type them: as code in a sentence, in indented lines and

@@ -297,6 +297,9 @@ func runOnce(ctx context.Context, cfg agent.Config) error {
 		}
 		return err
 	}
+	if err := a.RecordCrashes(); err != nil {
+		cfg.Logger.Debug("a crash will only be in the log", "error", err)
+	}
 	var notifying sync.WaitGroup
 	defer notifying.Wait()
 	notifyCtx, stop := context.WithCancel(ctx)

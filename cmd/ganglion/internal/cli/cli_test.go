@@ -84,7 +84,10 @@ func TestWrongInput(t *testing.T) {
 		{"rollback web --to 3", 1, "is the agent running?"},
 		{"rollback", 2, "want ganglion rollback APP"},
 		{"history Web", 2, "is not a name"},
-		{"debug", 2, "not in this version yet"},
+		{"debug", 1, "is the agent running?"},
+		{"debug out.tar.gz", 2, "name the archive with --file"},
+		{"debug --file /", 2, "not a regular file"},
+		{"debug --cpu 1m", 2, "at most 30s"},
 		{"ui", 1, "is the agent running?"},
 		{"top", 2, "needs a terminal"},
 		{"ui --socket /s", 2, "needs --host"},
@@ -118,15 +121,6 @@ func TestWrongInput(t *testing.T) {
 				t.Error("nothing was printed")
 			}
 		})
-	}
-}
-
-func TestLaterCommandsAreNotInTheHelp(t *testing.T) {
-	help := invocation{}.run(t, "--help").out
-	for _, name := range later {
-		if strings.Contains(help, "\n  "+name+" ") {
-			t.Errorf("the help names %s, which does nothing yet", name)
-		}
 	}
 }
 

@@ -60,9 +60,8 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), cpCommand(c), moveCommand(c), volumeCommand(c), backupCommand(c), artifactCommand(c), imageCommand(c),
 		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c), liveCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
-		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c))
+		undrainCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
-	addLater(root)
 	addOtherTools(root)
 	addCompletions(c, root)
 	return root
@@ -84,25 +83,6 @@ func unknownCommand(cmd *cobra.Command, name string) string {
 		line = fmt.Sprintf("%s: unknown command %q; did you mean %s?", cmd.CommandPath(), name, strings.Join(near, " or "))
 	}
 	return line
-}
-
-// later are the commands that docs/commands.md lists as not yet: known, so that
-// nobody takes them for typing errors, and absent from the help.
-var later = []string{"debug"}
-
-func addLater(root *cobra.Command) {
-	for _, name := range later {
-		root.AddCommand(laterCommand(name))
-	}
-}
-
-func laterCommand(name string) *cobra.Command {
-	return &cobra.Command{
-		Use: name, Hidden: true, DisableFlagParsing: true,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return usagef("%s is not in this version yet", cmd.CommandPath())
-		},
-	}
 }
 
 func versionCommand(c *cli) *cobra.Command {

@@ -1,0 +1,24 @@
+package api
+
+import "time"
+
+// Bounds of GET /v1/debug/{host}.
+const (
+	MaxDebugCPU    = 30 * time.Second // of ?cpu=
+	MaxDebugEvents = 1000             // of ?events=
+)
+
+// DebugHost is an element of GET /v1/debug, which lists the hosts in the order of their use for a
+// bug report: the host that answers, those with a Raft server, the other living ones, the rest.
+type DebugHost struct {
+	Name    string `json:"name"`
+	Status  string `json:"status"` // by gossip
+	Version string `json:"version,omitempty"`
+}
+
+// DebugFiles is the answer of GET /v1/debug/{host}: one host's part of a bug report. The names and
+// the contents of the files may change with any release.
+type DebugFiles struct {
+	Files   map[string][]byte `json:"files"`
+	Missing map[string]string `json:"missing,omitempty"` // why, by file
+}

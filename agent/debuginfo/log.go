@@ -1,0 +1,148 @@
+package debuginfo
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"path"
+	"reflect"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// Bounds of a Log, in bytes: of all lines, and of one text.
+const (
+	maxLog  = 64 << 10
+	maxText = 4 << 10
+)
+
+// Log keeps the last lines that an agent has logged, from level info on. The zero value is ready,
+// and safe for concurrent use.
+type Log struct {
+	mu    sync.Mutex
+	lines []line
+	size  int
+}
+
+// line has the attributes in two forms, because only a report looks up the package of pc. That
+// lookup would keep the tables of the executable in memory.
+type line struct {
+	at            time.Time
+	level         slog.Level
+	pc            uintptr
+	message       string
+	whole, sifted string
+}
+
+func (l line) size() int { return 96 + len(l.message) + len(l.whole) + len(l.sifted) }
+
+// Keep returns a logger that writes to next and to l.
+func (l *Log) Keep(next *slog.Logger) *slog.Logger {
+	return slog.New(slog.NewMultiHandler(next.Handler(), handler{log: l}))
+}
+
+type unkeptKey struct{}
+
+// Unkept returns a context whose log lines no Log keeps. Use it for a message that is not a constant.
+func Unkept(ctx context.Context) context.Context { return context.WithValue(ctx, unkeptKey{}, true) }
+
+func (l *Log) add(one line) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines, l.size = append(l.lines, one), l.size+one.size()
+	old := 0
+	for ; l.size > maxLog; old++ {
+		l.size -= l.lines[old].size()
+	}
+	l.lines = slices.Delete(l.lines, 0, old)
+}
+
+// Text returns the lines for a report, each with its place in the source.
+func (l *Log) Text() []byte {
+	l.mu.Lock()
+	lines := slices.Clone(l.lines)
+	l.mu.Unlock()
+	module := strings.TrimSuffix(reflect.TypeFor[Log]().PkgPath(), "agent/debuginfo")
+	urls := regexp.MustCompile(`([a-z][a-z0-9+]*://)\S+`)
+	var out bytes.Buffer
+	for _, one := range lines {
+		from, _ := runtime.CallersFrames([]uintptr{one.pc}).Next()
+		pkg, _, _ := strings.Cut(strings.TrimPrefix(from.Function, module), ".")
+		attrs := one.sifted
+		if slices.Contains(admittedPackages, pkg) {
+			attrs = one.whole
+		}
+		text := urls.ReplaceAllString(fmt.Sprintf("%q%s", one.message, attrs), "$1"+omitted)
+		fmt.Fprintf(&out, "%s %s %s/%s:%d %s\n", one.at.UTC().Format("2006-01-02T15:04:05.000Z"), one.level, pkg, path.Base(from.File), from.Line, text)
+	}
+	return out.Bytes()
+}
+
+// handler is the slog.Handler of a Log. It flattens groups.
+type handler struct {
+	log   *Log
+	attrs []slog.Attr
+}
+
+func (h handler) Enabled(ctx context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo && ctx.Value(unkeptKey{}) == nil
+}
+
+func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return handler{h.log, slices.Concat(h.attrs, attrs)}
+}
+
+func (h handler) WithGroup(string) slog.Handler { return h }
+
+func (h handler) Handle(_ context.Context, r slog.Record) error {
+	var whole, sifted strings.Builder
+	add := func(a slog.Attr) bool {
+		v := a.Value.Resolve()
+		fmt.Fprintf(&whole, " %s=%.*q", a.Key, maxText, v)
+		fmt.Fprintf(&sifted, " %s=%.*q", a.Key, maxText, siftAttr(a.Key, v))
+		return true
+	}
+	for _, a := range h.attrs {
+		add(a)
+	}
+	r.Attrs(add)
+	h.log.add(line{r.Time, r.Level, r.PC, fmt.Sprintf("%.*s", maxText, r.Message), whole.String(), sifted.String()})
+	return nil
+}
+
+// siftAttr returns what a report may show of an attribute from any package.
+func siftAttr(key string, v slog.Value) string {
+	if err, ok := v.Any().(error); ok {
+		return cause(err)
+	}
+	if kind := v.Kind(); slices.Contains(admittedKeys, key) || kind != slog.KindString && kind != slog.KindAny && kind != slog.KindGroup {
+		return v.String()
+	}
+	return omitted
+}
+
+// cause returns the part of an error that has a fixed text.
+func cause(err error) string {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
+		return omitted + ": " + errno.Error()
+	}
+	for _, known := range []error{context.DeadlineExceeded, context.Canceled, io.ErrUnexpectedEOF, io.EOF} {
+		if errors.Is(err, known) {
+			return omitted + ": " + known.Error()
+		}
+	}
+	if refused, ok := errors.AsType[*api.Error](err); ok {
+		return omitted + ": " + string(refused.Code)
+	}
+	return omitted
+}

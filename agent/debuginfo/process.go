@@ -1,0 +1,134 @@
+package debuginfo
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"runtime/pprof"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// Host describes an agent and its machine.
+type Host struct {
+	api.Version
+	Time       time.Time `json:"time"`
+	Go         string    `json:"go"`
+	Kernel     string    `json:"kernel"`
+	CPUs       int       `json:"cpus"`
+	Goroutines int       `json:"goroutines"`
+	HeapBytes  uint64    `json:"heap_bytes"`
+	Notes      []string  `json:"notes"`
+}
+
+// Describe adds the facts of this process to the version and the notes of its agent.
+func Describe(v api.Version, notes []string) Host {
+	var name unix.Utsname
+	_ = unix.Uname(&name) // the kernel stays empty on an error
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	return Host{
+		Version: v, Time: time.Now(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Kernel: unix.ByteSliceToString(name.Release[:]),
+		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, Notes: notes,
+	}
+}
+
+// Goroutines returns the stacks of this process as text, without the arguments of calls.
+func Goroutines() ([]byte, error) { return profile("goroutine", 1) }
+
+// Heap returns the heap profile as of the last collection. It has stacks and sizes, and no contents.
+func Heap() ([]byte, error) { return profile("heap", 0) }
+
+func profile(name string, form int) ([]byte, error) {
+	var out bytes.Buffer
+	err := pprof.Lookup(name).WriteTo(&out, form)
+	return out.Bytes(), err
+}
+
+// CPU profiles this process for d, or until ctx ends. It fails while another profile is taken.
+func CPU(ctx context.Context, d time.Duration) ([]byte, error) {
+	var out bytes.Buffer
+	if err := pprof.StartCPUProfile(&out); err != nil {
+		return nil, err
+	}
+	pause.For(ctx, d)
+	pprof.StopCPUProfile()
+	return out.Bytes(), nil
+}
+
+// The files in the data directory for a crash of this process, and of an earlier one.
+const (
+	nextCrashFile = "crash.next"
+	lastCrashFile = "crash.txt"
+)
+
+// maxCrash is how much of a crash a report reads, in bytes. The goroutine that failed comes first.
+const maxCrash = 1 << 20
+
+// RecordCrashes makes the Go runtime write a crash of this process to a file in dir as well.
+func RecordCrashes(dir string) error {
+	next := filepath.Join(dir, nextCrashFile)
+	if info, err := os.Stat(next); err == nil && info.Size() > 0 {
+		if err := os.Rename(next, filepath.Join(dir, lastCrashFile)); err != nil {
+			return err
+		}
+	}
+	f, err := os.OpenFile(next, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(debug.SetCrashOutput(f, debug.CrashOptions{}), f.Close())
+}
+
+// LastCrash returns the time and the stacks of the last crash that was recorded in dir, or nil.
+func LastCrash(dir string) ([]byte, error) {
+	f, err := os.Open(filepath.Join(dir, lastCrashFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	text, err := io.ReadAll(io.LimitReader(f, maxCrash))
+	return fmt.Appendf(nil, "%s\n%s", info.ModTime().UTC().Format(time.RFC3339), siftCrash(string(text))), err
+}
+
+// siftCrash keeps the runtime's own messages and the calls. It omits the value of a panic, the
+// arguments of calls and the registers.
+func siftCrash(text string) string {
+	header := regexp.MustCompile(`^(panic: runtime error: |fatal error: |SIG[A-Z]+: |goroutine \d+ .*\]:$)`)
+	place := regexp.MustCompile(`^\t\S+\.(go|s):\d+`)
+	arguments := regexp.MustCompile(`\([^()]*\)$`)
+	var out strings.Builder
+	before := ""
+	for line := range strings.SplitSeq(text, "\n") {
+		switch {
+		case header.MatchString(line):
+			out.WriteString("\n" + line + "\n")
+		case strings.HasPrefix(line, "panic: "):
+			out.WriteString("\npanic: " + omitted + "\n")
+		case place.MatchString(line):
+			out.WriteString(arguments.ReplaceAllString(before, "") + "\n" + place.FindString(line) + "\n")
+		}
+		before = line
+	}
+	return out.String()
+}

@@ -1,0 +1,213 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
+)
+
+const (
+	maxDebugFile = 16 << 20 // bytes
+	// debugPatience is how long the files of a host may take, beside the CPU profile.
+	debugPatience = 5 * time.Second
+	// debugMembers is the size of a mesh up to which each host lists all members.
+	debugMembers = 50
+)
+
+// debugAPI serves the parts of a bug report. It needs no leader. Each host sifts its own data, so
+// that nothing that is omitted leaves it.
+type debugAPI struct {
+	cfg *Config
+	to  *dispatcher
+}
+
+// getHosts lists the hosts that gossip knows.
+func (s *debugAPI) getHosts(*http.Request, []byte) (any, error) {
+	rank := func(m gossip.Member) int {
+		switch {
+		case m.Name == s.cfg.Mesh.Self.Name:
+			return 0
+		case m.Status != gossip.StatusAlive:
+			return 3
+		case m.Tags[mesh.TagRaftID] != "":
+			return 1
+		}
+		return 2
+	}
+	members := slices.Clone(s.cfg.Mesh.Pool.Members())
+	slices.SortStableFunc(members, func(a, b gossip.Member) int { return cmp.Compare(rank(a), rank(b)) })
+	out := []api.DebugHost{}
+	for _, m := range members {
+		if m.Status != gossip.StatusLeft {
+			out = append(out, api.DebugHost{Name: m.Name, Status: string(m.Status), Version: m.Tags[mesh.TagVersion]})
+		}
+	}
+	return out, nil
+}
+
+// getHost answers with the files of this host, or of another.
+func (s *debugAPI) getHost(w http.ResponseWriter, r *http.Request) {
+	if r.PathValue("host") == s.cfg.Mesh.Self.Name {
+		s.to.here(s.getFiles)(w, r)
+	} else if err := s.forward(w, r); err != nil {
+		api.WriteError(w, err)
+	}
+}
+
+// forward passes the request on to the host that it names.
+func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
+	name := r.PathValue("host")
+	m, known := mesh.ByName(s.cfg.Mesh.Pool.Members())[name]
+	switch {
+	case hopsOf(r) > 0:
+		return api.Errorf(api.CodeRejected, "ask host %s: host %s has its address now", clip.Text(name), s.cfg.Mesh.Self.Name)
+	case !known:
+		return api.Errorf(api.CodeNotFound, "find host %q: gossip does not know it (ganglion hosts)", clip.Text(name))
+	}
+	req, err := outgoing(r, nil, m.Tags[mesh.TagMesh], 1)
+	if err != nil {
+		return err
+	}
+	resp, err := s.cfg.Mesh.Links.HTTP.RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("ask host %s: %w", name, err)
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		_ = resp.Body.Close()
+		return api.Errorf(api.CodeNotYet, "ask host %s: its agent is of an earlier release; upgrade it", name)
+	}
+	passBack(w, resp)
+	return nil
+}
+
+// debugFile makes one file, or nil if this host has no such file.
+type debugFile func() ([]byte, error)
+
+// getFiles answers with the files of this host.
+func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
+	q := r.URL.Query()
+	cpu, err := time.ParseDuration(cmp.Or(q.Get("cpu"), "0"))
+	if err != nil || cpu < 0 || cpu > api.MaxDebugCPU {
+		return nil, api.Errorf(api.CodeInvalid, "cpu %q: want a duration of at most %v", clip.Text(q.Get("cpu")), api.MaxDebugCPU)
+	}
+	last, err := strconv.ParseUint(cmp.Or(q.Get("events"), strconv.Itoa(api.MaxDebugEvents)), 10, 64)
+	if err != nil || last > api.MaxDebugEvents {
+		return nil, api.Errorf(api.CodeInvalid, "events %q: want a number of at most %d", clip.Text(q.Get("events")), api.MaxDebugEvents)
+	}
+	out := api.DebugFiles{Files: map[string][]byte{}, Missing: map[string]string{}}
+	collectFiles(r.Context(), out, debugPatience, s.files(last))
+	if cpu > 0 { // afterwards, so that it does not show the report itself
+		collectFiles(r.Context(), out, cpu+debugPatience, map[string]debugFile{"cpu.pprof": func() ([]byte, error) { return debuginfo.CPU(r.Context(), cpu) }})
+	}
+	return out, nil
+}
+
+// files returns the makers of all files but the CPU profile.
+func (s *debugAPI) files(lastEvents uint64) map[string]debugFile {
+	c := s.cfg
+	files := map[string]debugFile{
+		"host.json":        func() ([]byte, error) { return debuginfo.JSON(debuginfo.Describe(c.Host.Version(), c.Notes.List())) },
+		"members.json":     func() ([]byte, error) { return debuginfo.JSON(s.members()) },
+		"assignments.json": func() ([]byte, error) { return debuginfo.JSON(c.Assignments.Current()) },
+		"copies.json":      func() ([]byte, error) { return debuginfo.JSON(c.Copies.Reports()) },
+		"events.ndjson":    func() ([]byte, error) { return s.events(lastEvents) },
+		"agent.log":        func() ([]byte, error) { return c.Log.Text(), nil },
+		"crash.txt":        func() ([]byte, error) { return debuginfo.LastCrash(c.DataDir) },
+		"goroutines.txt":   debuginfo.Goroutines,
+		"heap.pprof":       debuginfo.Heap,
+	}
+	node := c.Mesh.Raft.Node()
+	if node == nil {
+		return files
+	}
+	state := node.State()
+	files["raft.json"] = func() ([]byte, error) { return debuginfo.JSON(node.Status()) }
+	files["state.json"] = func() ([]byte, error) { return debuginfo.JSON(stateForReport(state)) }
+	if c.Leader.Leading() {
+		files["status.json"] = func() ([]byte, error) { return debuginfo.JSON(planner.Status(state, c.Leader.Observations(state))) }
+	}
+	return files
+}
+
+// stateForReport selects the parts of a state. The keys, the tokens and the secrets are not among them.
+func stateForReport(s *topology.State) map[string]any {
+	return map[string]any{
+		"era": s.Era(), "revision": s.Revision(), "level": s.Level(),
+		"hosts": s.Hosts(), "apps": s.Apps(), "placements": s.Placements(), "leases": s.Leases(), "orphans": s.Orphans(), "transfers": s.Transfers(),
+		"reflexes": s.Reflexes(), "senses": s.Senses(), "stages": s.Stages(), "programs": s.Programs(), "backup_targets": s.BackupTargets(),
+	}
+}
+
+// members returns this host's view of gossip. In a large mesh it has only those that are not alive.
+func (s *debugAPI) members() []gossip.Member {
+	all := s.cfg.Mesh.Pool.Members()
+	if len(all) <= debugMembers {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(m gossip.Member) bool { return m.Status == gossip.StatusAlive })
+}
+
+// events returns the last n events of this host, one a line.
+func (s *debugAPI) events(n uint64) (out []byte, err error) {
+	last := s.cfg.Recorder.Last()
+	failed := s.cfg.Recorder.Read(last-min(last, n)+1, func(e events.Event) bool {
+		var line []byte
+		line, err = debuginfo.Event(e)
+		out = append(append(out, line...), '\n')
+		return err == nil && e.Seq < last
+	})
+	return out, cmp.Or(failed, err)
+}
+
+// collectFiles makes files side by side and adds them to out. A part of the agent that hangs or
+// panics costs only its own file; its goroutine is left behind.
+func collectFiles(ctx context.Context, out api.DebugFiles, patience time.Duration, files map[string]debugFile) {
+	type result struct {
+		name string
+		data []byte
+		err  error
+	}
+	results := make(chan result, len(files))
+	for name, produce := range files {
+		out.Missing[name] = fmt.Sprintf("not ready within %v", patience)
+		go func() {
+			made := result{name: name}
+			if err := panics.Catch(func() { made.data, made.err = produce() }); err != nil {
+				made.err = err
+			}
+			results <- made
+		}()
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for range files {
+		select {
+		case <-ctx.Done():
+			return
+		case made := <-results:
+			delete(out.Missing, made.name)
+			switch {
+			case made.err != nil:
+				out.Missing[made.name] = made.err.Error()
+			case len(made.data) > maxDebugFile:
+				out.Missing[made.name] = fmt.Sprintf("it has %d bytes, the limit is %d", len(made.data), maxDebugFile)
+			case len(made.data) > 0:
+				out.Files[made.name] = made.data
+			}
+		}
+	}
+}
