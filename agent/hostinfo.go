@@ -23,6 +23,7 @@ type hostInfo struct {
 	guard        *identityGuard
 	room         *room.Watch
 	nats         *natsserver.Slot
+	router       *mesh.Router
 }
 
 func (h *hostInfo) Version() api.Version {
@@ -32,6 +33,8 @@ func (h *hostInfo) Version() api.Version {
 func (h *hostInfo) Reach() reach.Result { return h.prober.Result() }
 
 func (h *hostInfo) Leave(ctx context.Context) error { return h.decommission.leave(ctx) }
+
+func (h *hostInfo) ForceLeave(ctx context.Context) error { return h.decommission.forceLeave(ctx) }
 
 func (h *hostInfo) NoteDuplicate(addr string, over bool) { h.guard.noteDuplicate(addr, over) }
 
@@ -44,6 +47,9 @@ func (h *hostInfo) NoLeader() error {
 	}
 	if err := h.self.Identity.CheckValidity(h.self.Identity.Now()); err != nil {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: %v", h.self.MeshName(), err)
+	}
+	if h.router.QuorumGone() {
+		return h.router.Quorum().Refusal()
 	}
 	return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s: too few voters are reachable from %s; nothing was changed, try again (ganglion peers, ganglion hosts)", h.self.MeshName(), mesh.LeaderTimeout, h.self.Name)
 }

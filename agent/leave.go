@@ -29,20 +29,41 @@ func (c *decommission) leave(ctx context.Context) error {
 	if api.CodeOf(err) == api.CodeRemoved { // it is off the roster already
 		err = c.endCopies(ctx)
 	}
+	if api.CodeOf(err) == api.CodeNoLeader {
+		return fmt.Errorf("leave needs a leader, and leave --force does not: %w", err)
+	}
 	if err != nil {
 		return err
 	}
 	if n := len(c.copies.Reports()); last && n > 0 {
 		return api.Errorf(api.CodeRejected, "leave: this is the last host of mesh %s and %d copies run on it; delete the apps first (ganglion status)", c.self.MeshName(), n)
 	}
+	c.depart(ctx)
+	return nil
+}
+
+// forceLeave stops the copies of this host and ends its membership. The roster keeps the host. It
+// goes on if the caller hangs up, because endCopies cannot be undone.
+func (c *decommission) forceLeave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveDeadline)
+	defer cancel()
+	c.log.Warn("this host leaves its mesh without the leader (ganglion leave --force)")
+	if err := c.endCopies(ctx); err != nil {
+		return err
+	}
+	c.depart(ctx)
+	return nil
+}
+
+// depart leaves gossip, and lets the agent forget the mesh.
+func (c *decommission) depart(ctx context.Context) {
 	if err := c.pool.Leave(ctx); err != nil {
 		c.log.Warn("leave gossip", "error", err)
 	}
 	notify.Send(c.left)
-	return nil
 }
 
-// endCopies stops all copies of a removed host and waits for them: an agent without a mesh
+// endCopies stops all copies of this host and waits for them: an agent without a mesh
 // would not supervise them.
 func (c *decommission) endCopies(ctx context.Context) error {
 	none := c.assignments.Current()

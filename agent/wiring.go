@@ -144,7 +144,7 @@ func (m *member) openAPI() {
 	}
 	host := &hostInfo{
 		self: m.self, cfg: m.cfg, store: m.store, prober: m.prober, driver: m.driver,
-		decommission: m.decommission, guard: m.guard, room: m.events.room, nats: m.nats,
+		decommission: m.decommission, guard: m.guard, room: m.events.room, nats: m.nats, router: m.router,
 	}
 	m.decommission.noLeader = host.NoLeader
 	m.api = server.New(server.Config{

@@ -33,21 +33,24 @@ func (c *Client) Status(ctx context.Context, app string) (AppStatus, error) {
 // cursor of an earlier answer it first waits until something may have changed. Watch is the loop
 // around it.
 func (c *Client) StatusAfter(ctx context.Context, app, after string) (list []AppStatus, cursor string, err error) {
-	query := queryOf("app", app, "after", after)
-	var head http.Header
-	if app == "" {
+	list, head, err := c.status(ctx, queryOf("app", app, "after", after))
+	return list, head.Get(api.HeaderCursor), err
+}
+
+func (c *Client) status(ctx context.Context, query url.Values) (list []AppStatus, head http.Header, err error) {
+	if !query.Has("app") {
 		list, head, err = getWithHeader[[]AppStatus](ctx, c, "/v1/status", query)
 	} else {
 		list = make([]AppStatus, 1)
 		list[0], head, err = getWithHeader[AppStatus](ctx, c, "/v1/status", query)
 	}
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	for i := range list {
 		addLaterFields(&list[i])
 	}
-	return list, head.Get(api.HeaderCursor), nil
+	return list, head, nil
 }
 
 // Endpoints lists the addresses of an app's ready copies. With try, another host connects to
@@ -70,8 +73,12 @@ type Selection struct {
 
 // Declared returns declarations of the mesh, in a form that Apply accepts.
 func (c *Client) Declared(ctx context.Context, which Selection) (intent.Intents, error) {
-	in, err := get[intent.Intents](ctx, c, "/v1/intents", queryOf("name", which.Name, "version", which.Version, "set", which.Set))
+	in, err := get[intent.Intents](ctx, c, "/v1/intents", which.query())
 	return in, knownRoute(err)
+}
+
+func (s Selection) query() url.Values {
+	return queryOf("name", s.Name, "version", s.Version, "set", s.Set)
 }
 
 // Scale changes the count of an app.

@@ -26,6 +26,12 @@ func (c *Client) Leave(ctx context.Context) error {
 	return errOf(postOnce[ignored](ctx, c, "/v1/leave", nil))
 }
 
+// ForceLeave stops the copies of the agent's host, which then forgets its mesh. It needs no
+// leader. The other hosts keep the host on their roster until RemoveHost.
+func (c *Client) ForceLeave(ctx context.Context) error {
+	return errOf(post[ignored](ctx, c, "/v1/leave", queryOf("force", "true"), nil))
+}
+
 // Mesh returns the name, the leader, the voters and the settings of the mesh.
 func (c *Client) Mesh(ctx context.Context) (api.Mesh, error) {
 	return get[api.Mesh](ctx, c, "/v1/mesh", nil)

@@ -45,6 +45,8 @@ type Error struct {
 	Missing string `json:"missing,omitempty"`
 	// Parted is set if a change is rejected only because it lacks the consent part_volumes.
 	Parted []topology.PartedVolume `json:"parted,omitempty"`
+	// Quorum is set with CodeNoLeader if too many voters are lost for an election.
+	Quorum *Quorum `json:"quorum,omitempty"`
 }
 
 func (e *Error) Error() string { return e.Message }
@@ -67,7 +69,7 @@ func CodeOf(err error) Code {
 func WriteError(w http.ResponseWriter, err error) {
 	answer := &Error{Code: CodeInternal, Message: err.Error()}
 	if e, ok := errors.AsType[*Error](err); ok {
-		answer.Code, answer.Missing, answer.Parted = e.Code, e.Missing, e.Parted
+		answer.Code, answer.Missing, answer.Parted, answer.Quorum = e.Code, e.Missing, e.Parted, e.Quorum
 	}
 	WriteJSON(w, statusOf[answer.Code], answer)
 }

@@ -57,6 +57,8 @@ type Mesh struct {
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
+
+	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 }
 
 // MeshSettings is the body of POST /v1/mesh. Empty fields leave their settings unchanged.
@@ -126,6 +128,8 @@ type Host struct {
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
 	// Data lists the data of apps on the host; only with ?data=true.
 	Data []topology.AppData `json:"data,omitempty"`
+
+	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 }
 
 // Alive counts the hosts that are alive and have no Note.
@@ -162,6 +166,7 @@ type Peer struct {
 	Voter   bool   `json:"voter"`
 	Leader  bool   `json:"leader"`
 	Healthy bool   `json:"healthy"`
+	Stale   bool   `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 }
 
 // ApplyRequest is the body of POST /v1/apply and POST /v1/plan.

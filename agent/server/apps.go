@@ -301,6 +301,11 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return intentsIn(r, state)
+}
+
+// intentsIn returns the declarations that the query of r selects.
+func intentsIn(r *http.Request, state *topology.State) (any, error) {
 	q := r.URL.Query()
 	name, version := q.Get("name"), q.Get("version")
 	if name == "" {
@@ -313,13 +318,13 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 		if found, ok := state.Reflex(rule); ok {
 			return intent.Intents{Reflexes: []intent.Reflex{found.Spec}}, nil
 		}
-		return nil, api.Errorf(api.CodeNotFound, "find reflex %q: mesh %s has no such reflex outside of apps (ganglion reflex list)", rule, s.self.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "find reflex %q: mesh %s has no such reflex outside of apps (ganglion reflex list)", rule, state.MeshName())
 	}
 	if sense, ok := strings.CutPrefix(name, "sense/"); ok {
 		if found, ok := state.Sense(sense); ok {
 			return intent.Intents{Senses: []intent.Sense{found.Spec}}, nil
 		}
-		return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", sense, s.self.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", sense, state.MeshName())
 	}
 	if target, ok := strings.CutPrefix(name, topology.BackupTargetKey("")); ok {
 		if found, ok := state.BackupTarget(target); ok {
@@ -329,7 +334,7 @@ func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	}
 	app, ok := state.App(name)
 	if !ok {
-		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, s.self.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, state.MeshName())
 	}
 	spec := app.Spec
 	if version != "" {

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
@@ -66,18 +67,28 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 		defer cancel()
 		for {
-			if done := s.tryLeader(w, r, body, hops, h); done {
+			done, gone := s.tryLeader(w, r, body, hops, h)
+			if done {
 				return
 			}
 			if hops > 0 { // the forwarder retries, and may know a better host
 				cancel()
 			}
 			if !s.awaitLeader(ctx) {
-				api.WriteError(w, endedBy(r, s.host.NoLeader()))
+				api.WriteError(w, endedBy(r, s.noLeader(gone)))
 				return
 			}
 		}
 	}
+}
+
+// noLeader returns the error for a request that found no leader. gone, unless nil, is the verdict
+// of a Raft server, which a host outside the quorum cannot reach by itself.
+func (s *dispatcher) noLeader(gone *api.Quorum) error {
+	if gone != nil {
+		return gone.Refusal()
+	}
+	return s.host.NoLeader()
 }
 
 // awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. A
@@ -87,23 +98,24 @@ func (s *dispatcher) awaitLeader(ctx context.Context) bool {
 	return pause.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
 }
 
-// tryLeader answers r if a leader can be reached now.
-func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) bool {
+// tryLeader answers r if a leader can be reached now. Otherwise it returns the quorum, if a host
+// that it has asked calls that gone.
+func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, gone *api.Quorum) {
 	if node := s.raft.Node(); node != nil && node.Status().Leader {
 		if node.State().Founding() {
-			return false
+			return false, nil
 		}
 		v, err := h(r, body)
 		var moved *consensus.NotLeaderError
 		if errors.As(err, &moved) {
-			return false // nothing was proposed: look for the new leader
+			return false, nil // nothing was proposed: look for the new leader
 		}
 		s.respond(w, r, v, err)
-		return true
+		return true, nil
 	}
 	if hops >= maxHops {
 		api.WriteError(w, s.host.NoLeader())
-		return true
+		return true, nil
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -118,20 +130,22 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	}
 	for _, addr := range addrs {
 		if ctx.Err() != nil {
-			return false // a new leader was elected: ask it first
+			return false, nil // a new leader was elected: ask it first
 		}
 		resp, err := s.ask(ctx, r, body, addr, hops+1)
-		if err != nil {
+		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Quorum != nil {
+			gone = refusal.Quorum
+		} else if err != nil {
 			api.WriteError(w, err)
-			return true
+			return true, nil
 		}
 		if resp != nil {
 			answered()
 			passBack(w, resp)
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return false, gone
 }
 
 // hopsOf returns how often agents have forwarded r.
@@ -150,13 +164,16 @@ func repeatable(r *http.Request) bool {
 }
 
 // ask forwards the request to addr and returns the answer. It returns nil, nil if that agent is
-// unreachable or knows no leader, and a retry is safe.
+// unreachable or knows no leader, and a retry is safe. A retry is also safe after an error with a Quorum.
 func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
 	req, err := outgoing(r, body, addr, hops)
 	if err != nil {
 		return nil, err
 	}
 	resp, err := s.links.HTTP.RoundTrip(req.WithContext(ctx))
+	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // an answer, but no sign of a leader
+		return resp, nil
+	}
 	if err == nil && resp.StatusCode != http.StatusServiceUnavailable {
 		s.router.Hint.Set(addr)
 		return resp, nil
@@ -164,7 +181,11 @@ func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr
 	s.router.Hint.Wrong(addr)
 	switch {
 	case err == nil:
-		_ = resp.Body.Close()
+		defer resp.Body.Close()
+		var refusal api.Error
+		if json.NewDecoder(io.LimitReader(resp.Body, api.MaxBody)).Decode(&refusal) == nil && refusal.Quorum != nil {
+			return nil, &refusal
+		}
 		return nil, nil
 	case repeatable(r), isDialError(err):
 		return nil, nil
@@ -176,7 +197,7 @@ func (s *dispatcher) ask(ctx context.Context, r *http.Request, body []byte, addr
 // passBack copies another agent's response to w.
 func passBack(w http.ResponseWriter, resp *http.Response) {
 	defer resp.Body.Close()
-	for _, k := range []string{"Content-Type", api.HeaderHost, headerCursor} {
+	for _, k := range []string{"Content-Type", api.HeaderHost, api.HeaderLeaderless, headerCursor} {
 		if v := resp.Header.Get(k); v != "" {
 			w.Header().Set(k, v)
 		}

@@ -1,13 +1,18 @@
 package server
 
 import (
+	"context"
 	"net/http"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -15,6 +20,7 @@ import (
 type localAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
+	router      *mesh.Router
 	host        Host
 	notes       *mesh.Notes
 	assignments mesh.Assignments
@@ -29,6 +35,9 @@ func (s *localAPI) getVersion(*http.Request, []byte) (any, error) {
 
 // refuseMesh answers init and join on a host that has a mesh.
 func (s *localAPI) refuseMesh(*http.Request, []byte) (any, error) {
+	if note := s.quorumNote(); note != "" {
+		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", s.self.Name, s.self.MeshName(), note)
+	}
 	return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; run ganglion leave here first", s.self.Name, s.self.MeshName())
 }
 
@@ -56,6 +65,9 @@ func (s *localAPI) getReach(*http.Request, []byte) (any, error) { return s.host.
 
 // postLeave takes this host out of the mesh. The agent forgets its identity after the answer.
 func (s *localAPI) postLeave(r *http.Request, _ []byte) (any, error) {
+	if r.URL.Query().Get("force") == "true" {
+		return api.Version{Host: s.self.Name}, s.host.ForceLeave(r.Context())
+	}
 	return api.Version{Host: s.self.Name}, s.host.Leave(r.Context())
 }
 
@@ -113,18 +125,62 @@ func (s *localAPI) postLocalVerb(r *http.Request, _ []byte) (any, error) {
 	if act == nil {
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", r.PathValue("app"), r.PathValue("verb"))
 	}
-	found := false
+	var before []copies.CopyReport
 	for _, c := range s.copies.Reports() {
 		if c.ID.App != r.PathValue("app") || n != nil && c.ID.N != *n {
 			continue
 		}
-		found = true
+		before = append(before, c)
 		if err := act(c.ID); err != nil {
 			return nil, err
 		}
 	}
-	if !found {
+	if len(before) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find app %q on host %s: none of its copies are here (ganglion status --local)", r.PathValue("app"), s.self.Name)
 	}
+	if verb := r.PathValue("verb"); verb != "stop" {
+		if why := s.awaitStart(r.Context(), before); why != "" {
+			return nil, api.Errorf(api.CodeRejected, "%s %s on host %s: nothing has started: %s%s", verb, r.PathValue("app"), s.self.Name, why, s.quorumNote())
+		}
+	}
 	return api.Version{Host: s.self.Name}, nil
+}
+
+// startPatience is how long a local start waits for a copy to run.
+const startPatience = 5 * time.Second
+
+// awaitStart waits until one of some copies runs. If none has within startPatience, it returns
+// their reasons. Copies that are only slow have none.
+func (s *localAPI) awaitStart(ctx context.Context, before []copies.CopyReport) (why string) {
+	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	defer cancel()
+	for {
+		var reasons []string
+		for _, c := range s.copies.Reports() {
+			i := slices.IndexFunc(before, func(b copies.CopyReport) bool { return b.ID == c.ID })
+			switch {
+			case i < 0, c.State == topology.CopyStopping:
+			case c.Pid != 0, c.State == topology.CopyRunning, c.Done > before[i].Done:
+				return ""
+			case c.Why != "":
+				reasons = append(reasons, c.ID.String()+": "+c.Why)
+			case c.State == topology.CopyStopped:
+				reasons = append(reasons, c.ID.String()+": its run has ended")
+			}
+		}
+		if !pause.For(ctx, 20*time.Millisecond) {
+			if len(reasons) < len(before) {
+				return ""
+			}
+			return strings.Join(reasons, "; ")
+		}
+	}
+}
+
+// quorumNote returns a suffix for an error if the quorum is gone.
+func (s *localAPI) quorumNote() string {
+	if !s.router.QuorumGone() {
+		return ""
+	}
+	return ". The mesh has " + api.Leaderless{Quorum: s.router.Quorum()}.Trouble()
 }

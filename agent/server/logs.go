@@ -33,7 +33,6 @@ type outputAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
 	links   *mesh.Links
-	host    Host
 	copies  Copies
 	outputs *output.Store
 	redact  func(app, text string) string
@@ -184,7 +183,11 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 			}
 			reading.Go(func() { s.readCopy(ctx, c, q, out) })
 		}
-		if !pause.For(ctx, locateEvery) {
+		wait := locateEvery
+		if cursor == "" { // there is no leader, so each lookup asks all hosts
+			wait = locateTimeout
+		}
+		if !pause.For(ctx, wait) {
 			return
 		}
 		if now, next, err := s.whereIs(r, cursor); err == nil {
@@ -228,23 +231,9 @@ func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.V
 // enough for an election.
 const locateTimeout = 6 * time.Second
 
-// seenBy asks every reachable host for its copies of an app, for use without a leader.
-func (s *outputAPI) seenBy(ctx context.Context, app string) []topology.CopyStatus {
-	var all []topology.CopyStatus
-	answers, _ := askHosts[[]topology.AppStatus](ctx, s, "/v1/local/status", url.Values{"app": {app}})
-	for host, list := range answers {
-		for _, st := range list {
-			for _, c := range st.Copies {
-				c.Host = host
-				all = append(all, c)
-			}
-		}
-	}
-	return all
-}
-
 // whereIs asks the leader for the copies that a request names, and returns the cursor of the
-// answer. If after is set, it waits for a change and fails on timeout.
+// answer. If after is set, it waits for a change and fails on timeout. Without a leader the
+// reachable hosts answer, and the cursor is empty.
 func (s *outputAPI) whereIs(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
 	n, err := copyNumber(r)
 	if err != nil {
@@ -254,18 +243,16 @@ func (s *outputAPI) whereIs(r *http.Request, after string) (copies []topology.Co
 	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
 	defer cancel()
 	app := r.PathValue("app")
-	query := url.Values{"app": {app}}
+	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, s.links.Client(s.self.Addr())
 	if after != "" {
-		query.Set("after", after)
+		query = url.Values{"app": {app}, "after": {after}}
 	}
-	head, err := s.links.Client(s.self.Addr()).GetWithHeader(ctx, "/v1/status", query, &st)
+	head, err := self.GetWithHeader(ctx, "/v1/status", query, &st)
+	if err != nil && after == "" && ctx.Err() != nil {
+		head, err = self.GetWithHeader(r.Context(), "/v1/status", cloneQuery(query, "stale", api.StaleNow), &st)
+	}
 	if err != nil {
-		if after != "" || ctx.Err() == nil && api.CodeOf(err) != api.CodeNoLeader {
-			return nil, "", err
-		}
-		if st.Copies = s.seenBy(r.Context(), app); len(st.Copies) == 0 {
-			return nil, "", s.host.NoLeader()
-		}
+		return nil, "", err
 	}
 	cursor = head.Get(headerCursor)
 	if n == nil {

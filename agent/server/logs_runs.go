@@ -99,7 +99,7 @@ func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(r.Context(), askTime)
 		defer cancel()
-		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}}, &st) // without it, the lists of the hosts stand
+		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // without it, the lists of the hosts stand
 	})
 	list, missing := s.runsOf(r.Context(), q)
 	asking.Wait()
@@ -153,7 +153,7 @@ func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	if q.copy != nil {
 		query.Set("copy", strconv.Itoa(*q.copy))
 	}
-	lists, missing := askHosts[[]api.Run](ctx, s, "/v1/local/runs/"+url.PathEscape(q.app), query)
+	lists, missing := askHosts[[]api.Run](ctx, s.pool, s.links, "/v1/local/runs/"+url.PathEscape(q.app), query)
 	all = []api.Run{}
 	for _, list := range lists {
 		all = append(all, list...)
@@ -183,20 +183,20 @@ const askTime = 3 * time.Second
 
 // askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the
 // names of the other members.
-func askHosts[T any](ctx context.Context, s *outputAPI, path string, query url.Values) (answers map[string]T, missing []string) {
+func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, path string, query url.Values) (answers map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	answers = map[string]T{}
-	members := s.pool.Members()
+	members := pool.Members()
 	for _, m := range members {
 		if m.Status != gossip.StatusAlive || m.Tags[mesh.TagMesh] == "" {
 			continue
 		}
 		asking.Go(func() {
 			var answer T
-			if s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, path, query, &answer) == nil {
+			if links.Client(m.Tags[mesh.TagMesh]).Get(ctx, path, query, &answer) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[m.Name] = answer

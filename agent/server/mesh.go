@@ -38,11 +38,7 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := api.Mesh{
-		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
-		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
-		ImageRoot: topology.ImagesOf(state).Root(),
-	}
+	m := meshIn(state)
 	for _, p := range s.view.quorum() {
 		if p.Leader {
 			m.Leader = p.Name
@@ -52,7 +48,6 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 		}
 	}
 	m.Frozen = visibleFrozen(r, frozenView(s.freeze.View()))
-	m.Signing = meshSigning(state.Signing())
 	for _, st := range s.live.list(r, state) {
 		st.Reads, st.Decisions = nil, nil
 		m.Live = append(m.Live, st)
@@ -66,6 +61,15 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 		m.BackupChores = s.backups.Chores()
 	}
 	return m, nil
+}
+
+// meshIn returns the identity and the settings of a mesh.
+func meshIn(state *topology.State) api.Mesh {
+	return api.Mesh{
+		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
+		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
+		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()),
+	}
 }
 
 // getPeers lists the Raft side of the mesh.

@@ -25,7 +25,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
-	s.mux.HandleFunc("GET /v1/intents", readAny, to.atLeader(apps.getIntents))
+	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.or(apps.getIntents, s.stale.getIntents))
 	s.mux.HandleFunc("DELETE /v1/apps/{app}", writeApp, to.atLeader(apps.deleteApp))
 	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, to.atLeader(apps.getHistory))
 	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, to.atLeader(apps.postRollback))
@@ -37,7 +37,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 
 	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live}
-	s.mux.HandleFunc("GET /v1/status", readAny, to.atLeader(status.getStatus))
+	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.or(status.getStatus, s.stale.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, to.atLeader(status.getEndpoints))
 
 	rules := &reflexesAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reflexes: cfg.Reflexes}
@@ -74,10 +74,10 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 		view: view, secrets: secrets, live: live, backups: cfg.Backups, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
 	s.mesh = settings
-	s.mux.HandleFunc("GET /v1/mesh", readAny, to.atLeader(settings.getMesh))
+	s.mux.HandleFunc("GET /v1/mesh", readAny, s.stale.or(settings.getMesh, s.stale.getMesh))
 	s.mux.HandleFunc("POST /v1/mesh", writeMesh, to.atLeader(settings.postMesh))
-	s.mux.HandleFunc("GET /v1/peers", readAny, to.atLeader(settings.getPeers))
-	s.mux.HandleFunc("GET /v1/snapshot", writeMesh, to.atLeader(settings.getSnapshot))
+	s.mux.HandleFunc("GET /v1/peers", readAny, s.stale.or(settings.getPeers, s.stale.getPeers))
+	s.mux.HandleFunc("GET /v1/snapshot", writeMesh, s.stale.or(settings.getSnapshot, s.stale.getSnapshot))
 	s.mux.HandleFunc("GET /v1/snapshot/keys", readKeys, to.here(settings.getKeys))
 	s.mux.HandleFunc("POST /v1/restore", writeMesh, to.atLeader(settings.postRestore))
 	s.mux.HandleFunc("POST /v1/enrol", asAgent, to.atLeader(settings.postEnrol))
@@ -91,7 +91,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 	hosts := &hostsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view,
 	}
-	s.mux.HandleFunc("GET /v1/hosts", readAny, to.atLeader(hosts.getHosts))
+	s.mux.HandleFunc("GET /v1/hosts", readAny, s.stale.or(hosts.getHosts, s.stale.getHosts))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, to.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, to.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, to.atLeader(hosts.postRemove))
@@ -110,7 +110,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	local := &localAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
-		copies: cfg.Copies, targets: cfg.Targets,
+		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router,
 	}
 	s.mux.HandleFunc("POST /v1/init", asMember, to.here(local.refuseMesh))
 	s.mux.HandleFunc("POST /v1/join", asMember, to.here(local.refuseMesh))
@@ -162,7 +162,7 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/why", readMesh, to.here(recorded.getLocalWhy))
 
 	logs := &outputAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, host: cfg.Host, copies: cfg.Copies,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies,
 		outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
 	}
 	s.mux.HandleFunc("GET /v1/logs/{app}", readApp, logs.getLogs)

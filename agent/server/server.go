@@ -87,6 +87,8 @@ type Host interface {
 	NoLeader() error
 	// Leave takes this host out of the mesh. It blocks until its copies have moved.
 	Leave(ctx context.Context) error
+	// ForceLeave stops the copies of this host and forgets the mesh. It asks no leader.
+	ForceLeave(ctx context.Context) error
 	// NoteDuplicate records that the machine at addr has this host's identity, or had it.
 	NoteDuplicate(addr string, over bool)
 	// GivesWay reports whether this machine is leaving its identity to another.
@@ -171,6 +173,7 @@ type Server struct {
 	access *access
 	mux    *routeTable
 	mesh   *meshAPI
+	stale  *leaderlessAPI
 }
 
 // New returns a Server. It starts no goroutine.
@@ -180,6 +183,10 @@ func New(cfg Config) *Server {
 	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
+	s.stale = &leaderlessAPI{
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router,
+		host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments, freeze: cfg.Freeze, to: to,
+	}
 	pkgs := s.routePackages(&cfg, to)
 	live := s.routeLive(&cfg, to, view)
 	s.routeApps(&cfg, to, view, pkgs, live)

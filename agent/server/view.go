@@ -48,8 +48,10 @@ func (s *leaderView) instant(ctx context.Context) (*topology.State, topology.Obs
 }
 
 // voterNames lists the hosts that vote.
-func (s *leaderView) voterNames() (names []string) {
-	for _, p := range s.quorum() {
+func (s *leaderView) voterNames() []string { return votersOf(s.quorum()) }
+
+func votersOf(servers []api.Peer) (names []string) {
+	for _, p := range servers {
 		if p.Voter {
 			names = append(names, p.Name)
 		}

@@ -59,6 +59,9 @@ type AppStatus struct {
 	Data []CopyData `json:"data,omitempty"` // of the copies, of an app with volumes
 	// Undeclared lists large data outside of volumes, which a move leaves behind.
 	Undeclared []AppData `json:"undeclared,omitempty"`
+
+	// Stale is set if no leader gave this status. It may lack changes and copies.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // AppLive says what a live program has done with an app.

@@ -32,6 +32,16 @@ type Input struct {
 type Fault struct {
 	NoLeader bool   // the agent answers, but no leader does
 	Error    string // why the agent does not answer
+	// Leaderless is set with NoLeader if the Input is what the reachable hosts know now.
+	Leaderless *api.Leaderless
+}
+
+// leaderless returns the mark of an Input that the reachable hosts gave, or nil.
+func (in Input) leaderless() *api.Leaderless {
+	if in.Fault == nil {
+		return nil
+	}
+	return in.Fault.Leaderless
 }
 
 // Place is a copy on a host.
@@ -59,6 +69,8 @@ type Summary struct {
 	Level    Level     `json:"level"`    // of the worst trouble
 	Stale    bool      `json:"stale"`    // Apps are not current
 	Troubles []Trouble `json:"troubles"` // the worst first
+
+	Leaderless bool `json:"leaderless,omitempty"` // with Stale: Apps are what the reachable hosts know now
 }
 
 // Level says how urgently a person has to act.
@@ -83,7 +95,7 @@ func Build(in Input, now time.Time) Overview {
 	v := Judge(in)
 	in = v.in
 	o := Overview{
-		Summary: Summary{Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Level: Well, Stale: in.Fault != nil},
+		Summary: Summary{Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Level: Well, Stale: in.Fault != nil, Leaderless: in.leaderless() != nil},
 		Story:   in.History.story(),
 	}
 	if o.Troubles = v.troubles(now); len(o.Troubles) > 0 {
@@ -131,6 +143,8 @@ func countApps(apps []topology.AppStatus) (n appCounts) {
 func headline(in Input) string {
 	n, all := countApps(in.Apps), len(in.Apps)
 	switch {
+	case in.leaderless() != nil:
+		return "The mesh has no leader. " + Printable(in.leaderless().Source())
 	case in.Fault != nil:
 		return "The state of the apps is not known."
 	case all == 0:

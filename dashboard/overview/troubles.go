@@ -79,7 +79,10 @@ func leaderTroubles(in Input) []Trouble {
 			Why:    "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters.",
 			Advice: "Bring the voters back. This host's own copies:", Command: command("status", "--local"),
 		}
-		if len(missing) > 0 {
+		if l := in.leaderless(); l != nil && l.Gone() {
+			t.Text = "No leader: " + l.Cause() + "."
+			t.Advice, t.Command = l.Advice()
+		} else if len(missing) > 0 {
 			t.Why = absent + " " + t.Why
 		}
 		return []Trouble{t}
@@ -141,7 +144,7 @@ func lostHosts(in Input) (out []Trouble) {
 		}
 		switch waiting := waitingFor(in.Apps, names); {
 		case in.Fault != nil:
-			t.Advice, t.Command = "", "" // both commands need a leader
+			t.Advice, t.Command = "", "" // the trouble about the leader has the remedy
 		case len(waiting) > 0:
 			t.Why = list(waiting) + plural(len(waiting), " waits", " wait") + " for " + plural(n, "it.", "them.")
 		default:

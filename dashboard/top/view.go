@@ -163,7 +163,9 @@ func (m *model) table(section int, columns []string) (b block) {
 	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool { return r.section != section })
 	widths := columnWidths(columns, rows, m.width)
 	b.head = []line{{text: "  " + padCells(columns, widths), style: bold}}
-	if section == sectionApps && m.mesh.Stale {
+	if section == sectionApps && m.mesh.Leaderless {
+		b.head[0].text = "  APPS, AS THE REACHABLE HOSTS KNOW THEM"
+	} else if section == sectionApps && m.mesh.Stale {
 		b.head[0].text = "  APPS, AS LAST SEEN"
 	}
 	for _, r := range rows {

@@ -41,7 +41,11 @@ func Answer(ctx context.Context, mesh *client.Client, target string, causes []ev
 	leader, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var err error
-	if in.Apps, err = mesh.Apps(leader); err == nil {
+	reads := mesh.Stale()
+	if in.Apps, _, err = reads.Apps(leader, ""); reads.Leaderless != nil {
+		in.Fault = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}
+		in.Hosts, err = reads.Hosts(ctx)
+	} else if err == nil {
 		in.Mesh, _ = mesh.Mesh(ctx) // only for the remedy
 		in.Hosts, err = mesh.Hosts(ctx)
 	} else if leader.Err() != nil || api.CodeOf(err) == api.CodeNoLeader {

@@ -28,7 +28,11 @@ func (w *watcher) followState(ctx context.Context) {
 		cursor = w.readState(ctx, w.awaitStatus(ctx, cursor))
 		notify.Send(w.readRisks)
 		notify.Send(w.readOutputs)
-		if !pause.For(ctx, gap(w.input())) {
+		wait := gap(w.input())
+		if leaderless(w.input()) { // each read asks all hosts
+			wait = tick(w.input()) / 2
+		}
+		if !pause.For(ctx, wait) {
 			return
 		}
 	}
@@ -83,14 +87,16 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 	var mesh api.Mesh
 	var hosts []api.Host
 	agent, err := w.client.Version(reading)
+	reads := w.client.Stale()
 	if err == nil && s == nil {
-		s, err = w.getStatus(reading, "")
+		s = &status{}
+		s.apps, s.cursor, err = reads.Apps(reading, "")
 	}
 	if err == nil {
-		hosts, err = w.client.Hosts(reading)
+		hosts, err = reads.Hosts(reading)
 	}
 	if err == nil {
-		mesh, err = w.client.Mesh(reading)
+		mesh, err = reads.Mesh(reading)
 	}
 	answered()
 	late.Wait()
@@ -99,10 +105,17 @@ func (w *watcher) readState(ctx context.Context, s *status) (cursor string) {
 		return ""
 	}
 	w.update(func(in *overview.Input) {
-		in.Agent, in.Mesh, in.Hosts, in.Apps, in.Fault = agent, mesh, hosts, s.apps, nil
+		var fault *overview.Fault
+		if reads.Leaderless != nil {
+			fault, hosts = &overview.Fault{NoLeader: true, Leaderless: reads.Leaderless}, withKnown(hosts, in.Hosts)
+			s.cursor = ""
+		}
+		in.Agent, in.Mesh, in.Hosts, in.Apps, in.Fault = agent, mesh, hosts, s.apps, fault
 	})
 	return s.cursor
 }
+
+func leaderless(in overview.Input) bool { return in.Fault != nil && in.Fault.Leaderless != nil }
 
 // readLocal records what the agent knows without a leader, or that it does not answer. The apps
 // stay as they were last read.
@@ -122,7 +135,9 @@ func (w *watcher) readLocal(ctx context.Context) {
 		w.update(func(in *overview.Input) { in.Fault = &overview.Fault{Error: err.Error()} })
 	default:
 		w.update(func(in *overview.Input) {
-			in.Agent, in.Hosts, in.Fault = agent, withKnown(hosts, in.Hosts), &overview.Fault{NoLeader: true}
+			if !leaderless(*in) { // such an answer says more
+				in.Agent, in.Hosts, in.Fault = agent, withKnown(hosts, in.Hosts), &overview.Fault{NoLeader: true}
+			}
 		})
 	}
 }
@@ -131,7 +146,9 @@ func (w *watcher) readLocal(ctx context.Context) {
 func withKnown(hosts, known []api.Host) []api.Host {
 	for i, h := range hosts {
 		if k := slices.IndexFunc(known, func(k api.Host) bool { return k.Name == h.Name }); k >= 0 {
-			hosts[i].Labels, hosts[i].Drain, hosts[i].Role = known[k].Labels, known[k].Drain, known[k].Role
+			if hosts[i].Labels = known[k].Labels; !h.Stale { // a stale line has the other two
+				hosts[i].Drain, hosts[i].Role = known[k].Drain, known[k].Role
+			}
 		}
 		if hosts[i].Role == "leader" {
 			hosts[i].Role = "voter"

@@ -58,8 +58,8 @@ func TestPage(t *testing.T) {
 	b.await("#story", "of host h3", "Host h3 is lost", "!Host h2 joined")
 
 	h2.Crash()
-	b.await("#troubles", "No leader answers.", "Voters h2 and h3 are missing.")
-	b.await("#apps", "as last seen")
+	b.await("#troubles", "No leader: 2 of 3 voters are lost (h2, h3).", "ganglion recover --lost h2,h3")
+	b.await("#apps", "as the reachable hosts know them")
 	h1.Kill()
 	b.await("#troubles", "The agent does not answer.")
 	h2.Reboot()

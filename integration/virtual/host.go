@@ -135,6 +135,9 @@ func (h *Host) Start() {
 	h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.B == "" })
 }
 
+// MayLeave allows the host's agent to end by itself, as it does when the host leaves its mesh.
+func (h *Host) MayLeave() { h.removed = true }
+
 // dataDir is the data directory of the host's agent.
 func (h *Host) dataDir() string { return filepath.Join(h.dir, "data") }
 

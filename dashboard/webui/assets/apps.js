@@ -33,7 +33,7 @@ export const Apps = memo(({ apps, stale, go }) => {
   return html`
     <section id="apps" tabindex="-1" aria-labelledby="apps-title" class=${stale ? 'stale' : ''}>
       <div class="title">
-        <h2 id="apps-title">Apps <span>${apps.length}${stale && ' · as last seen'}</span></h2>
+        <h2 id="apps-title">Apps <span>${apps.length}${stale && ` · ${stale}`}</span></h2>
         <p class="legend" aria-hidden="true">${['ready', 'waiting', 'failed', 'stopped'].map((mark) => html`<span><i class="mark ${mark}"></i>${mark}</span>`)}</p>
         ${(apps.length > 10 || sought) && html`<input type="search" aria-label="Find an app" placeholder="Find an app" onInput=${(e) => seek(e.target.value)} />`}
       </div>

@@ -69,7 +69,7 @@ function Page({ refusal }) {
     document.title = `${broken ? '(not live) ' : urgent ? `(${urgent}) ` : ''}${summary ? `${summary.mesh} · ` : ''}ganglion`;
   }, [summary, broken]);
 
-  const stale = broken || summary?.stale;
+  const stale = !broken && summary?.leaderless ? 'as the reachable hosts know them' : (broken || summary?.stale) && 'as last seen';
   return html`
     <${Header} summary=${summary} write=${write} />
     <main>

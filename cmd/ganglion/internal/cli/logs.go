@@ -125,10 +125,12 @@ func (v *logsCmd) run(ctx context.Context) error {
 
 // copies lists the copies that the command is about.
 func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
-	list, err := v.cli.readStatus(ctx, v.target.app, v.local)
+	reads := v.cli.mesh().Stale()
+	list, err := v.cli.readStatus(ctx, reads, v.target.app, v.local)
 	if err != nil {
 		return nil, err
 	}
+	v.cli.printLeaderless(reads.Leaderless)
 	if v.target.copy == "" {
 		return list[0].Copies, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
@@ -105,9 +106,10 @@ func joinAs(ctx context.Context, c *cli, name string, f *format) error {
 }
 
 func leaveCommand(c *cli) *cobra.Command {
-	var yes bool
+	var yes, force bool
 	cmd := &cobra.Command{Use: "leave", Short: "Drain this host, leave the mesh and forget its identity", Args: args(cobra.NoArgs)}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&force, "force", false, "if the mesh has no leader, stop the copies and leave without one")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		v, err := c.mesh().Version(cmd.Context())
 		if err != nil {
@@ -115,6 +117,10 @@ func leaveCommand(c *cli) *cobra.Command {
 		}
 		if v.Mesh == "" {
 			return fmt.Errorf("leave: host %s is in no mesh", v.Host)
+		}
+		reads := c.mesh().Stale()
+		if _, _ = reads.Peers(cmd.Context()); reads.Leaderless != nil { // Leave reports errors
+			return leaveAlone(cmd.Context(), c, v, reads.Leaderless, force, yes)
 		}
 		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
 		if !yes {
@@ -160,8 +166,8 @@ func meshCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh: id, name, revision, leader, voters; change its settings", Args: args(cobra.NoArgs)}
 	cmd.AddCommand(meshSetCommand(c))
 	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		m, err := c.mesh().Mesh(cmd.Context())
+	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+		m, err := reads.Mesh(ctx)
 		if err != nil {
 			return err
 		}
@@ -198,15 +204,15 @@ func meshCommand(c *cli) *cobra.Command {
 			fmt.Fprintln(c.out, "Reflexes are in force on all hosts as soon as they are declared (reflex_stage=off).")
 		}
 		return nil
-	}
+	})
 	return cmd
 }
 
 func hostsCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "hosts", Aliases: []string{"nodes"}, Short: "List the hosts: role, health, vitals, copies", Args: args(cobra.NoArgs)}
 	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		hosts, err := c.mesh().Hosts(cmd.Context())
+	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+		hosts, err := reads.Hosts(ctx)
 		if err != nil {
 			return err
 		}
@@ -214,11 +220,11 @@ func hostsCommand(c *cli) *cobra.Command {
 			return c.printJSON(hosts)
 		}
 		c.printTable(hostTable(hosts, f.wide()))
-		if hint := fewVoters(hosts); hint != "" {
+		if hint := fewVoters(hosts); hint != "" && reads.Leaderless == nil {
 			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, hint))
 		}
 		return nil
-	}
+	})
 	return cmd
 }
 
@@ -291,8 +297,8 @@ func fewVoters(hosts []api.Host) string {
 func peersCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "peers", Short: "List the Raft servers of the mesh", Args: args(cobra.NoArgs)}
 	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		peers, err := c.mesh().Peers(cmd.Context())
+	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
+		peers, err := reads.Peers(ctx)
 		if err != nil {
 			return err
 		}
@@ -306,7 +312,7 @@ func peersCommand(c *cli) *cobra.Command {
 		}
 		c.printTable(t)
 		return nil
-	}
+	})
 	return cmd
 }
 

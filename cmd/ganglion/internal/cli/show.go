@@ -37,11 +37,13 @@ The values of run.env are printed as they were declared; those of secrets never 
 	cmd.Flags().StringVar(&s.version, "version", "", "a version of ganglion history APP")
 	cmd.Flags().StringVar(&s.set, "set", "", "only the intents applied with this --set")
 	s.format = formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return s.run(cmd.Context(), strings.Join(args, "")) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return c.readStale(func(reads *client.Stale) error { return s.run(cmd.Context(), reads, strings.Join(args, "")) })
+	}
 	return cmd
 }
 
-func (s *showCmd) run(ctx context.Context, name string) error {
+func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) error {
 	switch {
 	case name == "" && s.version != "":
 		return usagef("show --version %s: name the app whose version it is", s.version)
@@ -56,7 +58,7 @@ func (s *showCmd) run(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	in, err := s.cli.mesh().Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
+	in, err := reads.Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
 	if err != nil {
 		return err
 	}

@@ -20,11 +20,11 @@ func TestShow(t *testing.T) {
 	f.answer("GET /v1/intents", declares("/bin/web"))
 	got := f.run("show", "web")
 	want(t, "HCL", got.out+got.errs, "app \"web\" {\n  run {\n    command = [\"/bin/web\"]\n    env = {\n      KEY = \"s3cret\"\n    }\n  }\n}\n")
-	if r, _ := f.request("/v1/intents"); r.URL.RawQuery != "name=web" {
+	if r, _ := f.request("/v1/intents"); r.URL.RawQuery != "name=web&stale=true" {
 		t.Errorf("asked for %s", r.URL.RawQuery)
 	}
 	text := f.run("show", "web", "--version", "abc", "-o", "json").out
-	if r, _ := f.request("/v1/intents"); r.URL.RawQuery != "name=web&version=abc" {
+	if r, _ := f.request("/v1/intents"); r.URL.RawQuery != "name=web&stale=true&version=abc" {
 		t.Errorf("asked for %s", r.URL.RawQuery)
 	}
 	f.answer("POST /v1/plan", topology.Preview{})

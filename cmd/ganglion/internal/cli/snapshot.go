@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
@@ -44,7 +45,8 @@ type snapshotLine struct {
 	Copies   int       `json:"copies"`
 	Hosts    int       `json:"hosts"`
 	Secrets  int       `json:"secrets,omitempty"`
-	Keys     bool      `json:"keys"` // whether it holds the mesh's keys
+	Keys     bool      `json:"keys"`            // whether it holds the mesh's keys
+	Stale    bool      `json:"stale,omitempty"` // of save alone: no leader gave the state
 }
 
 func describeBackup(file string, b topology.Backup) snapshotLine {
@@ -79,6 +81,8 @@ On a voter the file also holds the key of the mesh's authority, the gossip key
 and the key of the secrets. Anyone who reads it can add hosts to the mesh and read
 all secrets: keep it like a root password. Join tokens are not in it.
 
+Without a leader, a voter saves the state that it has, and says so.
+
 If the mesh has secrets, a file without keys needs --without-keys.`,
 		Args: args(cobra.ExactArgs(1)),
 	}
@@ -94,7 +98,8 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 	if err := checkSnapshotTarget(c, path); err != nil {
 		return err
 	}
-	b, err := fetchBackup(ctx, c)
+	reads := c.mesh().Stale()
+	b, err := fetchBackup(ctx, reads)
 	if err != nil {
 		return err
 	}
@@ -108,6 +113,10 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 		return err
 	}
 	line := describeBackup(path, b)
+	if line.Stale = reads.Leaderless != nil; line.Stale {
+		c.printLeaderless(reads.Leaderless)
+		fmt.Fprintln(c.errs, "The snapshot is saved without a leader. It can be restored, but lacks the observations for plan --from.")
+	}
 	if path == "-" {
 		_, err := c.out.Write(file.Bytes())
 		return err
@@ -148,8 +157,8 @@ func checkSnapshotTarget(c *cli, path string) error {
 }
 
 // fetchBackup asks the mesh for a snapshot, and reads it as a restore would.
-func fetchBackup(ctx context.Context, c *cli) (topology.Backup, error) {
-	snap, err := c.mesh().Snapshot(ctx)
+func fetchBackup(ctx context.Context, reads *client.Stale) (topology.Backup, error) {
+	snap, err := reads.Snapshot(ctx)
 	if err != nil {
 		return topology.Backup{}, err
 	}

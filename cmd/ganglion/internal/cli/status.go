@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -42,20 +43,25 @@ func statusCommand(c *cli) *cobra.Command {
 		if v.follow {
 			return v.run(cmd.Context())
 		}
-		list, err := c.readStatus(cmd.Context(), v.app, v.local)
-		if err != nil {
-			return err
-		}
-		return v.show(cmd.Context(), list)
+		return c.readStale(func(reads *client.Stale) error { return v.once(cmd.Context(), reads) })
 	}
 	return cmd
 }
 
+// once prints the present status.
+func (v *statusCmd) once(ctx context.Context, reads *client.Stale) error {
+	list, err := v.cli.readStatus(ctx, reads, v.app, v.local)
+	if err != nil || len(list) == 0 && reads.Leaderless != nil && !v.format.json() { // apps may be declared
+		return err
+	}
+	return v.show(ctx, list)
+}
+
 // readStatus reads the status of an app as a list of one, or of all apps for "". With local it
 // asks this host alone.
-func (c *cli) readStatus(ctx context.Context, app string, local bool) ([]topology.AppStatus, error) {
+func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, local bool) ([]topology.AppStatus, error) {
 	if !local {
-		list, _, err := c.mesh().StatusAfter(ctx, app, "")
+		list, _, err := reads.Apps(ctx, app)
 		return list, err
 	}
 	list, err := c.mesh().Local().Apps(ctx, app)
@@ -165,7 +171,7 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 		line += "  " + textfile.OneLine(st.Why)
 	}
 	fmt.Fprintln(v.cli.out, line)
-	if len(st.Needs) > 0 && !v.local {
+	if len(st.Needs) > 0 && !v.local && !st.Stale {
 		all, _ := v.cli.mesh().Apps(ctx) // the status stands without the other apps
 		if needs := overview.Judge(overview.Input{Apps: all}).Needs(st); needs != "" {
 			fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
@@ -234,11 +240,14 @@ func (v *statusCmd) run(ctx context.Context) error {
 	answers := v.cli.mesh().Watch(ctx, v.app)
 	if v.local {
 		answers = func(yield func([]topology.AppStatus, error) bool) {
-			for yield(v.cli.readStatus(ctx, v.app, true)) && pause.For(ctx, time.Second) {
+			for yield(v.cli.readStatus(ctx, nil, v.app, true)) && pause.For(ctx, time.Second) {
 			}
 		}
 	}
 	seen := changed{}
+	if err := v.beginStale(ctx, seen); err != nil {
+		return err
+	}
 	for list, err := range answers {
 		if err == nil {
 			err = v.step(ctx, list, seen)
@@ -248,6 +257,23 @@ func (v *statusCmd) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// beginStale prints what the reachable hosts know if there is no leader to follow yet.
+func (v *statusCmd) beginStale(ctx context.Context, seen changed) error {
+	if v.local {
+		return nil
+	}
+	reads := v.cli.mesh().Stale()
+	if _, _ = reads.Peers(ctx); reads.Leaderless == nil { // the watch reports errors
+		return nil
+	}
+	list, _, err := reads.Apps(ctx, v.app)
+	if err == nil {
+		err = v.step(ctx, list, seen)
+		v.cli.printLeaderless(reads.Leaderless)
+	}
+	return err
 }
 
 func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen changed) error {

@@ -217,7 +217,7 @@ var troublesElsewhere = []trouble{
 		s.Host("h3").Crash()
 		s.Host("h3").Start()
 	}},
-	{name: "quorum lost", answer: "^No leader answers. Host h2 is lost. Host h3 is lost.*Bring the voters back", cause: func(s *shop) {
+	{name: "quorum lost", answer: "^No leader: 2 of 3 voters are lost .h2, h3.. Host h2 is lost. Host h3 is lost.*Bring them back", cause: func(s *shop) {
 		s.Host("h2").Crash()
 		s.Host("h3").Crash()
 	}, mend: func(s *shop) {
@@ -237,6 +237,7 @@ func TestWhyBeginsWithTheAnswer(t *testing.T) {
 				s := newShop(t, m)
 				tc.cause(s)
 				switch remedy := s.why(cmp.Or(tc.target, "web"), tc.answer); {
+				case strings.HasPrefix(remedy, "recover "): // only for hosts that are gone for good; these return
 				case strings.HasPrefix(remedy, "remove "):
 					s.run(remedy + " --yes") // answers the question
 				case !strings.Contains(remedy, "\n") && !strings.HasSuffix(remedy, "."):

@@ -1,0 +1,105 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// HeaderLeaderless marks an answer that no leader gave. Its value is a Leaderless, as JSON.
+const HeaderLeaderless = "Ganglion-Leaderless"
+
+// The values of ?stale=, by which a read accepts an answer that no leader gave.
+const (
+	StaleAllowed = "true" // if no quorum can form, or no leader is elected in time
+	StaleNow     = "now"  // without looking for a leader
+)
+
+// Quorum is one host's view of the voters.
+type Quorum struct {
+	Voters int      `json:"voters"` // 0: the host knows none
+	Lost   []string `json:"lost"`   // the hosts of voters that gossip does not call alive
+}
+
+// Gone reports whether too few voters are left to elect a leader.
+func (q Quorum) Gone() bool { return q.Voters-len(q.Lost) <= q.Voters/2 }
+
+// Cause says which voters are lost: "2 of 3 voters are lost (h2, h3)".
+func (q Quorum) Cause() string {
+	names := strings.Join(q.Lost, ", ")
+	switch {
+	case q.Voters == 0:
+		return "no voter answers"
+	case q.Voters == 1:
+		return "the only voter is lost (" + names + ")"
+	case len(q.Lost) == 1:
+		return fmt.Sprintf("1 of %d voters is lost (%s)", q.Voters, names)
+	}
+	return fmt.Sprintf("%d of %d voters are lost (%s)", len(q.Lost), q.Voters, names)
+}
+
+// Advice returns the remedy, as a sentence that the command completes.
+func (q Quorum) Advice() (text, command string) {
+	const recoverLost, where = "ganglion recover --lost ", " gone for good, run on a surviving host:"
+	switch len(q.Lost) {
+	case 0:
+		return "Bring the voters back. If they are" + where, recoverLost + "HOST,HOST"
+	case 1:
+		return "Bring it back. If it is" + where, recoverLost + q.Lost[0]
+	}
+	return "Bring them back. If they are" + where, recoverLost + strings.Join(q.Lost, ",")
+}
+
+// Refusal returns the error of a request that needs a leader, for a quorum that is Gone.
+func (q Quorum) Refusal() *Error {
+	advice, command := q.Advice()
+	return &Error{Code: CodeNoLeader, Quorum: &q, Message: "no leader: " + q.Cause() + "; nothing was changed. " + advice + " " + command}
+}
+
+// Leaderless describes an answer that no leader gave. Such an answer is for people: it may lack
+// changes, so no decision may rest on it.
+type Leaderless struct {
+	Quorum
+	Why      string `json:"why,omitempty"`    // why no leader answers, if the quorum is not Gone
+	Host     string `json:"host"`             // that made the answer
+	Revision uint64 `json:"revision"`         // of that host's state of the mesh; 0: it has none
+	Behind   bool   `json:"behind,omitempty"` // the host knows that its state lacks later changes
+}
+
+// Trouble says why there is no leader, and what to do.
+func (l Leaderless) Trouble() string {
+	if !l.Gone() {
+		return l.Why
+	}
+	advice, command := l.Advice()
+	return "no leader: " + l.Cause() + ". " + advice + " " + command
+}
+
+// Source says where the answer comes from.
+func (l Leaderless) Source() string {
+	switch {
+	case l.Revision == 0:
+		return "This is what the hosts that " + l.Host + " reaches know. It lacks what is declared, and the copies of other hosts."
+	case l.Behind:
+		return fmt.Sprintf("This is what %s and the hosts that it reaches know, at revision %d. It lacks later changes.", l.Host, l.Revision)
+	}
+	return fmt.Sprintf("This is what %s and the hosts that it reaches know, at revision %d. It may lack later changes.", l.Host, l.Revision)
+}
+
+// Mark sets HeaderLeaderless.
+func (l Leaderless) Mark(h http.Header) {
+	text, _ := json.Marshal(l) // it has only strings and numbers
+	h.Set(HeaderLeaderless, string(text))
+}
+
+// LeaderlessIn returns the mark of an answer, or nil if the leader gave the answer.
+func LeaderlessIn(h http.Header) *Leaderless {
+	text := h.Get(HeaderLeaderless)
+	if text == "" {
+		return nil
+	}
+	l := &Leaderless{}
+	_ = json.Unmarshal([]byte(text), l) // a mark that cannot be read is still a mark
+	return l
+}

@@ -1,0 +1,94 @@
+package mesh
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+// Servers lists the Raft servers as this host knows them without a leader. A server is healthy if
+// gossip calls its host alive. A host outside the Raft configuration takes each server that gossip
+// knows for a voter.
+func (r *Router) Servers() []api.Peer {
+	list, _ := r.servers()
+	return list
+}
+
+// servers also reports whether gossip knows the hosts of all of them.
+func (r *Router) servers() (list []api.Peer, known bool) {
+	if node := r.raft.Node(); node != nil {
+		if st := node.Status(); InQuorum(st) {
+			return configuredServers(st, node.State(), r.pool.Members(), r.self.Name)
+		}
+	}
+	list = []api.Peer{}
+	for _, m := range r.pool.Members() {
+		if m.Tags[TagRaftID] != "" && m.Name != r.self.Name {
+			list = append(list, api.Peer{Name: m.Name, Addr: m.Tags[TagMesh], Voter: true, Healthy: m.Status == gossip.StatusAlive})
+		}
+	}
+	return list, false
+}
+
+// configuredServers finds the host of each server of a configuration: in gossip, or else in the
+// roster, because a restarted agent has forgotten the failed hosts. An address stands for a host
+// that neither names.
+func configuredServers(st consensus.Status, state *topology.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
+	known = true
+	for _, p := range st.Peers {
+		line, hostID := api.Peer{Name: p.Addr, Addr: p.Addr, Voter: p.Voter}, consensus.HostOf(p.ID)
+		i := slices.IndexFunc(members, func(m gossip.Member) bool {
+			return m.Tags[TagRaftID] == p.ID || hostID != "" && m.Tags[TagHostID] == hostID
+		})
+		switch {
+		case p.ID == st.ID:
+			line.Name, line.Healthy = self, true
+		case i >= 0:
+			line.Name, line.Healthy = members[i].Name, members[i].Status == gossip.StatusAlive
+		default:
+			known = false
+			for h := range state.EachHost() {
+				if h.ID == hostID {
+					line.Name = h.Name
+				}
+			}
+		}
+		list = append(list, line)
+	}
+	return list, known
+}
+
+// Quorum returns this host's view of the voters.
+func (r *Router) Quorum() api.Quorum { return quorumOf(r.Servers()) }
+
+func quorumOf(servers []api.Peer) api.Quorum {
+	q := api.Quorum{Lost: []string{}}
+	for _, p := range servers {
+		if p.Voter {
+			if q.Voters++; !p.Healthy {
+				q.Lost = append(q.Lost, p.Name)
+			}
+		}
+	}
+	slices.Sort(q.Lost)
+	return q
+}
+
+// QuorumGone reports whether waiting for an election is useless. It is false while a leader is
+// heard, and while gossip may still be finding the voters after the start of this agent. A host
+// outside the Raft configuration leaves the verdict to any server that is alive.
+func (r *Router) QuorumGone() bool {
+	if node := r.raft.Node(); node != nil && InQuorum(node.Status()) {
+		if node.Status().LeaderAddr != "" {
+			return false
+		}
+	} else if r.Contact.Holds() || slices.ContainsFunc(r.pool.Tagged(TagRaftID), func(m gossip.Member) bool { return m.Name != r.self.Name }) {
+		return false
+	}
+	servers, known := r.servers()
+	_, silent := r.Hint.Heard()
+	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// printLeaderless marks an answer that no leader gave. It prints nothing for nil.
+func (c *cli) printLeaderless(l *api.Leaderless) {
+	if l != nil {
+		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Trouble())))
+		fmt.Fprintln(c.errs, c.colour(c.errTerm, yellow, textfile.OneLine(l.Source())))
+	}
+}
+
+// readStale runs a command that prints what it reads. If no leader has answered, it marks the
+// output and fails, because scripts take success to mean that the mesh works.
+func (c *cli) readStale(run func(*client.Stale) error) error {
+	reads := c.mesh().Stale()
+	if err := run(reads); err != nil || reads.Leaderless == nil {
+		return err
+	}
+	c.printLeaderless(reads.Leaderless)
+	return &exitError{code: exitFailed}
+}
+
+// staleCommand is readStale as the body of a command without arguments.
+func (c *cli) staleCommand(run func(context.Context, *client.Stale) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, _ []string) error {
+		return c.readStale(func(reads *client.Stale) error { return run(cmd.Context(), reads) })
+	}
+}
+
+// leaveAlone takes this host out of a mesh that has no leader, after it has said what that means.
+func leaveAlone(ctx context.Context, c *cli, v api.Version, l *api.Leaderless, force, yes bool) error {
+	if !force {
+		return errors.New("leave: " + textfile.OneLine(l.Trouble()) + "\nTo give the mesh up on this host instead: ganglion leave --force")
+	}
+	fmt.Fprintf(c.errs, "%s\n"+
+		"Leaving stops all copies on %s, and no other host takes them.\n"+
+		"It deletes this host's identity, Raft log, secrets, packages, images and events, which may be the last ones of the mesh.\n"+
+		"To keep the mesh, recover it instead. To keep its declarations and secrets: ganglion snapshot save FILE\n", textfile.OneLine(l.Trouble()), v.Host)
+	if err := c.confirm(yes, "leave", fmt.Sprintf("Stop the copies on host %s, leave mesh %s without a leader and forget its identity?", v.Host, v.Mesh)); err != nil {
+		return err
+	}
+	if err := c.mesh().ForceLeave(ctx); err != nil {
+		return err
+	}
+	awaitForgotten(ctx, c)
+	fmt.Fprintf(c.out, "Host %[1]s has left mesh %[2]s. The data of its apps stays in apps/ of its data_dir.\n"+
+		"The rest of the mesh still counts %[1]s. Once it has a leader, run there: ganglion remove %[1]s --force\n"+
+		"If it needs ganglion recover for that, name %[1]s in --lost too.\n", v.Host, v.Mesh)
+	return nil
+}
