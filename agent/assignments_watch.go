@@ -37,8 +37,8 @@ type assignmentWatch struct {
 	notes       *mesh.Notes
 	log         *slog.Logger
 
-	apply func(now, before topology.HostAssignments) // carries out new assignments
-
+	apply     func(now, before topology.HostAssignments) // carries out new assignments
+	onConfirm func()                                     // called whenever the mesh has confirmed the current ones
 }
 
 // run follows the assignments until ctx ends. The first read goes to the leader, because a
@@ -69,6 +69,7 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 			admitted = true
 			stopAlone()
 			w.copies.Confirm()
+			w.onConfirm()
 			next = w.next
 			retry.Reset()
 			continue

@@ -52,6 +52,8 @@ type Config struct {
 	DNS       string   // whether they get names: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
+	// AllowReboot and AllowUpgrade are the consent of this host to ganglion reboot and ganglion upgrade.
+	AllowReboot, AllowUpgrade bool
 	// ReflexUnits are the systemd units on which reflexes may act.
 	ReflexUnits []string
 	// ReflexAddresses maps each network in which reflexes may claim addresses to its interface:
@@ -113,6 +115,8 @@ type Seams struct {
 	ClockError time.Duration
 	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
 	Sample func(api.SampleRequest) api.Samples
+	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
+	Reboot, Upgrade MaintenanceFunc
 }
 
 func (s *Seams) fstab() string { return cmp.Or(s.Fstab, "/etc/fstab") }

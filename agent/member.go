@@ -96,6 +96,7 @@ type member struct {
 	services     *services.Keeper
 	leaseHolder  *leaseHolder
 	decommission *decommission
+	maintainer   *maintainer
 	guard        *identityGuard
 
 	// Its events.
@@ -139,6 +140,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 		return nil, err
 	}
 	m.connect()
+	m.maintainer = newMaintainer(m)
 	// The freeze is loaded before the assignments: it stands even if its host was removed since.
 	for _, open := range []func() error{m.cache.open, m.openFreeze, m.assignments.restore, m.openWork} {
 		if err := open(); err != nil {
@@ -176,7 +178,7 @@ func (m *member) run(ctx context.Context) error {
 	}
 	watch := &assignmentWatch{
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
+		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments, onConfirm: m.maintainer.confirmed,
 	}
 	m.keys = newKeyKeeper(m, watch.accept)
 	down := &shutdown{
@@ -188,7 +190,7 @@ func (m *member) run(ctx context.Context) error {
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored,
-			driver: m.driver, decommission: m.decommission, room: m.events.room, shutdown: down, memory: totalMemory(),
+			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
@@ -223,6 +225,7 @@ func (m *member) run(ctx context.Context) error {
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
 		{"decommission", m.decommission.run},
+		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},
 		{"package cache", m.cache.run},
 		{"reports", reports.run},
@@ -296,7 +299,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	m.reflexes.Assigned(now)
 	m.decommission.wake()
 	m.keys.Wake()
-	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil {
+	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil && now.Maintenance == nil {
 		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
 	}
 	m.leaseHolder.wake()

@@ -36,6 +36,7 @@ type hostSurvey struct {
 	stored       *data.Meter
 	driver       hostDriver
 	decommission *decommission
+	maintainer   *maintainer
 	room         *room.Watch
 	shutdown     *shutdown
 
@@ -71,6 +72,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
+	rep.Maintenance = r.maintainer.report()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()

@@ -67,6 +67,19 @@ type HostBooted struct {
 	SilentMS int64  `json:"silent_ms"`        // time since the last event that the host has on disk
 }
 
+// HostMaintenance: the reboot or upgrade of the host has entered a phase.
+type HostMaintenance struct {
+	Step  string `json:"step"`         // reboot or upgrade
+	Phase string `json:"phase"`        // moving, stopping, ordered, returning, finished or cancelled
+	By    string `json:"by,omitempty"` // who asked for it
+}
+
+// HostMaintenanceFailed: a reboot or an upgrade of hosts has stopped at this host.
+type HostMaintenanceFailed struct {
+	Step   string `json:"step"`   // reboot or upgrade
+	Reason string `json:"reason"` // what the host reported, or what did not happen in time
+}
+
 // HostPaused: the host noticed that it had not been running for a while.
 type HostPaused struct {
 	GapMS int64 `json:"gap_ms"` // length of the gap between two clock ticks

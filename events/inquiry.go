@@ -73,14 +73,16 @@ func (e Event) before(o Event) bool {
 }
 
 // aspectOf returns whether an event is about its subject's "place" or "state", or is an
-// "operation" on an app or a "boot". The latest event of each aspect counts. It returns "" for
-// events that explain nothing.
+// "operation" on an app, a "boot" or a "maintenance". The latest event of each aspect counts. It
+// returns "" for events that explain nothing.
 func aspectOf(e Event) string {
 	switch e.Kind() {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
 		return ""
 	case "host.booted":
 		return "boot"
+	case "host.maintenance", "host.maintenance_failed":
+		return "maintenance"
 	case "intent.applied":
 		if isOperation(e) {
 			return "operation"

@@ -21,6 +21,8 @@ func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }
 
 func (HostCertificateRenewed) EventType() string { return "host.certificate_renewed" }
+func (HostMaintenance) EventType() string        { return "host.maintenance" }
+func (HostMaintenanceFailed) EventType() string  { return "host.maintenance_failed" }
 
 func (AppPlaced) EventType() string       { return "app.placed" }
 func (AppUnplaced) EventType() string     { return "app.unplaced" }

@@ -126,6 +126,8 @@ type Host struct {
 	// Addresses are those that the host has taken over, by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
+	// Maintenance is set while a reboot or an upgrade is at this host, or has failed there.
+	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
 	// Data lists the data of apps on the host; only with ?data=true.
 	Data []topology.AppData `json:"data,omitempty"`
 
@@ -385,6 +387,8 @@ type Report struct {
 
 	EveryMS int64  `json:"every_ms,omitempty"` // the host needs this long between reports; 0: two seconds, whatever the leader asks
 	Vitals  Vitals `json:"vitals,omitzero"`    // in a large mesh, where gossip carries them seldom
+
+	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // null: the agent can neither reboot nor upgrade its host
 
 	Keys *KeysReport `json:"keys,omitempty"` // null: the agent neither renews its certificate nor changes its gossip key
 }

@@ -38,6 +38,11 @@ func (m *Manager) set(s topology.HostAssignments, waiting bool) {
 		if o.spec.Container != nil {
 			o.spec.Container.NoRoot = s.ImageRootOff
 		}
+		if s.Maintenance != nil && o.target.Stopped == "" {
+			if boot, _ := m.cfg.BootClock(); s.Maintenance.Stops(o.id.App, boot) {
+				o.target.Stopped = "its host is about to reboot"
+			}
+		}
 		orders[o.id] = o
 	}
 	m.mu.Lock()

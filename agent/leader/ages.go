@@ -21,6 +21,8 @@ type ageTracker struct {
 
 	stages map[uint64]time.Time // steps of staged reflexes, and acts in them
 	spent  map[uint64]time.Time // changes of live programs
+
+	maintained map[uint64]time.Time // the last change of a maintenance that is under way
 }
 
 // takeOffice forgets the health of hosts: a new leader observes it afresh.
@@ -42,6 +44,9 @@ func (s *ageTracker) note(state *topology.State, now time.Time) {
 	s.waits = firstSeen(s.waits, state.Waits(), now)
 	s.stages = firstSeen(s.stages, state.StageSteps(), now)
 	s.spent = firstSeen(s.spent, state.SpentChanges(), now)
+	if m := state.Maintenance(); m.Active() {
+		s.maintained = firstSeen(s.maintained, []uint64{m.Since}, now)
+	}
 }
 
 // firstSeen returns when each of the indexes was first seen.
@@ -73,6 +78,12 @@ func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, 
 	s.note(state, now)
 	obs.Moved, obs.Waited, obs.Staged = ages(s.seen, now), ages(s.waits, now), ages(s.stages, now)
 	obs.Spent = ages(s.spent, now)
+	if m := state.Maintenance(); m.Active() {
+		if obs.Freeze.All && (m.Phase == "" || m.Phase == topology.HostMoving) { // the freeze holds these phases
+			s.maintained[m.Since] = now
+		}
+		obs.Maintained = now.Sub(s.maintained[m.Since])
+	}
 	if s.well == nil {
 		s.well = map[string]time.Time{}
 	}

@@ -257,7 +257,11 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
 		l.log.Warn("nothing is moved", "why", d.Held)
 	}
-	again, through := l.proposer.propose(d.Commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
+	commands := d.Commands
+	if set := planner.Maintain(state, obs).Set; set != nil { // first, or a busy mesh would always overtake it
+		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
+	}
+	again, through := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
 		if l.cfg.Freeze.View() != frozen {
 			return topology.Result{}, errFreezeChanged
 		}

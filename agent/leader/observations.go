@@ -1,10 +1,12 @@
 package leader
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -22,9 +24,32 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	obs.GateShut, obs.CalmFor = l.readGate(now)
 	l.lessor.observe(&obs, state, l.reports)
 	obs.Repaid = l.lender.look(state)
-	l.ages.observe(&obs, state, now)
 	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.Whole(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
+	l.ages.observe(&obs, state, now)
+	if state.Maintenance().Active() {
+		obs.Voters = l.Voters()
+	}
 	return obs
+}
+
+// Voters returns, by host, whether each voter answers this leader. A voter whose host gossip has
+// forgotten appears under its id.
+func (l *Leader) Voters() map[string]bool {
+	node := l.cfg.Mesh.Raft.Node()
+	if node == nil {
+		return nil
+	}
+	hostOf := map[string]string{node.ServerID(): l.cfg.Mesh.Self.Name}
+	for _, m := range l.cfg.Mesh.Pool.Tagged(mesh.TagRaftID) {
+		hostOf[m.Tags[mesh.TagRaftID]] = m.Name
+	}
+	voters := map[string]bool{}
+	for _, p := range node.Status().Peers {
+		if p.Voter {
+			voters[cmp.Or(hostOf[p.ID], p.ID)] = p.Healthy
+		}
+	}
+	return voters
 }
 
 func (l *Leader) readGate(now time.Time) (shut bool, calmFor time.Duration) {

@@ -77,11 +77,23 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 		return copySubject(topology.CopyKey{App: f.Run.App}), t.runEvent(*f.Run)
 	case f.Host != nil:
 		return events.HostSubject(f.Host.Name), t.hostEvent(f)
+	case f.Maintenance != nil:
+		return events.HostSubject(f.Maintenance.Host), maintenanceEvent(*f.Maintenance, f.By)
 	case f.Removed.Left:
 		return events.HostSubject(f.Removed.Name), events.HostLeft{Reason: "it asked to"}
 	}
 	proved, unproved := mesh.Proofs(*f.Removed)
 	return events.HostSubject(f.Removed.Name), events.HostRemoved{By: f.By, ID: f.Removed.ID, Proved: proved, Unproved: unproved}
+}
+
+func maintenanceEvent(f topology.MaintenanceFact, by string) events.Payload {
+	switch f.Outcome {
+	case "":
+		return events.HostMaintenance{Step: string(f.Step), Phase: string(f.Phase), By: by}
+	case topology.MaintenanceCancelled:
+		return events.HostMaintenance{Step: string(f.Step), Phase: string(f.Outcome), By: by}
+	}
+	return events.HostMaintenanceFailed{Step: string(f.Step), Reason: f.Why}
 }
 
 func stageEvent(c topology.StageChange, host string) (subject string, data events.Payload) {

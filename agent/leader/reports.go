@@ -189,7 +189,7 @@ func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
-		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) &&
+		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
@@ -197,6 +197,10 @@ func sameReport(a, b api.Report) bool {
 			x.DataBytes, x.DataWritten, y.DataBytes, y.DataWritten = 0, nil, 0, nil
 			return x == y
 		})
+}
+
+func sameMaintenance(a, b *topology.MaintenanceReport) bool {
+	return a == b || a != nil && b != nil && *a == *b
 }
 
 // sameTransfer reports whether a and b differ only in their byte counts.
@@ -387,7 +391,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
-	ho.Restic = r.Restic
+	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints = r.Data
 	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
 		ho.LevelsBehind = topology.Level

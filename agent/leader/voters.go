@@ -120,6 +120,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 	members := mesh.ByName(all)
 	k.unfit = lasting(k.unfit, k.ports.unfit(all, now), now)
 	keys := k.tags.Snapshot()[mesh.TagSecretKeys]
+	maintenance := state.Maintenance()
 	var out []consensus.Candidate
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
@@ -138,7 +139,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
 			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
-			Drained: h.Drain != topology.DrainNone, Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
+			Drained: h.Drain != topology.DrainNone || maintenance.Vacates(h.Name), Unreachable: earlier(k.asks.silent(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
 		})
 	}
 	k.asks.forget(func(host string) bool { return members[host].Name != "" })

@@ -49,11 +49,17 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	}
 	all := s.pool.Members()
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
+	maintenance := planner.MaintenanceStatus(state, obs)
 	out := []api.Host{}
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if ports := mesh.JoinNotes(closed[h.Name]); ports != "" && line.Status != statusJoining {
 			line.Note = strings.TrimSuffix(ports+"; "+line.Note, "; ")
+		}
+		if maintenance.Open() && maintenance.Host == h.Name {
+			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
+				maintenance.Why = "" // it may name other apps
+			}
 		}
 		if r.URL.Query().Get("data") == "true" {
 			line.Data = visibleData(r, s.view.dataOn(state, h, now))

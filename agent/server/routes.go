@@ -97,6 +97,11 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, to.atLeader(hosts.postRemove))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, to.here(hosts.postRetire))
 
+	maintenance := &maintenanceAPI{raft: cfg.Mesh.Raft, leader: cfg.Leader, view: view}
+	s.mux.HandleFunc("GET /v1/maintenance", readMesh, to.atLeader(maintenance.getMaintenance))
+	s.mux.HandleFunc("POST /v1/maintenance", asAdmin, to.atLeader(maintenance.postMaintenance))
+	s.mux.HandleFunc("POST /v1/maintenance/cancel", asAdmin, to.atLeader(maintenance.postCancel))
+
 	rotation := &keysAPI{pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, reports: cfg.Reports}
 	s.mux.HandleFunc("GET /v1/keys", readMesh, to.atLeader(rotation.getKeyStatus))
 	s.mux.HandleFunc("POST /v1/keys/rotate", asAdmin, to.atLeader(rotation.postRotate))

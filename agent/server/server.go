@@ -104,6 +104,8 @@ type Leader interface {
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
 	// Retire takes a host out of the quorum.
 	Retire(hostID string)
+	// Voters returns, by host, whether each voter answers.
+	Voters() map[string]bool
 	PublishThaw(*topology.State) error
 }
 

@@ -94,7 +94,7 @@ func (p *movePlanner) stopUnmovable() {
 // drained reports whether a draining host is drained: nothing was placed on it
 // when this decision began, and no process is left, as far as can be known.
 func (v *meshView) drained(h *hostPlan) bool {
-	if h.Drain != topology.DrainDraining || h.copies > 0 || len(v.state.PlacementsOn(h.Name)) > 0 {
+	if h.Drain != topology.DrainDraining || h.reboots || h.copies > 0 || len(v.state.PlacementsOn(h.Name)) > 0 {
 		return false
 	}
 	if !h.obs.Alive {

@@ -30,7 +30,7 @@ type jobPlanner struct {
 // move. It also removes the placements of earlier runs from draining hosts.
 func (p *jobPlanner) watchRun(a *appPlan) {
 	for _, c := range a.all() {
-		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && (c.gone() || !c.host.obs.Alive) {
+		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.reboots && (c.gone() || !c.host.obs.Alive) {
 			p.draft.drop(a, c) // left from the app's previous kind, or unused
 		}
 	}

@@ -21,7 +21,7 @@ func (a *appPlan) lost(h *hostPlan) bool { return !h.obs.Alive && a.lostIn(h) <=
 // not restart the grace; the leader waits only as long as a live host needs to report.
 func (a *appPlan) lostIn(h *hostPlan) time.Duration {
 	silence := h.obs.ReportAge
-	left := max(min(a.grace, reportMissed)-silence, a.grace-max(silence, h.obs.DownFor))
+	left := max(min(a.grace, reportMissed)-silence, max(a.grace, h.expected)-max(silence, h.obs.DownFor))
 	switch {
 	case h.obs.Hung:
 		return max(left, hungGrace-max(silence, h.obs.DownFor))
@@ -35,6 +35,8 @@ func (a *appPlan) lostIn(h *hostPlan) time.Duration {
 func (a *appPlan) awayWhy(h *hostPlan) string {
 	why := "host " + h.Name + " does not answer"
 	switch {
+	case h.expected > 0 && !a.lost(h):
+		return why + "; it is being rebooted or upgraded, and keeps its copies"
 	case a.Spec.PerHost || a.Stopped:
 		return why
 	case a.KeepsData() && !a.Spec.BeginsEmpty():

@@ -32,6 +32,9 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 		if c.host.Drain != topology.DrainNone && !p.view.transferring(c) {
 			c.stays = p.scheduler.noOtherHostReason(a, c)
 		}
+		if c.host.reboots && (c.stays != "" || c.idle()) {
+			continue
+		}
 		if c.idle() {
 			p.moveIdle(a, c, c.Version, reason)
 			continue
@@ -171,6 +174,9 @@ func (a *appPlan) whyMove(c *copyPlan) (reason string, tried []string) {
 
 // mustLeave returns why a copy cannot stay on its host, or "".
 func (c *copyPlan) mustLeave() string {
+	if c.host.reboots {
+		return "host " + c.Host + " is about to reboot"
+	}
 	if c.host.Drain != topology.DrainNone {
 		return "host " + c.Host + " is being emptied"
 	}
@@ -179,6 +185,9 @@ func (c *copyPlan) mustLeave() string {
 	}
 	if c.GivenUp() {
 		return failsOn(c.Host)
+	}
+	if c.returns {
+		return "host " + c.Goal + " is back from its reboot"
 	}
 	if c.Goal != "" {
 		return "a user moves it to host " + c.Goal

@@ -62,7 +62,7 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
 		switch {
-		case seen[h], !a.frozen && (h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && h.movers == 0):
+		case seen[h], !a.frozen && (h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && !h.reboots && h.movers == 0):
 			p.draft.drop(a, c)
 		default:
 			seen[h] = true

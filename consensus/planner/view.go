@@ -50,6 +50,9 @@ type hostPlan struct {
 	ports      map[int]topology.CopyKey
 
 	addresses int // leased to it; counted where one is wanted
+
+	reboots  bool          // it counts as draining only because it is about to reboot
+	expected time.Duration // a maintenance takes it away: it is not lost before this much silence
 }
 
 // appPlan is an app with its copies.
@@ -138,6 +141,7 @@ type copyPlan struct {
 	stays   string // why it cannot leave its host, which is draining
 
 	yieldsTo *appPlan // the rival to which it leaves its host; see avoidPlanner
+	returns  bool     // its Goal is a host that has rebooted
 }
 
 func newMeshView(s *topology.State, obs topology.Observations) *meshView {
@@ -164,6 +168,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.findRivals()
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
+	v.markMaintained()
 	return v
 }
 

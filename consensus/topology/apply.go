@@ -135,6 +135,8 @@ type editors struct {
 	secrets    *secretEditor
 	programs   *programEditor
 	restorer   *restorer
+
+	maintenance *maintenanceEditor
 }
 
 func newEditors(t *txn) *editors {
@@ -152,6 +154,7 @@ func newEditors(t *txn) *editors {
 	ed.actions = &actionEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
 	ed.tokens = &tokenEditor{t.state, t}
+	ed.maintenance = &maintenanceEditor{t.state, t}
 	ed.hosts = &hostEditor{t.state, t, ed.homes, ed.actions, ed.tokens}
 	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.targets, ed.stages, ed.reflexes}
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
@@ -268,6 +271,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.targets.delete(*c.DeleteTarget)
 	case c.RecordChore != nil:
 		return ed.targets.record(*c.RecordChore)
+	case c.BeginMaintenance != nil:
+		return ed.maintenance.begin(*c.BeginMaintenance)
+	case c.SetMaintenance != nil:
+		return ed.maintenance.set(*c.SetMaintenance)
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

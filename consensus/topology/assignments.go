@@ -53,6 +53,8 @@ type HostAssignments struct {
 	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see GossipRotation; a host that is behind fetches the keys
 
+	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while it is this host's turn
+
 	Removing bool        `json:"removing,omitempty"` // Host.Removing
 	Revoked  []string    `json:"revoked,omitempty"`  // ids of hosts that are to be refused, sorted
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
@@ -69,6 +71,10 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
 		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stages()
+	}
+	m := s.Maintenance()
+	if out.Maintenance = m.orderFor(host); m.Vacates(host) && out.Drain == DrainNone {
+		out.Drain = DrainDraining // the host releases its addresses
 	}
 	if s.level >= AccessLevel {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step

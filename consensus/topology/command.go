@@ -59,6 +59,9 @@ type Command struct {
 	RecordChore  *RecordChore     `json:"record_chore,omitempty"`
 	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
+	BeginMaintenance *BeginMaintenance `json:"begin_maintenance,omitempty"`
+	SetMaintenance   *SetMaintenance   `json:"set_maintenance,omitempty"`
+
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys
 	// are remembered.

@@ -40,6 +40,8 @@ type Fact struct {
 	Copy    *CopyFact      `json:"copy,omitempty"`
 	Rollout *RolloutFact   `json:"rollout,omitempty"`
 	Run     *RunFact       `json:"run,omitempty"`
+
+	Maintenance *MaintenanceFact `json:"maintenance,omitempty"`
 	// Missed is how many facts up to this one were not kept.
 	Missed uint64 `json:"missed,omitempty"`
 }
@@ -64,7 +66,7 @@ type SettingChange struct {
 
 // kinds returns the number of pointers that are set.
 func (f Fact) kinds() (n int) {
-	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil} {
+	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil, f.Maintenance != nil} {
 		if set {
 			n++
 		}

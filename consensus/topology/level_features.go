@@ -130,6 +130,8 @@ var features = []Feature{
 		"topology.Command.SetHolders", "topology.Command.Backup", "topology.Home.Holders", "topology.Home.Requested",
 		"topology.Transfer.Source", "topology.SetTransfer.Arrived",
 	}},
+	{Level: RetentionLevel, Name: "to reboot or upgrade hosts", Fields: []string{"topology.Command.BeginMaintenance"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Command.SetMaintenance", "topology.Fact.Maintenance", "topology.image.Maintenance"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

@@ -39,6 +39,10 @@ type Observations struct {
 	Staged map[uint64]time.Duration
 	// Spent holds the minimum age of each entry of State.SpentChanges. A missing entry has age 0.
 	Spent map[uint64]time.Duration `json:"-"`
+	// Maintained is the minimum time since the last change of State.Maintenance or the last freeze.
+	Maintained time.Duration `json:"-"`
+	// Voters holds, by host, whether each voter answers the leader.
+	Voters map[string]bool `json:"-"`
 }
 
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and
@@ -80,6 +84,8 @@ type HostObs struct {
 	ImageArch string `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
 	Restic bool `json:"-"`
+	// Maintenance is nil for an agent of an earlier release.
+	Maintenance *MaintenanceReport `json:"-"`
 	// Transfers holds the progress of incoming transfers, by Transfer.ID.
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.

@@ -62,6 +62,8 @@ type image struct {
 	Programs []Program `json:"programs,omitempty"`
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
+
+	Maintenance Maintenance `json:"maintenance,omitzero"`
 }
 
 type hostImage struct {
@@ -113,7 +115,7 @@ func (s *State) image() image {
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
-		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(),
+		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -212,7 +214,7 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Senses {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
-	s.reflexStage, s.images = im.ReflexStage, im.Images
+	s.reflexStage, s.images, s.maintenance = im.ReflexStage, im.Images, im.Maintenance
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
 	}

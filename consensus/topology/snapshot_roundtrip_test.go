@@ -39,6 +39,10 @@ func emptiedLists() map[string][]Command {
 		"topology.ProgramSpec.Rights": {
 			{PutProgram: &PutProgram{Spec: ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": digest}, Limits: intent.LiveLimits{}.WithDefaults(), Rights: Rights{Apps: []string{}}}}},
 		},
+		"topology.image.Maintenance": {
+			{EnrolHost: &EnrolHost{Name: "last", ID: "id-last"}},
+			{BeginMaintenance: &BeginMaintenance{Step: StepReboot, Hosts: []string{"last"}, Timeout: intent.Minute, Packages: []AgentPackage{}}},
+		},
 		"intent.App.Place": {{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}},
 	}
 }

@@ -31,6 +31,8 @@ type State struct {
 
 	loans ledger
 
+	maintenance Maintenance
+
 	serviceRange string                 // empty: DefaultServiceRange
 	services     *iradix.Tree[*Service] // by app
 
@@ -124,6 +126,12 @@ func (s *State) MeshName() string { return s.meshName }
 // Founding reports whether the mesh has yet to enrol its first host. That is the last of the
 // commands that create a mesh.
 func (s *State) Founding() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
+
+// Accepted returns the revision after the command with this request id, if that is remembered.
+func (s *State) Accepted(requestID string) (revision uint64, ok bool) {
+	first, ok := s.requests.Get([]byte(requestID))
+	return first.Revision, ok
+}
 
 // Trust returns the mesh's secrets.
 func (s *State) Trust() Trust { return s.trust }

@@ -50,7 +50,7 @@ func (v Verdicts) answer(target string, now time.Time) Trouble {
 	if b, ok := in.History.boots[target]; ok {
 		own.Why = b.sentence("It booted", now)
 	}
-	return append(slices.Concat(lostHosts(in), hostNotes(in.Hosts), fullDisks(in.Hosts)), own)[0]
+	return append(slices.Concat(maintenanceTroubles(in.Hosts), lostHosts(in), hostNotes(in.Hosts), fullDisks(in.Hosts)), own)[0]
 }
 
 // copyFirst moves one copy to the front, so that its cause is preferred to that of another.

@@ -49,7 +49,7 @@ func (v Verdicts) troubles(now time.Time) []Trouble {
 	if in.Fault != nil && !in.Fault.NoLeader {
 		return []Trouble{{Level: Critical, Text: "The agent does not answer.", Why: sentence(in.Fault.Error), Advice: "Apps run on without it. This view goes on when the agent is back."}}
 	}
-	all := slices.Concat(lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts), powerCuts(in, now))
+	all := slices.Concat(maintenanceTroubles(in.Hosts), lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts), powerCuts(in, now))
 	if in.Fault == nil {
 		all = slices.Concat(meshTroubles(in.Mesh), all, liveTroubles(in.Mesh.Live), choreTroubles(in.Mesh.BackupChores), v.appTroubles(now))
 	}
@@ -128,7 +128,7 @@ func meshTroubles(m api.Mesh) (out []Trouble) {
 // lostHosts reports each lost host with the copies that wait for it. Many lost hosts are one
 // trouble.
 func lostHosts(in Input) (out []Trouble) {
-	lost := hostsWith(in.Hosts, func(h api.Host) bool { return h.Status == hostFailed })
+	lost := hostsWith(in.Hosts, func(h api.Host) bool { return h.Status == hostFailed && !awayOnPurpose(h) })
 	size := 1
 	if len(lost) > maxListed {
 		size = len(lost)

@@ -33,6 +33,7 @@ type Host struct {
 	Name        string
 	Addr        string
 	ClockError  time.Duration // of its wall clock, from the next start on
+	Version     string        // of its agent, from the next start on
 	*api.Client               // of its agent; replaced at each start
 
 	mesh    *Mesh
@@ -226,7 +227,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
 		Seeds: h.seeds, TokenFile: cmp.Or(h.token, "none"),
-		Version: "test", Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease,
+		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease,
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),
@@ -244,6 +245,10 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	}
 	if run := h.mesh.cfg.RunProgram; run != nil {
 		cfg.Seams.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }
+	}
+	if maintain := h.mesh.cfg.Maintain; maintain != nil {
+		step := func(_ context.Context, order topology.MaintenanceOrder) error { return maintain(h.Name, order) }
+		cfg.AllowReboot, cfg.AllowUpgrade, cfg.Seams.Reboot, cfg.Seams.Upgrade = true, true, step, step
 	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
 		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }

@@ -58,6 +58,8 @@ type Config struct {
 	// RunProgram and Sample are the agent.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req api.SampleRequest) api.Samples
+	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
+	Maintain func(host string, order topology.MaintenanceOrder) error
 }
 
 func (c *Config) validate() error {

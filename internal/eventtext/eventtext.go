@@ -69,6 +69,8 @@ var phrases = map[string]string{
 	"mesh.missed":         "The events of ${decisions} decisions are lost",
 
 	"host.certificate_renewed": "Host ${it} renewed its certificate, which now ends at ${ends}",
+	"host.maintenance":         "The ${step} of host ${it}: ${phase}",
+	"host.maintenance_failed":  "The ${step} stopped at host ${it}",
 }
 
 // Max bounds the bytes of a sentence before its ellipsis. A reason may hold output of a copy.

@@ -56,6 +56,8 @@ var settings = []setting{
 	{"services", kindText, "how this host provides service addresses: auto, kernel, forward or off (default auto)"},
 	{"dns", kindText, "names of service addresses in /etc/hosts and DNS: auto or off (default auto)"},
 	{"allow_run", kindBool, "let reflexes and senses run commands on this host (default false)"},
+	{"allow_reboot", kindBool, "let ganglion reboot reboot this host (default false)"},
+	{"allow_upgrade", kindBool, "let ganglion upgrade install packages of ganglion on this host (default false)"},
 	{"reflex_addresses", kindMap, "networks of which reflexes may take addresses over, with the interface: 10.0.0.0/24=eth0,… (default none)"},
 	{"reflex_units", kindList, "systemd units of this host that reflexes may restart, stop, signal and throttle (default none)"},
 }

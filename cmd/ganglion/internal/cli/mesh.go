@@ -220,6 +220,11 @@ func hostsCommand(c *cli) *cobra.Command {
 			return c.printJSON(hosts)
 		}
 		c.printTable(hostTable(hosts, f.wide()))
+		for _, h := range hosts {
+			if h.Maintenance != nil {
+				printMaintenance(c, *h.Maintenance)
+			}
+		}
 		if hint := fewVoters(hosts); hint != "" && reads.Leaderless == nil {
 			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, hint))
 		}

@@ -88,6 +88,12 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	default:
 		v.printApps(list)
 	}
+	if v.app == "" && !v.local {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		st, _ := v.cli.mesh().Maintenance(ctx) // the status stands without it
+		printMaintenance(v.cli, st)
+	}
 	return nil
 }
 

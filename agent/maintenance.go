@@ -1,0 +1,138 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pid1"
+)
+
+// MaintenanceFunc carries out the step of ganglion reboot or ganglion upgrade on this host. It
+// returns nil once the step is under way. An error fails the whole maintenance, with that reason.
+// One run of the agent calls it once for an order. A later run calls it again if the order is
+// still due, so an upgrade that was taken back returns the reason then.
+type MaintenanceFunc func(context.Context, topology.MaintenanceOrder) error
+
+// hostStep is a step as this host can do it.
+type hostStep struct {
+	do      MaintenanceFunc
+	refusal string // why the host refuses the step; empty: it consents
+}
+
+// consent returns the step that the key of agent.hcl allows.
+func consent(key string, allowed bool, step hostStep) hostStep {
+	if !allowed {
+		return hostStep{refusal: "the host has not consented; add the line " + key + " = true to its /etc/ganglion/agent.hcl, and restart its agent (systemctl restart ganglion)"}
+	}
+	return step
+}
+
+func rebootStep(cfg *Config) hostStep {
+	if cfg.Seams.Reboot != nil {
+		return hostStep{do: cfg.Seams.Reboot}
+	}
+	if _, err := os.Stat(pid1.Socket); err != nil || os.Geteuid() != 0 {
+		return hostStep{refusal: "a reboot needs systemd and an agent that runs as root; drain the host and reboot it by hand"}
+	}
+	return hostStep{do: func(ctx context.Context, _ topology.MaintenanceOrder) error { return pid1.Reboot(ctx) }}
+}
+
+func upgradeStep(cfg *Config) hostStep {
+	if cfg.Seams.Upgrade != nil {
+		return hostStep{do: cfg.Seams.Upgrade}
+	}
+	return hostStep{refusal: "its agent cannot install packages"}
+}
+
+// maintainer carries out the orders of a maintenance on this host. It acts only on assignments
+// that a leader has confirmed to this run of the agent: a stored order may have been cancelled.
+type maintainer struct {
+	self        *mesh.Self
+	raft        *mesh.RaftSlot
+	assignments *assignmentStore
+	version     string
+	reboot      hostStep
+	upgrade     hostStep
+	log         *slog.Logger
+
+	reportNow chan<- struct{} // cap 1: a report would say something new
+	kick      chan struct{}   // cap 1: confirmed assignments have an order
+	failed    atomic.Pointer[failedOrder]
+}
+
+type failedOrder struct {
+	id  uint64
+	why string
+}
+
+func newMaintainer(m *member) *maintainer {
+	return &maintainer{
+		self: m.self, raft: m.raft, assignments: m.assignments, version: m.cfg.Version, log: m.log,
+		reboot:    consent("allow_reboot", m.cfg.AllowReboot, rebootStep(m.cfg)),
+		upgrade:   consent("allow_upgrade", m.cfg.AllowUpgrade, upgradeStep(m.cfg)),
+		reportNow: m.reportNow, kick: make(chan struct{}, 1),
+	}
+}
+
+// confirmed declares that the mesh has confirmed the current assignments. It never blocks.
+func (t *maintainer) confirmed() {
+	if t.assignments.Current().Maintenance != nil {
+		notify.Send(t.kick)
+	}
+}
+
+// run carries out orders until ctx ends.
+func (t *maintainer) run(ctx context.Context) error {
+	var begun uint64
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-t.kick:
+		}
+		order := t.assignments.Current().Maintenance
+		if boot, _ := t.self.Clock(); !order.Due(boot, t.version) || order.ID == begun {
+			continue
+		}
+		begun = order.ID
+		if err := t.carryOut(ctx, *order); err != nil && ctx.Err() == nil {
+			t.log.Error("maintenance of this host failed", "step", order.Step, "error", err)
+			t.failed.Store(&failedOrder{order.ID, topology.Clip(err.Error())})
+			notify.Send(t.reportNow)
+		}
+	}
+}
+
+func (t *maintainer) carryOut(ctx context.Context, order topology.MaintenanceOrder) error {
+	step := t.reboot
+	if order.Step == topology.StepUpgrade {
+		step = t.upgrade
+	}
+	if step.refusal != "" {
+		return errors.New(step.refusal)
+	}
+	t.log.Warn(fmt.Sprintf("the leader has ordered the %s of this host", order.Step))
+	return step.do(ctx, order)
+}
+
+func (t *maintainer) report() *topology.MaintenanceReport {
+	r := &topology.MaintenanceReport{Version: t.version, NoReboot: t.reboot.refusal, NoUpgrade: t.upgrade.refusal}
+	assigned := t.assignments.Current()
+	if assigned.Maintenance == nil {
+		return r
+	}
+	if f := t.failed.Load(); f != nil && f.id == assigned.Maintenance.ID {
+		r.Failed, r.Why = f.id, f.why
+	}
+	if node := t.raft.Node(); node != nil {
+		r.Behind = node.State().Revision() < assigned.Index
+	}
+	return r
+}

@@ -1,0 +1,81 @@
+package server
+
+import (
+	"cmp"
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// maintenanceAPI begins, shows and cancels the reboot or upgrade of hosts, at the leader.
+type maintenanceAPI struct {
+	raft   *mesh.RaftSlot
+	leader Leader
+	view   *leaderView
+}
+
+func (s *maintenanceAPI) getMaintenance(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	var obs topology.Observations
+	if state.Maintenance().Active() {
+		obs = s.leader.Observations(state)
+	}
+	return planner.MaintenanceStatus(state, obs), nil
+}
+
+func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, error) {
+	var req api.MaintenanceRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	if req.All && len(req.Hosts) > 0 {
+		return nil, api.Errorf(api.CodeInvalid, "maintain hosts: name hosts or all, not both")
+	}
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if revision, ok := state.Accepted(r.Header.Get(api.HeaderRequest)); ok { // its plan would be refused now
+		return topology.MaintenancePlan{Hosts: []topology.HostPlan{}, ID: revision}, nil
+	}
+	begin := topology.BeginMaintenance{
+		Step: req.Step, Hosts: req.Hosts, Version: req.Version, Packages: req.Packages,
+		Timeout: cmp.Or(req.Timeout, intent.Duration(topology.DefaultMaintenanceTimeout)),
+	}
+	if req.All {
+		for h := range state.EachHost() {
+			begin.Hosts = append(begin.Hosts, h.Name)
+		}
+	}
+	obs.Voters = s.leader.Voters()
+	plan, refused := planner.PlanMaintenance(state, obs, begin)
+	if refused != nil {
+		return nil, mesh.Rejection(refused)
+	}
+	if req.DryRun {
+		return plan, nil
+	}
+	res, err := commit(r, s.raft, topology.Command{BeginMaintenance: &begin})
+	plan.ID = res.Revision
+	return plan, err
+}
+
+func (s *maintenanceAPI) postCancel(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if m := state.Maintenance(); m.Active() || m.Outcome == topology.MaintenanceFailed {
+		if _, err := commit(r, s.raft, topology.Command{SetMaintenance: &topology.SetMaintenance{ID: m.ID, Outcome: topology.MaintenanceCancelled}}); err != nil {
+			return nil, err
+		}
+	}
+	return s.getMaintenance(r, nil)
+}

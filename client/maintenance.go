@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// maintenancePoll is how often FollowMaintenance asks, and maintenancePatience how long it waits for
+// one answer: a host that reboots may leave a connection open.
+const (
+	maintenancePoll     = 500 * time.Millisecond
+	maintenancePatience = 15 * time.Second
+)
+
+// Maintain begins to reboot or upgrade hosts, one at a time, and returns the plan. The leader
+// carries it out. With req.DryRun it only checks and plans.
+func (c *Client) Maintain(ctx context.Context, req api.MaintenanceRequest) (topology.MaintenancePlan, error) {
+	return postOnce[topology.MaintenancePlan](ctx, c, "/v1/maintenance", req)
+}
+
+// Maintenance returns the status of the last reboot or upgrade of hosts.
+func (c *Client) Maintenance(ctx context.Context) (topology.MaintenanceStatus, error) {
+	return get[topology.MaintenanceStatus](ctx, c, "/v1/maintenance", nil)
+}
+
+// CancelMaintenance ends the reboot or upgrade that is under way, or dismisses one that failed. A
+// host that has got its order carries it out.
+func (c *Client) CancelMaintenance(ctx context.Context) (topology.MaintenanceStatus, error) {
+	return postOnce[topology.MaintenanceStatus](ctx, c, "/v1/maintenance/cancel", nil)
+}
+
+// FollowMaintenance waits until the maintenance with this id has ended, and returns its last status.
+// It calls seen, unless nil, with each status that it reads. While the agent or the leader is away,
+// it keeps asking for as long as patience.
+func (c *Client) FollowMaintenance(ctx context.Context, id uint64, patience time.Duration, seen func(topology.MaintenanceStatus)) (topology.MaintenanceStatus, error) {
+	defer c.progress("")
+	var last topology.MaintenanceStatus
+	for answered := time.Now(); ; pause.For(ctx, maintenancePoll) {
+		once, cancel := context.WithTimeout(ctx, maintenancePatience)
+		st, err := c.Maintenance(once)
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return last, ctx.Err()
+		case err != nil && (!Transient(err) && once.Err() != context.DeadlineExceeded || time.Since(answered) > patience): //nolint:errorlint // a context's own error
+			return last, err
+		case err != nil:
+			c.progress("waiting for the agent or a leader to answer")
+			continue
+		case st.ID != id:
+			return last, fmt.Errorf("it has ended, and another %s has begun", st.Step)
+		}
+		if answered, last = time.Now(), st; seen != nil {
+			seen(st)
+		}
+		if !st.Active() {
+			return st, nil
+		}
+		c.progress(st.String())
+	}
+}

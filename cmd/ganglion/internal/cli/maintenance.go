@@ -1,0 +1,185 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// maintenanceCmd plans, begins, follows and cancels a reboot or an upgrade of hosts.
+type maintenanceCmd struct {
+	cli                         *cli
+	req                         api.MaintenanceRequest
+	yes, dryRun, detach, cancel bool
+	timeout                     time.Duration
+}
+
+// newMaintenanceCmd adds the flags that both commands have.
+func newMaintenanceCmd(c *cli, cmd *cobra.Command, step topology.MaintenanceStep) *maintenanceCmd {
+	m := &maintenanceCmd{cli: c, req: api.MaintenanceRequest{Step: step}}
+	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&m.dryRun, "dry-run", false, "show the plan, and change nothing")
+	cmd.Flags().BoolVar(&m.detach, "detach", false, "return when the leader has taken it up")
+	cmd.Flags().BoolVar(&m.cancel, "cancel", false, "end the "+string(step)+" that is under way, or dismiss one that failed")
+	durationFlag(cmd, &m.timeout, "timeout", topology.DefaultMaintenanceTimeout, "how long each phase of a host may take")
+	return m
+}
+
+// begin shows the plan, asks, begins and follows. If the same request is under way, it follows that.
+func (m *maintenanceCmd) begin(ctx context.Context) error {
+	step := string(m.req.Step)
+	if m.cancel {
+		return usagef("%s: --cancel takes no arguments", step)
+	}
+	if st, err := m.cli.mesh().Maintenance(ctx); err == nil && m.repeats(st) && !m.dryRun {
+		fmt.Fprintf(m.cli.errs, "This %s is under way already.\n", step)
+		return m.follow(ctx, st.ID)
+	}
+	m.req.Timeout, m.req.DryRun = intent.Duration(m.timeout), true
+	plan, err := m.cli.mesh().Maintain(ctx, m.req)
+	if err != nil {
+		return err
+	}
+	if m.printPlan(plan); m.dryRun {
+		return nil
+	}
+	m.req.All, m.req.Hosts, m.req.DryRun = false, nil, false // a host that joins meanwhile was not in the plan
+	for _, h := range plan.Hosts {
+		m.req.Hosts = append(m.req.Hosts, h.Host)
+	}
+	if err := m.cli.confirm(m.yes, step, fmt.Sprintf("Begin the %s of %s?", step, strings.Join(m.req.Hosts, ", "))); err != nil {
+		return err
+	}
+	if plan, err = m.cli.mesh().Maintain(ctx, m.req); err != nil {
+		return err
+	}
+	return m.follow(ctx, plan.ID)
+}
+
+// repeats reports whether the maintenance under way does all that the request asks for. It takes
+// --all for a repetition, whatever the hosts.
+func (m *maintenanceCmd) repeats(st topology.MaintenanceStatus) bool {
+	return st.Active() && st.Step == m.req.Step && st.Version == m.req.Version && !slices.ContainsFunc(m.req.Hosts, func(host string) bool {
+		return !slices.Contains(st.Pending, host) && !slices.Contains(st.Done, host)
+	})
+}
+
+// resume follows or cancels the last maintenance. usage says how to begin one.
+func (m *maintenanceCmd) resume(ctx context.Context, usage string) error {
+	st, err := m.cli.mesh().Maintenance(ctx)
+	switch {
+	case err != nil:
+		return err
+	case m.cancel && (st.Step != m.req.Step || !st.Open()):
+		return fmt.Errorf("%s --cancel: no %[1]s is under way", m.req.Step)
+	case m.cancel:
+		if st, err = m.cli.mesh().CancelMaintenance(ctx); err == nil {
+			fmt.Fprintln(m.cli.out, textfile.OneLine(st.String()))
+		}
+		return err
+	case st.Step != m.req.Step || m.yes || m.dryRun:
+		return usagef("%s: %s", m.req.Step, usage)
+	}
+	return m.follow(ctx, st.ID)
+}
+
+func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
+	t := newTable("HOST", "MOVES AWAY", "IS DOWN MEANWHILE")
+	if m.req.Step == topology.StepUpgrade {
+		t = newTable("HOST", "FROM", "TO")
+	}
+	t.whole = true
+	for _, h := range plan.Hosts {
+		if m.req.Step == topology.StepUpgrade {
+			t.row(h.Host, textfile.AsTyped(orDash(h.Version)), textfile.AsTyped(m.req.Version))
+		} else {
+			t.row(h.Host, copyList(h.Moves), copyList(h.Stops))
+		}
+	}
+	m.cli.printTable(t)
+	for _, h := range plan.Hosts {
+		if h.OnlyVoter {
+			fmt.Fprintf(m.cli.out, "%s is the only voter: while it is away, nothing can be changed, and singletons stop on all hosts.\n", h.Host)
+		}
+	}
+}
+
+func copyList(keys []topology.CopyKey) string {
+	names := make([]string, len(keys))
+	for i, key := range keys {
+		names[i] = key.String()
+	}
+	return orDash(strings.Join(names, " "))
+}
+
+// follow prints a line for each phase of a host until the maintenance ends.
+func (m *maintenanceCmd) follow(ctx context.Context, id uint64) error {
+	step := m.req.Step
+	if m.detach {
+		fmt.Fprintf(m.cli.out, "The %s is under way; ganglion %[1]s follows it.\n", step)
+		return nil
+	}
+	said := map[string]bool{}
+	say := func(host string, phase topology.HostPhase) {
+		if line := host + ": " + phaseWords(step, phase); phase != "" && !said[line] {
+			said[line] = true
+			m.cli.progress("")
+			fmt.Fprintln(m.cli.out, line)
+		}
+	}
+	st, err := m.cli.mesh().FollowMaintenance(ctx, id, m.timeout, func(st topology.MaintenanceStatus) {
+		for _, host := range st.Done {
+			say(host, topology.HostFinished)
+		}
+		if st.Active() {
+			say(st.Host, st.Phase)
+		}
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("follow the %s: %w; the leader goes on with it: ganglion %[1]s follows it again, and ganglion %[1]s --cancel ends it", step, err)
+	case st.Outcome == topology.MaintenanceDone:
+		fmt.Fprintln(m.cli.out, st)
+		return nil
+	}
+	return errors.New(textfile.OneLine(st.String() + "; " + overview.MaintenanceAdvice(st)))
+}
+
+func phaseWords(step topology.MaintenanceStep, phase topology.HostPhase) string {
+	switch {
+	case phase == topology.HostMoving:
+		return "moving copies away"
+	case phase == topology.HostStopping:
+		return "stopping the copies that stay"
+	case phase == topology.HostOrdered && step == topology.StepReboot:
+		return "rebooting"
+	case phase == topology.HostOrdered:
+		return "installing"
+	case phase == topology.HostReturning:
+		return "back; waiting until all is well"
+	}
+	return "done"
+}
+
+// printMaintenance notes a reboot or an upgrade that is under way or has failed.
+func printMaintenance(c *cli, st topology.MaintenanceStatus) {
+	if !st.Open() {
+		return
+	}
+	line := "The " + st.String()
+	if !st.Active() {
+		line += "; " + overview.MaintenanceAdvice(st)
+	}
+	fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, textfile.OneLine(line)))
+}

@@ -1,0 +1,82 @@
+package planner
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// PlanMaintenance previews a maintenance. Each host is judged as the mesh is now. The error names
+// the hosts that do not answer, do not consent, or are needed for the quorum.
+func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
+	var plan topology.MaintenancePlan
+	if _, res := s.Apply(s.Revision()+1, topology.Command{BeginMaintenance: &c}); res.Err != nil {
+		return plan, res.Err
+	}
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	var reasons []string
+	refused := map[string][]string{}
+	for _, name := range MaintenanceSequence(c.Hosts, obs.Leader) {
+		h := view.byName[name]
+		if why := view.maintenanceRefusal(h, c.Step); why != "" {
+			if refused[why] == nil {
+				reasons = append(reasons, why)
+			}
+			refused[why] = append(refused[why], name)
+			continue
+		}
+		_, votes := obs.Voters[name]
+		line := topology.HostPlan{Host: name, Version: h.obs.Maintenance.Version, Leader: name == obs.Leader, OnlyVoter: votes && len(obs.Voters) == 1}
+		if c.Step == topology.StepReboot {
+			line.Moves, line.Stops = sc.previewReboot(h)
+		}
+		plan.Hosts = append(plan.Hosts, line)
+	}
+	if len(reasons) == 0 {
+		return plan, nil
+	}
+	for i, why := range reasons {
+		reasons[i] = strings.Join(refused[why], ", ") + ": " + why
+	}
+	return plan, &topology.Rejected{Kind: topology.RejectConflict, Why: fmt.Sprintf("%s %s; nothing was changed", c.Step, strings.Join(reasons, "; "))}
+}
+
+func (v *meshView) maintenanceRefusal(h *hostPlan, step topology.MaintenanceStep) string {
+	if !h.fresh {
+		return "the host does not report to the leader; bring it back, or name only the other hosts"
+	}
+	if why := h.obs.Maintenance.Refusal(step); why != "" {
+		return why
+	}
+	return v.quorumRisk(h.Name)
+}
+
+// previewReboot returns the copies that would leave a host, and those that would stop there.
+func (sc *scheduler) previewReboot(h *hostPlan) (moves, stops []topology.CopyKey) {
+	for _, c := range sc.view.copiesOn(h) {
+		switch {
+		case c.idle() || c.Surge || c.app.IsJob():
+		case sc.noOtherHostReason(c.app, c) == "":
+			moves = append(moves, c.Key())
+		default:
+			stops = append(stops, c.Key())
+		}
+	}
+	return moves, stops
+}
+
+// MaintenanceStatus returns the status of the last maintenance.
+func MaintenanceStatus(s *topology.State, obs topology.Observations) topology.MaintenanceStatus {
+	m := s.Maintenance()
+	st := topology.MaintenanceStatus{
+		ID: m.ID, Step: m.Step, Version: m.Version, By: m.By, Done: append([]string{}, m.Done...), Pending: append([]string{}, MaintenanceSequence(m.Pending(), obs.Leader)...),
+		Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: m.Why,
+	}
+	if m.Active() {
+		d := Maintain(s, obs)
+		st.Host, st.Why = d.Host, d.Waits
+	}
+	return st
+}

@@ -1,0 +1,301 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// MaintenanceStep is what a Maintenance does to each host.
+type MaintenanceStep string
+
+// The steps.
+const (
+	StepReboot  MaintenanceStep = "reboot"
+	StepUpgrade MaintenanceStep = "upgrade" // of the agent; it moves and stops no copy
+)
+
+// HostPhase is how far a Maintenance has come on its current host.
+type HostPhase string
+
+// The phases, in order. An upgrade begins with HostOrdered.
+const (
+	HostMoving    HostPhase = "moving"    // copies, addresses and leadership leave the host
+	HostStopping  HostPhase = "stopping"  // the host stops the copies that stay
+	HostOrdered   HostPhase = "ordered"   // the host carries out the step
+	HostReturning HostPhase = "returning" // the step is done; the host has to be well, and copies move back
+	HostFinished  HostPhase = "finished"
+)
+
+// MaintenanceOutcome is how a Maintenance ended.
+type MaintenanceOutcome string
+
+// The outcomes.
+const (
+	MaintenanceDone      MaintenanceOutcome = "done"
+	MaintenanceFailed    MaintenanceOutcome = "failed"
+	MaintenanceCancelled MaintenanceOutcome = "cancelled"
+)
+
+// Limits of a Maintenance.
+const (
+	DefaultMaintenanceTimeout = 15 * time.Minute
+	minMaintenanceTimeout     = 30 * time.Second
+	maxMaintenanceTimeout     = 24 * time.Hour
+	maxAgentPackages          = 16
+)
+
+// AgentPackage is a package of the agent for one kind of host.
+type AgentPackage struct {
+	Format string `json:"format"` // deb or rpm
+	Arch   string `json:"arch"`   // as GOARCH names it
+	Digest string `json:"digest"`
+}
+
+// BeginMaintenance begins a Maintenance. It is rejected while another is under way.
+type BeginMaintenance struct {
+	Step  MaintenanceStep `json:"step"`
+	Hosts []string        `json:"hosts"`
+	// Timeout is how long each phase of a host may take.
+	Timeout intent.Duration `json:"timeout"`
+	// Version and Packages are those of an upgrade.
+	Version  string         `json:"version,omitempty"`
+	Packages []AgentPackage `json:"packages,omitempty"`
+}
+
+// HostProgress is the state of a Maintenance on one host.
+type HostProgress struct {
+	Host  string    `json:"host,omitempty"`
+	Phase HostPhase `json:"phase,omitempty"` // empty: the host has not been touched
+	// Boot is the host's boot id before a reboot. Orders hold only for that boot, so no order
+	// reboots a host twice.
+	Boot string `json:"boot,omitempty"`
+	// Ready counts the copies that were ready on the host at the beginning, by app.
+	Ready map[string]int `json:"ready,omitempty"`
+	// Stop lists the apps whose copies the host keeps stopped until it boots.
+	Stop []string `json:"stop,omitempty"`
+}
+
+// Maintenance reboots or upgrades hosts, one at a time. The state keeps the last one. Its Hosts are
+// in the order of the request; the planner chooses the next among those that are not Done.
+type Maintenance struct {
+	BeginMaintenance
+	HostProgress
+	ID      uint64             `json:"id"`    // index at which it began; 0: there was none
+	Era     uint64             `json:"era"`   // in which it began
+	Since   uint64             `json:"since"` // index of its last change
+	By      string             `json:"by,omitempty"`
+	Done    []string           `json:"done,omitempty"`    // in the order in which they were finished
+	Outcome MaintenanceOutcome `json:"outcome,omitempty"` // empty: it is under way
+	Why     string             `json:"why,omitempty"`     // of the outcome
+}
+
+// SetMaintenance advances or ends a Maintenance. A cancellation also dismisses one that failed.
+type SetMaintenance struct {
+	ID       uint64             `json:"id"`
+	Expect   uint64             `json:"expect,omitempty"` // as Place.Expect
+	Progress HostProgress       `json:"progress"`
+	Outcome  MaintenanceOutcome `json:"outcome,omitempty"`
+	Why      string             `json:"why,omitempty"`
+}
+
+// MaintenanceOrder is the part of a Maintenance in the assignments of its current host.
+type MaintenanceOrder struct {
+	ID       uint64          `json:"id"`
+	Step     MaintenanceStep `json:"step"`
+	Phase    HostPhase       `json:"phase"`
+	Boot     string          `json:"boot,omitempty"`
+	Stop     []string        `json:"stop,omitempty"`
+	Version  string          `json:"version,omitempty"`
+	Packages []AgentPackage  `json:"packages,omitempty"`
+}
+
+// MaintenanceReport is what a host reports for a Maintenance.
+type MaintenanceReport struct {
+	Version string `json:"version,omitempty"` // of the agent
+	// NoReboot and NoUpgrade say why the host refuses the step, and what to do; empty: it consents.
+	NoReboot  string `json:"no_reboot,omitempty"`
+	NoUpgrade string `json:"no_upgrade,omitempty"`
+	// Failed is the id of an order that the host could not carry out, and Why the reason.
+	Failed uint64 `json:"failed,omitempty"`
+	Why    string `json:"why,omitempty"`
+	// Behind is set while the host has an order, and its Raft server lacks entries up to that order.
+	Behind bool `json:"behind,omitempty"`
+}
+
+// MaintenanceFact records a change of a Maintenance on a host.
+type MaintenanceFact struct {
+	Step    MaintenanceStep    `json:"step"`
+	Host    string             `json:"host"`
+	Phase   HostPhase          `json:"phase,omitempty"`
+	Outcome MaintenanceOutcome `json:"outcome,omitempty"`
+	Why     string             `json:"why,omitempty"`
+}
+
+// Maintenance returns the last maintenance. A new era cancels one that is under way: the state of a
+// recovered mesh may not know which hosts are done.
+func (s *State) Maintenance() Maintenance {
+	m := s.maintenance
+	if m.Active() && m.Era != s.era {
+		m.Outcome, m.Why = MaintenanceCancelled, "the mesh was restored or recovered"
+	}
+	return m
+}
+
+// Active reports whether the maintenance is under way.
+func (m Maintenance) Active() bool { return m.ID != 0 && m.Outcome == "" }
+
+// Pending lists the hosts that are not done, the current one included.
+func (m Maintenance) Pending() []string {
+	done := make(map[string]bool, len(m.Done))
+	for _, host := range m.Done {
+		done[host] = true
+	}
+	return slices.DeleteFunc(slices.Clone(m.Hosts), func(host string) bool { return done[host] })
+}
+
+// Vacates reports whether a host is treated as draining, because it is about to reboot.
+func (m Maintenance) Vacates(host string) bool {
+	return m.Active() && m.Step == StepReboot && m.Host == host && m.Phase != HostReturning
+}
+
+func (m Maintenance) orderFor(host string) *MaintenanceOrder {
+	if !m.Active() || m.Host != host {
+		return nil
+	}
+	return &MaintenanceOrder{ID: m.ID, Step: m.Step, Phase: m.Phase, Boot: m.Boot, Stop: m.Stop, Version: m.Version, Packages: m.Packages}
+}
+
+// Stops reports whether a host in the given boot keeps the copies of an app stopped. o may be nil.
+func (o *MaintenanceOrder) Stops(app, boot string) bool {
+	return o != nil && o.Boot == boot && slices.Contains(o.Stop, app)
+}
+
+// Due reports whether a host in the given boot, with an agent of the given version, has to carry
+// out the step now. o may be nil.
+func (o *MaintenanceOrder) Due(boot, version string) bool {
+	if o == nil || o.Phase != HostOrdered {
+		return false
+	}
+	return o.Step == StepReboot && boot != "" && o.Boot == boot || o.Step == StepUpgrade && o.Version != version
+}
+
+// Refusal returns why the host refuses a step, or "". r is nil for an agent of an earlier release.
+func (r *MaintenanceReport) Refusal(step MaintenanceStep) string {
+	switch {
+	case r == nil:
+		return "its agent is of an earlier release; install this release on it with its package manager"
+	case step == StepReboot:
+		return Clip(r.NoReboot)
+	}
+	return Clip(r.NoUpgrade)
+}
+
+// Check returns why the command is invalid in any state, or nil.
+func (c BeginMaintenance) Check() *Rejected {
+	tooLong := func(p AgentPackage) bool { return max(len(p.Format), len(p.Arch), len(p.Digest)) > MaxID }
+	switch upgrade := c.Step == StepUpgrade; {
+	case c.Step != StepReboot && !upgrade:
+		return reject(RejectInvalid, "maintain hosts: the step is %q; want reboot or upgrade", Clip(string(c.Step)))
+	case len(c.Hosts) == 0:
+		return reject(RejectInvalid, "%s: no host is named", c.Step)
+	case len(slices.Compact(slices.Sorted(slices.Values(c.Hosts)))) != len(c.Hosts):
+		return reject(RejectInvalid, "%s: a host is named twice", c.Step)
+	case c.Timeout.Std() < minMaintenanceTimeout || c.Timeout.Std() > maxMaintenanceTimeout:
+		return reject(RejectInvalid, "%s: the timeout is %s; want 30s to 24h", c.Step, c.Timeout)
+	case upgrade != (c.Version != "") || upgrade != (len(c.Packages) > 0):
+		return reject(RejectInvalid, "%s: an upgrade needs a version and packages, and a reboot takes neither", c.Step)
+	case len(c.Version) > MaxID || len(c.Packages) > maxAgentPackages || slices.ContainsFunc(c.Packages, tooLong):
+		return reject(RejectInvalid, "%s: want at most %d packages, and at most %d bytes in a version, format, architecture or digest", c.Step, maxAgentPackages, MaxID)
+	}
+	return nil
+}
+
+// maintenanceEditor begins, advances and ends a Maintenance.
+type maintenanceEditor struct {
+	state *State
+	tx    *txn
+}
+
+func (ed *maintenanceEditor) begin(c BeginMaintenance) *Rejected {
+	if r := c.Check(); r != nil {
+		return r
+	}
+	if m := ed.state.Maintenance(); m.Active() {
+		return reject(RejectConflict, "%s: another %s is under way; follow it with ganglion %[2]s, or end it with ganglion %[2]s --cancel", c.Step, m.Step)
+	}
+	for _, host := range c.Hosts {
+		if _, ok := ed.state.Host(host); !ok {
+			return UnknownHost(string(c.Step), host)
+		}
+	}
+	ed.store(Maintenance{BeginMaintenance: c, ID: ed.tx.index, Era: ed.state.era, By: ed.tx.by})
+	return nil
+}
+
+func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
+	m, to := ed.state.Maintenance(), c.Progress
+	switch {
+	case c.Expect != 0 && c.Expect != ed.state.revision:
+		return reject(RejectConflict, "maintain hosts: decided at revision %d, it is now %d; decide again", c.Expect, ed.state.revision)
+	case len(c.Why) > MaxReason || len(to.Boot) > MaxID:
+		return reject(RejectInvalid, "maintain hosts: the reason or the boot id is too long")
+	case m.ID != c.ID || !m.Active() && (m.Outcome != MaintenanceFailed || c.Outcome != MaintenanceCancelled):
+		return reject(RejectConflict, "maintain hosts: the reboot or upgrade has ended")
+	case c.Outcome == MaintenanceCancelled:
+		m.Outcome, m.Why = c.Outcome, c.Why
+		if m.Host == "" {
+			m.Host = m.Pending()[0] // the event needs a subject
+		}
+	case !slices.Contains(m.Pending(), to.Host) || m.Host != "" && m.Host != to.Host:
+		return reject(RejectConflict, "%s host %s: it is not its turn", m.Step, Clip(to.Host))
+	case c.Outcome == MaintenanceFailed:
+		m.Host, m.Outcome, m.Why = to.Host, c.Outcome, c.Why
+	case c.Outcome != "" || !m.mayBecome(to):
+		return reject(RejectInvalid, "%s host %s: the phase %q cannot follow %q", m.Step, to.Host, Clip(string(to.Phase)), m.Phase)
+	default:
+		m.HostProgress = to
+	}
+	if m.Outcome != "" || m.Phase != ed.state.maintenance.Phase {
+		ed.tx.note(Fact{Maintenance: &MaintenanceFact{Step: m.Step, Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: c.Why}})
+		ed.tx.facts[len(ed.tx.facts)-1].By = cmp.Or(ed.tx.by, m.By)
+	}
+	ed.tx.touched[m.Host] = true
+	if m.Phase == HostFinished {
+		m.Done, m.HostProgress = append(slices.Clone(m.Done), m.Host), HostProgress{}
+		if len(m.Done) == len(m.Hosts) {
+			m.Outcome = MaintenanceDone
+		}
+	}
+	ed.store(m)
+	return nil
+}
+
+// mayBecome reports whether to may follow the progress on the current host. Phases only advance,
+// and the boot id stays.
+func (m Maintenance) mayBecome(to HostProgress) bool {
+	order := []HostPhase{HostMoving, HostStopping, HostOrdered, HostReturning, HostFinished}
+	next := slices.Index(order, to.Phase)
+	return next >= 0 && next >= slices.Index(order, m.Phase) && (m.Phase == "" || m.Boot == to.Boot)
+}
+
+func (ed *maintenanceEditor) store(m Maintenance) {
+	m.Since = ed.tx.index
+	ed.state.maintenance, ed.tx.changed = m, true
+}
+
+// check verifies the invariants of a maintenance in a snapshot.
+func (m Maintenance) check() error {
+	if m.ID == 0 {
+		return nil
+	}
+	if r := m.Check(); r != nil {
+		return r
+	}
+	if m.Outcome != MaintenanceDone && len(m.Pending()) == 0 {
+		return reject(RejectInvalid, "%s: it is not done, and has no host left", m.Step)
+	}
+	return nil
+}
