@@ -131,18 +131,23 @@ func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
 
 // recoveryHost returns the preferred host if it takes a recovered copy, or else the best other one, or nil.
 func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string) *hostPlan {
-	if to := sc.view.byName[preferred]; to != nil && a.recoveryRefusal(h, to) == "" {
+	taken := sc.view.takenHosts(a, h)
+	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(h, to) == "" {
 		return to
 	}
 	n := a.recoveryNeed(h)
-	if a.Spec.PerHost {
-		for _, other := range a.Homes {
-			if !sc.view.state.Stranded(other) {
-				n.tried = append(n.tried, other.Host)
-			}
+	n.tried = append(n.tried, taken...)
+	return sc.choose(n)
+}
+
+// takenHosts returns the hosts that have the data of the other copies of a per-host app.
+func (v *meshView) takenHosts(a *appPlan, h topology.Home) (hosts []string) {
+	for _, other := range a.Homes {
+		if a.Spec.PerHost && other.N != h.N && !v.state.Stranded(other) {
+			hosts = append(hosts, other.Host)
 		}
 	}
-	return sc.choose(n)
+	return hosts
 }
 
 // Recovery completes a user's request to start a copy from a backup, or from its newest mirror if
@@ -176,6 +181,9 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 	}
 	sc := &scheduler{view, newFailureGate(view)}
 	to := sc.recoveryHost(a, h, cmp.Or(c.Source.Holder.Host, h.Host))
+	if to == nil && len(view.takenHosts(a, h)) > 0 {
+		return c, errors.New("its app has one copy on each host, and no host without a copy takes it; join another host")
+	}
 	if to == nil {
 		return c, errors.New(sc.refusal(a.recoveryNeed(h)))
 	}
