@@ -203,7 +203,7 @@ func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) err
 }
 
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
-const unknownHome = "a lost host"
+const unknownHome = "(unknown)"
 
 // assumedHomes returns a home with files for each copy of an app that may have had data. The backup
 // of the mesh can be older than a copy's first file, and even than its placement.

@@ -125,7 +125,9 @@ func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 		fmt.Fprintf(c.out, "Mesh %s has its declarations, and they stay. Copies that wait for their data: %d\n", plan.Mesh, len(plan.Copies))
 	} else {
 		fmt.Fprintf(c.out, "Mesh %s returns from backup %s, %s, with its settings, packages and secrets (%d):\n", plan.Mesh, plan.Backup, when(plan.Taken), plan.Secrets)
-		printChanges(c, plan.Changes)
+		for _, ch := range plan.Changes {
+			fmt.Fprintf(c.out, "+ %s %s\n", ch.Kind, textfile.Escaped(ch.Name))
+		}
 	}
 	for _, cp := range plan.Copies {
 		switch {

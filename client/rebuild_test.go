@@ -1,0 +1,79 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func TestRebuildChoosesMeshAndBackups(t *testing.T) {
+	list := []savedBackup{
+		{"1", "prod", "mesh", time.Unix(10, 5)}, {"2", "lab", "db/0", time.Unix(20, 0)},
+		{"3", "test", "mesh", time.Unix(30, 0)}, {"4", "prod", "mesh", time.Unix(40, 0)},
+	}
+	for _, tc := range []struct {
+		backups           int
+		wanted, own, want string
+	}{
+		{0, "", "", "found no backup of a mesh"},
+		{2, "", "other", "prod"},
+		{4, "test", "prod", "test"},
+		{4, "", "test", "test"},
+		{4, "lab", "", `only backups of ["prod" "test"]`},
+		{4, "", "", "name one with --mesh"},
+	} {
+		got, err := chooseMesh(list[:tc.backups], tc.wanted, tc.own)
+		if got != tc.want && (err == nil || !strings.Contains(err.Error(), tc.want)) {
+			t.Errorf("%+v: %q, %v", tc, got, err)
+		}
+		if _, asks := errors.AsType[*MeshChoiceError](err); asks != strings.Contains(tc.want, "--mesh") {
+			t.Errorf("%+v: asks is %t", tc, asks)
+		}
+	}
+	for at, want := range map[time.Time]string{{}: "4", time.Unix(10, 0): "1", time.Unix(9, 0): ""} {
+		if got := lastBackups(list, "prod", at); got["mesh"].id != want || len(got) > 1 {
+			t.Errorf("up to %v: %v, want %q", at, got, want)
+		}
+	}
+}
+
+func TestRebuildAssumesDataThatTheSnapshotMissed(t *testing.T) {
+	last := map[string]savedBackup{
+		"mesh": {taken: time.Unix(20, 0)},
+		"db/3": {taken: time.Unix(10, 0)}, // of a copy that was gone by then
+		"db/4": {taken: time.Unix(30, 0)},
+	}
+	volumes := map[string]intent.Volume{"data": {}}
+	for want, app := range map[string]topology.App{
+		"[]":      {Spec: intent.App{Count: new(2)}},
+		"[0 1 4]": {Spec: intent.App{Count: new(2), Volumes: volumes}},
+		"[0 4]":   {Spec: intent.App{PerHost: true, Volumes: volumes}},
+		"[2 4]":   {Spec: intent.App{PerHost: true, Volumes: volumes}, Homes: []topology.Home{{N: 2, Host: "h3"}}},
+	} {
+		app.Spec.Name = "db"
+		var filled []int
+		for _, h := range assumedHomes(app, last) {
+			if h.Checkpoint.Filled.Has("state") {
+				filled = append(filled, h.N)
+			}
+		}
+		if fmt.Sprint(filled) != want {
+			t.Errorf("copies %v have data, want %s", filled, want)
+		}
+	}
+}
+
+func TestRebuildLeavesARunningMeshAlone(t *testing.T) {
+	w := topologytest.NewWorld(t)
+	w.Put(topologytest.NewApp("web", 1))
+	r := &Rebuild{Mesh: "prod", saved: topology.New()}
+	if err := r.plan(w.State, nil); err == nil || !strings.Contains(err.Error(), "has declarations") {
+		t.Errorf("plan: %v", err)
+	}
+}
