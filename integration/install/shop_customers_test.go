@@ -28,9 +28,9 @@ type orders struct {
 	failed, streak int // streak counts the successes since the last failure
 	lastError      error
 	failingSince   time.Time
-	server         string // the header of the last answer
-	asked          int    // answers of the mesh during outages
-	gone           *host  // is lost for good, and gets no orders
+	server         string  // the header of the last answer
+	asked          int     // answers of the mesh during outages
+	hosts          []*host // get the orders
 }
 
 // order is an item with the time of its confirmation.
@@ -52,7 +52,7 @@ type customers struct {
 }
 
 func startCustomers(s *shop) *customers {
-	c := &customers{shop: s, client: http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{
+	c := &customers{shop: s, orders: orders{hosts: s.hosts}, client: http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			return rig.DialIn(ctx, "/run/netns/"+s.lan, network, addr)
@@ -62,7 +62,9 @@ func startCustomers(s *shop) *customers {
 	s.Cleanup(running.Wait)
 	running.Go(func() {
 		for n := 0; pause.For(s.Context(), 200*time.Millisecond); n++ {
-			c.order(s.hosts[n%len(s.hosts)], fmt.Sprint("item-", n))
+			if hosts := c.seen().hosts; len(hosts) > 0 {
+				c.order(hosts[n%len(hosts)], fmt.Sprint("item-", n))
+			}
 			c.askMesh()
 		}
 	})
@@ -80,10 +82,14 @@ func (c *customers) seen() (now orders) {
 	return now
 }
 
+// avoid sends no more orders to hosts that are lost for good.
+func (c *customers) avoid(lost ...*host) {
+	c.note(func(o *orders) {
+		o.hosts = slices.DeleteFunc(slices.Clone(o.hosts), func(h *host) bool { return slices.Contains(lost, h) })
+	})
+}
+
 func (c *customers) order(h *host, item string) (ok bool) {
-	if h == c.seen().gone {
-		return false
-	}
 	resp, err := c.client.Post("http://"+h.addr+"/"+item, "", nil)
 	if err == nil {
 		if resp.Body.Close(); resp.StatusCode != http.StatusOK {
@@ -120,7 +126,7 @@ func (c *customers) askMesh() {
 	}
 	c.note(func(o *orders) { o.asked++ })
 	unwell := slices.ContainsFunc(apps, func(st topology.AppStatus) bool { return st.State != topology.AppSteady })
-	if !unwell && !slices.ContainsFunc(c.shop.hosts, func(h *host) bool { return c.order(h, fmt.Sprint("extra-", time.Now().UnixNano())) }) {
+	if !unwell && !slices.ContainsFunc(c.seen().hosts, func(h *host) bool { return c.order(h, fmt.Sprint("extra-", time.Now().UnixNano())) }) {
 		c.shop.Errorf("all requests have failed for %v (%v), and the mesh says:\n%s", time.Since(since), c.seen().lastError, out)
 	}
 }

@@ -25,6 +25,8 @@ func TestBuildShopHosts(t *testing.T) { nspawn.Prepare(t, shopHost) }
 // shop is examples/shop on three hosts.
 type shop struct {
 	*testing.T
+	opt       nspawn.Options
+	booted    int
 	hosts     []*host
 	admin     *host  // has the files, and is off only in the power cut
 	lan       string // the network namespace of the switch and the customers
@@ -63,20 +65,21 @@ func TestShop(t *testing.T) {
 }
 
 func openShop(t *testing.T) *shop {
-	s := &shop{T: t, lan: fmt.Sprintf("gt%d-lan", os.Getpid())}
-	for i := 1; i <= 3; i++ {
-		s.hosts = append(s.hosts, bootWith(t, shopHost, fmt.Sprint("box", i), fmt.Sprint("10.88.7.", i)))
-	}
-	s.admin = s.hosts[0]
+	s := shopMesh(t, shopHost)
+	s.open()
+	return s
+}
+
+// shopMesh makes a mesh of three hosts, of which the first has the files of the shop.
+func shopMesh(t *testing.T, opt nspawn.Options) *shop {
+	nspawn.Prepare(t, opt) // it skips the test where hosts cannot boot
+	s := &shop{T: t, opt: opt, lan: fmt.Sprintf("gt%d-lan", os.Getpid())}
 	s.sh("ip netns add $0; ip -n $0 link add br0 up type bridge; ip -n $0 addr add 10.88.7.100/24 dev br0", s.lan)
 	t.Cleanup(func() { s.sh("ip netns del $0", s.lan) })
-	for _, h := range s.hosts {
-		s.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
-			ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, s.lan, h.Netns, h.addr)
-		h.CopyIn(t, build(t, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
-		h.must("rm", "/usr/sbin/policy-rc.d") // it keeps the services of packages from starting
-		h.must("dpkg", "--install", "/tmp/ganglion.deb")
+	for range 3 {
+		s.hosts = append(s.hosts, s.newHost())
 	}
+	s.admin = s.hosts[0]
 	join := strings.Fields(joinCommand.FindString(s.ganglion("init")))
 	for _, h := range s.hosts[1:] {
 		h.must(join...)
@@ -85,10 +88,26 @@ func openShop(t *testing.T) *shop {
 	if err := os.CopyFS(s.admin.Path("/root/examples"), os.DirFS(repo+"/examples")); err != nil {
 		t.Fatal(err)
 	}
+	return s
+}
+
+// newHost boots a host on the switch, and installs the deb.
+func (s *shop) newHost() *host {
+	s.booted++
+	h := bootWith(s.T, s.opt, fmt.Sprint("box", s.booted), fmt.Sprint("10.88.7.", s.booted))
+	s.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
+		ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, s.lan, h.Netns, h.addr)
+	h.CopyIn(s.T, build(s.T, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
+	h.must("rm", "/usr/sbin/policy-rc.d") // it keeps the services of packages from starting
+	h.must("dpkg", "--install", "/tmp/ganglion.deb")
+	return h
+}
+
+// open applies the shop, and lets the customers in.
+func (s *shop) open() {
 	s.ganglion("secret", "generate", "db-password")
 	s.ganglion("apply", shopDir)
 	s.customers = startCustomers(s)
-	return s
 }
 
 // sh runs a script outside of the hosts.
@@ -118,6 +137,11 @@ func (s *shop) query(sql string) []string {
 
 // checkOrders waits until each host takes orders, and looks for all confirmed ones in the database.
 func (s *shop) checkOrders() {
+	s.awaitOrders()
+	s.findOrders()
+}
+
+func (s *shop) awaitOrders() {
 	before := len(s.customers.seen().confirmed)
 	s.admin.await(func() error {
 		if now := s.customers.seen(); min(now.streak, len(now.confirmed)-before) < 2*len(s.hosts) {
@@ -125,6 +149,9 @@ func (s *shop) checkOrders() {
 		}
 		return nil
 	})
+}
+
+func (s *shop) findOrders() {
 	s.admin.ready("db", 1)
 	confirmed := s.customers.seen().confirmed
 	stored := s.query("SELECT item FROM orders")
@@ -238,7 +265,7 @@ func (s *shop) hostLost() {
 	loss := plan.Losses[0]
 	nspawn.CutPower(s, h.Host)
 	s.unplug(h)
-	s.customers.note(func(o *orders) { o.gone = h })
+	s.customers.avoid(h)
 	s.admin.await(func() error {
 		if why, _ := s.admin.try("ganglion", "why", "db"); !strings.Contains(why, loss.Command) {
 			return fmt.Errorf("why db does not advise %q: %s", loss.Command, why)

@@ -45,6 +45,8 @@ type Options struct {
 	// FileSystem gives Disk a device of its own, which CutPower needs: ext4, xfs or btrfs. It starts
 	// with the image's files of that directory.
 	FileSystem string
+	// Shared maps directories of the host to directories of this machine, which other hosts can have too.
+	Shared map[string]string
 }
 
 // Host is a booted host. Its methods may be called from any goroutine.
@@ -52,12 +54,13 @@ type Host struct {
 	Name  string
 	Netns string // its network namespace, of `ip netns`
 
-	dir      string   // holds the overlay
-	root     string   // its root directory, as mounted here
-	disk     string   // Options.Disk
-	fs       string   // Options.FileSystem
-	group    string   // its control group
-	v1       []string // the version 1 hierarchies in which it also has a group
+	dir      string            // holds the overlay
+	root     string            // its root directory, as mounted here
+	disk     string            // Options.Disk
+	fs       string            // Options.FileSystem
+	shared   map[string]string // Options.Shared
+	group    string            // its control group
+	v1       []string          // the version 1 hierarchies in which it also has a group
 	ownNetns bool
 	nspawn   *exec.Cmd
 	console  *os.File
@@ -107,7 +110,7 @@ func Boot(t testing.TB, opt Options) *Host {
 		skip(t, "needs mkfs."+opt.FileSystem)
 	}
 	sweep(t)
-	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk, fs: opt.FileSystem}
+	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk, fs: opt.FileSystem, shared: opt.Shared}
 	if opt.Quotas {
 		h.v1 = v1Groups()
 	}
@@ -206,6 +209,9 @@ func (h *Host) start() (err error) {
 		"--network-namespace-path=/run/netns/"+h.Netns, "--capability=CAP_NET_ADMIN", "--resolv-conf=off", "--console=pipe", "-b")
 	if h.disk != "" {
 		argv = append(argv, "--bind="+filepath.Join(h.dir, "disk")+":"+h.disk)
+	}
+	for inside, dir := range h.shared {
+		argv = append(argv, "--bind="+dir+":"+inside)
 	}
 	h.nspawn = exec.Command(argv[0], argv[1:]...)
 	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
