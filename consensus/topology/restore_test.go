@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // memory records the value of each index, to check that no index is reused.
@@ -149,6 +150,25 @@ func checkRestored(t *rapid.T, before, after *State, c Restore, r Result) {
 			!reflect.DeepEqual(before.PlacementsOf(name), after.PlacementsOf(name)) {
 			t.Fatalf("%s is as it was, and yet its copies were touched", name)
 		}
+	}
+}
+
+// The data of another mesh has a number from another log, which may be above all indexes of this one.
+func TestCopyOfAnotherMeshStartsFromItsBackup(t *testing.T) {
+	w := NewWorld(t)
+	w.Enrol("h1")
+	spec := NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} })
+	home := Home{Host: "h1", HostID: "former", Data: Data{ID: 1 << 20}, Requested: 1 << 20, Checkpoint: Checkpoint{Filled: "state"}}
+	saved := Restore{MeshID: "other", Apps: []App{{Spec: spec, Version: w.State.VersionOf(spec), Homes: []Home{home}}}}
+	w.Must(Command{Restore: new(saved.Into(w.State))})
+	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h1", Source: Source{Target: "disk", Snapshot: "0123abcd"}}})
+	x, ok := w.State.Transfer(CopyKey{App: "db"})
+	if !ok {
+		t.Fatal("the recovery has ended at once")
+	}
+	w.Must(Command{SetTransfer: &SetTransfer{Copy: CopyKey{App: "db"}, ID: x.ID, Arrived: true}})
+	if h, _ := w.App("db").Home(0); h.Foreign() || w.State.Stranded(h) || h.Requested > x.ID {
+		t.Errorf("the home is %+v", h)
 	}
 }
 
