@@ -49,7 +49,7 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	}
 	all := s.pool.Members()
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
-	maintenance := planner.MaintenanceStatus(state, obs)
+	maintenance := planner.DescribeMaintenance(state, obs)
 	out := []api.Host{}
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)

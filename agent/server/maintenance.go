@@ -27,7 +27,7 @@ func (s *maintenanceAPI) getMaintenance(r *http.Request, _ []byte) (any, error) 
 	if state.Maintenance().Active() {
 		obs = s.leader.Observations(state)
 	}
-	return planner.MaintenanceStatus(state, obs), nil
+	return planner.DescribeMaintenance(state, obs), nil
 }
 
 func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, error) {

@@ -67,8 +67,8 @@ func (sc *scheduler) previewReboot(h *hostPlan) (moves, stops []topology.CopyKey
 	return moves, stops
 }
 
-// MaintenanceStatus returns the status of the last maintenance.
-func MaintenanceStatus(s *topology.State, obs topology.Observations) topology.MaintenanceStatus {
+// DescribeMaintenance returns the status of the last maintenance.
+func DescribeMaintenance(s *topology.State, obs topology.Observations) topology.MaintenanceStatus {
 	m := s.Maintenance()
 	st := topology.MaintenanceStatus{
 		ID: m.ID, Step: m.Step, Version: m.Version, By: m.By, Done: append([]string{}, m.Done...), Pending: append([]string{}, MaintenanceSequence(m.Pending(), obs.Leader)...),
