@@ -160,7 +160,7 @@ func (s *localAPI) awaitStart(ctx context.Context, before []copies.CopyReport) (
 			i := slices.IndexFunc(before, func(b copies.CopyReport) bool { return b.ID == c.ID })
 			switch {
 			case i < 0, c.State == topology.CopyStopping:
-			case c.Pid != 0, c.State == topology.CopyRunning, c.Done > before[i].Done:
+			case c.Pid != 0, c.State == topology.CopyRunning, c.Done > before[i].Done, c.Done > 0 && c.Restarts > before[i].Restarts:
 				return ""
 			case c.Why != "":
 				reasons = append(reasons, c.ID.String()+": "+c.Why)

@@ -70,6 +70,7 @@ func TestReadingWithoutAQuorum(t *testing.T) {
 		m.Host("h2").Crash()
 		m.Host("h3").Crash()
 		h1 := survivor{t, m.Host("h1")}
+		h1.want("status", 1, afterTheWait, "no leader: 2 of 3 voters are lost", "degraded 1/3") // before gossip knows
 		virtual.Sleep(30 * time.Second)
 		const lost, remedy, source = "no leader: 2 of 3 voters are lost (h2, h3)", "ganglion recover --lost h2,h3", "This is what h1 and the hosts that it reaches know"
 		h1.want("status", 1, atOnce, lost, remedy, source, "degraded 1/3", "degraded 0/1", "!is replaced")
