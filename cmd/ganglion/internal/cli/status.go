@@ -88,7 +88,7 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	default:
 		v.printApps(list)
 	}
-	if v.app == "" && !v.local {
+	if v.app == "" && !v.local && (len(list) == 0 || !list[0].Stale) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		st, _ := v.cli.mesh().Maintenance(ctx) // the status stands without it
