@@ -188,7 +188,11 @@ func (w *assignmentWatch) accept(sl topology.HostAssignments) error {
 	if same && sl.Term == cur.Term {
 		return nil
 	}
-	if err := w.assignments.save(storedAssignments{HostAssignments: sl, Kept: w.assignments.stored().Kept}); err != nil {
+	dirs := w.assignments.stored().Kept
+	if topology.Recoveries(sl.Index) > topology.Recoveries(cur.Index) {
+		dirs = nil // the recovered log may lack their apps, which then look deleted
+	}
+	if err := w.assignments.save(storedAssignments{HostAssignments: sl, Kept: dirs}); err != nil {
 		return err
 	}
 	if accepted := w.cfg.Seams.Accept; accepted != nil {

@@ -196,6 +196,8 @@ var endpoints = []struct {
 	{"POST /v1/secret-keys/fetch", "", api.FetchSecretKeys{}, "host handed-on-agent"},
 	{"GET /v1/snapshot", "", nil, anyMember},
 	{"GET /v1/snapshot/keys", "", nil, "operator local"},
+	{"POST /v1/recover", "", api.QuorumRequest{Plan: true}, "handed-on operator local"},
+	{"GET /v1/local/survey", "", nil, "host handed-on-agent"},
 	{"POST /v1/restore", "", api.RestoreRequest{}, anyMember},
 	{"POST /v1/tokens", "", api.TokenRequest{Role: trust.RoleAgent}, anyMember},
 	{"GET /v1/tokens", "", nil, "handed-on operator local"},

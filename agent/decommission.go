@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -32,6 +33,7 @@ type decommission struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
 	links       *mesh.Links
+	raft        *mesh.RaftSlot
 	router      *mesh.Router
 	store       *store
 	assignments *assignmentStore
@@ -192,15 +194,21 @@ func empty(dir string) error {
 // forgetMesh ends this host's membership: the agent removes identity, keys and
 // log when all has ended.
 func (c *decommission) forgetMesh(ctx context.Context) {
-	c.log.Warn("this host has left the mesh and removes its identity", "why", goneWhy(c.assignments.Current().Gone.Left))
+	c.log.Warn("this host has left the mesh and removes its identity", "why", goneWhy(*c.assignments.Current().Gone))
+	if err := c.raft.GiveWay(ctx, topology.Recoveries(c.assignments.Current().Index)); err != nil { // it saves the log
+		c.log.Warn("end superseded raft server", "error", err)
+	}
 	if err := c.pool.Leave(ctx); err != nil {
 		c.log.Warn("leave gossip", "error", err)
 	}
 	notify.Send(c.left)
 }
 
-func goneWhy(left bool) string {
-	if left {
+func goneWhy(r topology.Revocation) string {
+	if r.Lost() {
+		return "the mesh was recovered without it (ganglion recover); its copies are stopped, and their data stays in place"
+	}
+	if r.Left {
 		return "it asked to leave"
 	}
 	return "it was removed (ganglion remove); its copies are stopped, and their data is out of the way"

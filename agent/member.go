@@ -227,6 +227,7 @@ func (m *member) run(ctx context.Context) error {
 		{"decommission", m.decommission.run},
 		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},
+		{"recoveries", m.keys.WatchRecoveries},
 		{"package cache", m.cache.run},
 		{"reports", reports.run},
 		{"port probes", m.prober.Run},

@@ -79,6 +79,7 @@ func (s *store) path(name string) string { return filepath.Join(s.dir, name) }
 const (
 	fileAssignments = "slice.json"
 	fileWatermark   = "watermark.json"
+	fileSuperseded  = "superseded.snap" // the state of a Raft log that a recovery has replaced
 	filePorts       = "ports.json"
 	filePeers       = "peers.json"
 	fileNetwork     = "network.json" // the network in which the agent prefers to choose its address

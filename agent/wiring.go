@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
+	"github.com/ganglion-mesh/ganglion/agent/quorum"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
@@ -35,7 +36,7 @@ func (m *member) membership() mesh.Membership {
 func (m *member) connect() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
 	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
-		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark),
+		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark), Superseded: m.store.path(fileSuperseded),
 		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.committed, Slowdown: m.load.Own, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
@@ -134,7 +135,7 @@ func (m *member) openWork() error {
 // openAPI builds the server, and the parts that end this host's membership.
 func (m *member) openAPI() {
 	m.decommission = &decommission{
-		self: m.self, pool: m.pool, links: m.links, router: m.router, store: m.store, assignments: m.assignments,
+		self: m.self, pool: m.pool, links: m.links, raft: m.raft, router: m.router, store: m.store, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, data: m.data, driver: m.driver, log: m.log,
 		reportNow: m.reportNow, kick: make(chan struct{}, 1), left: make(chan struct{}, 1),
 	}
@@ -155,6 +156,7 @@ func (m *member) openAPI() {
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir,
+		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.survivor, Logger: m.log}),
 	})
 }
 

@@ -42,6 +42,12 @@ func (c *Client) SetMesh(ctx context.Context, req api.MeshSettings) (api.MeshSet
 	return postOnce[api.MeshSet](ctx, c, "/v1/mesh", req)
 }
 
+// RecoverQuorum makes a working mesh of the hosts that are left after most voters were lost, or with
+// req.Plan only describes that. It can be repeated after any error.
+func (c *Client) RecoverQuorum(ctx context.Context, req api.QuorumRequest) (api.QuorumPlan, error) {
+	return postOnce[api.QuorumPlan](ctx, c, "/v1/recover", req)
+}
+
 // Peers lists the Raft servers.
 func (c *Client) Peers(ctx context.Context) ([]api.Peer, error) {
 	return get[[]api.Peer](ctx, c, "/v1/peers", nil)

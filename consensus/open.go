@@ -63,6 +63,9 @@ func (n *Node) openServer() error {
 		err = checkLog(store, snaps)
 	}
 	if err == nil {
+		err = dropSuperseded(store, snaps)
+	}
+	if err == nil {
 		n.watermark, err = loadWatermark(n.cfg.Watermark, id, n.log)
 	}
 	if err == nil {

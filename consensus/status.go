@@ -17,6 +17,7 @@ type Status struct {
 	LeaderAddr  string
 	Term        uint64
 	Index       uint64        // of the last command applied here
+	LogEnd      uint64        // index of the last entry, committed or not
 	LastContact time.Duration // since the leader was heard; 0 on the leader, the longest duration if never
 	Peers       []Peer
 	Removed     bool          // this server was in the configuration and is not any more: stop and Wipe
@@ -46,7 +47,7 @@ func (n *Node) Status() Status {
 	}
 	addr, id := r.LeaderWithID()
 	st.Leader, st.LeaderID, st.LeaderAddr = r.State() == raft.Leader, string(id), string(addr)
-	st.Term = r.CurrentTerm()
+	st.Term, st.LogEnd = r.CurrentTerm(), r.LastIndex()
 	if st.Leader {
 		st.LastContact, st.LeaderAddr = 0, n.addr() // raft names the address that it began with
 	} else if last := r.LastContact(); !last.IsZero() {

@@ -162,6 +162,7 @@ func quorum(n int) int { return n/2 + 1 }
 type voterPolicy struct {
 	policyInput
 	target  int
+	spare   int      // non-voters beyond the target
 	members []member // by host and id
 	voters  int
 	healthy int // voters that answer
@@ -188,6 +189,9 @@ func newVoterPolicy(e policyInput) voterPolicy {
 		}
 	}
 	b.target = topology.TargetVoters(len(hosts))
+	if len(hosts) == 2 && e.level >= topology.RetentionLevel {
+		b.spare = 1 // the second host follows the log, so that it can recover the mesh
+	}
 	for _, s := range e.servers {
 		m := member{server: s, contact: e.contacts[s.id], cand: byID[s.id], self: s.id == e.self}
 		b.members = append(b.members, m)
@@ -234,6 +238,7 @@ func (b *voterPolicy) count(m member) {
 //     gone, and the address is needed;
 //   - surplus voters are demoted, lost ones first, and surplus or lost
 //     non-voters are removed;
+//   - the second host of two runs a non-voter;
 //   - below the target, ready non-voters are promoted at once, two together if
 //     the number of voters is odd, so that it stays odd;
 //   - a lost voter is demoted only after a caught-up and stable replacement was
@@ -440,7 +445,7 @@ func (b *voterPolicy) remove() Step {
 	if m, ok := b.find(func(m member) bool { return !m.voter && !m.self && m.lost(b.now, b.stability) }); ok {
 		return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "it is lost and has no vote"}
 	}
-	if b.waiting <= max(0, b.target-b.living) {
+	if b.waiting <= max(0, b.target+b.spare-b.living) {
 		return Step{}
 	}
 	for _, m := range slices.Backward(b.members) {
@@ -452,17 +457,17 @@ func (b *voterPolicy) remove() Step {
 }
 
 // minAlive returns how long a host must have been alive to become a server. It is zero
-// while the voters that stay are fewer than the target. Otherwise the server would replace
+// while the voters that stay are fewer than the servers that are wanted. Otherwise the server would replace
 // a voter that may still come back.
 func (b *voterPolicy) minAlive() time.Duration {
-	if b.voters-b.leaving < b.target {
+	if b.voters-b.leaving < b.target+b.spare {
 		return 0
 	}
 	return b.stability
 }
 
 // missing is how many more servers are wanted.
-func (b *voterPolicy) missing() int { return b.target - b.living - b.waiting }
+func (b *voterPolicy) missing() int { return b.target + b.spare - b.living - b.waiting }
 
 // eligible reports whether a host may run a server.
 func (b *voterPolicy) eligible(c Candidate) bool {

@@ -217,11 +217,11 @@ func (k *Keeper) incoming(id uint64) string {
 func (k *Keeper) done(id uint64) string { return filepath.Join(k.incoming(id), doneFile) }
 
 // brought reports whether a transfer is complete here. One with the same number from an earlier
-// era does not count.
+// era does not count, unless n names no era.
 func (k *Keeper) brought(n note) bool {
 	var got note
 	err := durable.Read(k.done(n.ID), fileFormat, &got)
-	return err == nil && got.App == n.App && got.N == n.N && got.Era == n.Era
+	return err == nil && got.App == n.App && got.N == n.N && (got.Era == n.Era || n.Era == 0)
 }
 
 func (c *Config) file(id workload.CopyID, suffix string) string {

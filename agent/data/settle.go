@@ -104,7 +104,11 @@ func (k *Keeper) settle(ctx context.Context, id workload.CopyID, want topology.D
 // has reports whether a transfer has brought the data for a copy.
 func (k *Keeper) has(id workload.CopyID, want topology.Data) bool {
 	s, _ := k.current()
-	return want.ID != 0 && k.brought(note{App: id.App, N: id.N, Era: s.Era, ID: want.ID})
+	n := note{App: id.App, N: id.N, Era: s.Era, ID: want.ID}
+	if topology.Recoveries(want.ID) < topology.Recoveries(s.Index) { // a recovery changes the era, and uses no number again
+		n.Era = 0
+	}
+	return want.ID != 0 && k.brought(n)
 }
 
 func exists(path string) bool {

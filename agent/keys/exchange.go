@@ -34,6 +34,8 @@ type answer struct {
 	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
 	Leads bool  `json:"leads,omitempty"` // the sender is the leader
 
+	Recoveries uint64 `json:"recoveries,omitempty"` // of the sender's log, see topology.Recoveries
+
 	GossipAddr string `json:"gossip_addr,omitempty"` // of a sender that is Fresh
 
 	Cert    []byte                    `json:"cert,omitempty"` // PEM
@@ -105,13 +107,13 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 	}
 	leads := s.leading() // before the state is read: that of a leader is then current
 	st, state, now, hostID := node.Status(), node.State(), id.Now(), mesh.CertID(cert)
-	a.Now = now.UnixMilli()
+	a.Now, a.Recoveries = now.UnixMilli(), topology.Recoveries(st.LogEnd)
 	if gone, ok := state.Farewell(hostID); ok {
 		gone.Term = st.Term
-		return answer{Now: a.Now, Gone: &gone, Refused: refusedRemoved}
+		return answer{Now: a.Now, Recoveries: a.Recoveries, Gone: &gone, Refused: refusedRemoved}
 	}
 	if s.mesh.Roster.Revoked(hostID) {
-		return answer{Now: a.Now, Refused: refusedRemoved}
+		return answer{Now: a.Now, Recoveries: a.Recoveries, Refused: refusedRemoved}
 	}
 	h, named := state.Host(cert.Subject.CommonName)
 	enrolled := named && h.ID == hostID
@@ -120,7 +122,7 @@ func (s *issuer) answer(cert *x509.Certificate, renew bool) answer {
 	case !mesh.FreshVoter(st):
 		return a
 	case !enrolled:
-		return answer{Now: a.Now, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
+		return answer{Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
 	}
 	ip, port := s.mesh.Pool.LocalAddr()
 	a.Fresh, a.Leads, a.GossipAddr = true, leads, net.JoinHostPort(ip, strconv.Itoa(port))

@@ -195,7 +195,7 @@ func (k *Keeper) round(ctx context.Context) {
 	k.failure = errNoVoter
 	done := func(a answer) bool { return a.Gone != nil || a.Fresh && !k.due() && (a.Leads || !k.behind()) }
 	own := k.issuer.answer(k.id.Certificate(), k.due())
-	if k.take(own); done(own) {
+	if k.take(ctx, own); done(own) {
 		return
 	}
 	queue := k.contacts.queue()
@@ -205,28 +205,24 @@ func (k *Keeper) round(ctx context.Context) {
 			k.cfg.Logger.Debug("ask for certificate and gossip keys", "addr", addr, "error", err)
 			continue
 		}
-		if k.take(a); done(a) {
+		if k.take(ctx, a); done(a) {
 			return
 		}
 		queue.prefer(a.Voters)
 	}
 	if k.due() && ctx.Err() == nil {
-		k.take(k.issuer.signOwn())
+		k.take(ctx, k.issuer.signOwn())
 	}
 }
 
 var errNoVoter = errors.New("no voter that is in contact with the leader answers")
 
 // take uses an answer of a holder of the authority's key.
-func (k *Keeper) take(a answer) {
+func (k *Keeper) take(ctx context.Context, a answer) {
 	if a.Refused != "" {
 		k.failure = errors.New(a.Refused)
 	}
-	if a.Gone != nil {
-		if err := k.cfg.Farewell(*a.Gone); err != nil {
-			k.cfg.Logger.Warn("accept the removal of this host", "error", err)
-		}
-	}
+	k.giveWay(ctx, a)
 	if len(a.Cert) > 0 {
 		k.takeCertificate(a.Cert)
 	}

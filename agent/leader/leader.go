@@ -194,6 +194,10 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.current.Store(0)
 	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
 	defer l.cfg.Tags.Set(mesh.TagLeader, "")
+	if n := topology.Recoveries(node.State().Revision()); n > 0 {
+		l.cfg.Tags.Set(mesh.TagRecoveries, strconv.FormatUint(n, 10))
+		defer l.cfg.Tags.Set(mesh.TagRecoveries, "")
+	}
 	if l.cfg.OnLead != nil {
 		l.cfg.OnLead(true)
 		defer l.cfg.OnLead(false)

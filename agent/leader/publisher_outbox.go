@@ -79,7 +79,7 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 		return events.HostSubject(f.Host.Name), t.hostEvent(f)
 	case f.Maintenance != nil:
 		return events.HostSubject(f.Maintenance.Host), maintenanceEvent(*f.Maintenance, f.By)
-	case f.Removed.Left:
+	case f.Removed.Left && !f.Removed.Lost():
 		return events.HostSubject(f.Removed.Name), events.HostLeft{Reason: "it asked to"}
 	}
 	proved, unproved := mesh.Proofs(*f.Removed)

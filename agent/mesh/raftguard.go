@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -19,7 +20,8 @@ const (
 
 // raftHello names the Raft server of its sender.
 type raftHello struct {
-	Server string `json:"server"`
+	Server     string `json:"server"`
+	Recoveries uint64 `json:"recoveries,omitempty"` // of its log, see topology.Recoveries
 }
 
 // raftPeer is the other end of a Raft connection.
@@ -28,6 +30,8 @@ type raftPeer struct {
 	server string // the id that it claims, or that was dialled; empty for a caller of an earlier release
 	sealed bool   // it has proved that it holds the authority's key
 	calls  bool   // it has opened the connection
+
+	recoveries uint64
 }
 
 // raftView is this host's knowledge of the Raft servers.
@@ -35,6 +39,8 @@ type raftView struct {
 	strict bool             // every server of the mesh proves itself
 	blind  bool             // this host has neither a log nor assignments, so strict is unknown
 	status consensus.Status // of its server
+
+	recoveries uint64 // of its log, or of its assignments while the log is empty
 }
 
 // check returns why a peer may not speak Raft with this host.
@@ -47,6 +53,8 @@ func (v raftView) check(p raftPeer) error {
 	switch {
 	case host != "" && host != p.hostID:
 		return fmt.Errorf("raft server %s belongs to another host", p.server)
+	case p.recoveries != v.recoveries:
+		return fmt.Errorf("the mesh was recovered %d times by the log of raft server %s, and %d times by this host's", p.recoveries, p.server, v.recoveries)
 	case p.server == "" && !v.strict && !v.blind:
 		return nil
 	case p.calls && !p.sealed, !p.calls && !p.sealed && host == "" && v.strict:
@@ -89,7 +97,12 @@ func (r *Roster) raftView() raftView {
 		v.blind = v.blind && founded.MeshID() == ""
 		v.status = node.Status()
 	}
+	v.recoveries = topology.Recoveries(cmp.Or(v.status.LogEnd, held.Index))
 	return v
+}
+
+func (r *Roster) raftHello() raftHello {
+	return raftHello{Server: r.raft.ServerID(), Recoveries: r.raftView().recoveries}
 }
 
 // admitRaft identifies the caller of an accepted connection, and answers it if it is admitted.
@@ -106,11 +119,11 @@ func (r *Roster) admitRaft(conn *tls.Conn) (p raftPeer, err error) {
 	if p.sealed, err = r.self.Identity.Receive(conn, raftCall, &hello); err != nil {
 		return p, err
 	}
-	p.server = hello.Server
+	p.server, p.recoveries = hello.Server, hello.Recoveries
 	if err := r.raftView().check(p); err != nil {
 		return p, err
 	}
-	return p, trust.Send(conn, AuthorityOf(r.raft.Node()), raftAnswer, raftHello{Server: r.raft.ServerID()})
+	return p, trust.Send(conn, AuthorityOf(r.raft.Node()), raftAnswer, r.raftHello())
 }
 
 // greetRaft proves this host's server on a connection that it has opened, and checks that the peer
@@ -119,7 +132,7 @@ func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error
 	cs := conn.ConnectionState()
 	p = raftPeer{hostID: CertID(cs.PeerCertificates[0]), server: server}
 	if cs.NegotiatedProtocol == trust.ALPNRaftProved {
-		if err := trust.Send(conn, AuthorityOf(r.raft.Node()), raftCall, raftHello{Server: r.raft.ServerID()}); err != nil {
+		if err := trust.Send(conn, AuthorityOf(r.raft.Node()), raftCall, r.raftHello()); err != nil {
 			return p, err
 		}
 		var hello raftHello
@@ -129,6 +142,7 @@ func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error
 		if hello.Server != server {
 			return p, errors.New("another raft server has that address")
 		}
+		p.recoveries = hello.Recoveries
 	}
 	v := r.raftView()
 	v.status = consensus.Status{} // raft chose the server, and may have to notify it of its removal

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,27 +20,35 @@ import (
 // server appears when the host founds a mesh or the leader asks for one, and goes when it has
 // been removed from the quorum.
 type RaftSlot struct {
-	dir       string
-	mark      string // see consensus.Config.Watermark
-	host      string
-	hostID    string
-	addr      func() string                // the current advertised address
-	streams   func() consensus.StreamLayer // a fresh one for each server
-	resolve   func(serverID string) (addr string, ok bool)
-	lowOn     func(serverID string) bool
-	note      func(text string) // shows why the server is closed; empty clears the note
-	committed func(time.Duration)
-	slowdown  func() int
-	log       *slog.Logger
+	dir        string
+	mark       string // see consensus.Config.Watermark
+	superseded string // see RaftConfig
+	host       string
+	hostID     string
+	addr       func() string                // the current advertised address
+	streams    func() consensus.StreamLayer // a fresh one for each server
+	resolve    func(serverID string) (addr string, ok bool)
+	lowOn      func(serverID string) bool
+	note       func(text string) // shows why the server is closed; empty clears the note
+	committed  func(time.Duration)
+	slowdown   func() int
+	log        *slog.Logger
 
 	mu     sync.Mutex // serialises starting and ending
 	over   bool       // Run has ended
 	down   error      // why the server is closed; nil unless it has failed
 	cur    atomic.Pointer[consensus.Node]
 	begin  chan *consensus.Node
-	finish chan chan error
+	finish chan ending
 	onMove func()                        // called when a server appears or goes
 	moved  atomic.Pointer[chan struct{}] // closed when a server appears or goes
+}
+
+// ending asks Run to end a server, and then to change its files.
+type ending struct {
+	node  *consensus.Node
+	then  func() error
+	reply chan error // cap 1
 }
 
 // The pause before a failed server is opened again doubles from reopenMin to
@@ -52,27 +61,28 @@ const (
 
 // RaftConfig configures a RaftSlot. Every field but Committed and Slowdown is required.
 type RaftConfig struct {
-	Dir       string
-	Watermark string // see consensus.Config
-	Self      *Self
-	Pool      *gossip.Pool
-	Port      *RaftPort
-	Notes     *Notes
-	Moved     func()              // called when a server appears or goes
-	Committed func(time.Duration) // see consensus.Config
-	Slowdown  func() int          // see consensus.Config
-	Logger    *slog.Logger
+	Dir        string
+	Watermark  string // see consensus.Config
+	Superseded string // the file for the state of a log that a recovery replaces
+	Self       *Self
+	Pool       *gossip.Pool
+	Port       *RaftPort
+	Notes      *Notes
+	Moved      func()              // called when a server appears or goes
+	Committed  func(time.Duration) // see consensus.Config
+	Slowdown   func() int          // see consensus.Config
+	Logger     *slog.Logger
 }
 
 // NewRaftSlot returns an empty RaftSlot.
 func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 	s := &RaftSlot{
-		dir: cfg.Dir, mark: cfg.Watermark, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
+		dir: cfg.Dir, mark: cfg.Watermark, superseded: cfg.Superseded, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.Next, log: cfg.Logger, onMove: cfg.Moved,
 		committed: cfg.Committed, slowdown: cfg.Slowdown,
 		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
 		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
 		note:    func(text string) { cfg.Notes.Set("raft", text) },
-		begin:   make(chan *consensus.Node, 1), finish: make(chan chan error),
+		begin:   make(chan *consensus.Node, 1), finish: make(chan ending),
 	}
 	s.moved.Store(new(make(chan struct{})))
 	return s
@@ -115,10 +125,7 @@ func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, 
 	if s.over {
 		return nil, fmt.Errorf("open raft: %w", consensus.ErrStopped)
 	}
-	n, err := consensus.New(consensus.Config{
-		Dir: s.dir, Watermark: s.mark, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
-		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
-	})
+	n, err := consensus.New(s.config())
 	if err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
@@ -128,6 +135,13 @@ func (s *RaftSlot) prepare(first func(*consensus.Node) error) (*consensus.Node, 
 	s.cur.Store(n)
 	s.begin <- n
 	return n, nil
+}
+
+func (s *RaftSlot) config() consensus.Config {
+	return consensus.Config{
+		Dir: s.dir, Watermark: s.mark, HostID: s.hostID, Addr: s.addr(), Streams: s.streams(), Resolve: s.resolve, LowOn: s.lowOn,
+		Committed: s.committed, Slowdown: s.slowdown, Logger: s.log,
+	}
 }
 
 // Readdress gives the server, if there is one, this host's new address.
@@ -179,11 +193,15 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 		if s.failed() != nil {
 			again = time.After(wait)
 		}
+		finish := s.finish
+		if len(s.begin) > 0 { // the request may be for that server
+			finish = nil
+		}
 		select {
 		case <-ctx.Done():
 			return s.close()
-		case reply := <-s.finish:
-			reply <- s.failed() // the server ended before End's request arrived
+		case e := <-finish:
+			e.reply <- cmp.Or(s.failed(), consensus.ErrStopped) // the server ended before the request arrived
 		case <-again:
 			wait = min(2*wait, reopenMax)
 			if !errors.Is(s.failed(), syscall.ENOSPC) || consensus.HasRoom(s.dir) {
@@ -218,28 +236,42 @@ func (s *RaftSlot) close() error {
 	}
 }
 
-// runOne runs n until ctx ends, n fails, or the leader ends it. In the last case its log is
-// wiped: a host outside the quorum has none.
+// runOne runs n until ctx ends, n fails, or it is asked to end.
 func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) error {
 	nctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- n.Run(nctx) }()
-	select {
-	case err := <-done:
-		return err
-	case reply := <-s.finish:
-		cancel()
-		if err := <-done; err != nil {
-			s.log.Warn("end raft server", "error", err)
+	for {
+		select {
+		case err := <-done:
+			return err
+		case e := <-s.finish:
+			if e.node != n {
+				e.reply <- consensus.ErrStopped
+				continue
+			}
+			cancel()
+			if err := <-done; err != nil {
+				s.log.Warn("end raft server", "error", err)
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.cur.Store(nil)
+			e.reply <- e.then()
+			return nil
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.cur.Store(nil)
-		s.log.Info("raft server ended: it is in no quorum; its log is wiped")
-		err := consensus.Wipe(s.dir)
-		reply <- err
-		return err
+	}
+}
+
+// end ends the server n, and calls then before another can be opened.
+func (s *RaftSlot) end(ctx context.Context, n *consensus.Node, then func() error) error {
+	e := ending{n, then, make(chan error, 1)}
+	select {
+	case s.finish <- e:
+		return <-e.reply
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
@@ -258,13 +290,10 @@ func (s *RaftSlot) End(ctx context.Context, term uint64) error {
 	if term < st.Term {
 		return fmt.Errorf("end raft server: asked by a leader of term %d, but term %d has begun", term, st.Term)
 	}
-	reply := make(chan error, 1)
-	select {
-	case s.finish <- reply:
-		return <-reply
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return s.end(ctx, n, func() error {
+		s.log.Info("raft server ended: it is in no quorum; its log is wiped")
+		return consensus.Wipe(s.dir)
+	})
 }
 
 // InQuorum reports whether a server counts in the quorum it knows of.

@@ -16,6 +16,7 @@ const (
 	TagMesh       = "api"  // mesh port, host:port
 	TagRaftID     = "raft" // id of the host's Raft server, while it runs one
 	TagLeader     = "lead" // the term, while the host leads
+	TagRecoveries = "rec"  // see topology.Recoveries; while the host leads, and unless it is 0
 	TagNATS       = "nats" // client URL of an embedded server
 	TagCluster    = "natsc"
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound

@@ -177,7 +177,7 @@ func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret, w
 // removedBefore answers for a host that is off the roster already, so that asking twice is harmless.
 func removedBefore(state *topology.State, name string) (any, error) {
 	r, ok := state.RevokedName(name)
-	if !ok || r.Left {
+	if !ok || r.Left && !r.Lost() {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}

@@ -82,6 +82,10 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 	s.mux.HandleFunc("POST /v1/restore", writeMesh, to.atLeader(settings.postRestore))
 	s.mux.HandleFunc("POST /v1/enrol", asAgent, to.atLeader(settings.postEnrol))
 
+	recovery := &quorumAPI{recoverer: cfg.Quorum, links: cfg.Mesh.Links, to: to}
+	s.mux.HandleFunc("POST /v1/recover", asAdmin, recovery.postRecover)
+	s.mux.HandleFunc("GET /v1/local/survey", asAgent, to.here(recovery.getSurvey))
+
 	tokens := &tokensAPI{raft: cfg.Mesh.Raft}
 	s.mux.HandleFunc("POST /v1/tokens", asMember, to.atLeader(tokens.postToken))
 	s.mux.HandleFunc("GET /v1/tokens", asAdmin, to.atLeader(tokens.getTokens))

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
+	"github.com/ganglion-mesh/ganglion/agent/quorum"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
@@ -46,6 +47,7 @@ type Config struct {
 	Reflexes Reflexes
 	Programs *programs.Runner
 	Backups  *backups.Keeper
+	Quorum   *quorum.Recoverer
 	Names    Names
 	Services Services
 	Targets  func() []api.TargetGroup // returns the target list for Prometheus

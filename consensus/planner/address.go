@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // addressPlanner grants the leases of claimed addresses.
@@ -23,7 +22,7 @@ func (p *addressPlanner) plan() {
 	if len(wanted) == 0 {
 		return
 	}
-	declared := p.claims()
+	declared := p.view.state.ClaimedAddresses()
 	for _, addr := range slices.Sorted(maps.Keys(wanted)) {
 		l := p.view.lease(addr)
 		switch {
@@ -78,29 +77,4 @@ func chooseAddressHost(hosts []*hostPlan, last string) *hostPlan {
 		}
 		return cmp.Or(cmp.Compare(a.addresses, b.addresses), cmp.Compare(a.Name, b.Name))
 	})
-}
-
-// claims lists the addresses that some reflex claims.
-func (p *addressPlanner) claims() map[string]bool {
-	out := map[string]bool{}
-	for _, r := range p.view.state.Reflexes() {
-		addClaims(out, r.Spec.Act)
-	}
-	for e := range p.view.state.AppEntries() {
-		for _, r := range e.Spec.Reflexes {
-			addClaims(out, r.Act)
-		}
-	}
-	return out
-}
-
-func addClaims(to map[string]bool, actions []intent.Action) {
-	for _, a := range actions {
-		if a.Op != "claim" {
-			continue
-		}
-		if p, err := a.Address(); err == nil {
-			to[p.Addr().String()] = true
-		}
-	}
 }

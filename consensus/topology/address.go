@@ -32,3 +32,23 @@ func (s *State) HeldAddresses() (list []HeldAddress) {
 	}
 	return list
 }
+
+// ClaimedAddresses returns the addresses that some reflex claims.
+func (s *State) ClaimedAddresses() map[string]bool {
+	rules := reflexSpecs(s.reflexes)
+	for e := range values(s.apps) {
+		rules = append(rules, e.Spec.Reflexes...)
+	}
+	claimed := map[string]bool{}
+	for _, r := range rules {
+		for _, a := range r.Act {
+			if a.Op != "claim" {
+				continue
+			}
+			if p, err := a.Address(); err == nil {
+				claimed[p.Addr().String()] = true
+			}
+		}
+	}
+	return claimed
+}

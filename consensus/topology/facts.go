@@ -12,6 +12,7 @@ const (
 	SettingImageRoot    = "image_root"
 	SettingImage        = "image"  // the digest that a name stands for
 	SettingSecret       = "secret" // the current version of a secret
+	SettingEra          = "era"    // changes in a recovery of the quorum
 	SettingLive         = "live"   // To names a live program, and whether it was applied, paused, resumed or deleted
 )
 

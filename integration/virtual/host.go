@@ -38,6 +38,7 @@ type Host struct {
 
 	mesh    *Mesh
 	removed bool   // the test removes it, so its agent ends by itself
+	voter   string // as configured, from the next start on
 	called  string // name in the configuration of its agent, if it is another
 	dir     string
 	labels  map[string]string
@@ -226,7 +227,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	cfg := agent.Config{
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
-		Seeds: h.seeds, TokenFile: cmp.Or(h.token, "none"),
+		Seeds: h.seeds, Voter: h.voter, TokenFile: cmp.Or(h.token, "none"),
 		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease,
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},

@@ -1,0 +1,50 @@
+package api
+
+import "github.com/ganglion-mesh/ganglion/consensus/topology"
+
+// QuorumRequest asks for the recovery of a mesh that has lost its quorum.
+type QuorumRequest struct {
+	Lost []string `json:"lost,omitempty"` // the hosts that are gone for good
+	Plan bool     `json:"plan,omitempty"` // change nothing
+}
+
+// QuorumPlan describes a recovery of the quorum.
+type QuorumPlan struct {
+	Mesh string `json:"mesh"`
+	Host string `json:"host"` // has the best log, and leads afterwards
+	// Earlier is set if an earlier request has recovered the mesh. The other fields are then empty.
+	Earlier bool `json:"earlier,omitempty"`
+
+	Lost      []string            `json:"lost"`
+	Survivors []string            `json:"survivors"`
+	Adopted   []topology.Adoption `json:"adopted"`
+	// Replaced lists the copies without data that ran on the lost hosts.
+	Replaced []topology.CopyKey `json:"replaced"`
+	// Stranded lists the copies whose data is on a lost host.
+	Stranded []StrandedCopy `json:"stranded"`
+	// Leases names the singletons and addresses that wait for LeaseWaitMS.
+	Leases      []string `json:"leases"`
+	LeaseWaitMS int64    `json:"lease_wait_ms,omitempty"`
+	// LostSecrets names the secrets whose value no voter can read afterwards.
+	LostSecrets []string `json:"lost_secrets"`
+}
+
+// StrandedCopy is a copy whose data is on a lost host.
+type StrandedCopy struct {
+	Copy   topology.CopyKey `json:"copy"`
+	Host   string           `json:"host"`
+	Mirror string           `json:"mirror,omitempty"` // a survivor that holds one
+	Backup bool             `json:"backup,omitempty"` // the app declares backups
+}
+
+// Survey is the answer of a host to the one that plans a recovery.
+type Survey struct {
+	topology.Survivor
+	Leads bool `json:"leads,omitempty"`
+	// Server is the id of its Raft server, if it has one. Term is the server's term; LogTerm and
+	// LogEnd are those of the last entry.
+	Server  string `json:"server,omitempty"`
+	Term    uint64 `json:"term,omitempty"`
+	LogTerm uint64 `json:"log_term,omitempty"`
+	LogEnd  uint64 `json:"log_end,omitempty"`
+}

@@ -1,0 +1,230 @@
+// Package quorum recovers a mesh that has lost most of its voters for good. It asks all hosts what
+// they know, and the host with the best log continues as the only voter. The merge itself is
+// topology.State.Recovered. See docs/decisions/0011-recovery-of-a-quorum.md.
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/secrets"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// gossipTime is how long gossip may take to notice that a host has died.
+const gossipTime = 15 * time.Second
+
+// Config configures a Recoverer. Every field is required.
+type Config struct {
+	Mesh   mesh.Membership
+	Vault  *secrets.Vault
+	Timers topology.Timers
+	Local  func() topology.Survivor // returns what this host runs and stores
+	Logger *slog.Logger
+}
+
+// Recoverer is this host's part in recoveries. It is safe for concurrent use.
+type Recoverer struct {
+	cfg  Config
+	turn chan struct{} // cap 1: a request is being served
+}
+
+// New returns a Recoverer. It has no work of its own.
+func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, turn: make(chan struct{}, 1)} }
+
+// ElsewhereError says that another host has the best log, and has to serve the request.
+type ElsewhereError struct{ Host, Addr string }
+
+func (e *ElsewhereError) Error() string {
+	return "recover: host " + e.Host + " has a better log; try again"
+}
+
+func refuse(format string, args ...any) error {
+	return api.Errorf(api.CodeRejected, "recover: %s; nothing was changed", fmt.Sprintf(format, args...))
+}
+
+// Recover plans a recovery and, unless the request asks only for the plan, carries it out and waits
+// for this host to lead. It changes nothing before one write, so it can be repeated after any failure.
+func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by string) (api.QuorumPlan, error) {
+	select {
+	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
+	case <-ctx.Done():
+		return api.QuorumPlan{}, ctx.Err()
+	}
+	m := r.cfg.Mesh
+	req.Lost = slices.Compact(slices.Sorted(slices.Values(req.Lost)))
+	if slices.Contains(req.Lost, m.Self.Name) {
+		return api.QuorumPlan{}, refuse("host %s answers: it is this host", m.Self.Name)
+	}
+	answers, err := r.surveyAll(ctx, req.Lost)
+	if err != nil {
+		return api.QuorumPlan{}, err
+	}
+	best, node := bestLog(answers), m.Raft.Node()
+	switch {
+	case best.LogEnd == 0:
+		return api.QuorumPlan{}, refuse("no host that answers has the Raft log; bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")
+	case best.Name != m.Self.Name || node == nil:
+		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
+	}
+	logged, err := node.Logged()
+	if err != nil {
+		return api.QuorumPlan{}, fmt.Errorf("recover on host %s: %w", m.Self.Name, err)
+	}
+	if recoveredWithout(logged, req.Lost) && hasQuorum(node.Status(), answers) {
+		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
+	}
+	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: by, At: time.Now().UnixMilli()}
+	if c.Lost, err = r.confirmLost(ctx, node.Status(), logged, req.Lost); err != nil {
+		return api.QuorumPlan{}, err
+	}
+	if hasQuorum(node.Status(), answers) {
+		return r.removeOnly(ctx, node, c, req.Plan)
+	}
+	return r.replaceLog(ctx, logged, c, answers, req.Plan)
+}
+
+// removeOnly serves the only voter of a mesh, as when the second host of two is lost. The log is whole,
+// so the hosts are removed by ordinary entries.
+func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
+	before, st := node.State(), node.Status()
+	if len(c.Lost) == 0 || slices.ContainsFunc(st.Peers, func(p consensus.Peer) bool { return p.Voter && p.ID != st.ID }) {
+		return api.QuorumPlan{}, refuse("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
+	}
+	after := before
+	for _, h := range c.Lost {
+		remove := topology.Command{RemoveHost: new(topology.RemoveLost(h)), By: c.By}
+		if after, _ = after.Apply(after.Revision()+1, remove); planOnly {
+			continue
+		}
+		if _, err := node.Apply(ctx, remove); err != nil { // a rejection means that the host is removed already
+			return api.QuorumPlan{}, fmt.Errorf("recover: remove host %s: %w", h.Name, err)
+		}
+	}
+	return r.describe(before, after, c), nil
+}
+
+// replaceLog merges the answers into the state of this host's log, and continues with the result.
+func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []answer, planOnly bool) (api.QuorumPlan, error) {
+	m := r.cfg.Mesh
+	var term uint64
+	for _, a := range answers {
+		c.Survivors, term = append(c.Survivors, a.Survivor), max(term, a.Term, a.Assignments.Term)
+	}
+	next, adopted, err := logged.Recovered(c)
+	if err != nil {
+		return api.QuorumPlan{}, refuse("%v", err)
+	}
+	// Only the servers of the old configuration share keys. Those of the lost hosts fail, as expected.
+	_ = r.cfg.Vault.Fetch(ctx, topology.SecretsOf(next).Keys())
+	plan := r.describe(logged, next, c)
+	plan.Adopted = append(plan.Adopted, adopted...)
+	if planOnly {
+		return plan, nil
+	}
+	if err := m.Raft.Recover(ctx, next, term); err != nil {
+		return plan, fmt.Errorf("recover on host %s: %w; run the command again", m.Self.Name, err)
+	}
+	r.cfg.Logger.Warn("the mesh was recovered; this host is its only voter", "lost", plan.Lost, "era", next.Era(), "by", c.By)
+	return plan, r.awaitOffice(ctx)
+}
+
+// recoveredWithout reports whether a recovery has removed all of the named hosts, and there is one.
+func recoveredWithout(s *topology.State, names []string) bool {
+	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
+		_, enrolled := s.Host(name)
+		r, _ := s.RevokedName(name)
+		return enrolled || !r.Lost()
+	})
+}
+
+// hasQuorum reports whether the hosts that answer have a leader, or enough voters to elect one.
+func hasQuorum(st consensus.Status, answers []answer) bool {
+	voters, present := 0, 0
+	for _, p := range st.Peers {
+		if p.Voter {
+			voters++
+			if slices.ContainsFunc(answers, func(a answer) bool { return a.Server == p.ID }) {
+				present++
+			}
+		}
+	}
+	return 2*present > voters || slices.ContainsFunc(answers, func(a answer) bool {
+		return a.Leads && topology.Recoveries(a.LogEnd) == topology.Recoveries(st.LogEnd)
+	})
+}
+
+// confirmLost returns the named hosts once neither this host nor gossip gets an answer from them.
+func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *topology.State, names []string) ([]topology.Host, error) {
+	m := r.cfg.Mesh
+	members := mesh.ByName(m.Pool.Members())
+	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
+	inTurns(len(names), func(i int) {
+		h, enrolled := logged.Host(names[i])
+		if gone, ok := logged.RevokedName(names[i]); !enrolled {
+			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
+			if ok && h.ID == "" {
+				h.ID = gone.ID
+			}
+		}
+		addr := mesh.MemberOf(members, h).Tags[mesh.TagMesh]
+		if j := slices.IndexFunc(st.Peers, func(p consensus.Peer) bool { return consensus.HostOf(p.ID) == h.ID }); addr == "" && j >= 0 {
+			addr = st.Peers[j].Addr
+		}
+		switch lost[i] = h; {
+		case h.ID == "":
+			errs[i] = refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())
+		case addr != "" && m.Links.IDAt(ctx, addr) == h.ID:
+			errs[i] = refuse("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
+		}
+	})
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		return nil, errs[i]
+	}
+	for late := time.After(m.Pace.Stretch(gossipTime)); ; {
+		changed := m.Pool.Changed()
+		var alive []string
+		for _, h := range m.Pool.Members() {
+			if h.Status == gossip.StatusAlive && slices.Contains(names, h.Name) {
+				alive = append(alive, h.Name)
+			}
+		}
+		if len(alive) == 0 {
+			return lost, nil
+		}
+		select {
+		case <-changed:
+		case <-late:
+			return nil, refuse("%s still answer gossip; leave them out of --lost, or switch them off", strings.Join(alive, ", "))
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// awaitOffice waits until this host's server commits entries.
+func (r *Recoverer) awaitOffice(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Mesh.Pace.Stretch(mesh.LeaderTimeout))
+	defer cancel()
+	for {
+		_, err := r.cfg.Mesh.Raft.Settled(ctx)
+		if err == nil {
+			return nil
+		}
+		if !pause.For(ctx, 100*time.Millisecond) {
+			return errors.Join(api.Errorf(api.CodeUnknown, "recover: the log of host %s is replaced, but the host does not lead yet; see its log, and run the command again", r.cfg.Mesh.Self.Name), err)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+)
+
+const (
+	surveyTime  = 5 * time.Second // for the answer of one host
+	surveyAtOne = 64              // hosts that are asked at once
+)
+
+// Survey returns this host's answer.
+func (r *Recoverer) Survey() (api.Survey, error) {
+	self := r.cfg.Mesh.Self
+	s := api.Survey{Survivor: r.cfg.Local()}
+	s.Name, s.ID = self.Name, self.ID()
+	node := r.cfg.Mesh.Raft.Node()
+	if node == nil {
+		return s, nil
+	}
+	st := node.Status()
+	s.Server, s.Term, s.Leads = st.ID, st.Term, st.Leader
+	var err error
+	s.LogTerm, s.LogEnd, err = node.LogEnd()
+	return s, err
+}
+
+// answer is the survey of a host with its mesh address.
+type answer struct {
+	api.Survey
+	addr string
+}
+
+// surveyAll returns the answers of all hosts that gossip calls alive and that are not named lost, by
+// name. A silent host is left out.
+func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]answer, error) {
+	m := r.cfg.Mesh
+	own, err := r.Survey()
+	if err != nil {
+		return nil, err
+	}
+	others := slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
+		return h.Status != gossip.StatusAlive || h.Name == m.Self.Name || slices.Contains(lost, h.Name)
+	})
+	answers, errs := make([]answer, len(others)), make([]error, len(others))
+	inTurns(len(others), func(i int) {
+		ctx, cancel := context.WithTimeout(ctx, m.Pace.Stretch(surveyTime))
+		defer cancel()
+		a := answer{addr: others[i].Tags[mesh.TagMesh]}
+		errs[i] = m.Links.Client(a.addr).Get(ctx, "/v1/local/survey", nil, &a.Survey)
+		if errs[i] == nil && a.Name == others[i].Name {
+			answers[i] = a
+		}
+	})
+	for i, err := range errs {
+		if api.CodeOf(err) == api.CodeNotFound {
+			return nil, refuse("host %s runs an earlier release; upgrade its package, and try again", others[i].Name)
+		}
+	}
+	answers = append(slices.DeleteFunc(answers, func(a answer) bool { return a.Name == "" }), answer{own, m.Self.Addr()})
+	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(a.Name, b.Name) })
+	return answers, ctx.Err()
+}
+
+// inTurns calls do with each number below n, for surveyAtOne of them at once.
+func inTurns(n int, do func(int)) {
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, surveyAtOne)
+	for i := range n {
+		slots <- struct{}{}
+		calls.Go(func() {
+			do(i)
+			<-slots
+		})
+	}
+	calls.Wait()
+}
+
+// bestLog returns the host whose log is the most complete, by the rule of Raft's elections. Of
+// equal ones it returns the first.
+func bestLog(answers []answer) answer {
+	end := func(a answer) uint64 {
+		if a.Leads { // its log grows while the hosts answer
+			return math.MaxUint64
+		}
+		return a.LogEnd
+	}
+	return slices.MaxFunc(answers, func(a, b answer) int {
+		return cmp.Or(
+			cmp.Compare(topology.Recoveries(a.LogEnd), topology.Recoveries(b.LogEnd)),
+			cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(end(a), end(b)))
+	})
+}

@@ -1,0 +1,27 @@
+package agent
+
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// survivor returns what this host runs and stores, for a recovery of the quorum.
+func (m *member) survivor() topology.Survivor {
+	s := topology.Survivor{Assignments: m.assignments.Current()}
+	table, _ := m.names.Latest()
+	for name, app := range table.Apps { // order does not matter
+		if app.Slot != 0 {
+			s.Services = append(s.Services, topology.Service{App: name, Slot: app.Slot, Ports: app.Ports})
+		}
+	}
+	for _, c := range m.copies.Reports() {
+		if c.State == topology.CopyRunning {
+			s.Running = append(s.Running, topology.CopyKey(c.ID))
+		}
+	}
+	for _, x := range m.data.Reports() {
+		if x.Done {
+			s.Arrived = append(s.Arrived, x.ID)
+		}
+	}
+	return s
+}

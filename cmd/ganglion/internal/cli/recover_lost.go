@@ -1,0 +1,118 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// recoverLost is recover --lost.
+func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
+	lost = slices.DeleteFunc(strings.Split(strings.ReplaceAll(strings.Join(lost, ","), " ", ","), ","), func(name string) bool { return name == "" })
+	for _, name := range lost {
+		if err := checkName("recover", name); err != nil {
+			return err
+		}
+	}
+	plan, err := c.mesh().RecoverQuorum(ctx, api.QuorumRequest{Lost: lost, Plan: true})
+	if err != nil {
+		return err
+	}
+	var shown, done strings.Builder
+	if !plan.Earlier {
+		printQuorumPlan(io.MultiWriter(c.out, &shown), plan)
+		if err := c.confirm(yes, "recover mesh "+plan.Mesh, "Recover mesh "+plan.Mesh+"?"); err != nil {
+			return err
+		}
+		if plan, err = c.mesh().RecoverQuorum(ctx, api.QuorumRequest{Lost: lost}); err != nil {
+			return err
+		}
+		if printQuorumPlan(&done, plan); !plan.Earlier && done.String() != shown.String() {
+			fmt.Fprint(c.out, "The hosts have changed since the plan. This was done:\n", done.String())
+		}
+	}
+	if _, err := c.mesh().Mesh(ctx); err != nil { // waits until this host knows the leader
+		return fmt.Errorf("mesh %s is recovered on host %s, but: %w", plan.Mesh, plan.Host, err)
+	}
+	fmt.Fprintf(c.out, "Mesh %s is recovered. Join new hosts with a token from: ganglion token create\n", plan.Mesh)
+	return nil
+}
+
+func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
+	fmt.Fprintf(w, "Mesh %s goes on with %s. Host %s has the best log, and leads.\n", p.Mesh, fewNames(p.Survivors), p.Host)
+	if len(p.Lost) > 0 {
+		fmt.Fprintf(w, "Removed for good: %s\n", fewNames(p.Lost))
+	}
+	if len(p.Replaced) > 0 {
+		var names []string
+		for _, key := range p.Replaced {
+			names = append(names, key.String())
+		}
+		fmt.Fprintf(w, "Start on the other hosts, if there is room: %s\n", fewNames(names))
+	}
+	if len(p.Leases) > 0 {
+		fmt.Fprintf(w, "Return after %s, when any earlier lease has ended: %s\n", time.Duration(p.LeaseWaitMS)*time.Millisecond, fewNames(p.Leases))
+	}
+	for _, x := range p.Stranded {
+		left := "it has no mirror and no backup"
+		if x.Mirror != "" {
+			left = "then run: ganglion move " + x.Copy.String() + " " + x.Mirror + " --from-mirror"
+		} else if x.Backup {
+			left = "then run: ganglion backup restore " + x.Copy.String()
+		}
+		fmt.Fprintf(w, "%s waits, because its data is on %s; %s\n", x.Copy, x.Host, left)
+	}
+	if len(p.Adopted) > 0 {
+		fmt.Fprintln(w, "The log has missed changes. These are adopted from the hosts; others are lost, so apply your files again, and revoke tokens again:")
+	}
+	for _, a := range p.Adopted {
+		fmt.Fprintln(w, " ", adoptionText(a))
+	}
+	if len(p.LostSecrets) > 0 {
+		fmt.Fprintf(w, "Only the hosts that use them have the values of these secrets; set them again: %s\n", strings.Join(p.LostSecrets, ", "))
+	}
+	if len(p.Lost) > 0 {
+		fmt.Fprintln(w, "If the lost hosts are only cut off, they run on: singletons and addresses can then exist twice, and changes made there are lost.")
+	}
+}
+
+func adoptionText(a topology.Adoption) string {
+	switch a.Kind {
+	case topology.AdoptedHost:
+		return "host " + a.Name + " has joined"
+	case topology.AdoptedRemoval:
+		return "host " + a.Name + " was removed"
+	case topology.AdoptedApp:
+		return "app " + a.Name + " was declared; its place and count are unknown"
+	case topology.AdoptedChange:
+		return "app " + a.Name + " was changed"
+	case topology.AdoptedCount:
+		return "app " + a.Name + " has more copies"
+	case topology.AdoptedCopy:
+		return a.Name + " was placed on " + a.Host
+	case topology.AdoptedLeft:
+		return a.Name + " has left " + a.Host + ", where its data may be stale; it stays stopped until ganglion start " + a.Name
+	case topology.AdoptedData:
+		return "the data of " + a.Name + " has arrived on " + a.Host
+	case topology.AdoptedMirror:
+		return a.Host + " holds a mirror of " + a.Name
+	case topology.AdoptedRemains:
+		return "only the data of app " + a.Name + " is left; apply the app, and run ganglion start " + a.Name
+	}
+	return string(a.Kind) + " " + a.Name + " was declared or changed"
+}
+
+// fewNames lists at most twenty names.
+func fewNames(names []string) string {
+	const most = 20
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}

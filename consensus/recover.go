@@ -1,0 +1,106 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// LogEnd returns the term and the index of the last entry, committed or not.
+func (n *Node) LogEnd() (term, index uint64, err error) {
+	snaps, err := n.snaps.List()
+	if err == nil {
+		index, err = n.store.LastIndex()
+	}
+	var last raft.Log
+	switch {
+	case err != nil:
+	case len(snaps) > 0 && snaps[0].Index >= index:
+		return snaps[0].Term, snaps[0].Index, nil
+	case index > 0:
+		err = n.store.Store.GetLog(index, &last)
+	}
+	if err != nil {
+		return 0, 0, fmt.Errorf("read log: %w", err)
+	}
+	return last.Term, index, nil
+}
+
+// Logged returns the state after all entries of the log. It includes entries that this server does
+// not know to be committed, because the lost voters may have acknowledged them.
+func (n *Node) Logged() (*topology.State, error) {
+	machine := &fsm{published: newPublished(), release: n.machine.release, halt: func(error) {}}
+	snaps, err := n.snaps.List()
+	if err != nil {
+		return nil, fmt.Errorf("list snapshots: %w", err)
+	}
+	var from uint64
+	for _, meta := range snaps {
+		if _, content, err := n.snaps.Open(meta.ID); err == nil { // like raft, skip a damaged one
+			if err := machine.Restore(content); err != nil {
+				return nil, err
+			}
+			from = meta.Index
+			break
+		}
+	}
+	last, err := n.store.LastIndex()
+	for i := from + 1; err == nil && i <= last; i++ {
+		var l raft.Log
+		if err = n.store.Store.GetLog(i, &l); err == nil {
+			err = unseal(&l)
+		}
+		if err == nil && l.Type == raft.LogCommand {
+			machine.Apply(&l)
+			err = machine.halted
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read log: %w", err)
+	}
+	return machine.state.Load(), nil
+}
+
+// Recover replaces the log of a server that does not run by state, which comes from
+// topology.State.Recovered. The server is the only voter afterwards, and its term is above term.
+// One snapshot makes the change, so a crash leaves the old log or the new one.
+func (n *Node) Recover(state *topology.State, term uint64) error {
+	err := n.attempt(func() error {
+		own, err := n.store.GetUint64(keyTerm)
+		if err != nil && err.Error() != errNotFound {
+			return err
+		}
+		term = max(term, own) + 1
+		if err := n.store.SetUint64(keyTerm, term); err != nil {
+			return err
+		}
+		alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(n.id), Address: raft.ServerAddress(n.addr())}}}
+		_, encoder := raft.NewInmemTransport("") // a snapshot needs a transport to encode its peers
+		sink, err := n.snaps.Create(raft.SnapshotVersionMax, state.Revision(), term, alone, state.Revision(), encoder)
+		if err != nil {
+			return err
+		}
+		return snapshot{state}.Persist(sink)
+	})
+	if err != nil {
+		return fmt.Errorf("replace the log: %w", err)
+	}
+	return nil
+}
+
+// dropSuperseded deletes the entries from before a recovery, which raft would send to new servers.
+func dropSuperseded(store Store, snaps *snapshotStore) error {
+	snapshot, _, err := snaps.newest()
+	if err != nil || topology.Recoveries(snapshot) == 0 {
+		return err
+	}
+	first, errFirst := store.FirstIndex()
+	last, errLast := store.LastIndex()
+	if err := errors.Join(errFirst, errLast); err != nil || last == 0 || topology.Recoveries(last) >= topology.Recoveries(snapshot) {
+		return err
+	}
+	return store.DeleteRange(first, last)
+}

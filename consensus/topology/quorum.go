@@ -1,0 +1,171 @@
+package topology
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// recoveryShift is the number of low bits of an index that count entries. A recovery of the quorum
+	// continues at the next multiple, above every index that the lost voters can reach. Fencing
+	// tokens, generations and the numbers of data are indexes, so they only rise.
+	recoveryShift = 32
+	// recoveryEras is the step of the era in a recovery. Lost voters that run on may restore
+	// snapshots, which raises their era by one each time.
+	recoveryEras = 1000
+
+	// unknownHolder holds the leases that the lost voters may have granted. No host can have the name.
+	unknownHolder = "a lost host"
+)
+
+// Recoveries returns how often the quorum was recovered before the entry at index.
+func Recoveries(index uint64) uint64 { return index >> recoveryShift }
+
+// QuorumRecovery is the input of State.Recovered.
+type QuorumRecovery struct {
+	Lost      []Host // by Name and ID
+	Survivors []Survivor
+	// Term and Index are those of the last entry of the log that gave the state.
+	Term, Index uint64
+	Timers      Timers // of leases, as configured
+	By          string
+	At          int64
+}
+
+// Survivor is what a host that is left knows of the mesh. Its assignments come from committed
+// entries, which the surviving log may lack.
+type Survivor struct {
+	Name        string          `json:"name"`
+	ID          string          `json:"id"`
+	Assignments HostAssignments `json:"assignments"`
+	Services    []Service       `json:"services,omitempty"` // of its names table
+	Running     []CopyKey       `json:"running,omitempty"`
+	Arrived     []uint64        `json:"arrived,omitempty"` // the transfers to it that are complete
+}
+
+// Recovered returns the state with which a mesh continues after it has lost its quorum, and the
+// changes that s had missed. The revision of the result is the index at which the log continues.
+//
+// Every host must be lost or a survivor. A host that nobody asked could store data that the
+// result does not know, and would remove it.
+func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
+	index, era := max(c.Index, s.revision), s.era
+	for _, h := range c.Survivors {
+		index, era = max(index, h.Assignments.Index), max(era, h.Assignments.Era)
+	}
+	t := newTxn(s, (Recoveries(index)+1)<<recoveryShift, Command{By: c.By, At: c.At})
+	t.state.era = era + recoveryEras
+	t.noteSetting(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
+	ed := newEditors(t)
+	ed.settings.setLevel(SetLevel{Level: RetentionLevel}) // a server of an earlier release cannot tell the two logs apart
+	adopt := &adopter{editors: ed, log: s, newer: c.newerThan(s)}
+	if r := adopt.all(c); r != nil {
+		return nil, nil, r
+	}
+	if r := ed.removeLost(c); r != nil {
+		return nil, nil, r
+	}
+	adopt.counts()
+	ed.leases.presumeGranted(c)
+	t.state.transfers = New().transfers // the hosts' notes of them count only in their era
+	if r := ed.services.follow(s); r != nil {
+		return nil, nil, r
+	}
+	t.touchAll()
+	t.state.outbox.add(t.facts, t.index)
+	next := t.commit(s, "", "")
+	var stored bytes.Buffer
+	err := next.Write(&stored)
+	if err == nil {
+		next, err = Read(&stored) // the hosts' answers are unchecked input
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("merge the hosts' assignments into the log: %w", err)
+	}
+	return next, adopt.found, nil
+}
+
+// newerThan returns the survivors whose assignments may be newer than the log, the newest last.
+// The end of the log is uncommitted, so assignments of a later term count at any index.
+func (c QuorumRecovery) newerThan(s *State) (list []Survivor) {
+	for _, h := range c.Survivors {
+		a := h.Assignments
+		if a.MeshID == s.meshID && a.Index > 0 && Recoveries(a.Index) >= Recoveries(s.revision) && (a.Index > s.revision || a.Term > c.Term) {
+			list = append(list, h)
+		}
+	}
+	slices.SortFunc(list, func(a, b Survivor) int {
+		return cmp.Or(cmp.Compare(a.Assignments.Index, b.Assignments.Index), cmp.Compare(a.Name, b.Name))
+	})
+	return list
+}
+
+// removeLost revokes the lost hosts, and rejects a recovery that leaves a host unaccounted for.
+func (ed *editors) removeLost(c QuorumRecovery) *Rejected {
+	var names, silent []string
+	for _, h := range c.Lost {
+		names = append(names, h.Name)
+		gone := RemoveLost(h)
+		if _, known := ed.state.Revoked(h.ID); !known && ed.hosts.remove(gone) != nil { // it joined in an entry that the log lacks
+			ed.hosts.revoke(Revocation{ID: h.ID, Name: h.Name, Index: ed.tx.index, Left: true, Unproved: gone.Unproved})
+		}
+	}
+	answered := map[string]bool{}
+	for _, h := range c.Survivors {
+		answered[h.ID] = true
+	}
+	for e := range values(ed.state.hosts) {
+		if !answered[e.ID] {
+			silent = append(silent, e.Name)
+		}
+	}
+	if len(silent) > 0 {
+		return reject(RejectConflict, "no answer from %s; bring them back, or if they are gone for good, run ganglion recover --lost %s",
+			strings.Join(silent, ", "), strings.Join(slices.Sorted(slices.Values(append(names, silent...))), ","))
+	}
+	return nil
+}
+
+// RemoveLost returns the command that removes a host in a recovery.
+func RemoveLost(h Host) RemoveHost {
+	return RemoveHost{Name: h.Name, ID: h.ID, Left: true, Unproved: []string{"copies", "files"}}
+}
+
+// Lost reports whether the host was removed by a recovery of the quorum. If it returns, it stops
+// its copies and keeps their files.
+func (r Revocation) Lost() bool { return r.Left && len(r.Unproved) > 0 }
+
+// presumeGranted gives every singleton and address a lease that no host holds, because the log may
+// lack a grant. The next grant then waits for the longest grace. A singleton that still runs keeps
+// its lease: its host has renewed in time, so no other host can have got it.
+func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
+	timers, leased := c.Timers.OrDefault(), ed.state.ClaimedAddresses()
+	for l := range values(ed.state.leases) {
+		leased[l.App] = true
+		if l.Timers.Grace > timers.Grace {
+			timers = l.Timers
+		}
+	}
+	for e := range values(ed.state.apps) {
+		if e.Spec.Singleton {
+			leased[e.Spec.Name] = true
+		}
+	}
+	for _, h := range c.Survivors {
+		for _, held := range h.Assignments.Leases {
+			if slices.ContainsFunc(h.Running, func(k CopyKey) bool { return k.App == held.App }) {
+				delete(leased, held.App)
+				ed.state.leases = insert(ed.state.leases, held.App, &Lease{
+					App: held.App, Host: h.Name, HostID: h.ID, Boot: held.Boot, Token: held.Token, Renewed: ed.tx.index, Timers: timers,
+				})
+			}
+		}
+	}
+	for name := range leased { // order does not matter
+		ed.state.leases = insert(ed.state.leases, name, &Lease{App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, Timers: timers})
+	}
+}
