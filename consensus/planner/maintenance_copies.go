@@ -45,7 +45,7 @@ func (a *appPlan) markReturning(h *hostPlan, had int) {
 			had--
 		case c.Goal == h.Name || slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.host == h && r.Relief.N == c.N }):
 			c.Goal, c.returns, underWay = h.Name, true, true
-		case c.settled && c.Goal == "":
+		case !c.idle() && c.Goal == "":
 			away = append(away, c)
 		}
 	}

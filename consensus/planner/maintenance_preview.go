@@ -10,7 +10,7 @@ import (
 // PlanMaintenance previews a maintenance. Each host is judged as the mesh is now. The error names
 // the hosts that do not answer, do not consent, or are needed for the quorum.
 func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.BeginMaintenance) (topology.MaintenancePlan, *topology.Rejected) {
-	var plan topology.MaintenancePlan
+	plan := topology.MaintenancePlan{Hosts: []topology.HostPlan{}}
 	if _, res := s.Apply(s.Revision()+1, topology.Command{BeginMaintenance: &c}); res.Err != nil {
 		return plan, res.Err
 	}
