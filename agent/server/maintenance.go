@@ -42,9 +42,6 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	if err != nil {
 		return nil, err
 	}
-	if revision, ok := state.Accepted(r.Header.Get(api.HeaderRequest)); ok { // its plan would be refused now
-		return topology.MaintenancePlan{Hosts: []topology.HostPlan{}, ID: revision}, nil
-	}
 	begin := topology.BeginMaintenance{
 		Step: req.Step, Hosts: req.Hosts, Version: req.Version, Packages: req.Packages,
 		Timeout: cmp.Or(req.Timeout, intent.Duration(topology.DefaultMaintenanceTimeout)),
@@ -56,7 +53,8 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	}
 	obs.Voters = s.leader.Voters()
 	plan, refused := planner.PlanMaintenance(state, obs, begin)
-	if refused != nil {
+	repeated := !req.DryRun && state.Accepted(r.Header.Get(api.HeaderRequest)) // commit returns the first result
+	if refused != nil && !repeated {
 		return nil, mesh.Rejection(refused)
 	}
 	if req.DryRun {

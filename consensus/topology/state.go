@@ -127,10 +127,10 @@ func (s *State) MeshName() string { return s.meshName }
 // commands that create a mesh.
 func (s *State) Founding() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
 
-// Accepted returns the revision after the command with this request id, if that is remembered.
-func (s *State) Accepted(requestID string) (revision uint64, ok bool) {
-	first, ok := s.requests.Get([]byte(requestID))
-	return first.Revision, ok
+// Accepted reports whether a command with this request id is remembered.
+func (s *State) Accepted(requestID string) bool {
+	_, ok := s.requests.Get([]byte(requestID))
+	return ok
 }
 
 // Trust returns the mesh's secrets.

@@ -66,6 +66,17 @@ func TestTroubles(t *testing.T) {
 		"updates": {func(in *Input) { in.Apps[0].State, in.Apps[1].State = topology.AppRolling, topology.AppStopped }, "1 of 3 apps is well; 1 is being changed; 1 is stopped."},
 		"one voter": {func(in *Input) { in.Mesh.Voters = in.Mesh.Voters[:1] },
 			"All 3 apps are well. Losing h1 would leave the mesh without a leader."},
+		"a host reboots": {func(in *Input) {
+			in.Mesh.Voters, in.Hosts[1].Status = in.Mesh.Voters[:1], hostFailed
+			in.Hosts[1].Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: "h2", Phase: topology.HostOrdered, Why: "it has not returned"}
+		}, `All 3 apps are well.
+notice: The reboot of host h2 is under way. It has not returned. Follow it: ganglion reboot`},
+		"a reboot has failed": {func(in *Input) {
+			in.Hosts[1].Maintenance = &topology.MaintenanceStatus{
+				ID: 1, Step: topology.StepReboot, Host: "h2", Pending: []string{"h2", "h1"}, Outcome: topology.MaintenanceFailed, Why: "after 15m, it has not gone down",
+			}
+		}, `All 3 apps are well. Any one host may be lost.
+warning: The reboot stopped at host h2. After 15m, it has not gone down. Host h1 was not touched. Repair the host, and begin again. To dismiss this: ganglion reboot --cancel`},
 		"crash loop": {func(in *Input) { fail(&in.Apps[0], 1, topology.CopyBackoff, "exit 1") }, `1 of 3 apps is not well.
 warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. Read its output: ganglion logs a0/1`},
 		"first start without a place": {func(in *Input) {

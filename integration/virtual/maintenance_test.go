@@ -189,6 +189,10 @@ func TestRebootOfTheOnlyHostStopsAppsInOrder(t *testing.T) {
 		if running := m.History().Running(""); len(running) != 3 {
 			t.Errorf("after the reboot: %v", running)
 		}
+		id := m.begin(rebootAll).ID // the same request, sent again
+		if st := m.finish(); st.ID != id || len(m.order) != 1 {
+			t.Errorf("the repeated request got id %d; %+v; orders went to %v", id, st, m.order)
+		}
 	})
 }
 

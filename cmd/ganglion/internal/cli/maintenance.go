@@ -42,7 +42,7 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	if m.cancel {
 		return usagef("%s: --cancel takes no arguments", step)
 	}
-	if st, err := m.cli.mesh().Maintenance(ctx); err == nil && m.repeats(st) && !m.dryRun {
+	if st, err := m.cli.mesh().Maintenance(ctx); err == nil && m.repeats(ctx, st) && !m.dryRun {
 		fmt.Fprintf(m.cli.errs, "This %s is under way already.\n", step)
 		return m.follow(ctx, st.ID)
 	}
@@ -67,12 +67,17 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	return m.follow(ctx, plan.ID)
 }
 
-// repeats reports whether the maintenance under way does all that the request asks for. It takes
-// --all for a repetition, whatever the hosts.
-func (m *maintenanceCmd) repeats(st topology.MaintenanceStatus) bool {
-	return st.Active() && st.Step == m.req.Step && st.Version == m.req.Version && !slices.ContainsFunc(m.req.Hosts, func(host string) bool {
-		return !slices.Contains(st.Pending, host) && !slices.Contains(st.Done, host)
-	})
+// repeats reports whether the maintenance under way does all that the request asks for.
+func (m *maintenanceCmd) repeats(ctx context.Context, st topology.MaintenanceStatus) bool {
+	if !st.Active() || st.Step != m.req.Step || st.Version != m.req.Version {
+		return false
+	}
+	missing := func(host string) bool { return !slices.Contains(st.Pending, host) && !slices.Contains(st.Done, host) }
+	if !m.req.All {
+		return !slices.ContainsFunc(m.req.Hosts, missing)
+	}
+	hosts, err := m.cli.mesh().Hosts(ctx)
+	return err == nil && !slices.ContainsFunc(hosts, func(h api.Host) bool { return missing(h.Name) })
 }
 
 // resume follows or cancels the last maintenance. usage says how to begin one.
