@@ -302,6 +302,10 @@ func TestRebootEndsEarly(t *testing.T) {
 			func(s *rebootSim) { s.hosts[2].upAt = 1 << 30 }, 0,
 			"reboot of h2 (1 of 3) failed: after 5m, without it only 1 of 3 voters would answer, which is no quorum (ganglion peers)",
 		},
+		"the other copy is not ready": {
+			func(s *rebootSim) { s.hosts[0].copies[CopyKey{App: "db"}].readyAt = 1 << 30 }, 0,
+			"reboot of h2 (1 of 3) failed: after 5m, too few other copies of db are well for db/1 to stop",
+		},
 		"a host is removed": {
 			func(s *rebootSim) {
 				s.hosts[1].upAt = 1 << 30
