@@ -28,6 +28,9 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 	}
 	cmd.At = time.Now().UnixMilli()
 	data, err := topology.EncodeCommand(cmd)
+	if err == nil && cmd.Heartbeat == nil {
+		err = n.machine.try(data)
+	}
 	if err != nil {
 		return topology.Result{}, fmt.Errorf("apply: %w: %w", ErrNoEncoding, err)
 	}

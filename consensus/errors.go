@@ -26,7 +26,7 @@ var (
 	// ErrUnknownOutcome means that a command may or may not have been committed:
 	// read before trying again, or repeat it with the same request id.
 	ErrUnknownOutcome = errors.New("the outcome is unknown: the command may or may not have been committed")
-	// ErrNoEncoding means that a command makes no log entry that voters could read.
+	// ErrNoEncoding means that a command makes no log entry that voters could read and apply.
 	ErrNoEncoding = errors.New("the command cannot be proposed")
 	// ErrStopped means that the node does not run (yet, or any more).
 	ErrStopped = errors.New("consensus is not running")

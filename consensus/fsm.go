@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 )
 
 // published is the state that readers see: immutable, replaced as a whole by
@@ -68,6 +70,8 @@ type fsm struct {
 	release topology.Release // the commands that this server understands
 	halt    func(error)      // notifies the node; must not block
 	halted  error            // set once: nothing is applied or snapshotted any more
+
+	applying sync.Mutex // keeps try and Apply from building on one state at the same time
 }
 
 // outcome is the result that Apply returns to the proposer.
@@ -77,23 +81,51 @@ type outcome struct {
 }
 
 // Apply applies one entry. An entry that cannot be understood halts this
-// server: to skip it would be to diverge from those that understand it.
+// server, and so does one that panics: to skip it would be to diverge from those that apply it.
 func (f *fsm) Apply(entry *raft.Log) any {
 	if f.halted != nil {
 		return outcome{err: f.halted}
 	}
-	cmd, err := topology.DecodeCommand(entry.Data)
-	if err == nil {
-		err = f.release.Fits(cmd, f.release.Level)
-	}
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	next, result, err := f.next(entry.Index, entry.Data)
 	if err != nil {
-		f.halted = fmt.Errorf("apply entry %d: %w: %w: run the version that wrote it", entry.Index, ErrHalted, err)
+		remedy := "run the version that wrote it"
+		if errors.As(err, new(*panics.Error)) {
+			remedy = "run a version without the bug"
+		}
+		f.halted = fmt.Errorf("apply entry %d: %w: %w: %s", entry.Index, ErrHalted, err, remedy)
 		f.halt(f.halted)
 		return outcome{err: f.halted}
 	}
-	next, result := f.state.Load().Apply(entry.Index, cmd)
 	f.put(next, entry.Index)
 	return outcome{result: result}
+}
+
+// next returns the state after an entry. The caller holds applying.
+func (f *fsm) next(index uint64, data []byte) (next *topology.State, result topology.Result, err error) {
+	bug := panics.Catch(func() {
+		var cmd topology.Command
+		if cmd, err = topology.DecodeCommand(data); err == nil {
+			err = f.release.Fits(cmd, f.release.Level)
+		}
+		if err == nil {
+			next, result = f.state.Load().Apply(index, cmd)
+		}
+	})
+	return next, result, cmp.Or(bug, err)
+}
+
+// try applies an entry and drops the outcome. It returns only a panic, which would halt every
+// server if the entry were committed (S14).
+func (f *fsm) try(data []byte) error {
+	f.applying.Lock()
+	defer f.applying.Unlock()
+	_, _, err := f.next(f.state.Load().Revision()+1, data)
+	if errors.As(err, new(*panics.Error)) {
+		return err
+	}
+	return nil
 }
 
 // StoreConfiguration records the log index of the present configuration, which raft does
@@ -111,8 +143,10 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore replaces the state by that of a snapshot.
 func (f *fsm) Restore(r io.ReadCloser) error {
-	state, err := topology.Read(r)
-	if err = errors.Join(err, r.Close()); err != nil {
+	var state *topology.State
+	var err error
+	bug := panics.Catch(func() { state, err = topology.Read(r) })
+	if err = errors.Join(bug, err, r.Close()); err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 	if state.Level() > f.release.Level {
@@ -126,7 +160,9 @@ type snapshot struct{ state *topology.State }
 
 // Persist writes the snapshot; raft flushes it to disk before it counts.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.state.Write(sink); err != nil {
+	var err error
+	bug := panics.Catch(func() { err = s.state.Write(sink) })
+	if err = cmp.Or(bug, err); err != nil {
 		return errors.Join(fmt.Errorf("write snapshot: %w", err), sink.Cancel())
 	}
 	return sink.Close()

@@ -3,12 +3,14 @@
 package panics
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"path"
 	"runtime"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Error is a panic. It omits the panic's value, which may quote a declaration, unless the
@@ -16,10 +18,18 @@ import (
 type Error struct {
 	What  string // the runtime's message, or "panic"
 	Where string // file and line
-	Stack string // the calls, without their arguments
+	stack string
 }
 
 func (e *Error) Error() string { return "a bug in ganglion (" + e.What + " at " + e.Where + ")" }
+
+// Stack returns the calls that led to the panic in err, without their arguments.
+func Stack(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.stack
+	}
+	return ""
+}
 
 // Catch calls f and returns its panic as an *Error, or nil. f must release its locks by defer.
 func Catch(f func()) (err error) {
@@ -50,7 +60,7 @@ func describe(value any) *Error {
 		}
 		stack = append(stack, path.Base(f.Function)+" "+where)
 	}
-	e.Stack = strings.Join(stack, ", ")
+	e.stack = strings.Join(stack, ", ")
 	return e
 }
 
@@ -58,52 +68,56 @@ func describe(value any) *Error {
 // A nil Guard only catches.
 type Guard struct {
 	Logger *slog.Logger
-	// Note shows a text among the notes of the host; an empty one clears that of the key. Optional.
+	// Note shows a text among the notes of the host; an empty one clears that of the key.
 	Note func(key, text string)
 	// Inject is called before the work of a part, with its input. Tests panic in it. Optional.
 	Inject func(part string, input any)
 
-	mu     sync.Mutex
-	broken map[string]string // where the last call panicked, by part
+	mu    sync.Mutex
+	noted map[string]string // by part
 }
 
-// Do is like Catch, for one piece of work of a part on an input. A panic is logged once for each
-// place, and noted until a later call for that part returns.
+// Do is like Catch, for one piece of work of a part on an input, and calls Report.
 func (g *Guard) Do(part string, input any, f func()) error {
-	if g == nil {
-		return Catch(f)
-	}
 	err := Catch(func() {
-		if g.Inject != nil {
+		if g != nil && g.Inject != nil {
 			g.Inject(part, input)
 		}
 		f()
 	})
-	bug, _ := err.(*Error) //nolint:errorlint // Catch wraps nothing
-	g.report(part, bug)
+	g.Report(part, err)
 	return err
 }
 
-func (g *Guard) report(part string, bug *Error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	where, note := "", ""
-	if bug != nil {
-		where, note = bug.Where, part+": "+bug.Error()+"; undo the last change, and report it with ganglion debug"
-	}
-	if g.broken[part] == where {
+// Report takes a result of Catch. A new panic is logged, and stays noted until a
+// call for the same part with nil.
+func (g *Guard) Report(part string, err error) {
+	if g == nil {
 		return
 	}
-	if bug == nil {
-		delete(g.broken, part)
-	} else {
-		if g.broken == nil {
-			g.broken = map[string]string{}
-		}
-		g.broken[part] = where
-		g.Logger.Error("a part of the agent has panicked; the others go on", "part", part, "error", bug, "stack", bug.Stack)
+	note := ""
+	if err != nil {
+		note = part + ": " + err.Error() + "; undo the last change, and report it with ganglion debug"
 	}
-	if g.Note != nil {
-		g.Note("panic in "+part, note)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.noted[part] == note {
+		return
 	}
+	if g.noted == nil {
+		g.noted = map[string]string{}
+	}
+	if g.noted[part] = note; err != nil {
+		g.Logger.Error("a part of the agent has panicked; the others go on", "part", part, "error", err, "stack", Stack(err))
+	}
+	g.Note("panic in "+part, note)
 }
+
+// The pause before work that has panicked is tried again doubles from FirstRetry to LastRetry.
+const (
+	FirstRetry = time.Second
+	LastRetry  = time.Minute
+)
+
+// NextRetry returns the pause that follows one of d.
+func NextRetry(d time.Duration) time.Duration { return min(max(2*d, FirstRetry), LastRetry) }
