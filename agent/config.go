@@ -113,6 +113,8 @@ type Seams struct {
 	CertificateLife time.Duration
 	// ClockError is added to the wall clock that this host reports and checks certificates by.
 	ClockError time.Duration
+	// Fault is called before a part of the agent works on an input. A test panics in it.
+	Fault func(part string, input any)
 	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
 	Sample func(api.SampleRequest) api.Samples
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.

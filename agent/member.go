@@ -31,6 +31,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/overload"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -79,6 +80,7 @@ type member struct {
 	prober    *mesh.PortProber
 	load      overload.Meter
 	notes     *mesh.Notes
+	panics    *panics.Guard
 	reportNow chan struct{} // cap 1: a report would say something new
 
 	// The work of this host.
@@ -123,6 +125,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	boot, _ := m.self.Clock()
 	m.boot = newBootWatch(st, boot)
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
+	m.panics = &panics.Guard{Logger: m.log, Note: m.notes.Set, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	var opened closers
 	defer func() {
@@ -287,17 +290,22 @@ func (m *member) found(ctx context.Context) error {
 	return nil
 }
 
+// partAssignments names the work on assignments in the note about a panic (S14).
+const partAssignments = "assignments"
+
 // applyAssignments gives new assignments to every part. Packages are pinned, and reflexes
 // muted, before a copy starts or stops.
 func (m *member) applyAssignments(now, before topology.HostAssignments) {
-	m.cache.update()
-	m.secrets.cache.Want(now)
-	m.reflexes.Deploying(now)
-	m.mirrors.Set(now)
-	m.data.Set(now)
-	m.copies.Set(now)
-	m.services.Wake()
-	m.reflexes.Assigned(now)
+	_ = m.panics.Do(partAssignments, now, func() { // the guard reports it, and the next assignments are tried again
+		m.cache.update()
+		m.secrets.cache.Want(now)
+		m.reflexes.Deploying(now)
+		m.mirrors.Set(now)
+		m.data.Set(now)
+		m.copies.Set(now)
+		m.services.Wake()
+		m.reflexes.Assigned(now)
+	})
 	m.decommission.wake()
 	m.keys.Wake()
 	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil && now.Maintenance == nil {

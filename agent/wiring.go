@@ -77,7 +77,7 @@ func (m *member) openWork() error {
 	directory := services.NewDirectory()
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
-		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Logger: m.log,
+		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Guard: m.panics, Logger: m.log,
 		Beside: func(ctx context.Context, node *consensus.Node) {
 			var chores sync.WaitGroup
 			defer chores.Wait()
@@ -105,7 +105,7 @@ func (m *member) openWork() error {
 	}
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
-		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Logger: m.log,
+		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, ReportNow: m.reportNow,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
@@ -123,11 +123,13 @@ func (m *member) openWork() error {
 		log: m.log, news: make(chan struct{}, 1),
 	}
 	if stored := m.assignments.Current(); stored.MeshID != "" {
-		m.cache.update()
-		m.secrets.cache.Want(stored)
-		m.mirrors.Set(stored)
-		m.data.Set(stored)
-		m.copies.Resume(stored)
+		_ = m.panics.Do(partAssignments, stored, func() { // the guard reports it, and the copies run on
+			m.cache.update()
+			m.secrets.cache.Want(stored)
+			m.mirrors.Set(stored)
+			m.data.Set(stored)
+			m.copies.Resume(stored)
+		})
 	}
 	return nil
 }

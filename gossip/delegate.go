@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 )
 
 // Message kinds of the pool. Serf's own start at 0; only its leave and join intents are
@@ -32,11 +34,21 @@ type delegate struct {
 	log   *slog.Logger
 
 	emptyRoom atomic.Int64 // the room in an empty packet: the highest limit seen
+	panicked  atomic.Bool
 }
 
 func (d *delegate) NodeMeta(limit int) []byte { return d.serf.NodeMeta(limit) }
 
-func (d *delegate) NotifyMsg(b []byte) {
+// survive drops a message whose handling panics. Other hosts would send it again after a restart (S14).
+func (d *delegate) survive(handle func()) {
+	if err := panics.Catch(handle); err != nil && !d.panicked.Swap(true) {
+		d.log.Error("gossip: a message is dropped; further ones are not logged", "error", err, "stack", panics.Stack(err))
+	}
+}
+
+func (d *delegate) NotifyMsg(b []byte) { d.survive(func() { d.hear(b) }) }
+
+func (d *delegate) hear(b []byte) {
 	if len(b) == 0 {
 		return
 	}
@@ -101,7 +113,9 @@ func (d *delegate) LocalState(join bool) []byte {
 	return d.table.appendAll(b, time.Now())
 }
 
-func (d *delegate) MergeRemoteState(b []byte, join bool) {
+func (d *delegate) MergeRemoteState(b []byte, join bool) { d.survive(func() { d.merge(b, join) }) }
+
+func (d *delegate) merge(b []byte, join bool) {
 	const header = 5
 	if len(b) < header || b[0] != stateMarker {
 		d.log.Debug("state of another host not understood", "bytes", len(b))
@@ -138,7 +152,7 @@ func (p pinger) AckPayload() []byte {
 func (p pinger) NotifyPingComplete(n *memberlist.Node, took time.Duration, payload []byte) {
 	p.trips.note(n.Name, took, time.Now())
 	if len(payload) > 0 {
-		p.receive(payload, true)
+		p.survive(func() { p.receive(payload, true) })
 	}
 	p.rest()
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -86,4 +87,25 @@ func TestNotesAreBounded(t *testing.T) {
 	if !ok || heard != 1 || string(rest) != "x" {
 		t.Errorf("ok %v, heard %d, rest %q", ok, heard, rest)
 	}
+}
+
+// TestNoteThatPanicsIsDropped: a note reaches a host by gossip and in each exchange of state, and
+// the host panics on it. It stays a member and hears other notes (S14).
+func TestNoteThatPanicsIsDropped(t *testing.T) {
+	inMesh(t, func(m *mesh) {
+		hosts := m.five()
+		sender, k := keepNotes(hosts[0]), &keeper{host: hosts[1]}
+		var dropped atomic.Int32
+		hosts[1].OnNote(func(b []byte) {
+			if string(b) == "poison" {
+				dropped.Add(1)
+				panic("poison")
+			}
+			k.add(bytes.Clone(b))
+		})
+		sender.add([]byte("poison"))
+		m.within(30*time.Minute, "the note comes again and again", func() bool { return dropped.Load() > 8 })
+		sender.add([]byte("sound"))
+		m.within(30*time.Second, "the next note arrives", func() bool { return k.knows("sound") })
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -122,7 +123,10 @@ func (c *checker) probeOnce(life context.Context, p probe) workload.Probed {
 	ctx, cancel := context.WithTimeout(life, p.timeout)
 	defer cancel()
 	begun := time.Now()
-	err := p.run(ctx)
+	var err error
+	if bug := panics.Catch(func() { err = p.run(ctx) }); bug != nil {
+		err = bug
+	}
 	if err == nil {
 		return workload.Probed{Outcome: workload.Passed}
 	}

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -21,6 +22,7 @@ type mailbox struct {
 
 	mu      *sync.Mutex // the Manager's; guards the rest
 	unread  *mail       // nil: none
+	taken   *mail       // the last that take returned; nil: none
 	actions []pendingAction
 }
 
@@ -47,7 +49,7 @@ func (b *mailbox) take() *mail {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in := b.unread
-	b.unread = nil
+	b.unread, b.taken = nil, cmp.Or(in, b.taken)
 	return in
 }
 

@@ -302,7 +302,7 @@ func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool
 func (m *Manager) launch(ctx context.Context, r *runner) {
 	m.runners[r.id] = r
 	m.announce()
-	m.wg.Go(func() { r.run(ctx) })
+	m.wg.Go(func() { m.supervise(ctx, r) })
 }
 
 // retire forgets a runner that has nothing left to do, unless new work has

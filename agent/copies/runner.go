@@ -96,6 +96,7 @@ func (r *runner) run(ctx context.Context) {
 	var wake time.Time
 	r.recall(ctx)
 	r.replayEnd(ctx)
+	r.end = nil
 	if r.handle != nil {
 		r.exits = r.handle.Exited()
 		r.held = portsOf(r.handle.Instance().Spec)

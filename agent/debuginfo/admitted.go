@@ -100,4 +100,4 @@ var admitted = map[string]string{
 var admittedPackages = []string{"agent/mesh", "consensus", "events", "gossip", "internal/panics", "trust"}
 
 // admittedKeys are the attributes whose text goes into a report from the log lines of other packages.
-var admittedKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "part", "phase", "reflex", "sense", "then", "unit"}
+var admittedKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "part", "phase", "reflex", "sense", "stack", "then", "unit"}

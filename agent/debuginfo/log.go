@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 )
 
 // Bounds of a Log, in bytes: of all lines, and of one text.
@@ -133,6 +134,9 @@ func siftAttr(key string, v slog.Value) string {
 
 // cause returns the part of an error that has a fixed text.
 func cause(err error) string {
+	if bug, ok := errors.AsType[*panics.Error](err); ok {
+		return bug.Error()
+	}
 	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return omitted + ": " + errno.Error()
 	}

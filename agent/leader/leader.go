@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -37,7 +38,13 @@ const (
 	idlePerItem = 200 * time.Microsecond
 )
 
-// Config configures a Leader. Every field but OnLead and Beside is required.
+// The parts that work on each state, by the names in the note about a panic (S14).
+const (
+	partPlanner = "planner"
+	partNames   = "names table"
+)
+
+// Config configures a Leader. Every field but OnLead, Beside and Guard is required.
 type Config struct {
 	Mesh   mesh.Membership
 	Tags   *mesh.Tags
@@ -49,6 +56,7 @@ type Config struct {
 	OnLead func(leads bool)                   // called when a term of office begins and ends
 	// Beside runs beside each term of office, which ends with its context.
 	Beside func(context.Context, *consensus.Node)
+	Guard  *panics.Guard
 	Logger *slog.Logger
 }
 
@@ -95,7 +103,7 @@ func New(cfg Config) *Leader {
 		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
 		asked: map[string]time.Time{}, answers: map[string]askedReach{},
 	}
-	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, changed: make(chan struct{})}
+	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
 	l.lessor = newLessor(m.Raft, m.Self.Clock, cfg.Lease)
 	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
@@ -125,15 +133,18 @@ func (l *Leader) Run(ctx context.Context) error {
 			}
 			state := node.State()
 			decided = node.Changed(state.Revision())
-			if l.watch(state, members, time.Now()) {
-				arrived = time.After(arriveTime)
-			}
+			_ = l.cfg.Guard.Do(partPlanner, state, func() { // the guard reports it
+				if l.watch(state, members, time.Now()) {
+					arrived = time.After(arriveTime)
+				}
+			})
 			select { // watch costs time for each host
 			case <-ctx.Done():
 			case <-elected:
 			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
 			}
 		} else {
+			l.cfg.Guard.Report(partPlanner, nil)
 			l.updateGate(false, false, nil, topology.Observations{}, time.Now()) // a host outside the quorum knows no roster
 		}
 		select {
@@ -215,7 +226,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		gossiped, reported, froze := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake, rest := l.step(ctx, node, state)
+		wake, rest := leaderTick, leaderTick // after a panic, which the guard reports
+		_ = l.cfg.Guard.Do(partPlanner, state, func() { wake, rest = l.step(ctx, node, state) })
 		l.voters.tend(ctx, node, term)
 		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
 			l.log.Warn("advance the rotation of the gossip key", "error", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -27,6 +28,7 @@ const (
 // NamesTable builds the names table while this host leads, and serves its changes. It has a
 // goroutine of its own, so that no commit of the leader's loop delays a change.
 type NamesTable struct {
+	guard   *panics.Guard
 	reports *HostReports
 	pool    *gossip.Pool
 	pace    mesh.Pace
@@ -43,6 +45,7 @@ type NamesTable struct {
 func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	n.update(func() bool { n.leading = true; return true })
 	defer n.update(func() bool { n.leading, n.journal = false, nil; return true })
+	defer n.guard.Report(partNames, nil)
 	stored, at := n.stored()
 	for !n.reports.observe(node.State().Hosts(), n.pool.Members(), time.Now()).Settled {
 		if !pause.For(ctx, max(50*time.Millisecond, n.pace.PerHost(buildGap))) {
@@ -51,7 +54,7 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	}
 	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
-		table = names.Build(state, n.reports.ready(state), table)
+		_ = n.guard.Do(partNames, state, func() { table = names.Build(state, n.reports.ready(state), table) }) // or the last one stays
 		changed := n.update(func() bool {
 			if n.journal != nil {
 				return n.journal.Set(table)

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -87,7 +88,7 @@ func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel conte
 func (w *worker) run(ctx context.Context) {
 	defer close(w.done)
 	for request := (approval{done: make(chan error, 1)}); ctx.Err() == nil; {
-		request.done <- w.step(ctx, request)
+		request.done <- w.survive(ctx, request)
 		select {
 		case <-ctx.Done():
 		case request = <-w.approvals:
@@ -101,6 +102,18 @@ func (w *worker) run(ctx context.Context) {
 	if w.exe != nil {
 		w.exe.close()
 	}
+}
+
+// survive is step with a panic as a failure of the program (S14).
+func (w *worker) survive(ctx context.Context, request approval) (err error) {
+	bug := panics.Catch(func() { err = w.step(ctx, request) })
+	if bug == nil {
+		return err
+	}
+	w.governor.Forget()
+	w.decided = 0
+	w.publish(ctx, live.Verdict{Holds: []topology.Hold{failed(bug)}})
+	return bug
 }
 
 // step runs the program if its view has changed, and commits what may be applied of its output.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -26,7 +28,7 @@ type factSource interface {
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
-// loopConfig configures a loop. Disabled, Announce, Lease and Logger are optional.
+// loopConfig configures a loop. Disabled, Announce, Lease, Guard and Logger are optional.
 type loopConfig struct {
 	Dir    string // for state and journal; created if missing
 	Host   string // seeds the jitter of back-offs
@@ -50,6 +52,7 @@ type loopConfig struct {
 	// Emit receives the outcomes in order, on the engine's goroutine. It may do one plain write,
 	// and must not retain its argument.
 	Emit   func(outcome)
+	Guard  *panics.Guard
 	Logger *slog.Logger // default: none
 }
 
@@ -119,6 +122,10 @@ type loop struct {
 	stored  string // the last snapshot on disk, without its time
 	touched bool   // the state may have changed since the last snapshot
 	storing bool   // a snapshot is scheduled
+
+	rules   []*reflexes.Rule // the last that were set; nil: none yet
+	rest    time.Duration    // the last pause after a panic with these rules; 0: none
+	resting bool             // the engine has panicked, and has no rules yet
 }
 
 // call is a function that runs on the engine's goroutine.
@@ -144,13 +151,10 @@ func newLoop(cfg loopConfig) (*loop, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	boot, _ := cfg.Clock()
-	seed := fnv.New64a()
-	seed.Write([]byte(cfg.Host))
 	r := &loop{
 		cfg: cfg, log: cfg.Logger, bell: make(chan struct{}, 1), done: make(chan struct{}),
 		ended: make(chan ended), flights: map[reflexes.ActID]flight{},
-		engine: reflexes.NewEngine(reflexes.Config{Boot: boot, Seed: seed.Sum64(), Disabled: cfg.Disabled}),
+		engine: newEngine(&cfg),
 	}
 	var err error
 	r.journal, err = openJournal(cfg.Dir, r.log)
@@ -158,6 +162,13 @@ func newLoop(cfg loopConfig) (*loop, error) {
 		return nil, fmt.Errorf("open journal of reflexes: %w", err)
 	}
 	return r, nil
+}
+
+func newEngine(cfg *loopConfig) *reflexes.Engine {
+	boot, _ := cfg.Clock()
+	seed := fnv.New64a()
+	seed.Write([]byte(cfg.Host))
+	return reflexes.NewEngine(reflexes.Config{Boot: boot, Seed: seed.Sum64(), Disabled: cfg.Disabled})
 }
 
 // now is the time on the boot clock.
@@ -171,22 +182,23 @@ func (r *loop) post(f call) {
 	r.mu.Lock()
 	r.wait = append(r.wait, f)
 	r.mu.Unlock()
-	select {
-	case r.bell <- struct{}{}:
-	default:
-	}
+	notify.Send(r.bell)
 }
 
 // ask runs f on the engine's goroutine and waits for it. It reports whether f was called.
 func (r *loop) ask(ctx context.Context, f call) bool {
-	called := make(chan struct{})
+	answered := make(chan bool, 1)
 	r.post(func(e *reflexes.Engine, now reflexes.Boot) {
-		f(e, now)
-		close(called)
+		called := false
+		defer func() { answered <- called }()
+		if !r.resting { // its empty answer would end throttles and claims
+			f(e, now)
+			called = true
+		}
 	})
 	select {
-	case <-called:
-		return true
+	case called := <-answered:
+		return called
 	case <-ctx.Done():
 	case <-r.done:
 	}
@@ -195,11 +207,18 @@ func (r *loop) ask(ctx context.Context, f call) bool {
 
 // SetRules replaces the rules. An unchanged rule keeps its state.
 func (r *loop) SetRules(rules []*reflexes.Rule) {
-	r.post(func(e *reflexes.Engine, now reflexes.Boot) {
-		r.ruled = true
-		e.SetRules(now, rules)
-		r.cfg.Senses.NeedFor(rules, guards(rules))
+	r.post(func(*reflexes.Engine, reflexes.Boot) {
+		r.rules, r.rest = append([]*reflexes.Rule{}, rules...), 0
+		r.rule()
 	})
+}
+
+// rule gives the engine its rules.
+func (r *loop) rule() {
+	r.engine.SetRules(r.now(), r.rules)
+	r.cfg.Senses.NeedFor(r.rules, guards(r.rules))
+	r.ruled, r.resting = true, false
+	r.cfg.Guard.Report(partEngine, nil)
 }
 
 // guards returns the variables that the engine's safeguards read for any rule.

@@ -7,16 +7,63 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // Run runs the reflexes until ctx ends. It then waits for the cancelled actions, and stores the state.
+// After a panic a new engine continues from the disk, as after a restart of the agent (S14).
 func (r *loop) Run(ctx context.Context) error {
 	defer close(r.done)
-	if err := r.restore(); err != nil {
+	for {
+		r.load()
+		disk := newFlusher(r.journal)
+		err := panics.Catch(func() {
+			r.serve(ctx, disk)
+			r.drain(ctx)
+		})
+		disk.close()
+		if err == nil {
+			if data, changed := r.snapshot(); changed {
+				disk.writing(data)()
+			}
+			return r.journal.close()
+		}
+		r.cfg.Guard.Report(partEngine, err)
+		if r.resting && r.rest > 0 { // it may panic without rules too
+			pause.For(ctx, panics.FirstRetry)
+		}
+		r.engine, r.ruled, r.resting, r.rest = newEngine(&r.cfg), false, r.rules != nil, panics.NextRetry(r.rest)
+		notify.Send(r.bell) // for the calls that are left
+	}
+}
+
+// The parts of the reflexes, by the names in the note about a panic.
+const (
+	partEngine = "reflexes"
+	partRules  = "rules of reflexes"
+)
+
+// load gives a new engine the state on disk.
+func (r *loop) load() {
+	var err error
+	if bug := panics.Catch(func() { err = r.restore() }); bug != nil {
+		r.engine = newEngine(&r.cfg)
+		err = errors.Join(bug, r.engine.Restore(r.now(), []byte{}, nil))
+	}
+	if err != nil {
 		r.log.Error("the state of reflexes is damaged: their limits begin used up", "error", err)
 	}
-	disk := newFlusher(r.journal)
+}
+
+// serve drives the engine until ctx ends.
+func (r *loop) serve(ctx context.Context, disk *flusher) {
+	var rested <-chan time.Time
+	if r.resting {
+		rested = time.After(r.rest)
+	}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	store := time.NewTimer(0)
@@ -40,6 +87,9 @@ func (r *loop) Run(ctx context.Context) error {
 				r.storing = true
 				store.Reset(0)
 			}
+		case <-rested:
+			r.rule()
+			r.step(ctx)
 		case <-timer.C:
 			r.step(ctx)
 		case <-store.C:
@@ -49,12 +99,6 @@ func (r *loop) Run(ctx context.Context) error {
 			}
 		}
 	}
-	r.drain(ctx)
-	disk.close()
-	if data, changed := r.snapshot(); changed {
-		disk.writing(data)()
-	}
-	return r.journal.close()
 }
 
 // setTimer asks to be woken when the engine has something to do.
@@ -83,11 +127,14 @@ func (r *loop) restore() error {
 // answer runs the queued calls.
 func (r *loop) answer() {
 	r.mu.Lock()
-	calls := r.wait
-	r.wait = nil
+	calls := len(r.wait)
 	r.mu.Unlock()
 	r.touched = true
-	for _, f := range calls {
+	for range calls {
+		r.mu.Lock() // one at a time, so that a panic loses no other
+		f := r.wait[0]
+		r.wait[0], r.wait = nil, r.wait[1:]
+		r.mu.Unlock()
 		f(r.engine, r.now())
 		r.note()
 	}
@@ -134,7 +181,10 @@ func (r *loop) fire(ctx context.Context, f reflexes.Firing) {
 		if err != nil {
 			e.detail = "its record could not be written: " + err.Error()
 		} else {
-			said, err := r.cfg.Act(ctx, order)
+			var said string
+			if bug := panics.Catch(func() { said, err = r.cfg.Act(ctx, order) }); bug != nil {
+				err = bug
+			}
 			e.result, e.detail = resultOf(said, err, ctx.Err() != nil)
 			e.denied, _ = errors.AsType[*deniedError](err)
 		}

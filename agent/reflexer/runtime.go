@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -50,6 +51,7 @@ type Config struct {
 	AddressesChanged func()
 	ReportNow        chan<- struct{} // cap 1: a report would say something new
 	Logger           *slog.Logger
+	Guard            *panics.Guard // optional
 
 	Labels   map[string]string // of this host
 	AllowRun bool              // whether hooks and senses may run commands
@@ -104,7 +106,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 	r.history.found(cfg.Assignments.Current().Assignments)
 	// The loop calls back only once it runs, when the other parts exist.
 	r.loop, err = newLoop(loopConfig{
-		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Logger: cfg.Logger,
+		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
 		Announce:  func(rules []string) { announce(cfg.Mesh.Pool, rules) },
 		Authority: func(f reflexes.Firing) reflexes.Authority { return r.actions.authority(f) },
 		Lease:     func(f reflexes.Firing) { r.claims.want(f) },
@@ -228,7 +230,8 @@ func (r *Runtime) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-r.assigned:
-			r.load(book, r.cfg.Assignments.Current())
+			sl := r.cfg.Assignments.Current()
+			_ = r.cfg.Guard.Do(partRules, sl, func() { r.load(book, sl) }) // or the last rules stay
 		}
 	}
 }

@@ -14,7 +14,8 @@ import (
 // calls during the shutdown have no effect, as if the process were gone.
 type lifeDriver struct {
 	workload.Driver
-	program []string // as Host.program
+	program []string                     // as Host.program
+	fault   func(part string, input any) // as Config.Fault
 	once    sync.Once
 	gone    chan struct{}
 }
@@ -41,6 +42,9 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	if err := d.alive(ctx); err != nil {
 		return nil, err
 	}
+	if d.fault != nil {
+		d.fault("start", spec)
+	}
 	if d.program != nil {
 		spec.Command = d.program
 	}
@@ -64,6 +68,9 @@ func (d *lifeDriver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 func (d *lifeDriver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([]byte, error) {
 	if err := d.alive(ctx); err != nil {
 		return nil, err
+	}
+	if d.fault != nil {
+		d.fault("check", spec)
 	}
 	return d.Driver.Exec(ctx, spec, argv)
 }

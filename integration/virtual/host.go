@@ -107,7 +107,7 @@ func (h *Host) Start() {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
 	l := &life{driver: newLifeDriver(h.kernel), done: make(chan struct{})}
-	l.driver.program = h.program
+	l.driver.program, l.driver.fault = h.program, h.mesh.cfg.Fault
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
 		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
@@ -239,7 +239,8 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			},
 			Serve:     h.mesh.freshness.serve,
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
-			BootClock: h.bootClock(), HostStops: l.stops.Load,
+			BootClock: h.bootClock(),
+			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load,
 
 			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
 		},

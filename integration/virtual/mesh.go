@@ -60,6 +60,9 @@ type Config struct {
 	Sample     func(host string, req api.SampleRequest) api.Samples
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
 	Maintain func(host string, order topology.MaintenanceOrder) error
+	// Fault is the agent.Seams.Fault of all hosts. It is also called with "start" and the
+	// workload.Spec before a driver starts a copy, and with "check" before it runs a check.
+	Fault func(part string, input any)
 }
 
 func (c *Config) validate() error {
