@@ -13,15 +13,49 @@ import (
 // gossip calls its host alive. A host outside the Raft configuration takes each server that gossip
 // knows for a voter.
 func (r *Router) Servers() []api.Peer {
-	list, _ := r.servers()
+	list, _ := r.servers(r.KnownState)
 	return list
 }
 
-// servers also reports whether gossip knows the hosts of all of them.
-func (r *Router) servers() (list []api.Peer, known bool) {
+// loggedState is the state after the log of a server, up to an index.
+type loggedState struct {
+	node  *consensus.Node
+	end   uint64
+	state *topology.State
+}
+
+// KnownState returns the state of the mesh as this host's Raft server has it; an empty one if
+// there is no server. A restarted server applies no entry before it hears a leader, so until then
+// this is the state after its whole log.
+func (r *Router) KnownState() *topology.State {
+	node := r.raft.Node()
+	if node == nil {
+		return topology.New()
+	}
+	st := node.Status()
+	if !InQuorum(st) {
+		return topology.New()
+	}
+	if st.Leader || !node.Vacant().IsZero() && node.State().MeshID() != "" {
+		r.logged.Store(nil)
+		return node.State()
+	}
+	if last := r.logged.Load(); last != nil && last.node == node && last.end == st.LogEnd {
+		return last.state
+	}
+	state, err := node.Logged()
+	if err != nil {
+		return node.State()
+	}
+	r.logged.Store(&loggedState{node, st.LogEnd, state})
+	return state
+}
+
+// servers also reports whether gossip knows the hosts of all of them. roster names the others.
+func (r *Router) servers(roster func() *topology.State) (list []api.Peer, known bool) {
 	if node := r.raft.Node(); node != nil {
 		if st := node.Status(); InQuorum(st) {
-			return configuredServers(st, node.State(), r.pool.Members(), r.self.Name)
+			return configuredServers(st, roster, r.pool.Members(), r.self.Name)
 		}
 	}
 	list = []api.Peer{}
@@ -36,7 +70,7 @@ func (r *Router) servers() (list []api.Peer, known bool) {
 // configuredServers finds the host of each server of a configuration: in gossip, or else in the
 // roster, because a restarted agent has forgotten the failed hosts. An address stands for a host
 // that neither names.
-func configuredServers(st consensus.Status, state *topology.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
+func configuredServers(st consensus.Status, roster func() *topology.State, members []gossip.Member, self string) (list []api.Peer, known bool) {
 	known = true
 	for _, p := range st.Peers {
 		line, hostID := api.Peer{Name: p.Addr, Addr: p.Addr, Voter: p.Voter}, consensus.HostOf(p.ID)
@@ -50,7 +84,7 @@ func configuredServers(st consensus.Status, state *topology.State, members []gos
 			line.Name, line.Healthy = members[i].Name, members[i].Status == gossip.StatusAlive
 		default:
 			known = false
-			for h := range state.EachHost() {
+			for h := range roster().EachHost() {
 				if h.ID == hostID {
 					line.Name = h.Name
 				}
@@ -88,7 +122,7 @@ func (r *Router) QuorumGone() bool {
 	} else if r.Contact.Holds() || slices.ContainsFunc(r.pool.Tagged(TagRaftID), func(m gossip.Member) bool { return m.Name != r.self.Name }) {
 		return false
 	}
-	servers, known := r.servers()
+	servers, known := r.servers(topology.New) // the count needs no names
 	_, silent := r.Hint.Heard()
 	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
 }

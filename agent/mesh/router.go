@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -25,6 +26,7 @@ type Router struct {
 	links  *Links
 	pace   Pace
 	uplink *uplink
+	logged atomic.Pointer[loggedState] // see KnownState
 
 	Hint    LeaderHint
 	Contact *Contact

@@ -14,13 +14,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// leaderlessAPI answers reads with ?stale= while there is no leader: from the state that this
-// host's Raft server has applied, from gossip, and from the hosts that answer.
+// leaderlessAPI answers reads with ?stale= while there is no leader: from the state of this
+// host's Raft server, from gossip, and from the hosts that answer.
 type leaderlessAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
 	links       *mesh.Links
-	raft        *mesh.RaftSlot
 	router      *mesh.Router
 	host        Host
 	notes       *mesh.Notes
@@ -66,10 +65,7 @@ func (s *leaderlessAPI) tryElected(w http.ResponseWriter, r *http.Request, h han
 
 // answer answers r without a leader. A host without a state first asks the Raft servers.
 func (s *leaderlessAPI) answer(w http.ResponseWriter, r *http.Request, h staleHandler) {
-	state := topology.New()
-	if node := s.raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
-		state = node.State()
-	}
+	state := s.router.KnownState()
 	if state.MeshID() == "" && hopsOf(r) == 0 && s.relay(w, r) {
 		return
 	}

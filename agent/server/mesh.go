@@ -21,6 +21,7 @@ type meshAPI struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
 	raft   *mesh.RaftSlot
+	router *mesh.Router
 	host   Host
 	leader Leader
 	freeze *freeze.Keeper

@@ -74,11 +74,12 @@ func (s *meshAPI) keys(ctx context.Context) (topology.Trust, error) {
 	if node == nil || !mesh.InQuorum(node.Status()) {
 		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", s.self.MeshName(), s.self.Name)
 	}
-	keys := node.State().Trust()
+	state := s.router.KnownState()
+	keys := state.Trust()
 	if len(keys.CAKey) == 0 {
 		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
 	}
-	needed := topology.SecretsOf(node.State()).Keys()
+	needed := topology.SecretsOf(state).Keys()
 	if err := s.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
 		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
 	}

@@ -70,7 +70,7 @@ func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
 
 func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secrets *secretsAPI, live *liveAPI) {
 	settings := &meshAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
 		view: view, secrets: secrets, live: live, backups: cfg.Backups, log: cfg.Logger, certLife: cfg.CertificateLife,
 	}
 	s.mesh = settings

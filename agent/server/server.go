@@ -188,7 +188,7 @@ func New(cfg Config) *Server {
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
 	s.stale = &leaderlessAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, router: cfg.Mesh.Router,
 		host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments, freeze: cfg.Freeze, to: to,
 	}
 	pkgs := s.routePackages(&cfg, to)

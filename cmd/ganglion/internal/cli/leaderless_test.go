@@ -112,8 +112,10 @@ func TestReadingWithoutAQuorumAfterARestart(t *testing.T) {
 		}
 		h1 := survivor{t, m.Host("h1")}
 		h1.Start()
-		h1.want("status", 1, afterTheWait, "no leader: 2 of 3 voters are lost", "web", "!steady")
-		h1.want("hosts", 1, atOnce, "no leader: 2 of 3 voters are lost", "h1 alive voter")
+		h1.want("status", 1, afterTheWait, "ganglion recover --lost h2,h3", "degraded 1/3")
+		h1.want("hosts", 1, atOnce, "no leader: 2 of 3 voters are lost (h2, h3)", "h1 alive voter", "h2 failed voter")
+		h1.want("show web", 1, atOnce, "count = 3")
+		h1.want("snapshot save "+filepath.Join(t.TempDir(), "saved"), 0, atOnce, "2 apps", "with the mesh's keys")
 	})
 }
 
