@@ -325,11 +325,13 @@ func TestLostVotersReturnDuringARecovery(t *testing.T) {
 	})
 }
 
-// Old voters give way although gossip cannot reach them, and save what was declared there.
+// Old voters give way although gossip cannot reach them. They save what was declared there, and their
+// data can be used again.
 func TestLostVotersGiveWayAfterARotation(t *testing.T) {
 	Run(t, Config{Hosts: 3, Settle: 5 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		voter, lost := m.Hosts[0], m.Hosts[1:]
+		m.fill(stored("db", lost[0]))
 		m.Isolate(voter)
 		m.recoverAt(voter, lost...)
 		m.Await(time.Minute, "apply", func(ctx context.Context) error { return m.TryApply(ctx, []intent.App{App("old", 1)}, lost...) })
@@ -344,8 +346,38 @@ func TestLostVotersGiveWayAfterARotation(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer saved.Close()
-		if b, err := topology.ReadBackup(saved); err != nil || len(b.State.Apps()) != 1 || len(b.State.Trust().CAKey) > 0 {
+		if b, err := topology.ReadBackup(saved); err != nil || len(b.State.Apps()) != 2 || len(b.State.Trust().CAKey) > 0 {
 			t.Errorf("the saved state is %+v, %v", b, err)
+		}
+		m.Join(lost[0])
+		m.AwaitMembers(time.Minute, 2)
+		post(m, "/v1/apps/db/move", nil, api.MoveRequest{Host: lost[0].Name, Restore: true})
+		m.AwaitReady(time.Minute, "db", 1)
+		mirrored{t, m}.expect("row")
+	})
+}
+
+// No host is gone, but two voters have lost their logs.
+func TestRecoveryFromLostLogs(t *testing.T) {
+	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.Apply(App("web", 3))
+		m.AwaitReady(time.Minute, "web", 3)
+		before := m.History().Running("web")
+		for _, h := range m.Hosts[:2] {
+			h.Kill()
+		}
+		for _, h := range m.Hosts[:2] {
+			h.rest()
+			if err := os.Remove(filepath.Join(h.dataDir(), "raft/raft/log.db")); err != nil {
+				t.Fatal(err)
+			}
+			h.Start()
+		}
+		m.recoverAt(m.Hosts[0])
+		m.AwaitVoters(time.Minute, 3)
+		if m.AwaitReady(time.Minute, "web", 3); !slices.Equal(m.History().Running("web"), before) {
+			t.Errorf("%v ran, and %v run", before, m.History().Running("web"))
 		}
 	})
 }
