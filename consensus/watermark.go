@@ -80,11 +80,7 @@ func (n *Node) keepWatermark(ctx context.Context) {
 	}
 	for {
 		next := watermark{Server: n.id, Index: max(n.watermark.Index, n.State().Revision())}
-		for _, p := range n.Status().Peers {
-			if p.Voter {
-				next.Voters++
-			}
-		}
+		next.Voters, _ = n.Status().Voters()
 		var changed <-chan struct{} // nil after a write, to bound their rate
 		wait := watermarkEvery
 		// A server that has applied nothing leaves the watermark of its predecessor.

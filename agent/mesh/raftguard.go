@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -12,16 +13,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// The purposes of the two messages that open a connection of trust.ALPNRaftProved.
+// The purposes of the messages that open a connection of trust.ALPNRaftProved.
 const (
-	raftCall   = "raft call"
-	raftAnswer = "raft answer"
+	raftCall    = "raft call"
+	raftAnswer  = "raft answer"
+	raftVerdict = "raft verdict" // follows an answer with a Tail
 )
 
 // raftHello names the Raft server of its sender.
 type raftHello struct {
 	Server     string `json:"server"`
 	Recoveries uint64 `json:"recoveries,omitempty"` // of its log, see topology.Recoveries
+
+	// A caller that is the only voter sets Alone. A non-voter then answers with its Tail, and gets the
+	// verdict whether its log has diverged.
+	Alone bool            `json:"alone,omitempty"`
+	Tail  *consensus.Tail `json:"tail,omitempty"`
 }
 
 // raftPeer is the other end of a Raft connection.
@@ -102,11 +109,13 @@ func (r *Roster) raftView() raftView {
 }
 
 func (r *Roster) raftHello() raftHello {
-	return raftHello{Server: r.raft.ServerID(), Recoveries: r.raftView().recoveries}
+	v := r.raftView()
+	voters, votes := v.status.Voters()
+	return raftHello{Server: r.raft.ServerID(), Recoveries: v.recoveries, Alone: votes && voters == 1}
 }
 
 // admitRaft identifies the caller of an accepted connection, and answers it if it is admitted.
-func (r *Roster) admitRaft(conn *tls.Conn) (p raftPeer, err error) {
+func (r *Roster) admitRaft(ctx context.Context, conn *tls.Conn) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
 	if why := r.Stranger(cs); why != "" {
 		return p, errors.New(why)
@@ -123,8 +132,23 @@ func (r *Roster) admitRaft(conn *tls.Conn) (p raftPeer, err error) {
 	if err := r.raftView().check(p); err != nil {
 		return p, err
 	}
-	return p, trust.Send(conn, AuthorityOf(r.raft.Node()), raftAnswer, r.raftHello())
+	node, answer := r.raft.Node(), r.raftHello()
+	if node != nil && hello.Alone {
+		if _, votes := node.Status().Voters(); !votes {
+			answer.Tail = new(node.Tail())
+		}
+	}
+	if err := trust.Send(conn, AuthorityOf(node), raftAnswer, answer); err != nil || answer.Tail == nil {
+		return p, err
+	}
+	var diverged bool
+	if _, err := r.self.Identity.Receive(conn, raftVerdict, &diverged); err != nil || !diverged {
+		return p, err
+	}
+	return p, errors.Join(errDiverged, r.raft.drop(ctx, node, errDiverged.Error()))
 }
+
+var errDiverged = errors.New("the log of the only voter was put back from a backup, and the non-voter has other entries")
 
 // greetRaft proves this host's server on a connection that it has opened, and checks that the peer
 // is the server that is meant.
@@ -143,8 +167,24 @@ func (r *Roster) greetRaft(conn *tls.Conn, server string) (p raftPeer, err error
 			return p, errors.New("another raft server has that address")
 		}
 		p.recoveries = hello.Recoveries
+		if err := r.judgeTail(conn, hello.Tail); err != nil {
+			return p, err
+		}
 	}
 	v := r.raftView()
 	v.status = consensus.Status{} // raft chose the server, and may have to notify it of its removal
 	return p, v.check(p)
+}
+
+// judgeTail sends the verdict on the log of a non-voter, if that has asked for it.
+func (r *Roster) judgeTail(conn *tls.Conn, tail *consensus.Tail) error {
+	node := r.raft.Node()
+	if tail == nil || node == nil {
+		return nil
+	}
+	diverged := node.Lacks(*tail)
+	if err := trust.Send(conn, trust.Authority{}, raftVerdict, diverged); err != nil || !diverged {
+		return err
+	}
+	return errDiverged
 }

@@ -99,7 +99,7 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 		conn.Close()
 		return
 	}
-	kept, err := d.identify(conn, d.Roster.admitRaft)
+	kept, err := d.identify(conn, func(c *tls.Conn) (raftPeer, error) { return d.Roster.admitRaft(ctx, c) })
 	if err != nil {
 		d.Roster.log.Debug("raft connection refused", "from", conn.RemoteAddr(), "why", err)
 	} else if !l.offer(ctx, kept) {

@@ -48,8 +48,13 @@ func (s *RaftSlot) GiveWay(ctx context.Context, recoveries uint64) error {
 	if !s.Superseded(recoveries) {
 		return nil
 	}
-	s.log.Warn("the mesh was recovered without this host's Raft server, which ends now", "declarations_saved_to", s.superseded)
-	if err := s.saveSuperseded(n); err != nil { // two leaders are worse than a missing file
+	return s.drop(ctx, n, "the mesh was recovered without it")
+}
+
+// drop saves the state of a server whose log the mesh has left behind, ends it and wipes the log.
+func (s *RaftSlot) drop(ctx context.Context, n *consensus.Node, why string) error {
+	s.log.Warn("this host's Raft server ends", "why", why, "declarations_saved_to", s.superseded)
+	if err := s.saveSuperseded(n); err != nil { // two logs are worse than a missing file
 		s.log.Error("end superseded raft server", "error", err)
 	}
 	return s.end(ctx, n, func() error { return consensus.Wipe(s.dir) })

@@ -41,7 +41,7 @@ func runSlot(t *testing.T, dir string) *RaftSlot {
 		dir: dir, addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
 		log:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		note:  func(string) {},
-		begin: make(chan *consensus.Node, 1), finish: make(chan chan error), onMove: func() {},
+		begin: make(chan *consensus.Node, 1), finish: make(chan ending), onMove: func() {},
 	}
 	s.moved.Store(new(make(chan struct{})))
 	s.Reopen()

@@ -79,6 +79,9 @@ func TestHostsAheadOfTheMeshSaySo(t *testing.T) {
 		putBack()
 		voter.Start()
 		m.Await(time.Minute, "both hosts have the note", noted(true))
+		if _, err := os.Stat(filepath.Join(another(m, voter).dataDir(), "superseded.snap")); err != nil {
+			t.Errorf("the non-voter has kept its log, which has diverged: %v", err)
+		}
 
 		m.freshness.mu.Lock()
 		clear(m.freshness.last) // the hosts go back on purpose
