@@ -14,7 +14,8 @@ import (
 
 // recoverLost is recover --lost.
 func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
-	lost = slices.DeleteFunc(strings.Split(strings.ReplaceAll(strings.Join(lost, ","), " ", ","), ","), func(name string) bool { return name == "" })
+	// A hint names a voter by its address if the host does not know its name. The refusal then has the name.
+	lost = slices.DeleteFunc(strings.Fields(strings.Join(lost, " ")), func(name string) bool { return strings.Contains(name, ":") })
 	for _, name := range lost {
 		if err := checkName("recover", name); err != nil {
 			return err
