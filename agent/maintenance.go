@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -44,20 +45,13 @@ func rebootStep(cfg *Config) hostStep {
 	return hostStep{do: func(ctx context.Context, _ topology.MaintenanceOrder) error { return pid1.Reboot(ctx) }}
 }
 
-func upgradeStep(cfg *Config) hostStep {
-	if cfg.Seams.Upgrade != nil {
-		return hostStep{do: cfg.Seams.Upgrade}
-	}
-	return hostStep{refusal: "its agent cannot install packages"}
-}
-
 // maintainer carries out the orders of a maintenance on this host. It acts only on assignments
 // that a leader has confirmed to this run of the agent: a stored order may have been cancelled.
 type maintainer struct {
 	self        *mesh.Self
 	raft        *mesh.RaftSlot
 	assignments *assignmentStore
-	version     string
+	upgrader    *upgrader
 	reboot      hostStep
 	upgrade     hostStep
 	log         *slog.Logger
@@ -73,10 +67,11 @@ type failedOrder struct {
 }
 
 func newMaintainer(m *member) *maintainer {
+	upgrader := newUpgrader(m)
 	return &maintainer{
-		self: m.self, raft: m.raft, assignments: m.assignments, version: m.cfg.Version, log: m.log,
+		self: m.self, raft: m.raft, assignments: m.assignments, upgrader: upgrader, log: m.log,
 		reboot:    consent("allow_reboot", m.cfg.AllowReboot, rebootStep(m.cfg)),
-		upgrade:   consent("allow_upgrade", m.cfg.AllowUpgrade, upgradeStep(m.cfg)),
+		upgrade:   consent("allow_upgrade", m.cfg.AllowUpgrade, upgrader.step()),
 		reportNow: m.reportNow, kick: make(chan struct{}, 1),
 	}
 }
@@ -98,15 +93,15 @@ func (t *maintainer) run(ctx context.Context) error {
 		case <-t.kick:
 		}
 		order := t.assignments.Current().Maintenance
-		if boot, _ := t.self.Clock(); !order.Due(boot, t.version) || order.ID == begun {
+		if boot, _ := t.self.Clock(); !order.Due(boot, t.upgrader.version(order)) || order.ID == begun {
 			continue
 		}
 		begun = order.ID
 		if err := t.carryOut(ctx, *order); err != nil && ctx.Err() == nil {
 			t.log.Error("maintenance of this host failed", "step", order.Step, "error", err)
 			t.failed.Store(&failedOrder{order.ID, topology.Clip(err.Error())})
-			notify.Send(t.reportNow)
 		}
+		notify.Send(t.reportNow)
 	}
 }
 
@@ -123,8 +118,11 @@ func (t *maintainer) carryOut(ctx context.Context, order topology.MaintenanceOrd
 }
 
 func (t *maintainer) report() *topology.MaintenanceReport {
-	r := &topology.MaintenanceReport{Version: t.version, NoReboot: t.reboot.refusal, NoUpgrade: t.upgrade.refusal}
 	assigned := t.assignments.Current()
+	r := &topology.MaintenanceReport{Version: t.upgrader.version(assigned.Maintenance), NoReboot: t.reboot.refusal, NoUpgrade: t.upgrade.refusal}
+	if r.Format = t.upgrader.format; r.Format != "" {
+		r.Arch = runtime.GOARCH
+	}
 	if assigned.Maintenance == nil {
 		return r
 	}

@@ -47,6 +47,7 @@ const (
 	dirOutput   = "output" // of copies
 
 	dirArtifacts  = "artifacts"
+	dirUpgrade    = "upgrade"
 	dirRestic     = "restic"      // the cache of restic
 	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
 )

@@ -144,6 +144,13 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 			w.Stored = append(w.Stored, packages.Ref{Digest: artifact.Digest(d)})
 		}
 	}
+	if m := state.Maintenance(); m.Active() { // every voter, since one at a time is away
+		for _, p := range m.Packages {
+			if d, err := artifact.ParseDigest(p.Digest); err == nil {
+				w.Stored = append(w.Stored, packages.Ref{Digest: d})
+			}
+		}
+	}
 	earlier := map[artifact.Digest]bool{}
 	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
 		earlier[artifact.Digest(p.Digest)] = true

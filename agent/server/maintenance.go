@@ -60,6 +60,12 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	if req.DryRun {
 		return plan, nil
 	}
+	for _, p := range begin.Packages {
+		if state.Signing().Required && len(state.SignedBy(p.Digest)) == 0 {
+			return nil, api.Errorf(api.CodeRejected, "upgrade: the %s for %s is not signed by a key that this mesh trusts, and signatures are required; "+
+				"put its signature beside it, as FILE.minisig or FILE.sig", p.Format, p.Arch)
+		}
+	}
 	res, err := commit(r, s.raft, topology.Command{BeginMaintenance: &begin})
 	plan.ID = res.Revision
 	return plan, err

@@ -20,7 +20,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 	refused := map[string][]string{}
 	for _, name := range MaintenanceSequence(c.Hosts, obs.Leader) {
 		h := view.byName[name]
-		if why := view.maintenanceRefusal(h, c.Step); why != "" {
+		if why := view.maintenanceRefusal(h, c); why != "" {
 			if refused[why] == nil {
 				reasons = append(reasons, why)
 			}
@@ -43,12 +43,16 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 	return plan, &topology.Rejected{Kind: topology.RejectConflict, Why: fmt.Sprintf("%s %s; nothing was changed", c.Step, strings.Join(reasons, "; "))}
 }
 
-func (v *meshView) maintenanceRefusal(h *hostPlan, step topology.MaintenanceStep) string {
+func (v *meshView) maintenanceRefusal(h *hostPlan, c topology.BeginMaintenance) string {
 	if !h.fresh {
 		return "the host does not report to the leader; bring it back, or name only the other hosts"
 	}
-	if why := h.obs.Maintenance.Refusal(step); why != "" {
+	r := h.obs.Maintenance
+	if why := r.Refusal(c.Step); why != "" {
 		return why
+	}
+	if _, fits := topology.PackageFor(c.Packages, r.Format, r.Arch); c.Step == topology.StepUpgrade && r.Format != "" && !fits {
+		return fmt.Sprintf("no package is the %s for %s; name that file too, or choose other hosts with --host", topology.Clip(r.Format), topology.Clip(r.Arch))
 	}
 	return v.quorumRisk(h.Name)
 }

@@ -54,6 +54,16 @@ type AgentPackage struct {
 	Digest string `json:"digest"`
 }
 
+// PackageFor returns the package for a kind of host.
+func PackageFor(packages []AgentPackage, format, arch string) (AgentPackage, bool) {
+	for _, p := range packages {
+		if p.Format == format && p.Arch == arch {
+			return p, true
+		}
+	}
+	return AgentPackage{}, false
+}
+
 // BeginMaintenance begins a Maintenance. It is rejected while another is under way.
 type BeginMaintenance struct {
 	Step  MaintenanceStep `json:"step"`
@@ -115,6 +125,9 @@ type MaintenanceOrder struct {
 // MaintenanceReport is what a host reports for a Maintenance.
 type MaintenanceReport struct {
 	Version string `json:"version,omitempty"` // of the agent
+	// Format and Arch are those of the package that an upgrade needs; empty: not known.
+	Format string `json:"format,omitempty"`
+	Arch   string `json:"arch,omitempty"`
 	// NoReboot and NoUpgrade say why the host refuses the step, and what to do; empty: it consents.
 	NoReboot  string `json:"no_reboot,omitempty"`
 	NoUpgrade string `json:"no_upgrade,omitempty"`

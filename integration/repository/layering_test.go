@@ -132,7 +132,7 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"client", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/filecopy", "workload/image/", "workload/program", "workload/restic", "workload/signature", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
+	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/artifact", "workload/filecopy", "workload/image/", "workload/program", "workload/restic", "workload/signature", "workload/syspackage", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
 
 	"cmd/ganglion":                             {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
 	"cmd/ganglion/internal/cli":                {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},

@@ -71,6 +71,25 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 	return l, err
 }
 
+// Verbatim takes a file as it is, for a package that hosts store and never unpack. Close it when done.
+func Verbatim(ctx context.Context, path string) (*Local, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("it is not a file")
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	l := &Local{Name: filepath.Base(path), file: f}
+	if err := l.digest(ctx); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
+// ReadAt implements io.ReaderAt.
+func (l *Local) ReadAt(p []byte, off int64) (int, error) { return l.file.ReadAt(p, off) }
+
 func (l *Local) fromFile(ctx context.Context, path string, whole bool) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -23,6 +23,7 @@ type maintenanceCmd struct {
 	req                         api.MaintenanceRequest
 	yes, dryRun, detach, cancel bool
 	timeout                     time.Duration
+	prepare                     func(context.Context) error // runs after the user has agreed; may be nil
 }
 
 // newMaintenanceCmd adds the flags that both commands have.
@@ -60,6 +61,11 @@ func (m *maintenanceCmd) begin(ctx context.Context) error {
 	}
 	if err := m.cli.confirm(m.yes, step, fmt.Sprintf("Begin the %s of %s?", step, strings.Join(m.req.Hosts, ", "))); err != nil {
 		return err
+	}
+	if m.prepare != nil {
+		if err := m.prepare(ctx); err != nil {
+			return err
+		}
 	}
 	if plan, err = m.cli.mesh().Maintain(ctx, m.req); err != nil {
 		return err
