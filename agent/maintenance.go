@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,21 @@ func consent(key string, allowed bool, step hostStep) hostStep {
 	return step
 }
 
+// hostBoot returns an id that changes with each reboot. A host that is a container keeps the boot id
+// of its kernel, so the time at which its PID 1 started is added.
+func hostBoot(cfg *Config) string {
+	boot, _ := cfg.bootClock()()
+	if boot == "" || cfg.Seams.BootClock != nil {
+		return boot
+	}
+	const startTime = 19 // among the fields after the name
+	stat, _ := os.ReadFile("/proc/1/stat")
+	if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > startTime {
+		return boot + "/" + string(fields[startTime])
+	}
+	return boot
+}
+
 func rebootStep(cfg *Config) hostStep {
 	if cfg.Seams.Reboot != nil {
 		return hostStep{do: cfg.Seams.Reboot}
@@ -48,7 +64,7 @@ func rebootStep(cfg *Config) hostStep {
 // maintainer carries out the orders of a maintenance on this host. It acts only on assignments
 // that a leader has confirmed to this run of the agent: a stored order may have been cancelled.
 type maintainer struct {
-	self        *mesh.Self
+	boot        string // see hostBoot
 	raft        *mesh.RaftSlot
 	assignments *assignmentStore
 	upgrader    *upgrader
@@ -69,7 +85,7 @@ type failedOrder struct {
 func newMaintainer(m *member) *maintainer {
 	upgrader := newUpgrader(m)
 	return &maintainer{
-		self: m.self, raft: m.raft, assignments: m.assignments, upgrader: upgrader, log: m.log,
+		boot: hostBoot(m.cfg), raft: m.raft, assignments: m.assignments, upgrader: upgrader, log: m.log,
 		reboot:    consent("allow_reboot", m.cfg.AllowReboot, rebootStep(m.cfg)),
 		upgrade:   consent("allow_upgrade", m.cfg.AllowUpgrade, upgrader.step()),
 		reportNow: m.reportNow, kick: make(chan struct{}, 1),
@@ -93,7 +109,7 @@ func (t *maintainer) run(ctx context.Context) error {
 		case <-t.kick:
 		}
 		order := t.assignments.Current().Maintenance
-		if boot, _ := t.self.Clock(); !order.Due(boot, t.upgrader.version(order)) || order.ID == begun {
+		if !order.Due(t.boot, t.upgrader.version(order)) || order.ID == begun {
 			continue
 		}
 		begun = order.ID
@@ -119,7 +135,7 @@ func (t *maintainer) carryOut(ctx context.Context, order topology.MaintenanceOrd
 
 func (t *maintainer) report() *topology.MaintenanceReport {
 	assigned := t.assignments.Current()
-	r := &topology.MaintenanceReport{Version: t.upgrader.version(assigned.Maintenance), NoReboot: t.reboot.refusal, NoUpgrade: t.upgrade.refusal}
+	r := &topology.MaintenanceReport{Boot: t.boot, Version: t.upgrader.version(assigned.Maintenance), NoReboot: t.reboot.refusal, NoUpgrade: t.upgrade.refusal}
 	if r.Format = t.upgrader.format; r.Format != "" {
 		r.Arch = runtime.GOARCH
 	}

@@ -194,7 +194,7 @@ const starvedAbove = 0.6
 func (m *member) copiesConfig(recorded *copyEvents, directory *services.Directory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
-		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock,
+		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
 		Starved: func() bool {

@@ -38,10 +38,8 @@ func (m *Manager) set(s topology.HostAssignments, waiting bool) {
 		if o.spec.Container != nil {
 			o.spec.Container.NoRoot = s.ImageRootOff
 		}
-		if s.Maintenance != nil && o.target.Stopped == "" {
-			if boot, _ := m.cfg.BootClock(); s.Maintenance.Stops(o.id.App, boot) {
-				o.target.Stopped = "its host is about to reboot"
-			}
+		if o.target.Stopped == "" && s.Maintenance.Stops(o.id.App, m.cfg.HostBoot) {
+			o.target.Stopped = "its host is about to reboot"
 		}
 		orders[o.id] = o
 	}

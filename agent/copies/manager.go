@@ -59,6 +59,7 @@ type Config struct {
 	// BootClock returns the id of this boot, empty if unknown, and the uptime. The default
 	// is the host's clock.
 	BootClock func() (boot string, up time.Duration)
+	HostBoot  string        // the boot that orders of a reboot name
 	Stable    time.Duration // being ready for this long resets the back-off; default workload.DefaultStable
 	// LastOutput returns the line of a copy's output that explains its exit (see
 	// workload.Cause). It becomes part of a failed copy's reason. Optional.

@@ -85,7 +85,15 @@ func (p *maintenancePlanner) stepDone() bool {
 	if p.m.Step == topology.StepUpgrade {
 		return o.Maintenance != nil && o.Maintenance.Version == p.m.Version
 	}
-	return p.m.Boot != "" && o.Boot != "" && o.Boot != p.m.Boot
+	return p.m.Boot != "" && p.boot() != "" && p.boot() != p.m.Boot
+}
+
+// boot returns the id of the host's present boot, or "".
+func (p *maintenancePlanner) boot() string {
+	if r := p.host.obs.Maintenance; r != nil && r.Boot != "" && len(r.Boot) <= topology.MaxID {
+		return r.Boot
+	}
+	return p.host.obs.Boot
 }
 
 func (p *maintenancePlanner) awayWhy() string {
@@ -114,7 +122,7 @@ func (p *maintenancePlanner) begin() MaintenanceDecision {
 	if p.m.Step == topology.StepUpgrade {
 		return p.advance(topology.HostOrdered)
 	}
-	if p.m.Boot = p.host.obs.Boot; p.m.Boot == "" {
+	if p.m.Boot = p.boot(); p.m.Boot == "" {
 		return p.fail("it reports no boot id, so its reboot could not be verified")
 	}
 	return p.advance(topology.HostMoving)

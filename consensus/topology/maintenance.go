@@ -125,6 +125,8 @@ type MaintenanceOrder struct {
 // MaintenanceReport is what a host reports for a Maintenance.
 type MaintenanceReport struct {
 	Version string `json:"version,omitempty"` // of the agent
+	// Boot changes with each reboot, also of a container. Empty: the boot id of the kernel counts.
+	Boot string `json:"boot,omitempty"`
 	// Format and Arch are those of the package that an upgrade needs; empty: not known.
 	Format string `json:"format,omitempty"`
 	Arch   string `json:"arch,omitempty"`
