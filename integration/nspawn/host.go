@@ -371,6 +371,17 @@ func (h *Host) PowerOff(ctx context.Context) error {
 	return h.wait(ctx)
 }
 
+// Off reports whether the host has ended. A host that reboots itself stays off until PowerOn.
+func (h *Host) Off() bool {
+	select {
+	case err := <-h.ended:
+		h.ended <- err // for the next caller
+		return true
+	default:
+		return false
+	}
+}
+
 // Crash kills all processes of the host. Unlike CutPower, it loses no write.
 func (h *Host) Crash(ctx context.Context) error {
 	if h.leader > 1 {
