@@ -5,6 +5,7 @@ package install
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -40,6 +41,8 @@ func TestShopAfterDisasters(t *testing.T) {
 		section string
 		do      func(section string)
 	}{
+		{"Two of three hosts are gone", s.twoOfThreeGone},
+		{"One of two hosts is gone", s.oneOfTwoGone},
 		{"All hosts are gone", s.allGone},
 	} {
 		begun := time.Now()
@@ -51,10 +54,44 @@ func TestShopAfterDisasters(t *testing.T) {
 	}
 }
 
+// twoOfThreeGone leaves only the host of the database, which must not restart or lose an order.
+func (s *shop) twoOfThreeGone(section string) {
+	survivor, before := s.databaseHost(), s.admin.ready("db", 1)
+	lost := slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return h == survivor })
+	s.destroy(lost...)
+	s.serveFrom(survivor)
+	s.follow(section, "h2", lost[0].Name, "h3", lost[1].Name)
+	s.findOrders()
+	if after := s.admin.ready("db", 1); !maps.Equal(before, after) {
+		s.Errorf("the database was %v and is %v", before, after)
+	}
+}
+
+// oneOfTwoGone joins a host, and destroys the voter with the database.
+func (s *shop) oneOfTwoGone(section string) {
+	voter, second := s.admin, s.newHost()
+	second.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create"))
+	voter.ready("nginx", 2)
+	var mirrored time.Time
+	voter.await(func() error {
+		st, err := voter.status("db")
+		if err != nil || len(st.Data) != 1 || st.Data[0].Mirror == nil || st.Data[0].Mirror.Host != second.Name || st.Data[0].Mirror.Taken.IsZero() {
+			return fmt.Errorf("%s has no mirror: %+v, %w", second.Name, st.Data, err)
+		}
+		mirrored = st.Data[0].Mirror.Taken
+		return nil
+	})
+	s.destroy(voter)
+	s.serveFrom(second)
+	s.forgetOrdersAfter(mirrored)
+	s.follow(section, "h1", voter.Name, "h2", second.Name)
+	s.findOrders()
+}
+
 // allGone brings the shop back from restic, with the orders of its last backup.
 func (s *shop) allGone(section string) {
 	spare := s.newHost()
-	s.atRisk.from = time.Now()
+	saved := time.Now()
 	s.ganglion("backup", "now", "db")
 	s.admin.await(func() error {
 		var mesh api.Mesh
@@ -66,6 +103,7 @@ func (s *shop) allGone(section string) {
 	})
 	s.destroy(s.hosts...)
 	s.serveFrom(spare)
+	s.forgetOrdersAfter(saved)
 	s.follow(section)
 	s.findOrders()
 	s.admin.ready("web", 3)
@@ -86,7 +124,16 @@ func (s *shop) destroy(hosts ...*host) {
 // serveFrom makes a host the only one for the admin and the customers.
 func (s *shop) serveFrom(h *host) {
 	s.admin, s.hosts = h, []*host{h}
+	s.customers.ordering.Lock() // no answer of a destroyed host is under way
+	defer s.customers.ordering.Unlock()
 	s.customers.note(func(o *orders) { o.hosts, o.streak = s.hosts, 0 })
+}
+
+// forgetOrdersAfter gives up the orders that a mirror or a backup of a time may lack.
+func (s *shop) forgetOrdersAfter(at time.Time) {
+	s.customers.note(func(o *orders) {
+		o.confirmed = slices.DeleteFunc(slices.Clone(o.confirmed), func(o order) bool { return o.at.After(at) })
+	})
 }
 
 // follow types the commands of a section of the page, and waits until the shop takes orders. names
@@ -99,7 +146,7 @@ func (s *shop) follow(section string, names ...string) {
 	if len(lines) == 0 {
 		s.Fatalf("the page has no command under %q: %v", section, err)
 	}
-	s.atRisk.to = time.Now()
+	begun := time.Now()
 	for _, line := range lines {
 		typed := strings.NewReplacer(names...).Replace(line[1]) + " --yes"
 		out, err := s.admin.Run(s.Context(), "env", "RESTIC_PASSWORD="+restictest.Password, "sh", "-c", typed+" 2>&1")
@@ -107,8 +154,7 @@ func (s *shop) follow(section string, names ...string) {
 			s.Fatal(err)
 		}
 	}
+	returned := time.Since(begun)
 	s.awaitOrders()
-	confirmed := s.customers.seen().confirmed
-	first := confirmed[slices.IndexFunc(confirmed, func(o order) bool { return o.at.After(s.atRisk.to) })]
-	s.Logf("the first order came %v after the command began, and all orders after %v", first.at.Sub(s.atRisk.to).Round(time.Second), time.Since(s.atRisk.to).Round(time.Second))
+	s.Logf("the commands returned after %v, and the shop took orders after %v", returned.Round(time.Second), time.Since(begun).Round(time.Second))
 }

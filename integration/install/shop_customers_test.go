@@ -43,9 +43,10 @@ func (o order) String() string { return o.item + o.at.Format(" at 15:04:05.000")
 
 // customers order five times a second, from each host in turn.
 type customers struct {
-	shop   *shop
-	client http.Client
-	asking sync.Mutex // held while the mesh is asked, and while it has no power
+	shop     *shop
+	client   http.Client
+	ordering sync.Mutex // held from the choice of a host to its answer
+	asking   sync.Mutex // held while the mesh is asked, and while it has no power
 
 	mu     sync.Mutex
 	orders orders
@@ -62,9 +63,10 @@ func startCustomers(s *shop) *customers {
 	s.Cleanup(running.Wait)
 	running.Go(func() {
 		for n := 0; pause.For(s.Context(), 200*time.Millisecond); n++ {
-			if hosts := c.seen().hosts; len(hosts) > 0 {
-				c.order(hosts[n%len(hosts)], fmt.Sprint("item-", n))
-			}
+			c.ordering.Lock()
+			hosts := c.seen().hosts
+			c.order(hosts[n%len(hosts)], fmt.Sprint("item-", n))
+			c.ordering.Unlock()
 			c.askMesh()
 		}
 	})
