@@ -128,8 +128,9 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 		return
 	}
 	var voters []string
-	for _, p := range node.Status().Peers {
-		if p.Voter {
+	peers := node.Status().Peers
+	for _, p := range peers {
+		if p.Voter || len(peers) <= packages.Holders { // the second host of two may have to recover the mesh
 			voters = append(voters, p.ID)
 		}
 	}

@@ -72,6 +72,14 @@ func (s *shop) oneOfTwoGone(section string) {
 	voter, second := s.admin, s.newHost()
 	second.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create"))
 	voter.ready("nginx", 2)
+	voter.await(func() error {
+		var list []api.Artifact
+		out, _ := voter.try("ganglion", "artifact", "list", "-o", "json")
+		if json.Unmarshal([]byte(out), &list) != nil || slices.ContainsFunc(list, func(a api.Artifact) bool { return len(a.Hosts) < 2 }) {
+			return fmt.Errorf("%s lacks packages: %s", second.Name, out)
+		}
+		return nil
+	})
 	var mirrored time.Time
 	voter.await(func() error {
 		st, err := voter.status("db")
