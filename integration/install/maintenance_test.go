@@ -87,7 +87,7 @@ func TestUpgradeAndReboot(t *testing.T) {
 	f.step("upgrade", f.upgrade)
 	f.step("reboot --all", f.rebootAll)
 	stop()
-	f.step("systemctl reboot", f.plainReboot) // its time includes a new stage of the rule
+	f.step("systemctl reboot", f.plainReboot)
 }
 
 func (f *fleet) step(name string, do func()) {
@@ -128,6 +128,7 @@ func openFleet(t *testing.T) *fleet {
 		h.must(join...)
 	}
 	f.admin.hostsAlive(3)
+	f.ganglion("mesh", "set", "reflex_stage=off") // or only one host may claim in the first minutes
 	f.admin.write("/root/apps.hcl", fleetApps+fleetClaim, 0o644)
 	f.ganglion("apply", "/root/apps.hcl")
 	for _, format := range []string{"deb", "rpm"} {
