@@ -61,7 +61,10 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	t.state.era = era + recoveryEras
 	t.noteSetting(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
 	ed := newEditors(t)
-	ed.settings.setLevel(SetLevel{Level: RetentionLevel}) // a server of an earlier release cannot tell the two logs apart
+	// A server of an earlier release cannot tell the two logs apart.
+	if r := ed.settings.setLevel(SetLevel{Level: RetentionLevel}); r != nil {
+		return nil, nil, r
+	}
 	adopt := &adopter{editors: ed, log: s, newer: c.newerThan(s)}
 	if r := adopt.all(c); r != nil {
 		return nil, nil, r

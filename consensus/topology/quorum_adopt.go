@@ -84,7 +84,9 @@ func (ad *adopter) roster(survivors []Survivor) *Rejected {
 	for _, h := range ad.state.Hosts() {
 		if revoked[h.ID] {
 			delete(revoked, h.ID)
-			ad.hosts.remove(RemoveHost{Name: h.Name, ID: h.ID})
+			if r := ad.hosts.remove(RemoveHost{Name: h.Name, ID: h.ID}); r != nil {
+				return r
+			}
 			ad.note(AdoptedRemoval, h.Name, "")
 		}
 	}
@@ -345,7 +347,9 @@ func (ad *adopter) mirrored(spec intent.App, known bool, o MirrorOrder) App {
 // remains declares a stopped app of which only data is left.
 func (ad *adopter) remains(spec intent.App, created uint64) {
 	ad.declare(spec, "", created)
-	ad.apps.setRunning(SetRunning{App: spec.Name, Stopped: true})
+	app, _ := ad.state.App(spec.Name)
+	app.Stopped = true
+	ad.tx.setApp(app)
 	ad.note(AdoptedRemains, spec.Name, "")
 }
 
