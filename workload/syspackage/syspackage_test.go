@@ -51,3 +51,14 @@ func TestRelease(t *testing.T) {
 		}
 	}
 }
+
+// Whatever is accepted has a version and an architecture that are safe to print.
+func FuzzRead(f *testing.F) {
+	f.Add(syspackagetest.File(Deb, Name, "1.2.0", "arm64"))
+	f.Add(syspackagetest.File(RPM, Name, "1.2.0", "x86_64"))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		if info, err := read(file); err == nil && !(word.MatchString(info.Version) && word.MatchString(info.Arch) && info.Release() != "") {
+			t.Errorf("got %+v", info)
+		}
+	})
+}
