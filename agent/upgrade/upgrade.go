@@ -87,7 +87,8 @@ func Installed() string {
 		return ""
 	}
 	// The package managers are not asked: the agent starts while they hold their locks.
-	for _, mark := range [][2]string{{syspackage.RPM, "/usr/lib/ganglion/ganglion.cil"}, {syspackage.Deb, "/var/lib/dpkg/info/ganglion.list"}} {
+	// Both packages have the second file, and only the rpm has the first.
+	for _, mark := range [][2]string{{syspackage.RPM, "/usr/lib/ganglion/ganglion.cil"}, {syspackage.Deb, "/usr/lib/ganglion/stop-copies"}} {
 		if _, err := os.Stat(mark[1]); err == nil {
 			return mark[0]
 		}
