@@ -181,8 +181,9 @@ func TestWhoHasASecret(t *testing.T) {
 	const value = "canary-in-the-mesh"
 	labels := map[string]map[string]string{hostName(2): {"db": "yes"}}
 	Run(t, Config{Hosts: 2, Seed: 1, Labels: labels}, func(t *testing.T, m *Mesh) {
-		m.Form()
 		voter, worker := m.Hosts[0], m.Hosts[1]
+		worker.voter = "never" // or it gets the key, as the second host of two
+		m.Form()
 		m.setSecret(value)
 		app := withSecret("db", 1, "")
 		app.Place.Require = []string{"db == 'yes'"}
@@ -201,6 +202,7 @@ func TestWhoHasASecret(t *testing.T) {
 
 		voter.Crash()
 		worker.Crash()
+		worker.voter = ""
 		worker.Start()
 		m.Await(time.Minute, "the copy starts without a voter", func(context.Context) error {
 			if running := m.History().Running("db"); len(running) != 1 || worker.Kernel().Secret(running[0].Copy, "pw").Loaded != value {
