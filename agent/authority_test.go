@@ -248,7 +248,7 @@ var endpoints = []struct {
 }
 
 func TestEveryEndpointWithEveryCredential(t *testing.T) {
-	hosts := startMesh(t, 2)
+	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
 	authority, meshID := h1.authority(), h1.agent.member.Load().self.Identity.Peer().MeshID
 	otherID := mesh.NewID()

@@ -18,7 +18,7 @@ import (
 // A removed host receives nothing through its open connections, neither its agent's nor its
 // programs'.
 func TestRemovedHostHearsNoMore(t *testing.T) {
-	hosts := startMesh(t, 2) // only the first host votes and runs a NATS server
+	hosts := startStar(t, 2) // only the first host votes and runs a NATS server
 	own, links := hosts[1].agent.member.Load(), hosts[1].agent.member.Load().links
 	var conn net.Conn
 	var from *bufio.Reader
@@ -64,7 +64,7 @@ func TestRemovedHostHearsNoMore(t *testing.T) {
 // TestNobodyIsAVoterByGossipAlone: a host may gossip the id of a voter's server, but it does not
 // connect from that server's address.
 func TestNobodyIsAVoterByGossipAlone(t *testing.T) {
-	hosts := startMesh(t, 2)
+	hosts := startStar(t, 2)
 	h1, h2 := hosts[0].agent.member.Load(), hosts[1].agent.member.Load()
 	h2.tags.Set(mesh.TagRaftID, h1.raft.ServerID())
 	waittest.For(t, "h2's claim is heard", func() error {

@@ -22,7 +22,7 @@ import (
 )
 
 func TestCertificatesAtThePorts(t *testing.T) {
-	hosts := startMesh(t, 2)
+	hosts := startStar(t, 2)
 	t.Run("only Raft servers speak Raft", func(t *testing.T) { onlyServersSpeakRaft(t, hosts) })
 	t.Run("every port shows a renewed certificate", func(t *testing.T) { portsShowRenewal(t, hosts) })
 }
