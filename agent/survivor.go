@@ -4,7 +4,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// survivor returns what this host runs and stores, for a recovery of the quorum.
+// survivor returns this host's assignments, copies and transfers, for a recovery of the quorum.
 func (m *member) survivor() topology.Survivor {
 	s := topology.Survivor{Assignments: m.assignments.Current()}
 	table, _ := m.names.Latest()

@@ -169,8 +169,8 @@ func (c *Client) presentState(ctx context.Context) (*topology.State, error) {
 	return b.State, err
 }
 
-// plan decides what is left to do in the present mesh. The restore of the declarations is one commit,
-// which also ends the first era.
+// plan lists the declarations and volumes that the present mesh still lacks. One commit restores all
+// declarations and raises the era, so declarations in era 1 do not come from a rebuild.
 func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) error {
 	r.Resumes = len(topology.RestoreChanges(present, topology.Restore{})) > 0
 	if r.Resumes && present.Era() == 1 {

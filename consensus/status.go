@@ -76,7 +76,8 @@ func (n *Node) heard(st Status, p Peer) bool {
 	}
 }
 
-func (st Status) otherVoters() bool {
+// OtherVoters reports whether a server other than this one votes.
+func (st Status) OtherVoters() bool {
 	for _, p := range st.Peers {
 		if p.Voter && p.ID != st.ID {
 			return true

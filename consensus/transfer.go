@@ -74,7 +74,7 @@ func (n *Node) successor(ctx context.Context, id raft.ServerID) (raft.Server, er
 // it. Without it the others would wait for an election timeout.
 func (n *Node) handOver() {
 	st := n.Status()
-	if !st.Leader || !st.otherVoters() {
+	if !st.Leader || !st.OtherVoters() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Duration(n.cfg.Timing)*time.Second)

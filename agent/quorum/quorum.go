@@ -1,5 +1,5 @@
-// Package quorum recovers a mesh that has lost most of its voters for good. It asks all hosts what
-// they know, and the host with the best log continues as the only voter. The merge itself is
+// Package quorum recovers a mesh that has lost most of its voters for good. It surveys all
+// hosts, and the host with the best log continues as the only voter. The merge itself is
 // topology.State.Recovered. See docs/decisions/0011-recovery-of-a-quorum.md.
 package quorum
 
@@ -99,8 +99,8 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 // removeOnly serves the only voter of a mesh, as when the second host of two is lost. The log is whole,
 // so the hosts are removed by ordinary entries.
 func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
-	before, st := node.State(), node.Status()
-	if len(c.Lost) == 0 || slices.ContainsFunc(st.Peers, func(p consensus.Peer) bool { return p.Voter && p.ID != st.ID }) {
+	before := node.State()
+	if len(c.Lost) == 0 || node.Status().OtherVoters() {
 		return api.QuorumPlan{}, refuse("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
 	}
 	after := before
@@ -141,7 +141,7 @@ func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c to
 	return plan, r.awaitOffice(ctx)
 }
 
-// recoveredWithout reports whether a recovery has removed all of the named hosts, and there is one.
+// recoveredWithout reports whether a recovery has removed all of the named hosts. It is false for no name.
 func recoveredWithout(s *topology.State, names []string) bool {
 	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
 		_, enrolled := s.Host(name)

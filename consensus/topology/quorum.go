@@ -36,8 +36,8 @@ type QuorumRecovery struct {
 	At          int64
 }
 
-// Survivor is what a host that is left knows of the mesh. Its assignments come from committed
-// entries, which the surviving log may lack.
+// Survivor is a surviving host's view of the mesh. Its assignments come from committed entries, which
+// the surviving log may lack.
 type Survivor struct {
 	Name        string          `json:"name"`
 	ID          string          `json:"id"`

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// AdoptionKind says what a recovery of the quorum has found on the hosts and not in the log.
+// AdoptionKind classifies a change that the hosts have and the log lacks.
 type AdoptionKind string
 
 // The kinds of adoption.

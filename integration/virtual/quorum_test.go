@@ -325,8 +325,8 @@ func TestLostVotersReturnDuringARecovery(t *testing.T) {
 	})
 }
 
-// Old voters give way although gossip cannot reach them. They save what was declared there, and their
-// data can be used again.
+// Old voters give way although gossip cannot reach them. They save their declarations, and a copy can
+// start on their data again.
 func TestLostVotersGiveWayAfterARotation(t *testing.T) {
 	Run(t, Config{Hosts: 3, Settle: 5 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -126,12 +126,14 @@ func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
 	}
 }
 
-func copyList(keys []topology.CopyKey) string {
+func copyList(keys []topology.CopyKey) string { return orDash(strings.Join(keyStrings(keys), " ")) }
+
+func keyStrings(keys []topology.CopyKey) []string {
 	names := make([]string, len(keys))
 	for i, key := range keys {
 		names[i] = key.String()
 	}
-	return orDash(strings.Join(names, " "))
+	return names
 }
 
 // follow prints a line for each phase of a host until the maintenance ends.

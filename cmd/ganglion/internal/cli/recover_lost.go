@@ -51,11 +51,7 @@ func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
 		fmt.Fprintf(w, "Removed for good: %s\n", fewNames(p.Lost))
 	}
 	if len(p.Replaced) > 0 {
-		var names []string
-		for _, key := range p.Replaced {
-			names = append(names, key.String())
-		}
-		fmt.Fprintf(w, "Start on the other hosts, if there is room: %s\n", fewNames(names))
+		fmt.Fprintf(w, "Start on the other hosts, if there is room: %s\n", fewNames(keyStrings(p.Replaced)))
 	}
 	if len(p.Leases) > 0 {
 		fmt.Fprintf(w, "Return after %s, when any earlier lease has ended: %s\n", time.Duration(p.LeaseWaitMS)*time.Millisecond, fewNames(p.Leases))
