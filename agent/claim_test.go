@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -82,9 +83,16 @@ func TestCutShortLeaveOrFoundLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 { // and after the next start
-		if n := h.agent.member.Load().raft.Node(); n != nil && n.State().MeshID() != seed.agent.member.Load().self.Identity.Peer().MeshID {
-			t.Fatalf("a raft server of mesh %s runs", n.State().MeshID())
-		}
+		waittest.For(t, "the second host follows the log of its new mesh", func() error {
+			n := h.agent.member.Load().raft.Node()
+			if n == nil {
+				return errors.New("it runs no raft server")
+			}
+			if id := n.State().MeshID(); id != seed.agent.member.Load().self.Identity.Peer().MeshID {
+				return fmt.Errorf("its raft server is of mesh %q", id)
+			}
+			return nil
+		})
 		waittest.For(t, "sees all", func() error { return h.sees(t, 2) })
 		if _, err := os.Stat(filepath.Join(h.cfg.DataDir, fileFounding)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("founding file: %v", err)
