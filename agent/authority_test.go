@@ -396,7 +396,7 @@ func TestOlderLeaderEndsNoRaftServer(t *testing.T) {
 }
 
 func TestRemovedHostIsTurnedAwayAndCanLeave(t *testing.T) {
-	hosts := startMesh(t, 2)
+	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
 	// Keep h2 from accepting its final assignments: it would leave by itself and end its agent.
 	held := h2.agent.member.Load().assignments

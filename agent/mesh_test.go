@@ -46,6 +46,14 @@ func startMesh(t *testing.T, n int) []*host {
 			return errors.New("no leader has its report")
 		})
 	}
+	if n == 2 { // or it would start in the middle of the test
+		waittest.For(t, "the second host follows the log", func() error {
+			if node := hosts[1].agent.member.Load().raft.Node(); node == nil || len(node.Status().Peers) < n {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+	}
 	return hosts
 }
 
