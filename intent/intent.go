@@ -70,6 +70,18 @@ type Run struct {
 	Privileged   bool     `json:"privileged,omitempty"`   // all capabilities and devices
 	PID          string   `json:"pid,omitempty"`          // PIDOwn or PIDHost; default: own for root and for an init
 	NoExpose     bool     `json:"no_expose,omitempty"`    // the app does not take the image's ports; HCL writes it expose = false
+
+	// Network is NetworkHost (the default), NetworkOwn or NetworkNone. With the last two a copy also
+	// has Docker's defaults: PID, IPC, UTS and cgroup namespaces of its own, and a seccomp profile.
+	Network  string            `json:"network,omitempty"`
+	Hostname string            `json:"hostname,omitempty"`  // may hold ${copy.n}; default APP-N, or the host's on the host's network
+	Init     bool              `json:"init,omitempty"`      // process 1 is an init that passes signals on and reaps orphans
+	Seccomp  string            `json:"seccomp,omitempty"`   // SeccompDefault or SeccompUnconfined; the default follows Network
+	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty"`     // by path
+	ShmSize  Bytes             `json:"shm_size,omitempty"`  // of /dev/shm
+	Sysctls  map[string]string `json:"sysctls,omitempty"`   // of the copy's own namespaces: net.core.somaxconn
+	ReadOnly bool              `json:"read_only,omitempty"` // the image's files cannot be written
+
 	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
 	Layers map[string][]string `json:"layers,omitempty"`
 }

@@ -12,6 +12,7 @@ type Port struct {
 	Service  int    `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
 	Protocol string `json:"protocol,omitempty"` // default tcp
 	Scrape   string `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
+	Publish  string `json:"publish,omitempty"`  // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
 }
 
 // The protocols of a port.

@@ -2,7 +2,10 @@ package workload
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Container has the settings of a copy that runs an image. Spec.Package is then the directory of
@@ -14,9 +17,28 @@ type Container struct {
 	Privileged   bool     `json:"privileged,omitempty"`
 	PID          string   `json:"pid,omitempty"`     // as intent.Run
 	NoRoot       bool     `json:"no_root,omitempty"` // the mesh has image_root=off
+
+	// These are as in intent.Run. Hostname is filled, and empty only for the host's.
+	Network  string            `json:"network,omitempty"`
+	Hostname string            `json:"hostname,omitempty"`
+	Init     bool              `json:"init,omitempty"`
+	Seccomp  string            `json:"seccomp,omitempty"`
+	Tmpfs    []intent.Tmpfs    `json:"tmpfs,omitempty"`
+	ShmSize  int64             `json:"shm_size,omitempty"`
+	Sysctls  map[string]string `json:"sysctls,omitempty"`
+	ReadOnly bool              `json:"read_only,omitempty"`
+	// Net is set unless the copy uses the host's network.
+	Net Net `json:"net,omitzero"`
+
 	// Since is the generation whose scratch files the copy keeps, because only reloads have
 	// followed it. 0: the copy's own generation.
 	Since uint64 `json:"since,omitempty"`
+}
+
+// Net is the network namespace that the agent has made for a copy.
+type Net struct {
+	Namespace string     `json:"namespace"`     // a file that can be opened for setns, also by PID 1
+	Addr      netip.Addr `json:"addr,omitzero"` // not valid with intent.NetworkNone
 }
 
 func (c *Container) equal(o *Container) bool {
@@ -24,7 +46,9 @@ func (c *Container) equal(o *Container) bool {
 		return c == o
 	}
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
-		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since
+		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since &&
+		c.Network == o.Network && c.Hostname == o.Hostname && c.Init == o.Init && c.Seccomp == o.Seccomp && slices.Equal(c.Tmpfs, o.Tmpfs) &&
+		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
 }
 
 // Equal reports whether two specs prepare the same start. The terms of a lease do not count.

@@ -66,7 +66,10 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		Once:     app.Once || app.Schedule != "",
 	}
 	if run := app.Run; run.Image != "" {
-		o.spec.Container = &workload.Container{Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since}
+		o.spec.Container = &workload.Container{
+			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since,
+			Network: run.Network, Init: run.Init, Seccomp: run.Seccomp, Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
+		}
 	}
 	return o.filled(cfg)
 }
@@ -81,6 +84,10 @@ func (o order) filled(cfg *Config) order {
 	if o.spec.Container != nil {
 		o.spec.Container = new(*o.spec.Container) // the earlier order shares it
 		o.spec.Container.Args = f.all(o.app.Run.Args)
+		o.spec.Container.Hostname = f.one(o.app.Run.Hostname)
+		if o.app.Run.Hostname == "" && !o.app.Run.HostNetwork() {
+			o.spec.Container.Hostname = o.id.App + "-" + strconv.Itoa(o.id.N)
+		}
 	}
 	f.secrets()
 	for _, c := range workload.Probes(o.app) {

@@ -3,6 +3,7 @@ package copies
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +25,7 @@ type CopyReport struct {
 
 	ID        workload.CopyID
 	Token     uint64                 // of the lease that the process runs under
+	Addr      netip.Addr             // of a copy with a network of its own
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet

@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -37,8 +38,9 @@ type Update struct {
 
 // Apply returns t with an update, which must answer t's cursor.
 func (t Table) Apply(u Update) Table {
-	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}}
+	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}, Network: u.Network}
 	if !u.Whole {
+		next.Network = cmp.Or(u.Network, t.Network)
 		maps.Copy(next.Apps, t.Apps)
 	}
 	for name, a := range u.Apps {
@@ -60,6 +62,7 @@ type Journal struct {
 	oldest  uint64 // the lowest version whose changes are known
 	table   Table
 	changed map[string]uint64 // by app, removed apps included
+	network uint64            // the version at which Table.Network last changed
 
 	recent  []earlier         // the oldest first
 	patches map[Cursor]Update // caches the answers to hosts that have one of recent
@@ -106,6 +109,9 @@ func (j *Journal) Cursor() Cursor { return j.at }
 func (j *Journal) Set(next Table) bool {
 	version := j.at.Version + 1
 	changed := next.Range != j.table.Range
+	if !next.Network.Equal(j.table.Network) {
+		j.network, changed = version, true
+	}
 	for name, a := range next.Apps {
 		if old, ok := j.table.Apps[name]; !ok || !old.equal(a) {
 			j.changed[name], changed = version, true
@@ -136,6 +142,9 @@ func (j *Journal) Since(c Cursor) Update {
 		return u
 	}
 	u.Apps = map[string]App{}
+	if j.network <= c.Version {
+		u.Network = nil
+	}
 	for name, version := range j.changed {
 		switch a, ok := j.table.Apps[name]; {
 		case version <= c.Version:

@@ -6,6 +6,9 @@ import "slices"
 // follow the change and not the app: an app may have thousands of copies.
 func patch(from, to Table) Update {
 	u := Update{Table: Table{Range: to.Range, Range6: to.Range6, Apps: map[string]App{}}, Gone: map[string][]int{}}
+	if !to.Network.Equal(from.Network) {
+		u.Network = to.Network
+	}
 	for name, a := range to.Apps {
 		old, known := from.Apps[name]
 		if known && old.equal(a) {

@@ -18,6 +18,8 @@ type Table struct {
 	Range  netip.Prefix   `json:"range,omitzero"`
 	Range6 netip.Prefix   `json:"range6,omitzero"`
 	Apps   map[string]App `json:"apps,omitempty"` // apps with ports, and apps that others start after
+	// Network is nil until an app has a network of its own. In an Update that is not whole, nil means no change.
+	Network *Network `json:"network,omitempty"`
 }
 
 // App is the entry of one app.
@@ -27,6 +29,11 @@ type App struct {
 	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
 	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
+
+	// The fields below are set only in a table with a Network.
+	Set    string   `json:"set,omitempty"`
+	Own    bool     `json:"own,omitempty"`    // a version of it has a network of its own
+	Refers []string `json:"refers,omitempty"` // with Own: the apps that its versions refer to; sorted
 }
 
 // Copy is a placed copy. Only a ready copy has Addr and Listening.
@@ -41,6 +48,9 @@ type Copy struct {
 // Listening describes the ports of a ready copy.
 type Listening struct {
 	Ports map[string]int `json:"ports,omitempty"`
+	// Own is the address of a copy with a network of its own. Copy.Addr is not set then, so that a
+	// host of an earlier release passes the copy over.
+	Own netip.Addr `json:"own,omitzero"`
 	// Loopback holds the address of each port that listens on loopback alone. Other hosts
 	// cannot reach such a port.
 	Loopback map[string]netip.Addr `json:"loopback,omitempty"`
@@ -59,11 +69,12 @@ type Ready struct {
 func (r Ready) Equal(o Ready) bool { return r.Copy == o.Copy && r.equal(o.Listening) }
 
 func (l Listening) equal(o Listening) bool {
-	return l.Assumed == o.Assumed && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
+	return l.Assumed == o.Assumed && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
 }
 
 func (a App) equal(o App) bool {
 	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
+		a.Set == o.Set && a.Own == o.Own && slices.Equal(a.Refers, o.Refers) &&
 		slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 

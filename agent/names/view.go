@@ -29,6 +29,9 @@ type View struct {
 	Services []Service    `json:"services"` // by app
 	// Foreign is a host with ready copies whose address is of the other family, if any.
 	Foreign string `json:"foreign,omitempty"`
+	// Network is nil unless this host has a block of it, which Self then describes.
+	Network *Network `json:"network,omitempty"`
+	Self    Peer     `json:"self,omitzero"`
 }
 
 // Service is the address of one app.
@@ -57,6 +60,9 @@ func (t Table) View(o Observer) View {
 	v := View{Range: t.Range, Services: []Service{}}
 	if o.Addr.Is6() {
 		v.Range = t.Range6
+	}
+	if self, ok := t.Network.Peer(o.Name); ok && o.Addr.Is4() {
+		v.Network, v.Self = t.Network, self
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.Apps)) {
 		a := t.Apps[name]

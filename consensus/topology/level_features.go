@@ -132,6 +132,16 @@ var features = []Feature{
 	}},
 	{Level: RetentionLevel, Name: "to reboot or upgrade hosts", Fields: []string{"topology.Command.BeginMaintenance"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetMaintenance", "topology.Fact.Maintenance", "topology.image.Maintenance"}},
+	{
+		Level: RetentionLevel, Name: "run.network", Fields: []string{"intent.Run.Network", "intent.Port.Publish", "topology.ServicePort.Publish"},
+		usedBy: func(a intent.App) bool { return !a.Run.HostNetwork() },
+	},
+	{
+		Level: RetentionLevel, Name: "this setting of a container",
+		Fields: []string{
+			"intent.Run.Hostname", "intent.Run.Init", "intent.Run.Seccomp", "intent.Run.Tmpfs", "intent.Run.ShmSize", "intent.Run.Sysctls", "intent.Run.ReadOnly",
+		},
+	},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/fnv"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +33,8 @@ type ServicePort struct {
 	Number   int    `json:"number"`
 	Protocol string `json:"protocol,omitempty"` // as in intent.Port
 	Former   bool   `json:"former,omitempty"`   // the app no longer declares this name at this number
+
+	Publish netip.AddrPort `json:"publish,omitzero"` // see intent.Port.Published
 }
 
 // Port returns the declaration that p stands for.

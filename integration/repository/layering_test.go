@@ -87,6 +87,7 @@ var house = map[string]room{
 	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
 	"workload/restic/restictest":      {may: []string{"internal/tiertest", "internal/waittest"}, why: "an S3 server, for tests"},
 	"workload/filecopy":               {why: "copies files as a tar stream, for agents and clients: knows no volume"},
+	"workload/netns":                  {why: "namespaces and links of copies; knows no driver and no mesh"},
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":               {may: []string{"workload/bootclock", "internal/durable"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},

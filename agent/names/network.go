@@ -1,0 +1,42 @@
+package names
+
+import (
+	"maps"
+	"net/netip"
+)
+
+// Network describes the addresses of copies that have a network of their own, and the link that
+// carries their traffic between hosts.
+type Network struct {
+	Range netip.Prefix    `json:"range"`
+	Link  string          `json:"link,omitempty"` // a link of package topology; empty: the mesh has needed none yet
+	Port  int             `json:"port,omitempty"` // UDP port of the link
+	Hosts map[string]Peer `json:"hosts,omitempty"`
+}
+
+// Peer is a host of the Network.
+type Peer struct {
+	Block netip.Prefix `json:"block"`         // holds the addresses of its copies
+	Addr  netip.Addr   `json:"addr,omitzero"` // its end of the link
+	Key   string       `json:"key,omitempty"` // its public key for WireGuard, in base64
+}
+
+// Gateway returns the address of the host in its block.
+func (p Peer) Gateway() netip.Addr { return p.Block.Addr().Next() }
+
+// Equal reports whether n and o are the same. Either may be nil.
+func (n *Network) Equal(o *Network) bool {
+	if n == o || n == nil || o == nil {
+		return n == o
+	}
+	return n.Range == o.Range && n.Link == o.Link && n.Port == o.Port && maps.Equal(n.Hosts, o.Hosts)
+}
+
+// Peer returns a host of the network. n may be nil.
+func (n *Network) Peer(host string) (Peer, bool) {
+	if n == nil {
+		return Peer{}, false
+	}
+	p, ok := n.Hosts[host]
+	return p, ok
+}

@@ -1,0 +1,15 @@
+// Package netns gives a copy a network namespace of its own, with a routed veth to its host.
+package netns
+
+// Names of links on the host. The rules of the host, and those that the agent adds to other
+// firewalls, match them by their prefix.
+const (
+	LinkPrefix = "gln"
+	MeshLink   = LinkPrefix + "-mesh" // leads to the copies of other hosts
+)
+
+// MaxMTU is the MTU of the links of copies, and the highest one of MeshLink.
+const MaxMTU = 1420
+
+// DNSPort is the port of the agent's DNS server at the gateway address.
+const DNSPort = 7953
