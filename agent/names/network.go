@@ -24,6 +24,10 @@ type Peer struct {
 // Gateway returns the address of the host in its block.
 func (p Peer) Gateway() netip.Addr { return p.Block.Addr().Next() }
 
+// Resolver returns the address to which the copies of the host send their DNS queries, at port 53.
+// It is the first of the block, and no interface has it.
+func (p Peer) Resolver() netip.Addr { return p.Block.Addr() }
+
 // Equal reports whether n and o are the same. Either may be nil.
 func (n *Network) Equal(o *Network) bool {
 	if n == o || n == nil || o == nil {

@@ -1,0 +1,67 @@
+//go:build linux
+
+package netns
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// RedirectDNS makes 127.0.0.11:53 in a new namespace lead to the address before the gateway, which
+// the host translates. ns is a descriptor of the namespace, and addr is the copy's address.
+//
+// The rules keep no state, so the namespace needs no connection tracking. No socket is involved,
+// so the copy may bind port 53 itself.
+func RedirectDNS(ns int, addr, gateway netip.Addr) error {
+	const (
+		priority     = -310   // before the connection tracking that the copy may turn on
+		saddr, daddr = 12, 16 // offsets in the IP header
+		sport, dport = 0, 2   // offsets in the header of TCP or UDP
+	)
+	c, err := nftables.New(nftables.WithNetNSFd(ns))
+	if err != nil {
+		return fmt.Errorf("redirect DNS: %w", err)
+	}
+	table := c.AddTable(&nftables.Table{Name: "ganglion-dns", Family: nftables.TableFamilyIPv4})
+	add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, parts ...[]expr.Any) {
+		chain := c.AddChain(&nftables.Chain{Name: name, Table: table, Type: kind, Hooknum: hook, Priority: nftables.ChainPriorityRef(priority)})
+		c.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: slices.Concat(parts...)})
+	}
+	inside, client, outside := []byte{127, 0, 0, 11}, []byte{127, 0, 0, 1}, gateway.Prev().AsSlice()
+	port := binary.BigEndian.AppendUint16(nil, 53)
+	add("queries", nftables.ChainTypeRoute, nftables.ChainHookOutput,
+		headerHas(expr.PayloadBaseNetworkHeader, daddr, inside), headerHas(expr.PayloadBaseTransportHeader, dport, port),
+		rewriteAddr(saddr, addr.AsSlice()), rewriteAddr(daddr, outside))
+	add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput,
+		headerHas(expr.PayloadBaseNetworkHeader, saddr, outside), headerHas(expr.PayloadBaseTransportHeader, sport, port),
+		rewriteAddr(saddr, inside), rewriteAddr(daddr, client))
+	if err := c.Flush(); err != nil {
+		return fmt.Errorf("redirect DNS: %w", err)
+	}
+	return nil
+}
+
+func headerHas(base expr.PayloadBase, offset uint32, value []byte) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: uint32(len(value))},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value},
+	}
+}
+
+// rewriteAddr sets an address of the IP header, and corrects the checksums.
+func rewriteAddr(offset uint32, addr []byte) []expr.Any {
+	const sumOffset = 10
+	return []expr.Any{
+		&expr.Immediate{Register: 1, Data: addr},
+		&expr.Payload{
+			OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(len(addr)),
+			CsumType: expr.CsumTypeInet, CsumOffset: sumOffset, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+		},
+	}
+}
