@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Table is the names table of a mesh. The zero Table is empty.
@@ -33,7 +34,7 @@ type App struct {
 	// The fields below are set only in a table with a Network.
 	Set    string   `json:"set,omitempty"`
 	Own    bool     `json:"own,omitempty"`    // a version of it has a network of its own
-	Refers []string `json:"refers,omitempty"` // with Own: the apps that its versions refer to; sorted
+	Refers []string `json:"refers,omitempty"` // with Own: the apps that it refers to or starts after; sorted
 }
 
 // Copy is a placed copy. Only a ready copy has Addr and Listening.
@@ -133,10 +134,36 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 				entry.Copies = append(entry.Copies, placed(p, reports, previous))
 			}
 		}
+		if t.Network != nil {
+			entry.Set = a.Set
+			entry.Own, entry.Refers = ownNetwork(a, state.PlacementsOf(name))
+		}
 		t.Apps[name] = entry
 	}
 	addReserved(t, state, apps)
 	return t
+}
+
+// ownNetwork reports whether a version in use has a network of its own, and returns the apps that
+// such versions refer to or start after.
+func ownNetwork(a topology.App, placed []topology.Placement) (own bool, refers []string) {
+	versions := map[string]intent.App{a.Version: a.Spec}
+	for _, p := range placed {
+		if p.Version != a.Version {
+			versions[p.Version] = a.Versions[p.Version]
+		}
+	}
+	for _, spec := range versions {
+		if !spec.Run.OwnNetwork() {
+			continue
+		}
+		own, refers = true, append(refers, a.Spec.After...)
+		for _, ref := range spec.References() {
+			refers = append(refers, ref.App)
+		}
+	}
+	slices.Sort(refers)
+	return own, slices.Compact(refers)
 }
 
 func scrapePaths(a topology.App) (paths map[string]string) {
@@ -155,7 +182,11 @@ func scrapePaths(a topology.App) (paths map[string]string) {
 func placed(p topology.Placement, reports map[string]Reported, previous Table) Copy {
 	r, reported := reports[p.Host]
 	if l, ok := r.Ready[p.Key()]; ok {
-		return Copy{N: p.N, Host: p.Host, Ready: true, Addr: r.Addr, Listening: l}
+		c := Copy{N: p.N, Host: p.Host, Ready: true, Listening: l}
+		if !l.Own.IsValid() {
+			c.Addr = r.Addr
+		}
+		return c
 	}
 	if c, ok := previous.Copy(p.Key(), p.Host); ok && c.Ready && !reported {
 		c.Assumed = true

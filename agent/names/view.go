@@ -39,6 +39,17 @@ type Service struct {
 	App   string     `json:"app"`
 	Addr  netip.Addr `json:"addr"`
 	Ports []Port     `json:"ports"`
+
+	// The fields below are set only in a View with a Network.
+	Set string `json:"set,omitempty"`
+	// Sender is the device group of the app's links, or 0 if no copy has a network of its own.
+	Sender int `json:"-"`
+	// Refers has the service addresses that the app may reach outside of its set.
+	Refers []netip.Addr `json:"-"`
+	// Own has the addresses of all ready copies that have their own.
+	Own []netip.Addr `json:"-"`
+	// Others get the connections to ports that are not declared. Their port number is 0.
+	Others []Backend `json:"others,omitempty"`
 }
 
 // Port is a port of a service, with the copies that get its new connections.
@@ -70,16 +81,48 @@ func (t Table) View(o Observer) View {
 			continue
 		}
 		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
-		ready := o.ready(name, a)
+		ready := slices.DeleteFunc(o.ready(name, a), func(c Copy) bool { return c.Own.IsValid() && !v.routes(c) })
 		for _, p := range a.Ports {
-			s.Ports = append(s.Ports, Port{p, o.backends(p.Name, ready)})
+			if v.Network == nil {
+				p.Publish = netip.AddrPort{}
+			}
+			s.Ports = append(s.Ports, Port{p, o.backends(ready, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })})
 		}
-		if i := slices.IndexFunc(ready, func(c Copy) bool { return c.Addr.Is4() != o.Addr.Is4() }); i >= 0 {
+		if v.Network != nil {
+			t.addNetwork(&s, o, ready)
+		}
+		if i := slices.IndexFunc(ready, func(c Copy) bool { return !c.Own.IsValid() && c.Addr.Is4() != o.Addr.Is4() }); i >= 0 {
 			v.Foreign = ready[i].Host
 		}
 		v.Services = append(v.Services, s)
 	}
 	return v
+}
+
+// routes reports whether this host has a route to the own address of a copy.
+func (v View) routes(c Copy) bool {
+	peer, _ := v.Network.Peer(c.Host)
+	return peer.Block.Contains(c.Own)
+}
+
+// addNetwork sets the fields of a service that only a view with a Network has.
+func (t Table) addNetwork(s *Service, o Observer, ready []Copy) {
+	a := t.Apps[s.App]
+	if s.Set = a.Set; !a.Own {
+		return
+	}
+	s.Sender = a.Slot
+	for _, name := range a.Refers {
+		if slot := t.Apps[name].Slot; slot != 0 {
+			s.Refers = append(s.Refers, topology.ServiceAddr(t.Range, slot))
+		}
+	}
+	for _, c := range ready {
+		if c.Own.IsValid() {
+			s.Own = append(s.Own, c.Own)
+		}
+	}
+	s.Others = o.backends(ready, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
 }
 
 // ready returns the ready copies of an app. An own copy must be in the table too, because only
@@ -98,18 +141,27 @@ func (o Observer) ready(name string, a App) []Copy {
 	return out
 }
 
-func (o Observer) backends(port string, ready []Copy) []Backend {
+// portOf returns the address at which the observer reaches a port of a copy, if it does.
+func (o Observer) portOf(c Copy, port string) netip.AddrPort {
+	addr, number := cmp.Or(c.Own, c.Addr), c.Ports[port]
+	loopback, confined := c.Loopback[port]
+	if confined {
+		addr = loopback
+	}
+	if number < 1 || number > math.MaxUint16 || confined && (c.Host != o.Name || c.Own.IsValid()) || addr.Is4() != o.Addr.Is4() {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(addr, uint16(number))
+}
+
+// backends returns the copies that get new connections, among those with a valid address.
+func (o Observer) backends(ready []Copy, address func(Copy) netip.AddrPort) []Backend {
 	up, down := make([]Backend, 0, len(ready)), []Backend{}
 	for _, c := range ready {
-		addr, number := c.Addr, c.Ports[port]
-		loopback, confined := c.Loopback[port]
-		if confined {
-			addr = loopback
-		}
-		if number < 1 || number > math.MaxUint16 || confined && c.Host != o.Name || !addr.IsValid() || addr.Is4() != o.Addr.Is4() {
+		b := Backend{c.N, c.Host, address(c)}
+		if !b.Addr.IsValid() {
 			continue
 		}
-		b := Backend{c.N, c.Host, netip.AddrPortFrom(addr, uint16(number))}
 		if c.Host != o.Name && o.Down(c.Host) {
 			down = append(down, b)
 		} else {
@@ -147,6 +199,18 @@ func (v View) Service(app string) (Service, bool) {
 	return v.Services[i], true
 }
 
+// Published returns the copies that get new connections to a published port: those of this host,
+// if it has any. Only they see the client's address.
+func (v View) Published(p Port) []Backend {
+	within := func(prefix netip.Prefix) []Backend {
+		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })
+	}
+	if local := within(v.Self.Block); len(local) > 0 {
+		return local
+	}
+	return within(v.Network.Range)
+}
+
 // Port returns the port of a name, with its latest number.
 func (s Service) Port(name string) (Port, bool) {
 	i := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Name == name })
@@ -158,7 +222,7 @@ func (s Service) Port(name string) (Port, bool) {
 
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
-	return s.App == o.App && s.Addr == o.Addr && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
+	return s.App == o.App && s.Addr == o.Addr && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
 		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends)
 	})
 }

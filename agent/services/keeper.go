@@ -158,6 +158,7 @@ func (k *Keeper) step() *snapshot {
 	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
 	k.cfg.Directory.publish(s)
 	k.cfg.Notes.Set("services", s.note())
+	k.cfg.Notes.Set("published", s.unpublished)
 	if s.mode != before.mode || s.why != before.why {
 		notify.Send(k.cfg.ReportNow)
 	}

@@ -37,6 +37,8 @@ type provided struct {
 	forwarded map[intent.Reference]netip.AddrPort
 	replaced  int   // counts the replacements of the whole nftables table
 	err       error // the view is not fully provided
+
+	unpublished string // describes a published port that this host cannot provide
 }
 
 // provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's
@@ -51,6 +53,7 @@ type provider struct {
 	checked   netip.Prefix     // the last range that was checked for overlaps
 	refusal   string           // why the kernel does not get that range
 	replaced  int
+	held      heldPorts
 
 	forwarder *forward.Client
 	inherited bool                      // a forwarder of an earlier agent may run
@@ -59,7 +62,7 @@ type provider struct {
 
 func newProvider(host Host, wake func(), log *slog.Logger) *provider {
 	p := &provider{
-		host: host, log: log, installed: isInstalled(host.Dir),
+		host: host, log: log, installed: isInstalled(host.Dir), held: heldPorts{},
 		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
 	}
 	var err error
@@ -81,6 +84,7 @@ func (p *provider) close() {
 	if p.balancer != nil {
 		p.balancer.Close()
 	}
+	p.held.hold(names.View{})
 	p.forwarder.Close()
 }
 
@@ -108,8 +112,10 @@ func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, runni
 	if p.host.Mode == ModeSimulated {
 		return p.idle()
 	}
+	unpublished := p.held.hold(s.view)
 	err := p.balance(s)
 	out := p.idle()
+	out.unpublished = unpublished
 	// Copies that started with a forwarder keep using it after the host has got its table.
 	if p.inherited = p.inherited && p.forwarder.Running(); out.mode == api.ServicesForward || p.inherited {
 		out.forwarded, out.err = p.forward(s.view, assigned, running)
@@ -138,18 +144,35 @@ func (p *provider) balance(s *snapshot) error {
 			p.log.Warn("mark service addresses as installed: a later agent may leave them behind", "error", err)
 		}
 	}
-	replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
-	switch {
+	switch err := p.apply(s); {
 	case err != nil && first: // for example, the kernel lacks NAT
 		p.refusal = err.Error()
 		p.uninstall()
 		return nil
 	case err != nil:
 		return err
-	case replaced:
-		p.replaced++
 	}
 	return p.balancer.Mend()
+}
+
+// apply writes the table. Links forward for copies only while the table confines them.
+func (p *provider) apply(s *snapshot) error {
+	write := func(uplinks []string) error {
+		p.balancer.Confine(uplinks)
+		replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
+		if replaced && err == nil {
+			p.replaced++
+		}
+		return err
+	}
+	if s.view.Network == nil {
+		return errors.Join(forwarding(p.host.Dir).Restore(), write(nil))
+	}
+	return forwarding(p.host.Dir).TurnOn(write)
+}
+
+func forwarding(dir string) kernel.Forwarding {
+	return kernel.Forwarding{File: filepath.Join(dir, "services.uplinks")}
 }
 
 func (p *provider) uninstall() {
@@ -171,7 +194,7 @@ func removeTable(dir string, b *kernel.Balancer) error {
 		}
 		defer b.Close()
 	}
-	if err := b.Remove(); err != nil {
+	if err := errors.Join(forwarding(dir).Restore(), b.Remove()); err != nil {
 		return err
 	}
 	if err := os.Remove(filepath.Join(dir, installedFile)); !errors.Is(err, fs.ErrNotExist) {

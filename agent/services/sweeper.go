@@ -87,6 +87,9 @@ func needsSweep(before, now *snapshot) bool {
 		if service.Equal(old) {
 			continue
 		}
+		if slices.ContainsFunc(old.Others, func(b names.Backend) bool { return !slices.Contains(service.Others, b) }) {
+			return true // any port may have UDP flows
+		}
 		for _, p := range old.Ports {
 			port, _ := service.Port(p.Name)
 			for _, b := range p.Backends {
@@ -96,7 +99,16 @@ func needsSweep(before, now *snapshot) bool {
 			}
 		}
 	}
-	return false
+	return slices.ContainsFunc(now.view.Services, func(s names.Service) bool {
+		return slices.ContainsFunc(s.Ports, func(p names.Port) bool {
+			if !p.Publish.IsValid() || !p.Port().UDP() {
+				return false
+			}
+			old, _ := before.view.Service(s.App)
+			port, _ := old.Port(p.Name)
+			return port.ServicePort != p.ServicePort
+		})
+	})
 }
 
 // sweep moves the flows that can move, and notes the failed hosts with open connections.

@@ -34,6 +34,10 @@ type Balancer struct {
 	conn    *nftables.Conn // nil after a failed transaction
 	written names.View     // zero: unknown
 	self    netip.Addr
+
+	uplinks  []string // see Confine
+	network  layout   // as written
+	elements elements // as written
 }
 
 // Open fails without nftables or the right to use it, and if another agent owns the table. It
@@ -92,43 +96,55 @@ func (b *Balancer) Close() {
 // It writes only the chains of changed apps. It replaces the whole table the first time, and
 // after another program has changed it; replaced reports that.
 func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err error) {
-	replaced = b.damaged.Swap(false) || view.Range != b.written.Range || self != b.self
-	before := b.written
+	network, want := layoutOf(view, b.uplinks), elementsOf(view)
+	replaced = b.damaged.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
+	before, had := b.written, b.elements
 	err = b.commit(func(c *nftables.Conn) error {
 		r := newRuleset(c, view.Range)
-		if replaced {
+		if r.network = network; replaced {
 			deleteTables(c)
-			before = names.View{}
+			before, had = names.View{}, elements{}
 			r.addBase(self)
 		}
 		r.change(before, view)
+		r.changeNetwork(before, view, had, want)
 		return r.err
 	})
 	if err != nil {
 		return replaced, fmt.Errorf("write nftables table %s: %w", tableName, err)
 	}
 	if replaced { // only now: with a route and no table, connections would hang
-		if err := replaceRoutes(view.Range, self, view.Range != b.written.Range); err != nil {
+		if err := errors.Join(replaceRoutes(view.Range, self, view.Range != b.written.Range), replaceGuards(network.copies)); err != nil {
 			b.written = names.View{}
 			return true, err
 		}
 	}
-	b.written, b.self = view, self
+	b.written, b.self, b.network, b.elements = view, self, network, want
 	return replaced, nil
 }
 
-// Mend restores the routes if another program has removed them.
-func (b *Balancer) Mend() error {
-	if !b.written.Range.IsValid() || routed(b.written.Range, b.self) {
+// Confine makes the next Apply drop the packets that arrive at these links and are for neither this
+// host nor a copy. Call it before their forwarding is turned on.
+func (b *Balancer) Confine(uplinks []string) { b.uplinks = uplinks }
+
+// Mend restores the routes and routing rules if another program has removed them.
+func (b *Balancer) Mend() (err error) {
+	if !b.written.Range.IsValid() {
 		return nil
 	}
-	return replaceRoutes(b.written.Range, b.self, false)
+	if !routed(b.written.Range, b.self) {
+		err = replaceRoutes(b.written.Range, b.self, false)
+	}
+	if b.network.copies.IsValid() {
+		err = errors.Join(err, replaceGuards(b.network.copies))
+	}
+	return err
 }
 
 // Remove removes the table and the routes, also those of an earlier agent.
 func (b *Balancer) Remove() error {
 	b.written = names.View{}
-	err := errors.Join(removeRoutes(netip.Prefix{}), b.commit(func(c *nftables.Conn) error {
+	err := errors.Join(removeRoutes(netip.Prefix{}), replaceGuards(netip.Prefix{}), b.commit(func(c *nftables.Conn) error {
 		deleteTables(c)
 		return nil
 	}))

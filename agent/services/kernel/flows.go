@@ -12,14 +12,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// EndFlows deletes the conntrack entries that lead from a service address to anything but its
-// backends, so that the next packet is balanced anew. That moves UDP flows and unanswered TCP
-// connects. An established TCP connection is ended only if its copy's address is in dead.
-// EndFlows returns the addresses of the copies whose established connections it has left.
+// EndFlows deletes the conntrack entries that lead from a service address or a published port to anything
+// but its backends, so that the next packet is balanced anew. That moves UDP flows and unanswered TCP
+// connects. An established TCP connection is ended only if its copy's host is in dead.
+// EndFlows returns the addresses of the hosts whose established connections it has left.
 func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
-	s := &sweep{prefix: view.Range, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead}
+	s := &sweep{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
+		for _, p := range published(service) {
+			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
+		}
+	}
+	if len(s.published) > 0 {
+		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // without them, older flows end by their timeout
+		for _, a := range addrs {
+			s.local = append(s.local, addrOf(a.IP))
+		}
 	}
 	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(addressFamily(view.Range.Addr())), s)
 	if err := uninterrupted(err); err != nil {
@@ -30,41 +39,71 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 
 // sweep selects the entries for one call of EndFlows.
 type sweep struct {
-	prefix   netip.Prefix
-	services map[netip.Addr]names.Service
-	dead     []netip.Addr
-	left     []netip.Addr
+	view      names.View
+	services  map[netip.Addr]names.Service
+	published map[netip.AddrPort][]names.Backend
+	local     []netip.Addr
+	dead      []netip.Addr
+	left      []netip.Addr
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	service := netip.AddrPortFrom(addrOf(f.Forward.DstIP), f.Forward.DstPort)
 	backend := netip.AddrPortFrom(addrOf(f.Reverse.SrcIP), f.Reverse.SrcPort)
-	if !s.prefix.Contains(service.Addr()) || s.current(service, backend) {
+	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
+	if !s.stale(service, backend, ok) {
 		return false
 	}
-	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-	switch {
+	switch host := s.hostOf(backend.Addr()); {
 	case !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED:
 		return true
 	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
-	case slices.Contains(s.dead, backend.Addr()):
+	case slices.Contains(s.dead, host):
 		// A client that only reads would wait for ever. Clients in containers cannot be
 		// reached this way; they get a reset when they next write.
 		_ = destroySocket(netip.AddrPortFrom(addrOf(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
-	case !slices.Contains(s.left, backend.Addr()):
-		s.left = append(s.left, backend.Addr())
+	case !slices.Contains(s.left, host):
+		s.left = append(s.left, host)
 	}
 	return false
 }
 
-// current reports whether the table may send a new connection for service to backend.
-func (s *sweep) current(service, backend netip.AddrPort) bool {
-	return slices.ContainsFunc(s.services[service.Addr()].Ports, func(p names.Port) bool {
-		return p.Number == int(service.Port()) && slices.ContainsFunc(p.Backends, func(b names.Backend) bool { return b.Addr == backend })
-	})
+// stale reports whether a flow is one of the table's, which would not send it to backend now.
+func (s *sweep) stale(to, backend netip.AddrPort, tcp bool) bool {
+	has := func(backends []names.Backend, at netip.AddrPort) bool {
+		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
+	}
+	if s.view.Range.Contains(to.Addr()) {
+		service := s.services[to.Addr()]
+		undeclared := backend.Port() == to.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
+		return !undeclared && !slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Number == int(to.Port()) && has(p.Backends, backend) })
+	}
+	if s.view.Network == nil {
+		return false
+	}
+	backends, published := s.published[to]
+	if !published {
+		backends, published = s.published[netip.AddrPortFrom(netip.IPv4Unspecified(), to.Port())]
+	}
+	if to == backend { // a flow that is older than its published port would never arrive
+		return published && !tcp && slices.Contains(s.local, to.Addr())
+	}
+	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)
+}
+
+// hostOf returns the address of the host of a copy.
+func (s *sweep) hostOf(backend netip.Addr) netip.Addr {
+	if s.view.Network != nil && s.view.Network.Range.Contains(backend) {
+		for _, peer := range s.view.Network.Hosts {
+			if peer.Block.Contains(backend) {
+				return peer.Addr
+			}
+		}
+	}
+	return backend
 }
 
 func addressFamily(addr netip.Addr) uint8 {

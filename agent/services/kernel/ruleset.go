@@ -78,6 +78,7 @@ type ruleset struct {
 	prefix   netip.Prefix
 	table    *nftables.Table
 	services *nftables.Set
+	network  layout // zero: no copy has a network of its own
 	err      error
 }
 
@@ -95,13 +96,15 @@ func newRuleset(c *nftables.Conn, prefix netip.Prefix) *ruleset {
 func (r *ruleset) addBase(self netip.Addr) {
 	r.conn.AddTable(r.table)
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.services, nil))
+	r.addNetwork()
 	toService := slices.Concat(r.daddr(), r.inRange())
 	for _, h := range []struct {
 		name string
 		hook *nftables.ChainHook
 	}{{"output", nftables.ChainHookOutput}, {"prerouting", nftables.ChainHookPrerouting}} {
 		r.base("translate-"+h.name, nftables.ChainTypeNAT, h.hook, priorityTranslate,
-			slices.Concat(toService, r.daddr(), one(&expr.Lookup{SourceRegister: reg, IsDestRegSet: true, SetName: mapName, SetID: r.services.ID})))
+			append(r.toPublished(h.hook),
+				slices.Concat(toService, r.daddr(), one(&expr.Lookup{SourceRegister: reg, IsDestRegSet: true, SetName: mapName, SetID: r.services.ID})))...)
 		// An address that is still untranslated has no copy.
 		r.base("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse,
 			slices.Concat(toService, protocol(unix.IPPROTO_TCP), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
@@ -109,12 +112,12 @@ func (r *ruleset) addBase(self netip.Addr) {
 			r.retryRefused())
 	}
 	// The copy's host may have no route back to a container, or to another address of this host.
-	r.base("masquerade-postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, prioritySource, slices.Concat(
+	r.base("masquerade-postrouting", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, prioritySource, append(r.sources(), slices.Concat(
 		notLoopback(expr.MetaKeyOIFNAME), r.wasToService(), []expr.Any{
 			&expr.Fib{Register: reg, FlagSADDR: true, FlagOIF: true, ResultADDRTYPE: true},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: word(unix.RTN_LOCAL)},
 			&expr.Masq{},
-		}))
+		}))...)
 	r.base("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampSegments())
 	r.base("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.untrackPrompts())
 	// A copy would answer a container of its own host from the bridge's address, which UDP drops.
@@ -128,11 +131,15 @@ func (r *ruleset) addBase(self netip.Addr) {
 // clampSegments lowers the segment size that a SYN announces to that of the route to the copy. The
 // client took it from the route of the service address, which leads to lo.
 func (r *ruleset) clampSegments() []expr.Any {
-	return slices.Concat(tcpFlags(tcpSYN), r.wasToService(), []expr.Any{
+	return slices.Concat(tcpFlags(tcpSYN), r.wasToService(), clamp())
+}
+
+func clamp() []expr.Any {
+	return []expr.Any{
 		&expr.Rt{Register: reg, Key: expr.RtTCPMSS},
 		&expr.Byteorder{SourceRegister: reg, DestRegister: reg, Op: expr.ByteorderHton, Len: 2, Size: 2},
 		&expr.Exthdr{SourceRegister: reg, Op: expr.ExthdrOpTcpopt, Type: tcpOptionMSS, Offset: 2, Len: 2},
-	})
+	}
 }
 
 // untrackPrompts hides the segments of Prompt from conntrack, which would call them invalid. Many
@@ -153,11 +160,14 @@ func (r *ruleset) retryRefused() []expr.Any {
 		tcpFlags(tcpRST|tcpACK),
 		one(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
 		one(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), masked(word(ctAssured|ctDNAT), word(ctDNAT)),
-		r.wasToService(), one(&expr.Verdict{Kind: expr.VerdictDrop}))
+		r.wasToService(), r.wasDeclared(), one(&expr.Verdict{Kind: expr.VerdictDrop}))
 }
 
 func (r *ruleset) base(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
-	chain := r.conn.AddChain(&nftables.Chain{Name: name, Table: r.table, Type: kind, Hooknum: hook, Priority: &priority})
+	r.fill(r.conn.AddChain(&nftables.Chain{Name: name, Table: r.table, Type: kind, Hooknum: hook, Priority: &priority}), rules...)
+}
+
+func (r *ruleset) fill(chain *nftables.Chain, rules ...[]expr.Any) {
 	for _, exprs := range rules {
 		r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: exprs})
 	}
@@ -168,8 +178,7 @@ func (r *ruleset) change(before, next names.View) {
 	for _, old := range before.Services {
 		if s, ok := next.Service(old.App); !ok || s.Addr != old.Addr {
 			r.err = cmp.Or(r.err, r.conn.SetDeleteElements(r.services, []nftables.SetElement{{Key: old.Addr.AsSlice()}}))
-			r.conn.FlushChain(r.chain(old))
-			r.conn.DelChain(r.chain(old))
+			r.deleteChain(r.chain(old).Name)
 		}
 	}
 	var added []nftables.SetElement
@@ -185,13 +194,11 @@ func (r *ruleset) change(before, next names.View) {
 			r.conn.FlushChain(chain)
 		}
 		for _, p := range s.Ports {
-			if p.Port().TCP() {
-				r.balance(chain, unix.IPPROTO_TCP, p)
-			}
-			if p.Port().UDP() {
-				r.balance(chain, unix.IPPROTO_UDP, p)
+			for _, proto := range protocols(p) {
+				r.balance(chain, toPort(proto, uint16(p.Number)), p.Backends)
 			}
 		}
+		r.balanceOthers(chain, s.Others)
 	}
 	for part := range slices.Chunk(added, elementsPerMessage) {
 		r.err = cmp.Or(r.err, r.conn.SetAddElements(r.services, part))
@@ -203,33 +210,50 @@ func (r *ruleset) chain(s names.Service) *nftables.Chain {
 	return &nftables.Chain{Name: "app-" + s.App, Table: r.table}
 }
 
-// balance adds the rule that sends each new connection to a random backend of a port. A counter
-// would start again at each change, and so prefer the first backend.
-func (r *ruleset) balance(chain *nftables.Chain, proto byte, p names.Port) {
-	if len(p.Backends) == 0 {
+func protocols(p names.Port) (out []byte) {
+	if p.Port().TCP() {
+		out = append(out, unix.IPPROTO_TCP)
+	}
+	if p.Port().UDP() {
+		out = append(out, unix.IPPROTO_UDP)
+	}
+	return out
+}
+
+// balance adds the rule that sends each new connection that matches to a random backend. A counter
+// would start again at each change, and so prefer the first backend. Backends with port 0 leave the
+// port as it is.
+func (r *ruleset) balance(chain *nftables.Chain, match []expr.Any, to []names.Backend) {
+	if len(to) == 0 {
 		return
 	}
-	backends := &nftables.Set{
-		Table: r.table, Anonymous: true, Constant: true, IsMap: true,
-		KeyType: nftables.TypeMark, DataType: nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService),
+	backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: r.family.addrType}
+	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
+	if to[0].Addr.Port() != 0 {
+		backends.DataType = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
+		nat.Specified, nat.RegProtoMin = true, firstWord+r.family.addrType.Bytes/4
 	}
-	elements := make([]nftables.SetElement, len(p.Backends))
-	for i, b := range p.Backends { // each field of a concatenation fills whole 4-byte registers
-		elements[i] = nftables.SetElement{Key: word(uint32(i)), Val: append(binary.BigEndian.AppendUint16(b.Addr.Addr().AsSlice(), b.Addr.Port()), 0, 0)}
+	elements := make([]nftables.SetElement, len(to))
+	for i, b := range to {
+		elements[i] = nftables.SetElement{Key: word(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:backends.DataType.Bytes]}
 	}
 	r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
-	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: slices.Concat(
-		protocol(proto),
-		one(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}),
-		equals(binary.BigEndian.AppendUint16(nil, uint16(p.Number))),
-		[]expr.Any{
-			&expr.Numgen{Register: reg, Modulus: uint32(len(elements)), Type: unix.NFT_NG_RANDOM},
-			&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
-			&expr.NAT{
-				Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), Specified: true,
-				RegAddrMin: reg, RegProtoMin: firstWord + r.family.addrType.Bytes/4,
-			},
-		})})
+	r.fill(chain, slices.Concat(match, []expr.Any{
+		&expr.Numgen{Register: reg, Modulus: uint32(len(elements)), Type: unix.NFT_NG_RANDOM},
+		&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
+		nat,
+	}))
+}
+
+// portField encodes a port as a field of a concatenation, which fills a whole 4-byte register.
+func portField(port uint16) []byte { return []byte{byte(port >> 8), byte(port), 0, 0} }
+
+func toPort(proto byte, port uint16) []expr.Any {
+	return slices.Concat(protocol(proto), one(loadPort(reg)), equals(portField(port)[:2]))
+}
+
+func loadPort(into uint32) expr.Any {
+	return &expr.Payload{DestRegister: into, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}
 }
 
 func (r *ruleset) daddr() []expr.Any {
@@ -258,9 +282,7 @@ func tcpFlags(flags byte) []expr.Any {
 }
 
 func notLoopback(iface expr.MetaKey) []expr.Any {
-	name := make([]byte, unix.IFNAMSIZ)
-	copy(name, "lo")
-	return []expr.Any{&expr.Meta{Key: iface, Register: reg}, &expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: name}}
+	return link(iface, expr.CmpOpNeq, "lo")
 }
 
 func masked(mask, value []byte) []expr.Any {

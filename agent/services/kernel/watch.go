@@ -33,11 +33,11 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 	})
 }
 
-// WatchAddrs calls changed whenever the host gains or loses an IP address, or loses a route of the
-// service range or a routing rule, until ctx ends.
+// WatchAddrs calls changed whenever the host gains or loses an IP address, loses a route of the
+// service range or a routing rule, or changes the forwarding of a link, until ctx ends.
 func WatchAddrs(ctx context.Context, changed func()) error {
 	const groups = unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE |
-		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1)
+		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1) | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: groups})
 	if err != nil {
 		return fmt.Errorf("watch addresses: %w", err)

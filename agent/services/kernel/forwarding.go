@@ -1,0 +1,129 @@
+package kernel
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
+)
+
+// Forwarding turns on the forwarding of single links, which copies need to reach other networks. It
+// leaves ip_forward alone: dockerd closes the host's FORWARD chain only if it finds that off.
+type Forwarding struct {
+	// File lists the links that did not forward before, so that a later agent confines them too.
+	File string
+}
+
+// TurnOn makes the links forward. Before that it passes confine the links of other programs that
+// forward only for copies. A host with ip_forward is a router already, and has no such links.
+func (f Forwarding) TurnOn(confine func(uplinks []string) error) error {
+	router, off, err := linksOff()
+	if err != nil {
+		return err
+	}
+	before, _ := os.ReadFile(f.File) // missing: none yet
+	uplinks := strings.Fields(string(before))
+	foreign := func(name string) bool { return !strings.HasPrefix(name, netns.LinkPrefix) }
+	if router {
+		uplinks, off = nil, slices.DeleteFunc(off, foreign)
+	}
+	for _, name := range off {
+		if foreign(name) && !slices.Contains(uplinks, name) {
+			uplinks = append(slices.DeleteFunc(uplinks, isGone), name)
+		}
+	}
+	if text := strings.Join(uplinks, "\n"); text != string(before) {
+		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" { // a full disk must not cut copies off
+			return fmt.Errorf("record the links that forward for copies: %w", err)
+		}
+	}
+	if err := confine(uplinks); err != nil {
+		return err
+	}
+	return setForwarding(off, "1")
+}
+
+// Restore undoes TurnOn.
+func (f Forwarding) Restore() error {
+	text, err := os.ReadFile(f.File)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	router, _, failed := linksOff()
+	if err = errors.Join(err, failed); err == nil && !router {
+		err = setForwarding(strings.Fields(string(text)), "0")
+	}
+	if err != nil {
+		return err
+	}
+	return os.Remove(f.File)
+}
+
+func isGone(name string) bool {
+	_, err := net.InterfaceByName(name)
+	return err != nil
+}
+
+func setForwarding(links []string, value string) (err error) {
+	for _, name := range links {
+		if failed := netns.SetSysctl("ipv4/conf/"+name+"/forwarding", value); !errors.Is(failed, fs.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
+	}
+	return err
+}
+
+// Attributes of RTM_NEWNETCONF, and the index that stands for all links.
+const (
+	netconfIndex      = 1
+	netconfForwarding = 2
+	allLinks          = -1
+)
+
+// linksOff returns ip_forward, and the names of the links besides lo that do not forward.
+func linksOff() (router bool, off []string, err error) {
+	conn, err := netlink.Dial(unix.NETLINK_ROUTE, nil)
+	if err != nil {
+		return false, nil, fmt.Errorf("read the forwarding of links: %w", err)
+	}
+	defer conn.Close()
+	messages, err := conn.Execute(netlink.Message{
+		Header: netlink.Header{Type: unix.RTM_GETNETCONF, Flags: netlink.Request | netlink.Dump}, Data: []byte{unix.AF_INET, 0, 0, 0},
+	})
+	if err != nil {
+		return false, nil, fmt.Errorf("read the forwarding of links: %w", err)
+	}
+	for _, m := range messages {
+		switch index, on := parseNetconf(m); {
+		case index == allLinks:
+			router = on
+		case index > loopback && !on:
+			if link, err := net.InterfaceByIndex(index); err == nil { // else it is gone
+				off = append(off, link.Name)
+			}
+		}
+	}
+	return router, off, nil
+}
+
+func parseNetconf(m netlink.Message) (index int, forwards bool) {
+	attrs, err := netlink.NewAttributeDecoder(m.Data[min(4, len(m.Data)):])
+	for err == nil && attrs.Next() {
+		switch attrs.Type() {
+		case netconfIndex:
+			index = int(attrs.Int32())
+		case netconfForwarding:
+			forwards = attrs.Int32() != 0
+		}
+	}
+	return index, forwards
+}
