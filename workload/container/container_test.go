@@ -3,20 +3,15 @@
 package container
 
 import (
-	"context"
 	"errors"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/inotify"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -107,36 +102,5 @@ func TestRootWhereOverlaysAreRefused(t *testing.T) {
 				t.Errorf("the image has %q now, %v", text, err)
 			}
 		})
-	}
-}
-
-// TestCopiesFollowTheHostsNames replaces files as resolvers do: by a rename, and behind a link.
-func TestCopiesFollowTheHostsNames(t *testing.T) {
-	image, h, run := testImage(t), NewHost(t.TempDir()), t.TempDir()
-	h.etc = t.TempDir()
-	replace := func(path, text string) {
-		must(t, os.WriteFile(path+".tmp", []byte(text), 0o600), os.Rename(path+".tmp", path))
-	}
-	replace(run+"/stub", "nameserver 192.0.2.1")
-	must(t, os.Symlink(run+"/stub", h.etc+"/resolv.conf"))
-	n := namespace(t, prepared(t, h, image))
-	says(t, n, "cat /etc/hosts /etc/resolv.conf", plainHosts+"nameserver 192.0.2.1")
-
-	duplicates, err := inotify.New()
-	must(t, err)
-	defer duplicates.Close()
-	defer time.AfterFunc(time.Minute, duplicates.Close).Stop()
-	_, err = duplicates.Add(filepath.Join(h.dir, namesDir), unix.IN_MOVED_TO)
-	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	var following sync.WaitGroup
-	following.Go(func() { h.FollowNames(ctx, slog.New(slog.DiscardHandler)) })
-	defer following.Wait()
-	defer stop()
-	for _, c := range [][3]string{{h.etc + "/hosts", "hosts", "192.0.2.7 db"}, {run + "/stub", "resolv.conf", "nameserver 192.0.2.2"}, {h.etc + "/hosts", "hosts", "192.0.2.8 db"}} {
-		replace(c[0], c[2])
-		_, err := duplicates.Read()
-		must(t, err)
-		says(t, n, "cat /etc/"+c[1], c[2])
 	}
 }

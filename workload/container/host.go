@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -32,12 +33,15 @@ type Host struct {
 	etc       string        // the host's
 	used      chan struct{} // cap 1: there is a copy of an image
 	mu        sync.Mutex    // held while names are copied
+
+	neighbours atomic.Pointer[Neighbours] // nil: not known yet
+	renamed    chan struct{}              // cap 1: name files may be out of date
 }
 
 // NewHost returns the Host of a data directory. It creates nothing.
 func NewHost(dataDir string) *Host {
 	boot, _ := bootclock.Read()
-	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", used: make(chan struct{}, 1)}
+	return &Host{dir: filepath.Join(dataDir, Dir), boot: boot, etc: "/etc", used: make(chan struct{}, 1), renamed: make(chan struct{}, 1)}
 }
 
 func (h *Host) dirOf(id workload.CopyID) string {
@@ -99,7 +103,7 @@ func (p *Plan) RemoveEarlier() {
 // users on the host, and a copy can make setuid programs.
 func (h *Host) Prepare(p *Plan) error {
 	notify.Send(h.used)
-	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.copyNames())
+	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.prepareNames(p))
 	if err != nil {
 		return fmt.Errorf("make the scratch directory: %w", err)
 	}

@@ -63,9 +63,10 @@ func (n *Namespace) build() (err error) {
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return err
 	}
-	var taken mounts
+	var taken, names mounts
 	defer taken.close()
-	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p)); err != nil {
+	defer names.close()
+	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p)); err != nil {
 		return err
 	}
 	if err := p.enterRoot(); err != nil {
@@ -77,7 +78,7 @@ func (n *Namespace) build() (err error) {
 	if err := taken.attach(); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), linkNames(), os.MkdirAll(p.Dir, 0o755)); err != nil || p.OwnPID {
+	if err := errors.Join(p.hideSys(), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil || p.OwnPID {
 		return err
 	}
 	return n.procs.Run()

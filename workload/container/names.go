@@ -11,16 +11,19 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/inotify"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
 // nameFiles are the files of the host's /etc by which a copy resolves names as its host does.
-// Programs replace them by a rename, which a bind of one file would miss. So copies see a
-// directory with duplicates, and have links to those.
+// Programs replace them by a rename, which a bind of one file would miss. So copies on the host's
+// network see a directory with duplicates, and have links to those.
 var nameFiles = []string{"hostname", "hosts", "resolv.conf"}
 
 const (
@@ -31,10 +34,8 @@ const (
 // plainHosts stands in for a missing /etc/hosts.
 const plainHosts = "127.0.0.1 localhost\n::1 localhost\n"
 
-// copyNames brings the duplicates up to date.
+// copyNames brings the duplicates up to date. It is called with mu held.
 func (h *Host) copyNames() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
 	dir := filepath.Join(h.dir, namesDir)
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
 		return err
@@ -45,13 +46,7 @@ func (h *Host) copyNames() error {
 			text = []byte(plainHosts)
 		}
 		path := filepath.Join(dir, name)
-		if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, text) {
-			continue
-		}
-		err = errors.Join(os.WriteFile(path+".new", text, 0o600), os.Chmod(path+".new", 0o644))
-		if err == nil {
-			err = os.Rename(path+".new", path)
-		}
+		err = replaceFile(path, text)
 		if _, old := os.Stat(path); err != nil && (old != nil || durable.Refusal(err) == "") { // a full disk must not prevent a start
 			return fmt.Errorf("duplicate /etc/%s: %w", name, err)
 		}
@@ -59,19 +54,62 @@ func (h *Host) copyNames() error {
 	return nil
 }
 
-// FollowNames keeps the duplicates up to date until ctx ends. It watches nothing before the host
-// has a copy of an image.
+// replaceFile gives a file that no copy can write to its text, unless it has it.
+func replaceFile(path string, text []byte) error {
+	if before, err := os.ReadFile(path); err == nil && bytes.Equal(before, text) {
+		return nil
+	}
+	if err := errors.Join(os.WriteFile(path+".new", text, 0o600), os.Chmod(path+".new", 0o644)); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// Bounds of the pause after a failed update of the name files. The pause doubles.
+const (
+	firstNamesRetry = time.Second
+	lastNamesRetry  = time.Minute
+)
+
+// FollowNames keeps the duplicates and the hosts files of the copies up to date until ctx ends. It
+// watches nothing before the host has a copy of an image.
 func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	select {
 	case <-h.used:
 	case <-ctx.Done():
 		return
 	}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { h.watchEtc(ctx, log) })
+	var again <-chan time.Time
+	for pause := time.Duration(0); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.renamed:
+		case <-again:
+		}
+		err := h.updateAllNames()
+		if err == nil {
+			pause, again = 0, nil
+			continue
+		}
+		if pause == 0 {
+			log.Warn("the hosts file of a copy is out of date", "error", err)
+		}
+		pause = min(max(2*pause, firstNamesRetry), lastNamesRetry)
+		again = time.After(pause)
+	}
+}
+
+// watchEtc signals each change of the host's name files until ctx ends.
+func (h *Host) watchEtc(ctx context.Context, log *slog.Logger) {
 	var watched []string
 	err := inotify.Follow(ctx, func(w *inotify.Watcher, events []inotify.Event) error {
 		if events == nil || slices.ContainsFunc(events, func(e inotify.Event) bool { return e.Lost() || slices.Contains(watched, e.Name) }) {
 			watched = h.watchNames(w)
-			_ = h.copyNames() // the next start reports it
+			notify.Send(h.renamed)
 		}
 		return nil
 	})
@@ -102,18 +140,4 @@ func (h *Host) watchNames(w *inotify.Watcher) (names []string) {
 		}
 	}
 	return names
-}
-
-// linkNames makes the image's files links to the duplicates. It runs inside the copy's root.
-func linkNames() error {
-	for _, name := range nameFiles {
-		path, target := filepath.Join("/etc", name), filepath.Join(namesInside, name)
-		if now, _ := os.Readlink(path); now == target {
-			continue
-		}
-		if err := errors.Join(os.RemoveAll(path), os.Symlink(target, path)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

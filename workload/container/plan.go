@@ -33,6 +33,7 @@ type Plan struct {
 	Rights   Rights            `json:"rights"`
 	OwnPID   bool              `json:"own_pid,omitempty"` // the copy is process 1 of a PID namespace
 	Settings workload.Settings `json:"settings,omitzero"`
+	Names    Names             `json:"names,omitzero"`
 
 	env map[string]string // the image's, with the app's over them
 }
@@ -97,7 +98,9 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 		return nil, err
 	}
 	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at))
-	p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
+	if p.Names = namesOf(spec); !p.Names.Own || p.Names.Hostname == "" {
+		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
+	}
 	return p, err
 }
 

@@ -124,3 +124,6 @@ func (m marked) inImage(d *Driver) bool {
 	root := "/proc/" + strconv.Itoa(m.pid) + "/root"
 	return program.SameFile(root+d.StateDir(id), d.StateDir(id)) && !program.SameFile(root+d.cfg.Dir, d.cfg.Dir)
 }
+
+// SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
+func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.scratch.SetNeighbours(of) }

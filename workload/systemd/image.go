@@ -98,3 +98,6 @@ func (p *prepared) fault(unit string) error {
 	}
 	return nil
 }
+
+// SetNeighbours sets the names in the hosts files of copies; see container.Host.SetNeighbours.
+func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.scratch.SetNeighbours(of) }

@@ -1,0 +1,176 @@
+//go:build linux
+
+package container
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// The agent and a copy both write to the copy's hosts file, and neither locks it. So the agent
+// marks its lines, and changes no other byte: it overwrites a line with one of the same length, or
+// appends. A line that the copy appends is never lost, and a reader never misses one that stays.
+const (
+	lineMark = " # ganglion\n"
+	lineUnit = 48 // marked lines are padded to a multiple of it, so that most can replace each other
+
+	// maxForeign bounds how much of the copy's own text the agent reads.
+	maxForeign = 16 << 20
+)
+
+// lineEdit replaces the line at an offset. Its text is as long as that line.
+type lineEdit struct {
+	at   int
+	text string
+}
+
+func markedSize(entry string) int {
+	return (len(entry) + len(lineMark) + lineUnit - 1) / lineUnit * lineUnit
+}
+
+func marked(entry string, size int) string {
+	return entry + strings.Repeat(" ", size-len(entry)-len(lineMark)) + lineMark
+}
+
+// editHosts returns the edits, and the text to append, after which the marked lines of a hosts file
+// are entries. Entries that share a name keep their order, because a resolver may take the first.
+func editHosts(file []byte, entries []string) (edits []lineEdit, tail string) {
+	lines := findMarked(file, entries)
+	var added strings.Builder
+	last := map[string]int{} // by name: the end of its last line
+	for _, entry := range entries {
+		names, size, floor := strings.Fields(entry)[1:], markedSize(entry), 0
+		for _, name := range names {
+			floor = max(floor, last[name])
+		}
+		at, ok := lines.wanted[entry]
+		if ok && at >= floor {
+			delete(lines.wanted, entry)
+		} else if at, ok = lines.takeFree(size, floor); ok {
+			edits = append(edits, lineEdit{at, marked(entry, size)})
+		} else {
+			at = len(file) + added.Len()
+			added.WriteString(marked(entry, size))
+		}
+		for _, name := range names {
+			last[name] = at + size
+		}
+	}
+	for entry, at := range lines.wanted { // these were out of order
+		lines.stale[at] = markedSize(entry)
+	}
+	for at, size := range lines.stale {
+		edits = append(edits, lineEdit{at, marked("", size)})
+	}
+	if added.Len() > 0 && len(file) > 0 && file[len(file)-1] != '\n' {
+		return edits, "\n" + added.String()
+	}
+	return edits, added.String()
+}
+
+// markedLines holds the offsets of the marked lines of a file.
+type markedLines struct {
+	wanted map[string]int // by entry
+	free   map[int][]int  // by size: the other lines
+	stale  map[int]int    // the sizes of the free lines that are not blank
+}
+
+func findMarked(file []byte, entries []string) markedLines {
+	m := markedLines{map[string]int{}, map[int][]int{}, map[int]int{}}
+	missing := make(map[string]bool, len(entries))
+	for _, entry := range entries {
+		missing[entry] = true
+	}
+	end := 0
+	for line := range bytes.Lines(file) {
+		at := end
+		end += len(line)
+		text, ok := bytes.CutSuffix(line, []byte(lineMark))
+		if !ok {
+			continue
+		}
+		entry := string(bytes.TrimRight(text, " "))
+		if missing[entry] && len(line) == markedSize(entry) {
+			m.wanted[entry], missing[entry] = at, false
+			continue
+		}
+		if m.free[len(line)] = append(m.free[len(line)], at); entry != "" {
+			m.stale[at] = len(line)
+		}
+	}
+	return m
+}
+
+// takeFree takes the first free line of a size, or else the last one, if it begins at floor or later.
+func (m markedLines) takeFree(size, floor int) (at int, ok bool) {
+	switch free := m.free[size]; {
+	case len(free) > 0 && free[0] >= floor:
+		at, m.free[size] = free[0], free[1:]
+	case len(free) > 0 && free[len(free)-1] >= floor:
+		at, m.free[size] = free[len(free)-1], free[:len(free)-1]
+	default:
+		return 0, false
+	}
+	delete(m.stale, at)
+	return at, true
+}
+
+// updateHosts gives an existing hosts file the entries. It writes nothing if the file has them.
+//
+// The copy sees the file as a mount, so it cannot replace it. It can take a lease on it, which
+// would block an open without O_NONBLOCK.
+func updateHosts(path string, entries []string) error {
+	open := func(how int) (*os.File, error) { return os.OpenFile(path, how|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0) }
+	in, err := open(os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	limit := int64(maxForeign)
+	for _, entry := range entries {
+		limit += int64(markedSize(entry))
+	}
+	if info, err := in.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > limit {
+		return errors.Join(err, fmt.Errorf("%s is not a regular file of at most %d bytes; restart the copy", path, limit))
+	}
+	file, err := io.ReadAll(io.LimitReader(in, limit))
+	if err != nil {
+		return err
+	}
+	edits, tail := editHosts(file, entries)
+	if len(edits) == 0 && tail == "" {
+		return nil
+	}
+	out, err := open(os.O_WRONLY)
+	if err != nil {
+		return err
+	}
+	for _, e := range edits {
+		if _, err := out.WriteAt([]byte(e.text), int64(e.at)); err != nil {
+			return errors.Join(err, out.Close())
+		}
+	}
+	if _, err = unix.FcntlInt(out.Fd(), unix.F_SETFL, unix.O_APPEND); err == nil && tail != "" {
+		_, err = out.WriteString(tail)
+	}
+	return errors.Join(err, out.Close())
+}
+
+// hostsEntries returns the entries of a hosts file, without comments and repetitions.
+func hostsEntries(file []byte) (entries []string) {
+	seen := map[string]bool{}
+	for line := range strings.Lines(string(file)) {
+		line, _, _ = strings.Cut(line, "#")
+		fields := strings.Fields(line)
+		if entry := strings.Join(fields, " "); len(fields) > 1 && !seen[entry] {
+			entries, seen[entry] = append(entries, entry), true
+		}
+	}
+	return entries
+}

@@ -1,0 +1,234 @@
+//go:build linux
+
+package container
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+const (
+	dirNames  = "names"      // in a scratch directory: the name files that the copy does not share
+	fileAbout = "about.json" // in dirNames: the copy's Names, for an agent that adopts it
+
+	// hostsInside is where a copy on the host's network sees its own hosts file. /etc/hosts is a
+	// link to it, which the copy may replace.
+	hostsInside = namesInside + "-hosts"
+)
+
+// Names determines the name files of a copy.
+type Names struct {
+	App      string     `json:"app"`
+	Own      bool       `json:"own,omitempty"`      // it does not use the host's network
+	Addr     netip.Addr `json:"addr,omitzero"`      // not valid without a network
+	Hostname string     `json:"hostname,omitempty"` // empty: the host's
+	ReadOnly bool       `json:"read_only,omitempty"`
+}
+
+func namesOf(spec workload.Spec) Names {
+	c := spec.Container
+	own := c.Network == intent.NetworkOwn || c.Network == intent.NetworkNone
+	return Names{App: spec.ID.App, Own: own, Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly}
+}
+
+// Neighbours returns the names that the copies of an app with a network of its own find in their
+// hosts file. It must be safe for concurrent use.
+type Neighbours = func(app string) map[string]netip.Addr
+
+// SetNeighbours sets the names for later starts, and makes FollowNames update the running copies.
+// It never blocks.
+func (h *Host) SetNeighbours(of Neighbours) {
+	h.neighbours.Store(&of)
+	notify.Send(h.renamed)
+}
+
+// ownEntries are the lines with which Docker begins a hosts file.
+var ownEntries = []string{
+	"127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback",
+	"fe00:: ip6-localnet", "ff00:: ip6-mcastprefix", "ff02::1 ip6-allnodes", "ff02::2 ip6-allrouters",
+}
+
+// entries returns the lines of the copy's hosts file, given those of the host's. The copy's
+// hostname hides an app of the same name, because a program cannot bind a service address.
+func (n Names) entries(ofHost []string, of *Neighbours) []string {
+	var self, aliases []string
+	if n.Hostname != "" {
+		short, _, _ := strings.Cut(n.Hostname, ".")
+		aliases = slices.Compact([]string{n.Hostname, short})
+		self = []string{cmp.Or(n.Addr, netip.AddrFrom4([4]byte{127, 0, 1, 1})).String() + " " + strings.Join(aliases, " ")}
+	}
+	if !n.Own {
+		if slices.ContainsFunc(ofHost, func(entry string) bool { return slices.Contains(strings.Fields(entry), n.Hostname) }) {
+			return ofHost
+		}
+		return slices.Concat(ofHost, self)
+	}
+	entries := slices.Concat(ownEntries, self)
+	if n.Addr.IsValid() && of != nil {
+		addrs := (*of)(n.App)
+		for _, name := range slices.Sorted(maps.Keys(addrs)) {
+			if !slices.Contains(aliases, name) {
+				entries = append(entries, addrs[name].String()+" "+name)
+			}
+		}
+	}
+	return entries
+}
+
+// ownResolvConf returns the resolv.conf of a copy with a network of its own, given the host's.
+func ownResolvConf(ofHost []byte) string {
+	text := "nameserver 127.0.0.11\n"
+	for line := range strings.Lines(string(ofHost)) {
+		if fields := strings.Fields(line); len(fields) > 1 && slices.Contains([]string{"search", "domain", "options"}, fields[0]) {
+			text += strings.Join(fields, " ") + "\n"
+		}
+	}
+	return text
+}
+
+// prepareNames makes the name files of a copy. It keeps those of an earlier start.
+func (h *Host) prepareNames(p *Plan) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err := h.copyNames(); err != nil {
+		return err
+	}
+	dir := filepath.Join(p.Scratch, dirNames)
+	if _, err := os.Lstat(dir); err != nil {
+		if err = h.createNames(dir, p.Names); err != nil && (p.Names.Own || durable.Refusal(err) == "") {
+			return fmt.Errorf("make the name files: %w", err)
+		}
+		return nil // on a full disk, a copy on the host's network gets the shared files
+	}
+	about, _ := json.Marshal(p.Names) // strings and an address
+	if err := replaceFile(filepath.Join(dir, fileAbout), about); err != nil {
+		return fmt.Errorf("make the name files: %w", err)
+	}
+	if h.updateNames(dir, p.Names, h.hostEntries()) != nil {
+		notify.Send(h.renamed) // FollowNames reports it, and tries again
+	}
+	return nil
+}
+
+// createNames makes the directory with all its files in one step.
+func (h *Host) createNames(dir string, n Names) error {
+	about, _ := json.Marshal(n) // strings and an address
+	_, hosts := editHosts(nil, n.entries(h.hostEntries(), h.neighbours.Load()))
+	files := map[string]string{fileAbout: string(about), "hosts": hosts}
+	if n.Own {
+		ofHost, _ := os.ReadFile(filepath.Join(h.etc, "resolv.conf"))
+		files["resolv.conf"] = ownResolvConf(ofHost)
+	}
+	if n.Hostname != "" {
+		files["hostname"] = n.Hostname + "\n"
+	}
+	half := dir + ".half"
+	err := os.MkdirAll(half, 0o700)
+	for name, text := range files {
+		path := filepath.Join(half, name)
+		err = cmp.Or(err, os.WriteFile(path, []byte(text), 0o600), os.Chmod(path, 0o644))
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(half, dir)
+}
+
+func (h *Host) hostEntries() []string {
+	text, _ := os.ReadFile(filepath.Join(h.dir, namesDir, "hosts"))
+	return hostsEntries(text)
+}
+
+// updateNames updates the hosts file in dir. An adopted copy keeps its names until the agent knows
+// the current ones.
+func (h *Host) updateNames(dir string, n Names, ofHost []string) error {
+	of := h.neighbours.Load()
+	if n.Addr.IsValid() && of == nil {
+		return nil
+	}
+	return updateHosts(filepath.Join(dir, "hosts"), n.entries(ofHost, of))
+}
+
+// updateAllNames updates the hosts files of all copies, and returns the first error.
+func (h *Host) updateAllNames() (first error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_ = h.copyNames() // the next start reports it
+	ofHost := h.hostEntries()
+	found, _ := fs.Glob(os.DirFS(h.dir), "*/*/"+dirNames+"/"+fileAbout)
+	for _, path := range found {
+		var n Names
+		about, err := os.ReadFile(filepath.Join(h.dir, path))
+		if err == nil {
+			err = json.Unmarshal(about, &n)
+		}
+		if err == nil {
+			err = h.updateNames(filepath.Join(h.dir, filepath.Dir(path)), n, ofHost)
+		}
+		if !errors.Is(err, fs.ErrNotExist) { // the copy was removed meanwhile
+			first = cmp.Or(first, err)
+		}
+	}
+	return first
+}
+
+// takeNames takes the name files that a copy does not share. A copy of an earlier release has none.
+func (m *mounts) takeNames(p *Plan) error {
+	for _, name := range nameFiles {
+		d := detached{path: filepath.Join("/etc", name), flags: inert}
+		if name == "hosts" && !p.Names.Own {
+			d.path = hostsInside
+		}
+		if p.Names.ReadOnly {
+			d.flags |= unix.MS_RDONLY
+		}
+		err := m.take(unix.AT_FDCWD, filepath.Join(p.Scratch, dirNames, name), unix.AT_SYMLINK_NOFOLLOW, d)
+		if err != nil && (p.Names.Own && name != "hostname" || !errors.Is(err, fs.ErrNotExist)) {
+			return err
+		}
+	}
+	return nil
+}
+
+// placeNames mounts the files of takeNames, and makes the other name files links. It runs inside
+// the copy's root.
+func (m *mounts) placeNames() error {
+	taken := map[string]bool{}
+	for _, d := range *m {
+		taken[d.path] = true
+		if info, err := os.Lstat(d.path); err == nil && !info.Mode().IsRegular() { // a mount would follow a link
+			if err := os.RemoveAll(d.path); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range nameFiles {
+		path, target := filepath.Join("/etc", name), filepath.Join(namesInside, name)
+		if name == "hosts" && taken[hostsInside] {
+			target = hostsInside
+		}
+		if now, _ := os.Readlink(path); taken[path] || now == target {
+			continue
+		}
+		if err := errors.Join(os.RemoveAll(path), os.Symlink(target, path)); err != nil {
+			return err
+		}
+	}
+	return m.attach()
+}
