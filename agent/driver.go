@@ -32,6 +32,8 @@ type hostDriver struct {
 	dirs      workload.Dirs
 	run       func(ctx context.Context) error
 	close     func() error
+
+	setNeighbours func(container.Neighbours)
 }
 
 // realDriver is the common interface of the process and systemd drivers.
@@ -43,6 +45,7 @@ type realDriver interface {
 	Output() *output.Store
 	AppsDir() string
 	Removed() *removed.Store
+	SetNeighbours(container.Neighbours)
 }
 
 // openDriver opens the configured driver. auto means systemd if that is PID 1 and the agent is
@@ -53,7 +56,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		kept := removed.Open(apps)
 		return hostDriver{
 			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitDone, close: func() error { return nil },
-			removed: kept, dirs: data.Plain{Apps: apps, Removed: kept},
+			removed: kept, dirs: data.Plain{Apps: apps, Removed: kept}, setNeighbours: func(container.Neighbours) {},
 		}, nil
 	}
 	root := os.Getuid() == 0
@@ -79,6 +82,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	}
 	h := hostDriver{
 		name: name, driver: d, outputs: d.Output(), canUser: root, apps: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
+		setNeighbours: d.SetNeighbours,
 	}
 	if container.Available() == nil {
 		h.imageArch = runtime.GOARCH

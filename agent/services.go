@@ -29,7 +29,7 @@ func (c *Config) servicesHost() services.Host {
 func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
 	m.services = services.New(services.Config{
 		Host: m.cfg.servicesHost(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
-		Replica: replica, Fetch: m.fetchNames, Directory: directory,
+		Replica: replica, Fetch: m.fetchNames, Directory: directory, SetNeighbours: m.driver.setNeighbours,
 		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
 	})
 }

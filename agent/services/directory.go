@@ -6,6 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -16,6 +17,7 @@ type snapshot struct {
 	observer names.Observer
 	view     names.View
 	hosts    map[string]netip.Addr // of all hosts that gossip knows
+	sets     resolver.Sets         // empty without view.Network
 	provided
 }
 

@@ -58,6 +58,9 @@ type Config struct {
 	SparePort   int             // a port in the range of copies, at which usually nothing listens
 	ReportNow   chan<- struct{} // cap 1: a report would say something new
 	Logger      *slog.Logger
+
+	// SetNeighbours gets the names for the hosts files of copies, by app. It must not block.
+	SetNeighbours func(func(app string) map[string]netip.Addr)
 }
 
 // Keeper keeps the service addresses of this host. Its exported methods are safe for concurrent
@@ -106,6 +109,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		parts.Go(func() { k.tries.run(ctx) })
 	}
 	if b := k.provider.balancer; b != nil {
+		parts.Go(func() { k.serveCopies(ctx) })
 		parts.Go(func() { (&sweeper{pool: k.cfg.Mesh.Pool, log: k.cfg.Logger}).run(ctx, k.cfg.Directory) })
 		parts.Go(func() {
 			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules) }); err != nil {
@@ -155,6 +159,7 @@ func (k *Keeper) step() *snapshot {
 	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.ready(running, index))}
 	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
 	s.view = s.table.View(s.observer)
+	k.nameNeighbours(before, s)
 	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
 	k.cfg.Directory.publish(s)
 	k.cfg.Notes.Set("services", s.note())

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
+	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -55,6 +56,8 @@ type provider struct {
 	replaced  int
 	held      heldPorts
 
+	upstream *resolver.Upstream // the host's resolver
+
 	forwarder *forward.Client
 	inherited bool                      // a forwarder of an earlier agent may run
 	refs      map[intent.Reference]bool // that copies of this host may hold
@@ -64,6 +67,7 @@ func newProvider(host Host, wake func(), log *slog.Logger) *provider {
 	p := &provider{
 		host: host, log: log, installed: isInstalled(host.Dir), held: heldPorts{},
 		forwarder: &forward.Client{Dir: host.Dir, Command: host.Forwarder, Ended: wake}, inherited: true, refs: map[intent.Reference]bool{},
+		upstream: resolver.NewUpstream(filepath.Dir(filepath.Dir(host.HostsFile))),
 	}
 	var err error
 	switch {
@@ -136,6 +140,9 @@ func (p *provider) balance(s *snapshot) error {
 	if p.idle().mode != api.ServicesKernel || len(s.view.Services) == 0 {
 		p.uninstall()
 		return nil
+	}
+	if s.view.Network != nil {
+		p.balancer.SetFallback(p.upstream.Fallback())
 	}
 	first := !p.installed
 	if first {

@@ -31,6 +31,8 @@ type Balancer struct {
 	events  *netlink.Conn // changes of the ruleset by others
 	damaged atomic.Bool   // the table may differ from written
 
+	fallback netip.Addr // see SetFallback
+
 	conn    *nftables.Conn // nil after a failed transaction
 	written names.View     // zero: unknown
 	self    netip.Addr
@@ -105,6 +107,7 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 			deleteTables(c)
 			before, had = names.View{}, elements{}
 			r.addBase(self)
+			r.addDNS(view.Self, b.fallback)
 		}
 		r.change(before, view)
 		r.changeNetwork(before, view, had, want)

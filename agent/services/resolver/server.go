@@ -16,7 +16,12 @@ const Addr = "127.0.0.77:7953"
 
 // Server answers for one zone over UDP and TCP. It is safe for concurrent use.
 type Server struct {
-	zone    atomic.Pointer[Zone]
+	zone atomic.Pointer[Zone]
+	sockets
+}
+
+// sockets serves DNS over UDP and TCP.
+type sockets struct {
 	servers []*dns.Server
 	serving sync.WaitGroup
 }
@@ -33,7 +38,12 @@ func Listen(addr string, zone Zone) (*Server, error) {
 	}
 	s := &Server{}
 	s.Set(zone)
-	s.servers = []*dns.Server{{PacketConn: udp, Handler: s}, {Listener: tcp, Handler: s}}
+	s.serve(udp, tcp, s)
+	return s, nil
+}
+
+func (s *sockets) serve(udp net.PacketConn, tcp net.Listener, h dns.Handler) {
+	s.servers = []*dns.Server{{PacketConn: udp, Handler: h, UDPSize: udpSize}, {Listener: tcp, Handler: h}}
 	for _, server := range s.servers {
 		started := make(chan struct{})
 		server.NotifyStartedFunc = sync.OnceFunc(func() { close(started) })
@@ -43,14 +53,13 @@ func Listen(addr string, zone Zone) (*Server, error) {
 		})
 		<-started // Shutdown fails before that
 	}
-	return s, nil
 }
 
 // Set replaces the zone.
 func (s *Server) Set(zone Zone) { s.zone.Store(&zone) }
 
 // Close stops the server and waits for it.
-func (s *Server) Close() {
+func (s *sockets) Close() {
 	for _, server := range s.servers {
 		_ = server.Shutdown()
 	}
@@ -59,7 +68,12 @@ func (s *Server) Close() {
 
 // ServeDNS implements dns.Handler.
 func (s *Server) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
-	m, size := s.zone.Load().Answer(query), dns.MaxMsgSize
+	reply(w, query, s.zone.Load().Answer(query))
+}
+
+// reply sends m, cut to the size that the asker takes.
+func reply(w dns.ResponseWriter, query, m *dns.Msg) {
+	size := dns.MaxMsgSize
 	if _, udp := w.RemoteAddr().(*net.UDPAddr); udp {
 		size = dns.MinMsgSize
 		if opt := query.IsEdns0(); opt != nil {

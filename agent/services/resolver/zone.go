@@ -5,6 +5,7 @@ package resolver
 import (
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -44,7 +45,10 @@ func (z Zone) ReverseZones() (zones []string) {
 }
 
 // Answer returns the reply to a query. It is never truncated.
-func (z Zone) Answer(query *dns.Msg) *dns.Msg {
+func (z Zone) Answer(query *dns.Msg) *dns.Msg { return z.answer(query, z.lookup) }
+
+// answer is Answer with another function in place of lookup.
+func (z Zone) answer(query *dns.Msg, lookup func(name string) (apex string, records []dns.RR, exists bool)) *dns.Msg {
 	m := new(dns.Msg)
 	if len(query.Question) != 1 || query.Opcode != dns.OpcodeQuery {
 		return m.SetRcode(query, dns.RcodeNotImplemented)
@@ -57,7 +61,7 @@ func (z Zone) Answer(query *dns.Msg) *dns.Msg {
 		}
 	}
 	q := query.Question[0]
-	apex, records, exists := z.lookup(strings.ToLower(q.Name))
+	apex, records, exists := lookup(strings.ToLower(q.Name))
 	if apex == "" || q.Qclass != dns.ClassINET {
 		m.Rcode = dns.RcodeRefused
 		return m
@@ -90,6 +94,9 @@ func (z Zone) lookup(name string) (apex string, records []dns.RR, exists bool) {
 		records, exists = z.forward(labels)
 		return apex, records, exists
 	}
+	if !strings.HasSuffix(name, ".arpa.") {
+		return "", nil, false
+	}
 	for _, zone := range z.ReverseZones() {
 		if apex = zone + "."; name == apex {
 			return apex, []dns.RR{z.soa(apex)}, true
@@ -117,13 +124,16 @@ func (z Zone) forward(labels []string) (records []dns.RR, exists bool) {
 		return copies(s), true
 	case len(labels) == 2:
 		return nil, labels[0] == "_tcp" || labels[0] == "_udp"
+	case len(labels) == 3 && labels[1] == labelCopies:
+		records = z.oneCopy(s, labels[0])
+		return records, records != nil
 	case len(labels) == 3:
 		return z.srv(s, labels[0], labels[1])
 	}
 	return nil, false
 }
 
-// copies returns the addresses of the hosts that have ready copies.
+// copies returns the addresses of the ready copies: their own, or those of their hosts.
 func copies(s names.Service) (records []dns.RR) {
 	seen := map[netip.Addr]bool{}
 	for _, p := range s.Ports {
@@ -137,6 +147,31 @@ func copies(s names.Service) (records []dns.RR) {
 	return records
 }
 
+// oneCopy returns the address of a ready copy with a network of its own, for N.copies.APP.
+func (z Zone) oneCopy(s names.Service, n string) []dns.RR {
+	for _, p := range s.Ports {
+		for _, b := range p.Backends {
+			if z.ofCopy(b.Addr.Addr()) && strconv.Itoa(b.N) == n {
+				return []dns.RR{address(b.Addr.Addr(), ttlMoving)}
+			}
+		}
+	}
+	return nil
+}
+
+// ofCopy reports whether addr lies in the range of copies with a network of their own.
+func (z Zone) ofCopy(addr netip.Addr) bool {
+	return z.View.Network != nil && z.View.Network.Range.Contains(addr)
+}
+
+// target returns the name that leads to a backend.
+func (z Zone) target(app string, b names.Backend) string {
+	if z.ofCopy(b.Addr.Addr()) {
+		return strconv.Itoa(b.N) + "." + labelCopies + "." + app + "." + z.Name + "."
+	}
+	return b.Host + "." + labelHost + "." + z.Name + "."
+}
+
 // srv returns the real ports of the ready copies, for _PORT._PROTOCOL.APP.
 func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exists bool) {
 	name, marked := strings.CutPrefix(port, "_")
@@ -147,7 +182,7 @@ func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exi
 	for _, b := range p.Backends {
 		if z.Hosts[b.Host] == b.Addr.Addr() || !b.Addr.Addr().IsLoopback() { // else it does not listen at the host's name
 			records = append(records, &dns.SRV{
-				Hdr: header(dns.TypeSRV, ttlMoving), Weight: 1, Port: b.Addr.Port(), Target: b.Host + "." + labelHost + "." + z.Name + ".",
+				Hdr: header(dns.TypeSRV, ttlMoving), Weight: 1, Port: b.Addr.Port(), Target: z.target(s.App, b),
 			})
 		}
 	}

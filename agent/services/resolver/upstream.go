@@ -1,0 +1,138 @@
+package resolver
+
+import (
+	"context"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+const (
+	// serverTimeout is the time for one name server. glibc asks again after 5 s.
+	serverTimeout = 4 * time.Second
+	// nextServerAfter is how long a query waits for one name server before it also asks the next.
+	nextServerAfter = 500 * time.Millisecond
+	maxServers      = 3 // as in glibc and musl
+	rereadAfter     = time.Second
+)
+
+// Upstream is the resolver of the host. It is safe for concurrent use.
+type Upstream struct {
+	path   string   // of the host's resolv.conf
+	behind []string // the files in which local resolvers name the servers that they ask
+
+	mu       sync.Mutex
+	read     time.Time
+	servers  []netip.AddrPort
+	fallback netip.Addr
+}
+
+// NewUpstream returns the resolver of the host whose files lie below root.
+func NewUpstream(root string) *Upstream {
+	u := &Upstream{path: filepath.Join(root, "etc/resolv.conf")}
+	for _, path := range []string{"systemd/resolve/resolv.conf", "NetworkManager/no-stub-resolv.conf", "dnsmasq/resolv.conf"} {
+		u.behind = append(u.behind, filepath.Join(root, "run", path))
+	}
+	return u
+}
+
+// Fallback returns a name server that the kernel can send the queries of copies to: the host's first
+// one with an IPv4 address outside of loopback. The result is not valid if there is none.
+func (u *Upstream) Fallback() netip.Addr {
+	_, fallback := u.current()
+	return fallback
+}
+
+func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if time.Since(u.read) < rereadAfter {
+		return u.servers, u.fallback
+	}
+	u.read, u.servers, u.fallback = time.Now(), nil, netip.Addr{}
+	addrs := nameServers(u.path)
+	for _, addr := range addrs[:min(len(addrs), maxServers)] {
+		u.servers = append(u.servers, netip.AddrPortFrom(addr, 53))
+	}
+	if len(addrs) == 0 {
+		u.servers = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:53")} // the default of resolv.conf
+		return u.servers, u.fallback
+	}
+	for _, path := range u.behind {
+		addrs = append(addrs, nameServers(path)...)
+	}
+	if i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Is4() && !a.IsLoopback() && !a.IsUnspecified() }); i >= 0 {
+		u.fallback = addrs[i]
+	}
+	return u.servers, u.fallback
+}
+
+func nameServers(path string) (addrs []netip.Addr) {
+	text, _ := os.ReadFile(path)
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "nameserver" {
+			if addr, err := netip.ParseAddr(fields[1]); err == nil {
+				addrs = append(addrs, addr.Unmap())
+			}
+		}
+	}
+	return addrs
+}
+
+// ask returns the first useful answer of the host's name servers, or else their last one. It asks
+// the next server when one fails or is slow. The result is nil if none has answered.
+func (u *Upstream) ask(ctx context.Context, network string, query *dns.Msg) (last *dns.Msg) {
+	servers, _ := u.current()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	answers := make(chan *dns.Msg, len(servers))
+	for asked, ended := 0, 0; ended < len(servers); {
+		var slow <-chan time.Time
+		if asked < len(servers) {
+			server, own := servers[asked], query.Copy()
+			asking.Go(func() {
+				m, _ := exchange(ctx, network, server, own)
+				answers <- m
+			})
+			asked, slow = asked+1, time.After(nextServerAfter)
+		}
+		select {
+		case <-slow:
+		case m := <-answers:
+			if ended++; m == nil {
+				continue
+			}
+			if last = m; m.Rcode != dns.RcodeServerFailure && m.Rcode != dns.RcodeRefused {
+				return m
+			}
+		}
+	}
+	return last
+}
+
+// exchange asks one server, from a new port and with an id that the copy does not know.
+func exchange(ctx context.Context, network string, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
+	client := &dns.Client{Net: network, Timeout: serverTimeout}
+	conn, err := client.DialContext(ctx, server.String())
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	id := query.Id
+	query.Id = dns.Id()
+	m, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	if m == nil || err != nil && !m.Truncated {
+		return nil, err
+	}
+	m.Id = id
+	return m, nil
+}
