@@ -1,9 +1,28 @@
 package intent
 
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
 // The values of Run.Seccomp.
 const (
 	SeccompDefault    = "default"    // Docker's default profile
 	SeccompUnconfined = "unconfined" // no filter
+)
+
+// Limits of the settings of a container.
+const (
+	MaxTmpfs   = 32
+	MaxSysctls = 64
+
+	maxHostname = 64 // as in Linux
+	minTmpfs    = 4 * KiB
 )
 
 // Tmpfs is a directory of a copy that lies in memory, and is empty at each start.
@@ -12,4 +31,122 @@ type Tmpfs struct {
 	Size Bytes  `json:"size,omitempty"` // 0: the kernel's default, half of the host's memory
 	Mode string `json:"mode,omitempty"` // octal; default 1777
 	Exec bool   `json:"exec,omitempty"` // programs in it may be executed
+}
+
+var (
+	hostnameForm = regexp.MustCompile(`^[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([\w-]{0,61}[A-Za-z0-9])?)*$`)
+	modeForm     = regexp.MustCompile(`^0?[0-7]{3,4}$`)
+	sysctlForm   = regexp.MustCompile(`^[a-z]+(\.[\w-]+)+$`)
+)
+
+// ipcSysctls are the sysctls of an IPC namespace, besides fs.mqueue.*.
+var ipcSysctls = []string{
+	"kernel.msgmax", "kernel.msgmnb", "kernel.msgmni", "kernel.sem", "kernel.shm_rmid_forced", "kernel.shmall", "kernel.shmmax", "kernel.shmmni",
+}
+
+// normal returns r with one form for each setting of a container. A default is left out, so that
+// writing it changes no version.
+func (r Run) normal() Run {
+	unless(&r.Network, NetworkHost)
+	switch {
+	case r.Image == "" || r.Privileged:
+	case r.HostNetwork():
+		unless(&r.Seccomp, SeccompUnconfined)
+	default:
+		unless(&r.Seccomp, SeccompDefault)
+	}
+	r.Tmpfs = slices.Clone(r.Tmpfs)
+	for i, t := range r.Tmpfs {
+		if mode, err := strconv.ParseUint(t.Mode, 8, 12); err == nil && modeForm.MatchString(t.Mode) {
+			r.Tmpfs[i].Mode = fmt.Sprintf("%04o", mode)
+		}
+		unless(&r.Tmpfs[i].Mode, "1777")
+	}
+	slices.SortStableFunc(r.Tmpfs, func(a, b Tmpfs) int { return cmp.Compare(a.Path, b.Path) })
+	return r
+}
+
+// checkContainer validates the namespaces, mounts and filter of an app with an image.
+func (a App) checkContainer(f field) {
+	r := a.Run
+	if r.Image == "" {
+		return // checkImage refuses the fields
+	}
+	if r.Network == "bridge" {
+		f.at("network").fail("Docker's bridge is network = %q here", NetworkOwn)
+	} else if r.Network != "" {
+		f.at("network").word(r.Network, NetworkHost, NetworkOwn, NetworkNone)
+	}
+	if r.Seccomp != "" {
+		f.at("seccomp").word(r.Seccomp, SeccompDefault, SeccompUnconfined)
+	}
+	switch longest := strings.ReplaceAll(r.Hostname, copyPlaceholder, strconv.Itoa(MaxCopies-1)); {
+	case longest == "":
+	case len(longest) > maxHostname:
+		f.at("hostname").fail("%d characters, with four digits for ${copy.n}; at most %d are allowed", len(longest), maxHostname)
+	case !hostnameForm.MatchString(longest):
+		f.at("hostname").fail("%s is not a hostname; use letters, digits, '-', '.' and ${copy.n}, as in \"db-${copy.n}\"", quote(r.Hostname))
+	}
+	f.at("shm_size").memorySize(r.ShmSize)
+	a.checkTmpfs(f.at("tmpfs"))
+	r.checkSysctls(f.at("sysctls"))
+}
+
+// memorySize validates the optional size of a file system in memory.
+func (f field) memorySize(size Bytes) {
+	if size != 0 && size < minTmpfs {
+		f.fail("%v is less than %v; write a unit, as in 64MiB", size, minTmpfs)
+	}
+}
+
+func (a App) checkTmpfs(f field) {
+	if len(a.Run.Tmpfs) > MaxTmpfs {
+		f.fail("%d directories; at most %d are allowed", len(a.Run.Tmpfs), MaxTmpfs)
+		return
+	}
+	for i, t := range a.Run.Tmpfs {
+		at := f.key(t.Path)
+		at.text(t.Path, MaxText)
+		switch {
+		case !path.IsAbs(t.Path) || path.Clean(t.Path) != t.Path || t.Path == "/":
+			at.fail("%s is not a directory in the image; write an absolute path without a final slash, as in /run", quote(t.Path))
+		case t.Path == "/dev/shm":
+			at.fail("/dev/shm lies in memory already; set its size with run.shm_size")
+		case t.Path == "/dev" || within(t.Path, "/proc") || within(t.Path, "/sys"):
+			at.fail("%s belongs to the kernel; name another directory", quote(t.Path))
+		case i > 0 && t.Path == a.Run.Tmpfs[i-1].Path:
+			at.fail("%s is declared twice", quote(t.Path))
+		}
+		for _, name := range sortedKeys(a.Volumes) {
+			if v := a.Volumes[name].Path; v != "" && path.Clean(v) == t.Path {
+				at.fail("%s is the path of volume %s too; keep one", quote(t.Path), quote(name))
+			}
+		}
+		at.at("size").memorySize(t.Size)
+		if t.Mode != "" && !modeForm.MatchString(t.Mode) {
+			at.at("mode").fail("%s is not a mode; write three or four octal digits, as in \"0755\"", quote(t.Mode))
+		}
+	}
+}
+
+// checkSysctls admits only sysctls that a namespace of the copy confines, as Docker does.
+func (r Run) checkSysctls(f field) {
+	if len(r.Sysctls) > MaxSysctls {
+		f.fail("%d sysctls; at most %d are allowed", len(r.Sysctls), MaxSysctls)
+		return
+	}
+	for _, name := range sortedKeys(r.Sysctls) {
+		at, network := f.key(name), strings.HasPrefix(name, "net.")
+		at.text(r.Sysctls[name], MaxText)
+		switch {
+		case len(name) > MaxEnvName || !sysctlForm.MatchString(name):
+			at.fail("%s is not the name of a sysctl, such as net.core.somaxconn", quote(name))
+		case network && r.HostNetwork():
+			at.fail("%s would change the host's network; add network = %q, or set it on the hosts", name, NetworkOwn)
+		case !network && !strings.HasPrefix(name, "fs.mqueue.") && !slices.Contains(ipcSysctls, name):
+			at.fail("%s applies to the whole host, so set it on the hosts; a copy has its own net.*, fs.mqueue.*, %s", name, strings.Join(ipcSysctls, ", "))
+		case strings.TrimSpace(r.Sysctls[name]) == "":
+			at.fail("a value is required")
+		}
+	}
 }

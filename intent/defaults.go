@@ -73,7 +73,7 @@ func (a App) WithDefaults() App {
 	for i := range a.Checks {
 		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.Ports))
 	}
-	a.Ports, a.Volumes = normalPorts(a.Ports), normalVolumes(a.Volumes)
+	a.Run, a.Ports, a.Volumes = a.Run.normal(), normalPorts(a.Ports), normalVolumes(a.Volumes)
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
 	orElse(&a.Restart.Limit, 5)
 	orElse(&a.Restart.Window, 10*Minute)

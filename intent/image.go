@@ -89,6 +89,8 @@ func (r Run) checkImage(f field, ports map[string]Port) {
 		set := map[string]bool{
 			"args": len(r.Args) > 0, "capabilities": len(r.Capabilities) > 0, "devices": len(r.Devices) > 0,
 			"privileged": r.Privileged, "pid": r.PID != "", "expose": r.NoExpose, "layers": len(r.Layers) > 0,
+			"network": r.Network != "", "hostname": r.Hostname != "", "init": r.Init, "seccomp": r.Seccomp != "",
+			"tmpfs": len(r.Tmpfs) > 0, "shm_size": r.ShmSize != 0, "sysctls": len(r.Sysctls) > 0, "read_only": r.ReadOnly,
 		}
 		for _, name := range sortedKeys(set) {
 			if set[name] {

@@ -1,18 +1,20 @@
 package intent
 
 import (
+	"cmp"
 	"maps"
 	"math"
+	"slices"
 	"strings"
 )
 
 // Port is a named port of a copy.
 type Port struct {
-	Static   int    `json:"static,omitempty"`   // the number that the copy listens on; 0: any free one
-	Service  int    `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
-	Protocol string `json:"protocol,omitempty"` // default tcp
-	Scrape   string `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
-	Publish  string `json:"publish,omitempty"`  // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
+	Static   int      `json:"static,omitempty"`   // the number that the copy listens on; 0: any free one
+	Service  int      `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
+	Protocol string   `json:"protocol,omitempty"` // default tcp
+	Scrape   string   `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
+	Publish  HostPort `json:"publish,omitempty"`  // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
 }
 
 // The protocols of a port.
@@ -41,23 +43,45 @@ func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[stri
 	return ports
 }
 
-// normalPorts clears the protocol tcp. Releases that know no protocols can then read the ports.
+// normalPorts clears the protocol tcp, so that releases that know no protocols can read the ports.
+// It gives Publish its shortest form.
 func normalPorts(ports map[string]Port) map[string]Port {
-	return mapPorts(ports, func(_ string, p *Port) { unless(&p.Protocol, ProtocolTCP) })
+	return mapPorts(ports, func(_ string, p *Port) {
+		unless(&p.Protocol, ProtocolTCP)
+		p.Publish = cmp.Or(HostPortOf(p.Published()), p.Publish)
+	})
 }
 
-// WithPortsOf returns a with the ports of the version made. Service numbers and scrape paths
-// belong to no version, so they stay as a has them.
+// WithPortsOf returns a with the ports of the version made. Service numbers, scrape paths and
+// published ports belong to no version, so they stay as a has them. If either has no network of
+// its own, the published ports are those of made.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
 			p.Service, p.Scrape = now.Service, now.Scrape
+			if a.Run.OwnNetwork() && made.Run.OwnNetwork() {
+				p.Publish = now.Publish
+			}
 		}
 		if !p.TCP() { // it was TCP in a, and UDP in made
 			p.Scrape = ""
 		}
 	})
+	if made.Run.OwnNetwork() {
+		publishOnce(a.Ports)
+	}
 	return a
+}
+
+// publishOnce leaves each port of the hosts to the first of the ports that are published there.
+func publishOnce(ports map[string]Port) {
+	names := sortedKeys(ports)
+	for i, name := range names {
+		if p := ports[name]; slices.ContainsFunc(names[:i], func(other string) bool { return p.PublishedWith(ports[other]) }) {
+			p.Publish = ""
+			ports[name] = p
+		}
+	}
 }
 
 // StopDelay returns how long a ready copy keeps running after it has left the service address,

@@ -22,7 +22,9 @@ func (a App) check(f field) {
 	a = a.WithDefaults()
 	a.Run.check(f.at("run"), a.Ports)
 	checkSettings(f.at("run"), a)
+	a.checkContainer(f.at("run"))
 	checkPorts(f.at("ports"), a.Ports)
+	a.checkNetwork(f.at("ports"))
 	a.checkVolumes(f.at("volumes"))
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
@@ -207,7 +209,7 @@ func (a App) checkLife(f field) {
 	f.at("restart.window").span(a.Restart.Window)
 	f.at("restart.backoff_max").span(a.Restart.BackoffMax)
 	f.at("update.strategy").word(a.Update.Strategy, StrategyRolling, StrategyBlueGreen)
-	if a.Update.Strategy == StrategyBlueGreen && a.PerHost {
+	if a.Update.Strategy == StrategyBlueGreen && a.PerHost && a.Run.HostNetwork() {
 		for _, name := range sortedKeys(a.Ports) {
 			if p := a.Ports[name].Static; p != 0 {
 				f.at("update.strategy").fail("blue-green runs two copies on every host, and port %s can be had only once; leave out static, or use rolling", quote(name))

@@ -11,13 +11,13 @@ import (
 // versions of its secrets, with defaults filled. Two
 // apps with equal versions can take over each other's copies as they are.
 // Count, place, update, restart, stop, disconnect, after, reflexes, the timeout of a job and
-// the service numbers and scrape paths of ports are left out: to change them restarts nothing.
+// the service numbers, scrape paths and published ports are left out: to change them restarts nothing.
 //
 // The app must be valid.
 func (a App) Version() string {
 	a = a.WithDefaults()
 	a.Run.Timeout = 0
-	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, "" })
+	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape, p.Publish = 0, "", "" })
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.
 	data, _ := json.Marshal(struct {

@@ -24,7 +24,7 @@ func checkZeros(data []byte, in Intents) error {
 func (f field) zeros(key string, written, filled any) {
 	switch written := written.(type) {
 	case map[string]any:
-		if key == "env" || key == "args" {
+		if key == "env" || key == "args" || key == "sysctls" {
 			return // the keys and values are the user's own
 		}
 		fields, _ := filled.(map[string]any)

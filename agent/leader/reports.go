@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -397,6 +398,11 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.LevelsBehind = topology.Level
 	}
 	ho.NoServices = r.Services == nil || r.Services.Mode == api.ServicesOff
+	if r.Services == nil || r.Services.Mode != api.ServicesKernel {
+		ho.NoNetwork = topology.NoNetworkServices
+	} else if strings.Contains(m.Addr, ":") {
+		ho.NoNetwork = topology.NoNetworkIPv6
+	}
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
 	for _, t := range r.Transfers {
 		if ho.Transfers == nil {

@@ -19,7 +19,7 @@ type need struct {
 	key     topology.CopyKey
 	spec    intent.App     // of the version to run
 	keep    map[string]int // current ports, kept where possible
-	ports   []string       // names of the spec's ports, in order
+	ports   []string       // names of the spec's ports that take a port of the host, in order
 	statics int            // how many of them are static
 	moving  bool           // the copy stops on its current host first
 	tried   []string       // hosts where it kept failing
@@ -47,7 +47,9 @@ func (a *appPlan) need(key topology.CopyKey, version string, keep map[string]int
 	if i, ok := findCopy(a.copies, key.N); ok {
 		n.goal = a.copies[i].Goal
 	}
-	n.ports = slices.Sorted(maps.Keys(n.spec.Ports))
+	if n.spec.Run.HostNetwork() {
+		n.ports = slices.Sorted(maps.Keys(n.spec.Ports))
+	}
 	for _, name := range n.ports {
 		if n.spec.Ports[name].Static != 0 {
 			n.statics++
@@ -143,6 +145,11 @@ var capacityFilters = []filter{
 			return "with an agent of an earlier release, which knows no " + n.unknownFeature(h)
 		},
 	}, {
+		check: func(n *need, h *hostPlan) bool { return h.givesNetwork(n) },
+		explain: func(_ *need, h *hostPlan) string {
+			return "unable to give a copy its own network (" + string(h.obs.NoNetwork) + ")"
+		},
+	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.staticTaken(n) },
 	}, {
@@ -163,6 +170,10 @@ var capacityFilters = []filter{
 		check:   func(n *need, h *hostPlan) bool { return h.canAssign(n) },
 		explain: func(*need, *hostPlan) string { return "without enough free ports" },
 	},
+}
+
+func (h *hostPlan) givesNetwork(n *need) bool {
+	return h.obs.NoNetwork == "" || !n.spec.Run.OwnNetwork()
 }
 
 // refuses returns why a host cannot have the copy, or "".
@@ -235,8 +246,8 @@ func (h *hostPlan) staticTaken(n *need) string {
 	return ""
 }
 
-// refusal sums up why no host can have the copy: "no host will do: 2 of 3
-// refused by zone != 'c'; 1 down".
+// refusal sums up why no host can have the copy: "no host will do: of 3, 2 refused by
+// zone != 'c'; 1 down".
 func (sc *scheduler) refusal(n *need) string {
 	if len(sc.view.hosts) == 0 {
 		return "the mesh has no hosts"
@@ -272,8 +283,11 @@ func (sc *scheduler) refusalExcept(n *need, own *hostPlan) string {
 	}
 	const most = 8 // reasons listed
 	var b strings.Builder
-	if asked == 0 {
+	switch asked {
+	case 0:
 		return "there is no other host"
+	case 1:
+		return onlyHost(order[0], own != nil)
 	}
 	fmt.Fprintf(&b, "of %d, ", asked)
 	for i, why := range order {
@@ -287,6 +301,18 @@ func (sc *scheduler) refusalExcept(n *need, own *hostPlan) string {
 		fmt.Fprintf(&b, "%d %s", times[why], why)
 	}
 	return b.String()
+}
+
+// onlyHost returns the explanation of a filter as a sentence about a single host.
+func onlyHost(why string, other bool) string {
+	subject := "the only host"
+	if other {
+		subject = "the only other host"
+	}
+	if what, ok := strings.CutPrefix(why, "with "); ok {
+		return subject + " has " + what
+	}
+	return subject + " is " + why
 }
 
 func cores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }

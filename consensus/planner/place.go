@@ -270,7 +270,7 @@ func (p *placementPlanner) repairPorts(a *appPlan) {
 			continue
 		}
 		spec := a.Versions[c.Version]
-		for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
+		for _, name := range slices.Sorted(maps.Keys(a.HostPorts(c.Placement))) {
 			if spec.Ports[name].Static == 0 && c.host.portTaken(c.Ports[name]) && c.refits(c.Version) {
 				p.draft.inPlace(a, c, c.Version)
 				break

@@ -58,7 +58,7 @@ func (v *meshView) neverFits(n *need) bool {
 // ports is permanently taken there.
 func (v *meshView) couldHold(h *hostPlan, n *need) bool {
 	res := n.spec.Resources
-	if imageRefuses(n.spec.Run, h.obs) != "" || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+slack || int64(res.Memory) > h.obs.Memory {
+	if imageRefuses(n.spec.Run, h.obs) != "" || !h.givesNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+slack || int64(res.Memory) > h.obs.Memory {
 		return false
 	}
 	for _, name := range n.ports {

@@ -113,7 +113,7 @@ func (h *hostPlan) canAssign(n *need) bool {
 		return true
 	}
 	if n.statics == 0 {
-		free := min(65535, h.obs.PortMax) - max(1, h.obs.PortMin) + 1 - len(h.ports) - len(h.obs.Ports)
+		free := min(65535, h.obs.PortMax) - max(1, h.obs.PortMin) + 1 - len(h.ports) - len(h.obs.Ports) - len(h.published)
 		for _, m := range h.kept { // order does not matter
 			free -= len(m.Ports)
 		}
@@ -174,7 +174,7 @@ func (h *hostPlan) freePort(key topology.CopyKey, name string, others map[string
 }
 
 func (h *hostPlan) available(key topology.CopyKey, port int, others map[string]int) bool {
-	if port < max(1, h.obs.PortMin) || port > min(65535, h.obs.PortMax) || h.portTaken(port) {
+	if port < max(1, h.obs.PortMin) || port > min(65535, h.obs.PortMax) || h.portTaken(port) || h.published[port] {
 		return false
 	}
 	_, used := h.ports[port]
@@ -196,5 +196,8 @@ func (h *hostPlan) portTaken(port int) bool { return slices.Contains(h.obs.Ports
 // placeOn returns the placement of a copy on a host that accepts it.
 func (n *need) placeOn(h *hostPlan, version string) topology.Placement {
 	ports, _ := h.assign(n)
+	if !n.spec.Run.HostNetwork() {
+		ports = topology.OwnPorts(n.spec)
+	}
 	return topology.Placement{App: n.key.App, N: n.key.N, Host: h.Name, Version: version, Ports: ports, Tried: n.tried}
 }

@@ -97,7 +97,7 @@ func (c *copyPlan) portTaken() bool {
 	if c.ready || !c.seen || !c.host.fresh {
 		return false
 	}
-	for name, port := range c.Ports {
+	for name, port := range c.app.HostPorts(c.Placement) {
 		if c.app.Versions[c.Version].Ports[name].Static == 0 && c.host.portTaken(port) {
 			return true
 		}

@@ -48,6 +48,7 @@ type hostPlan struct {
 	cpu        float64
 	memory     int64
 	ports      map[int]topology.CopyKey
+	published  map[int]bool // ports that apps publish on every host; all hosts share the map
 
 	addresses int // leased to it; counted where one is wanted
 
@@ -146,6 +147,7 @@ type copyPlan struct {
 
 func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v := &meshView{state: s, obs: obs, byName: map[string]*hostPlan{}, orphans: map[topology.CopyKey][]*hostPlan{}}
+	published := s.PublishedPorts()
 	for e, index := range s.EachHost() {
 		o := obs.Hosts[e.Name]
 		if len(o.Boot) > topology.MaxID {
@@ -153,7 +155,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 		}
 		h := &hostPlan{
 			Host: *e, obs: o, fresh: o.Alive && o.Reported && o.ReportAge < reportMissed,
-			current: o.Reported && o.Slice >= index, perApp: map[string]int{}, ports: map[int]topology.CopyKey{},
+			current: o.Reported && o.Slice >= index, perApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)
 		v.byName[e.Name] = h
@@ -244,7 +246,7 @@ func (h *hostPlan) take(a *appPlan, c topology.Placement) {
 	h.cpu += need.CPU
 	h.memory += int64(need.Memory)
 	h.count(a, 1)
-	for _, port := range c.Ports {
+	for _, port := range a.HostPorts(c) {
 		h.ports[port] = c.Key()
 	}
 }
@@ -254,7 +256,7 @@ func (h *hostPlan) free(a *appPlan, c topology.Placement) {
 	h.cpu -= need.CPU
 	h.memory -= int64(need.Memory)
 	h.count(a, -1)
-	for _, port := range c.Ports {
+	for _, port := range a.HostPorts(c) {
 		delete(h.ports, port)
 	}
 }

@@ -90,6 +90,9 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.services.follow(s); r != nil {
 		return refuse(r)
 	}
+	if r := checkPublished(t, s, c); r != nil {
+		return refuse(r)
+	}
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
 		facts.record(c)

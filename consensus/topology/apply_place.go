@@ -169,8 +169,7 @@ func count(copies *iradix.Tree[*Placement], app string) (asked, surge int) {
 func (ed *placementEditor) checkPorts(host string) *Rejected {
 	taken := map[int]CopyKey{}
 	for p := range prefixed(ed.state.onHost, host) {
-		for _, name := range slices.Sorted(maps.Keys(p.Ports)) {
-			port := p.Ports[name]
+		for _, port := range ed.state.hostPorts(*p) {
 			if other, ok := taken[port]; ok {
 				return reject(RejectConflict, "place copy %s: port %d on %s belongs to %s", p.Key(), port, host, other)
 			}
@@ -178,6 +177,24 @@ func (ed *placementEditor) checkPorts(host string) *Rejected {
 		}
 	}
 	return nil
+}
+
+// HostPorts returns the ports of a placement that are ports of its host: none, if the copy has
+// a network namespace.
+func (a *App) HostPorts(p Placement) map[string]int {
+	if len(p.Ports) == 0 || !a.Versions[p.Version].Run.HostNetwork() {
+		return nil
+	}
+	return p.Ports
+}
+
+// hostPorts returns the numbers of App.HostPorts, sorted.
+func (s *State) hostPorts(p Placement) []int {
+	ports := p.Ports
+	if e, ok := s.apps.Get([]byte(p.App)); ok {
+		ports = e.HostPorts(p)
+	}
+	return slices.Sorted(maps.Values(ports))
 }
 
 // RunsAs reports whether two placements of a copy are equal for its host.

@@ -137,10 +137,32 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { return !a.Run.HostNetwork() },
 	},
 	{
-		Level: RetentionLevel, Name: "this setting of a container",
-		Fields: []string{
-			"intent.Run.Hostname", "intent.Run.Init", "intent.Run.Seccomp", "intent.Run.Tmpfs", "intent.Run.ShmSize", "intent.Run.Sysctls", "intent.Run.ReadOnly",
-		},
+		Level: RetentionLevel, Name: "run.hostname", Fields: []string{"intent.Run.Hostname"},
+		usedBy: func(a intent.App) bool { return a.Run.Hostname != "" },
+	},
+	{
+		Level: RetentionLevel, Name: "run.init", Fields: []string{"intent.Run.Init"},
+		usedBy: func(a intent.App) bool { return a.Run.Init },
+	},
+	{
+		Level: RetentionLevel, Name: "run.seccomp", Fields: []string{"intent.Run.Seccomp"},
+		usedBy: func(a intent.App) bool { return a.Run.Seccomp != "" },
+	},
+	{
+		Level: RetentionLevel, Name: "run.tmpfs", Fields: []string{"intent.Run.Tmpfs"},
+		usedBy: func(a intent.App) bool { return len(a.Run.Tmpfs) > 0 },
+	},
+	{
+		Level: RetentionLevel, Name: "run.shm_size", Fields: []string{"intent.Run.ShmSize"},
+		usedBy: func(a intent.App) bool { return a.Run.ShmSize != 0 },
+	},
+	{
+		Level: RetentionLevel, Name: "run.sysctls", Fields: []string{"intent.Run.Sysctls"},
+		usedBy: func(a intent.App) bool { return len(a.Run.Sysctls) > 0 },
+	},
+	{
+		Level: RetentionLevel, Name: "run.read_only", Fields: []string{"intent.Run.ReadOnly"},
+		usedBy: func(a intent.App) bool { return a.Run.ReadOnly },
 	},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},

@@ -82,6 +82,8 @@ type HostObs struct {
 	// runs; empty: unknown, as in a snapshot file.
 	NoImages  bool   `json:"-"`
 	ImageArch string `json:"-"`
+	// NoNetwork says why it cannot give a copy a network of its own; empty: it can.
+	NoNetwork NoNetwork `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
 	Restic bool `json:"-"`
 	// Maintenance is nil for an agent of an earlier release.
@@ -102,6 +104,15 @@ type HostObs struct {
 	// missing here has no process there.
 	Copies map[CopyKey]CopyObs
 }
+
+// NoNetwork is a reason why a host cannot give a copy a network of its own.
+type NoNetwork string
+
+// The values of NoNetwork, as users read them. A host of an earlier release has LevelsBehind.
+const (
+	NoNetworkServices NoNetwork = "its service addresses do not use the kernel; run ganglion services there"
+	NoNetworkIPv6     NoNetwork = "it advertises an IPv6 address"
+)
 
 // CopyObs is a copy as its host reports it. A stopped copy may be left out or
 // reported as stopped.

@@ -17,8 +17,9 @@ import (
 // ServiceLevel is the level of the mesh from which apps have service addresses.
 const ServiceLevel = 2
 
-// Service is the fixed address of an app with ports. It outlives the app, so that an app that
-// is deleted and declared again has the address that running copies of other apps know.
+// Service is the fixed address of an app with ports or with its own network. It outlives the app,
+// so that an app that is deleted and declared again has the address that running copies of other
+// apps know.
 type Service struct {
 	App  string `json:"app"`
 	Slot int    `json:"slot"` // offset of the address in the service range, from 1
@@ -38,7 +39,9 @@ type ServicePort struct {
 }
 
 // Port returns the declaration that p stands for.
-func (p ServicePort) Port() intent.Port { return intent.Port{Service: p.Number, Protocol: p.Protocol} }
+func (p ServicePort) Port() intent.Port {
+	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish)}
+}
 
 func (p ServicePort) collides(o ServicePort) bool {
 	return p.Number == o.Number && p.Port().SharesProtocol(o.Port())
@@ -84,14 +87,33 @@ func (ed *serviceEditor) follow(before *State) *Rejected {
 			if r := ed.update(e.Spec); r != nil {
 				return r
 			}
+		} else {
+			ed.unpublish(name)
 		}
 	}
 	return nil
 }
 
+// unpublish returns the published ports of a deleted app to the hosts.
+func (ed *serviceEditor) unpublish(app string) {
+	x, _ := ed.state.Services().Of(app)
+	if !slices.ContainsFunc(x.Ports, func(p ServicePort) bool { return p.Publish.IsValid() }) {
+		return
+	}
+	x.Ports = slices.Clone(x.Ports)
+	for i := range x.Ports {
+		x.Ports[i].Publish = netip.AddrPort{}
+	}
+	ed.state.services = insert(ed.state.services, app, &x)
+}
+
+// hasService reports whether an app needs a service address. With its own network, the address
+// leads to every port of a copy, declared or not.
+func hasService(spec intent.App) bool { return len(spec.Ports) > 0 || spec.Run.OwnNetwork() }
+
 func (ed *serviceEditor) update(spec intent.App) *Rejected {
 	old, ok := ed.state.Services().Of(spec.Name)
-	if !ok && len(spec.Ports) == 0 {
+	if !ok && !hasService(spec) {
 		return nil
 	}
 	next := Service{App: spec.Name, Slot: old.Slot, Ports: servicePorts(spec, old.Ports)}
@@ -183,7 +205,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	var out []ServicePort
 	placed := map[string]bool{}
 	try := func(name string, number int) {
-		p := ServicePort{Name: name, Number: number, Protocol: spec.Ports[name].Protocol}
+		p := ServicePort{Name: name, Number: number, Protocol: spec.Ports[name].Protocol, Publish: spec.Ports[name].Published()}
 		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, p.collides) {
 			out, placed[name] = append(out, p), true
 		}
@@ -207,11 +229,33 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	}
 	slices.SortFunc(out, func(a, b ServicePort) int { return cmp.Compare(a.Name, b.Name) })
 	for _, p := range previous {
-		if p.Former = true; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
+		if p.Former, p.Publish = true, (netip.AddrPort{}); len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
 			out = append(out, p)
 		}
 	}
 	return out
+}
+
+// OwnPorts returns the ports of a copy that does not use its host's network. They are the same
+// for all copies of a version, and a port without a static number gets the one that the service
+// address would choose for it.
+func OwnPorts(spec intent.App) map[string]int {
+	if len(spec.Ports) == 0 {
+		return nil
+	}
+	ports, taken := map[string]int{}, map[int]bool{}
+	for name, p := range spec.Ports {
+		ports[name], taken[p.Static] = p.Static, true
+	}
+	for _, name := range sortedKeys(ports) {
+		start := PortHash(CopyKey{App: spec.Name}, name, servicePortCount)
+		for i := 0; ports[name] == 0; i++ {
+			if n := firstServicePort + (start+i)%servicePortCount; !taken[n] {
+				ports[name], taken[n] = n, true
+			}
+		}
+	}
+	return ports
 }
 
 // numberOf returns the latest number of a port, or 0.
@@ -228,7 +272,7 @@ func ServiceZone(mesh string) string { return mesh + ".internal" }
 // ServiceStatus returns the name, addresses and ports of an app's service; nil if it has none.
 func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 	x, ok := s.Services().Of(spec.Name)
-	if !ok || len(spec.Ports) == 0 {
+	if !ok || !hasService(spec) {
 		return nil
 	}
 	st := &ServiceStatus{

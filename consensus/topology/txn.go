@@ -160,7 +160,7 @@ func (t *txn) recordOrphan(p Placement) {
 			return
 		}
 	}
-	m := Orphan{App: p.App, N: p.N, Host: p.Host, Index: t.index, Ports: slices.Sorted(maps.Values(p.Ports))}
+	m := Orphan{App: p.App, N: p.N, Host: p.Host, Index: t.index, Ports: t.state.hostPorts(p)}
 	if app, ok := t.state.apps.Get([]byte(p.App)); ok && !app.Spent(p) {
 		m.Memory = int64(app.Versions[p.Version].Resources.Memory)
 	}

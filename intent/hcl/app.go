@@ -52,8 +52,10 @@ func decodeRunning(b *block, a *intent.App) {
 		c.read(body, []string{
 			"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir",
 			"image", "args", "capabilities", "devices", "privileged", "pid", "expose",
-		}, nil)
+			"network", "hostname", "init", "seccomp", "shm_size", "sysctls", "read_only",
+		}, []string{"tmpfs"}, "tmpfs")
 		decodeImage(c, &a.Run)
+		decodeContainer(c, &a.Run)
 		c.strings("command", &a.Run.Command)
 		c.parsed("timeout", &a.Run.Timeout)
 		c.str("artifact", &a.Run.Artifact)
@@ -66,10 +68,11 @@ func decodeRunning(b *block, a *intent.App) {
 		c.str("dir", &a.Run.Dir)
 	})
 	b.keyed("port", "ports", func(c *block, body hcl.Body) {
-		c.read(body, []string{"static", "service", "protocol", "scrape"}, nil)
+		c.read(body, []string{"static", "service", "publish", "protocol", "scrape"}, nil)
 		var p intent.Port
 		c.whole("static", &p.Static, true)
 		c.whole("service", &p.Service, true)
+		c.str("publish", (*string)(&p.Publish))
 		c.str("protocol", &p.Protocol)
 		c.str("scrape", &p.Scrape)
 		put(&a.Ports, c.name, p)
@@ -107,6 +110,25 @@ func decodeImage(c *block, r *intent.Run) {
 	c.str("pid", &r.PID)
 	var expose bool
 	r.NoExpose = c.boolean("expose", &expose) && !expose
+}
+
+// decodeContainer reads the namespaces, mounts and filter of an image.
+func decodeContainer(c *block, r *intent.Run) {
+	c.str("network", &r.Network)
+	c.str("hostname", &r.Hostname)
+	c.boolean("init", &r.Init)
+	c.str("seccomp", &r.Seccomp)
+	c.parsed("shm_size", &r.ShmSize)
+	c.stringMap("sysctls", &r.Sysctls)
+	c.boolean("read_only", &r.ReadOnly)
+	c.keyed("tmpfs", "tmpfs", func(c *block, body hcl.Body) {
+		c.read(body, []string{"size", "mode", "exec"}, nil)
+		t := intent.Tmpfs{Path: c.name}
+		c.parsed("size", &t.Size)
+		c.str("mode", &t.Mode)
+		c.boolean("exec", &t.Exec)
+		r.Tmpfs = append(r.Tmpfs, t)
+	})
 }
 
 // put sets a key of a map, and makes the map if it is nil.

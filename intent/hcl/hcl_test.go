@@ -406,6 +406,8 @@ app "all" {
 		"app.Run.Timeout": true, "app.TTLAfterFinished": true, "app.Restart.Never": true, // of jobs: likewise
 		"app.Run.Image": true, "app.Run.Args": true, "app.Run.Capabilities": true, "app.Run.Devices": true, // of images: likewise
 		"app.Run.Privileged": true, "app.Run.PID": true, "app.Run.NoExpose": true, "app.Run.Layers": true,
+		"app.Run.Network": true, "app.Run.Hostname": true, "app.Run.Init": true, "app.Run.Seccomp": true,
+		"app.Run.Tmpfs": true, "app.Run.ShmSize": true, "app.Run.Sysctls": true, "app.Run.ReadOnly": true,
 		"app.Secrets[].Version": true, // set by the leader
 	})
 }

@@ -89,6 +89,12 @@ func (s section) span(name string, d intent.Duration) {
 	}
 }
 
+func (s section) size(name string, n intent.Bytes) {
+	if n != 0 {
+		s.text(name, n.String())
+	}
+}
+
 func (s section) whole(name string, n int) {
 	if n != 0 {
 		s.body.SetAttributeValue(name, cty.NumberIntVal(int64(n)))

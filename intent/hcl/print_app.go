@@ -42,11 +42,13 @@ func (s section) app(a intent.App) {
 		if a.Run.NoExpose {
 			s.body.SetAttributeValue("expose", cty.False)
 		}
+		s.container(a.Run)
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
 		s.labelled("port", name, func(s section) {
 			s.whole("static", a.Ports[name].Static)
 			s.whole("service", a.Ports[name].Service)
+			s.text("publish", string(a.Ports[name].Publish))
 			s.text("protocol", a.Ports[name].Protocol)
 			s.text("scrape", a.Ports[name].Scrape)
 		})
@@ -64,9 +66,7 @@ func (s section) app(a intent.App) {
 		if a.Resources.CPU != 0 {
 			s.body.SetAttributeValue("cpu", cty.NumberFloatVal(a.Resources.CPU))
 		}
-		if a.Resources.Memory != 0 {
-			s.text("memory", a.Resources.Memory.String())
-		}
+		s.size("memory", a.Resources.Memory)
 	})
 	s.block("place", func(s section) {
 		s.list("require", each(a.Place.Require, intent.Literal))
@@ -82,6 +82,24 @@ func (s section) app(a intent.App) {
 	s.keeping(a)
 	for _, r := range a.Reflexes {
 		s.labelled("reflex", r.Name, func(s section) { s.reflex(r) })
+	}
+}
+
+// container writes the fields of decodeContainer.
+func (s section) container(r intent.Run) {
+	s.text("network", r.Network)
+	s.text("hostname", r.Hostname)
+	s.flag("init", r.Init)
+	s.text("seccomp", r.Seccomp)
+	s.size("shm_size", r.ShmSize)
+	s.object("sysctls", r.Sysctls)
+	s.flag("read_only", r.ReadOnly)
+	for _, t := range r.Tmpfs {
+		s.labelled("tmpfs", t.Path, func(s section) {
+			s.size("size", t.Size)
+			s.text("mode", t.Mode)
+			s.flag("exec", t.Exec)
+		})
 	}
 }
 

@@ -151,6 +151,34 @@ app "db" {
   }
 }
 
+app "proxy" {
+  run {
+    image    = "nginx:1.27"
+    network  = "own"
+    hostname = "proxy-${copy.n}"
+    init     = true
+    seccomp  = "unconfined"
+    shm_size = "128MiB"
+    sysctls = {
+      "net.core.somaxconn" = "1024"
+    }
+    read_only = true
+    tmpfs "/run" {}
+    tmpfs "/var/cache/nginx" {
+      size = "64MiB"
+      mode = "0755"
+      exec = true
+    }
+  }
+  port "http" {
+    static  = 80
+    publish = "127.0.0.1:8080"
+  }
+  stop {
+    signal = "SIGQUIT"
+  }
+}
+
 app "vpn" {
   run {
     image        = "vpn:1"

@@ -29,7 +29,7 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	if app.Once || app.Schedule != "" {
 		return app, nil, nil
 	}
-	if app.Run.NoExpose {
+	if app.Run.NoExpose || app.Run.Network == intent.NetworkNone {
 		c.ExposedPorts = nil
 	}
 	if err := checkMoved(app, c); err != nil {
@@ -96,7 +96,10 @@ func checkMoved(app intent.App, c Config) error {
 		variable := "PORT_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(said, "${port."+name+"}") && !strings.Contains(said, variable) {
 			fixed := strings.TrimPrefix(listens[0], "port-")
-			return fmt.Errorf("ports.%s: the image listens on %s, and copies use the host's network; write static = %s, or pass ${port.%s} in run.args or run.env", name, fixed, fixed, name)
+			if !app.Run.HostNetwork() {
+				return fmt.Errorf("ports.%s: the image listens on %s, and the program is not told another port; write static = %s, which takes no port of the host", name, fixed, fixed)
+			}
+			return fmt.Errorf("ports.%s: the image listens on %s, and copies use the host's network; write static = %s, with network = \"own\" if copies are to share a host, or pass ${port.%s} in run.args or run.env", name, fixed, fixed, name)
 		}
 	}
 	return nil

@@ -47,7 +47,8 @@ func PortConflict(s *topology.State, obs topology.Observations, c topology.Comma
 			if m.Host != p.Host || m.Key() == p.Key() || gone {
 				continue
 			}
-			for name, port := range p.Ports { // order does not matter
+			app, _ := s.App(p.App)
+			for name, port := range app.HostPorts(p) { // order does not matter
 				if slices.Contains(m.Ports, port) && (was.Host != p.Host || was.Ports[name] != port) {
 					return fmt.Sprintf("%+v gets port %d, which %+v may still have", p, port, m)
 				}
