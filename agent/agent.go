@@ -25,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/trust"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // ErrLeft is returned by Run when the host has left its mesh and forgotten its
@@ -137,6 +138,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.removeSocket()
 	switch {
 	case errors.Is(err, errLeft):
+		if err := netns.Remove(a.cfg.networks(nil)); err != nil {
+			a.cfg.Logger.Warn("leave the mesh", "error", err)
+		}
 		if err := services.Remove(a.cfg.servicesHost()); err != nil {
 			a.cfg.Logger.Warn("remove service addresses", "error", err)
 		}

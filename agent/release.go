@@ -7,11 +7,12 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // ReleaseUnits ends all throttles that reflexes have put on systemd's units of this
-// host, and removes its service addresses and their names. The removal of the package
-// calls it, since no agent would do so later. It fails while an agent uses the data directory.
+// host, and removes its service addresses, their names and the networks of its copies. The removal
+// of the package calls it, since no agent would do so later. It fails while an agent uses the data directory.
 func ReleaseUnits(ctx context.Context, cfg Config) error {
 	if err := cfg.validate(); err != nil {
 		return err
@@ -24,5 +25,5 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 		return err
 	}
 	boot, _ := cfg.bootClock()()
-	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), services.Remove(cfg.servicesHost()), st.close())
+	return errors.Join(reflexer.ReleaseUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.networks(nil)), services.Remove(cfg.servicesHost()), st.close())
 }

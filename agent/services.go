@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // servicesHost returns the settings for this host's service addresses.
@@ -23,6 +25,13 @@ func (c *Config) servicesHost() services.Host {
 		h.Mode = services.ModeSimulated
 	}
 	return h
+}
+
+// networks returns the settings for the networks of this host's copies.
+func (c *Config) networks(log *slog.Logger) netns.Config {
+	return netns.Config{
+		Dir: netns.Dir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(), Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
+	}
 }
 
 // openServices builds the keeper of service addresses.

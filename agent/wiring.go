@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 func (m *member) membership() mesh.Membership {
@@ -196,7 +197,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
-		Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
+		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"net/netip"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -23,6 +24,7 @@ type CopyReport struct {
 	Pid        int                `json:"pid,omitempty"`
 	Restarts   int                `json:"restarts,omitempty"`
 	Since      *time.Time         `json:"since,omitempty"`
+	Addr       netip.Addr         `json:"addr,omitzero"` // of a copy with a network of its own
 
 	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // the longest time of being ready that ended in an exit or a failed check
 	LapsedWhy string `json:"lapsed_why,omitempty"`
@@ -44,7 +46,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 		ID: id, Version: o.Version, Generation: o.Generation, State: o.State, Ready: o.Ready,
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
 		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why,
-		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts,
+		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes,
 	}
@@ -64,7 +66,7 @@ func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
 		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why,
-		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
+		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes,
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// awaited is an order that waits for its package, its secrets, the address of a reference, or the
-// apps that it starts after. The previous order stays in force until then, so the old version
-// never stops before the new one can start.
+// awaited is an order that waits for its package, its secrets, the address of a reference, its
+// host's network, or the apps that it starts after. The previous order stays in force until then,
+// so the old version never stops before the new one can start.
 type awaited struct {
 	order   order
 	since   time.Time
@@ -33,7 +33,7 @@ func (r *runner) consider(ctx context.Context, o order) time.Time {
 		// Only a first start waits for other apps: not an update in place, a restart or a finished job.
 		last, generation := r.memory.last, o.target.Generation
 		first := r.handle == nil && last.Generation != generation && last.Completed != generation
-		waits = cmp.Or(r.after.waits(o, first, r.m.cfg.Services, &r.outbox), o.unfilled)
+		waits = cmp.Or(r.after.waits(o, first, r.m.cfg.Services, &r.outbox), o.unfilled, r.net.waits(&o))
 	}
 	if r.named, r.fetched = nil, nil; waits != "" || o.unfilled != "" {
 		r.named, r.fetched = named, fetched

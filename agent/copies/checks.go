@@ -1,8 +1,11 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // pauseGap is how much later than its timeout a probe may return before the
@@ -36,6 +40,7 @@ type checker struct {
 	cfg    *Config
 	id     workload.CopyID
 	pauses *pauseTurns
+	net    *copyNet
 	wg     sync.WaitGroup
 
 	life     context.Context // ends with the running instance
@@ -68,14 +73,20 @@ func (c *checker) makeProbes(o order) {
 // probeOf makes the probe of one check. The probe of an invalid check always fails with
 // the reason.
 func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
-	run, err := senses.NewProbe(check, senses.Target{
+	spec, own := c.net.into(o.spec), c.net.Net
+	target := senses.Target{
 		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1", "::1"}),
 		Ports: o.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
-			out, err := c.cfg.Driver.Exec(ctx, o.spec, argv)
+			out, err := c.cfg.Driver.Exec(ctx, spec, argv)
 			return []byte(c.cfg.Secrets.Redact(o.id.App, string(out))), err
 		},
-	})
+	}
+	if own.Namespace != "" {
+		target.Addrs = []string{cmp.Or(own.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
+		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, own, port) }
+	}
+	run, err := senses.NewProbe(check, target)
 	if err != nil {
 		return func(context.Context) error { return err }
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // Services answers the questions of copies about other apps. No method blocks.
@@ -19,6 +20,9 @@ type Services interface {
 	Fault() error
 	// Up reports whether an app is ready, so that others may start after it.
 	Up(app string) bool
+	// Place returns where an app's copies with their own network get their addresses, or else what
+	// they wait for.
+	Place(app string) (at netns.Place, waits string)
 	// Changed returns a channel that is closed when an answer may have changed.
 	Changed() <-chan struct{}
 }
@@ -29,6 +33,7 @@ type noServices struct{}
 func (noServices) Addr(intent.Reference) (netip.AddrPort, bool) { return netip.AddrPort{}, false }
 func (noServices) Fault() error                                 { return nil }
 func (noServices) Up(string) bool                               { return false }
+func (noServices) Place(string) (netns.Place, string)           { return netns.Place{}, "waits for a network" }
 func (noServices) Changed() <-chan struct{}                     { return nil }
 
 // startOrder tracks the wait of one generation for the apps in its after list. It belongs to the

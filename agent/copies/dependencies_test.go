@@ -20,6 +20,7 @@ type otherApps struct {
 	mu      sync.Mutex
 	addr    netip.AddrPort // of every reference; invalid: none is known
 	up      string
+	block   netip.Prefix // of the host; invalid: it has none
 	changed chan struct{}
 }
 

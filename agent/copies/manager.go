@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // Config of a Manager.
@@ -33,6 +34,8 @@ type Config struct {
 	Packages Packages
 	// Services provides the addresses and the readiness of other apps. Nil: none is known.
 	Services Services
+	// Networks makes the networks of copies that do not use the host's. Run runs it. Nil: simulated.
+	Networks *netns.Host
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
 	// Clear removes the files that an earlier app of the same name left to the copy.
@@ -100,6 +103,9 @@ func (c *Config) validate() error {
 	if c.Services == nil {
 		c.Services = noServices{}
 	}
+	if c.Networks == nil {
+		c.Networks = netns.New(netns.Config{Simulated: true})
+	}
 	if c.Secrets == nil {
 		c.Secrets = noSecrets{}
 	}
@@ -163,6 +169,7 @@ type Manager struct {
 	confirmed bool                              // the mesh has sent or confirmed assignments
 	displaced map[workload.CopyID]displacedCopy // found at adoption
 	secrets   map[workload.CopyID]bool          // adopted copies that have files of secrets
+	nets      map[workload.Handle]workload.Net  // of the adopted copies; read-only
 	orders    map[workload.CopyID]order         // of the current assignments
 	restarts  map[workload.CopyID]bool          // asked for, not yet handed on
 	local     localStops
@@ -244,7 +251,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.takeEnds()
 	m.newest, m.secrets = newest(adopted), adoptSecrets(ctx, &m.cfg, adopted)
 	m.findDisplaced(adopted)
+	m.nets = adoptNetworks(m.cfg.Networks, adopted)
 	defer m.wg.Wait()
+	m.wg.Go(func() { m.cfg.Networks.Run(ctx) })
 	if d, ok := m.cfg.Driver.(workload.Freezer); ok {
 		m.wg.Go(func() { m.freezeDriver(ctx, d) })
 	}

@@ -82,6 +82,7 @@ func (m *Manager) replace(old *runner) *runner {
 	defer m.mu.Unlock()
 	r := m.newRunner(old.id, old.handle, old.duplicates)
 	r.view, r.end, r.secrets, r.release = old.view, old.end, old.secrets, old.release
+	r.net = old.net
 	m.runners[r.id] = r
 	m.signal() // for its order
 	return r

@@ -120,10 +120,10 @@ func (m *Manager) portHolder(port int, id workload.CopyID) (workload.CopyID, boo
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, r := range m.runners {
-		if other == id || !contains(r.view.held, port) {
+		if other == id || r.view.net.Namespace != "" || !contains(r.view.held, port) {
 			continue
 		}
-		if o, wanted := m.orders[other]; !wanted || !contains(o.ports, port) {
+		if o, wanted := m.orders[other]; !wanted || !o.app.Run.HostNetwork() || !contains(o.ports, port) {
 			return other, true
 		}
 	}

@@ -3,7 +3,6 @@ package copies
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +24,7 @@ type CopyReport struct {
 
 	ID        workload.CopyID
 	Token     uint64                 // of the lease that the process runs under
-	Addr      netip.Addr             // of a copy with a network of its own
+	Net       workload.Net           // zero for a copy on the host's network
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
@@ -41,6 +40,7 @@ type view struct {
 	held    map[string]int // ports of the running instance
 	ports   map[string]int // ports to show
 	taken   []int
+	net     workload.Net
 
 	declared  map[string]intent.Port
 	unchecked bool
@@ -115,9 +115,9 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 			State: topology.CopyState(v.st.State), Ready: v.st.Ready,
 			Failed: v.st.Failed, Done: v.st.Completed, Why: v.st.Why, Restarts: max(v.st.Starts-1, 0),
 			BestReady: v.best, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
-			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit,
+			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr,
 		},
-		ID: id, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Net: v.net, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
 	if rep.Failed || workload.Ended(rep.Why) {
@@ -152,7 +152,7 @@ func (v *view) same(o *view) bool {
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(v.held, o.held) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked
+		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked
 }
 
 // portsOf reads the ports of a running copy out of its environment, for one
@@ -176,7 +176,7 @@ func portsOf(spec workload.Spec) map[string]int {
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
 	st := r.sup.Status()
-	v := view{version: r.order.target.Version, st: st, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
+	v := view{version: r.order.target.Version, st: st, net: r.net.Net, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied

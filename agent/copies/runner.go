@@ -31,6 +31,7 @@ type runner struct {
 	taken   takenPorts
 	release releaser
 	secrets secretFiles
+	net     copyNet
 
 	order    order
 	awaited  *awaited // the next order, which cannot start yet; nil: none
@@ -68,14 +69,17 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		taken:   takenPorts{},
 		release: releaser{cfg: &m.cfg},
 		secrets: secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
+		net:     copyNet{cfg: &m.cfg, id: id},
 	}
+	r.checks.net = &r.net
 	if leased != nil { // before Leases or Ended can see this runner
 		r.lease.token = leased.Lease().Token
 	}
 	if main != nil {
 		inst := main.Instance()
 		r.release.image = inst.Spec.Container != nil
-		r.view = view{version: inst.Spec.Version, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
+		r.net.hold(m.nets[main], inst.Spec.Version)
+		r.view = view{version: inst.Spec.Version, net: r.net.Net, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
 }
@@ -124,6 +128,8 @@ func (r *runner) run(ctx context.Context) {
 			wake = r.consider(ctx, r.awaited.orderOr(r.order))
 		case <-r.fetched:
 			wake = r.consider(ctx, r.awaited.orderOr(r.order))
+		case <-r.net.changed:
+			wake = r.followPlace(ctx, wake)
 		case <-r.after.expired:
 			wake = r.consider(ctx, r.awaited.order)
 		case p := <-r.checks.results:
@@ -139,6 +145,7 @@ func (r *runner) run(ctx context.Context) {
 		if !r.sup.Done() {
 			continue
 		}
+		r.net.release()
 		if r.release.leave(ctx, r.id); r.m.retire(r) {
 			r.releaseEnd()
 			return
@@ -197,6 +204,9 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 	state := r.sup.Status().State
 	if r.handle == nil {
 		r.secrets.update(ctx, state)
+		if state == workload.StateStopped || state == workload.StateFailed {
+			r.net.release()
+		}
 	}
 	r.publish()
 	r.release.update(ctx, &r.order.spec, state)

@@ -151,6 +151,7 @@ func reload(ctx context.Context, r *runner, a workload.Reload) workload.Input {
 	if err != nil {
 		return workload.Reloaded{Err: err}
 	}
+	r.net.version = r.order.target.Version
 	r.checks.beginLife(ctx)
 	r.checks.makeProbes(r.order)
 	r.m.mu.Lock()

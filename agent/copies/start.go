@@ -30,7 +30,10 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 			r.flushData()
 		}
 	}
-	spec := r.order.spec
+	if fail := r.net.provide(&r.order, a.Fast); fail != nil {
+		return *fail
+	}
+	spec := r.net.into(r.order.spec)
 	if err := r.secrets.write(ctx, spec, a.Fast); err != nil {
 		return startFailed(err)
 	}
@@ -95,5 +98,8 @@ func (r *runner) prepare() *workload.StartFailed {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: st.Why}
 	}
 	o.spec.Package, r.prepared = st.Dir, true
+	if !o.app.Run.HostNetwork() {
+		return nil
+	}
 	return r.probePorts(o)
 }

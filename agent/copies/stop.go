@@ -3,6 +3,7 @@ package copies
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -82,6 +83,13 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 			if !pause.For(ctx, time.Second) {
 				return false
 			}
+		}
+	}
+	released := []workload.Net{r.net.Net} // instances may share a network
+	for _, h := range r.duplicates {
+		if n := r.m.nets[h]; !slices.Contains(released, n) {
+			r.m.cfg.Networks.Release(n)
+			released = append(released, n)
 		}
 	}
 	r.duplicates = nil

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // Bounds of the pause between two inspections of a copy that does not listen for other hosts on
@@ -37,7 +38,7 @@ type ownCopies struct {
 // inspection describes the sockets of one process.
 type inspection struct {
 	pid      int
-	open     []string              // ports that listen at the host's address
+	open     []string              // ports that listen at the host's address, or at the copy's own
 	loopback map[string]netip.Addr // ports that listen on loopback alone
 	pause    time.Duration
 	due      time.Time // of the next inspection; zero: all ports are open
@@ -70,8 +71,10 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 		key := topology.CopyKey(c.ID)
 		if c.Unchecked {
 			assume(key)
+		} else if c.Ready && c.Net.Namespace != "" && !c.Addr.IsValid() { // nothing reaches its ports
+			out = append(out, names.Ready{Copy: key})
 		} else if c.Ready {
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Loopback: o.look(c, before[key], sockets)}})
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
 		}
 	}
 	return out
@@ -87,7 +90,12 @@ func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners
 		last = inspection{due: now}
 	}
 	if !last.due.IsZero() && !now.Before(last.due) {
-		next = inspectPorts(c, ownAddr(o.self), sockets)
+		if c.Addr.IsValid() {
+			next = inspection{pid: c.Pid} // if it cannot be entered, all ports count as reachable
+			_ = netns.Inside(c.Net, func() error { next = inspectPorts(c, c.Addr, listeners{}); return nil })
+		} else {
+			next = inspectPorts(c, ownAddr(o.self), sockets)
+		}
 		if len(next.open) < len(c.Ports) {
 			next.pause = min(max(2*last.pause, firstInspection), lastInspection)
 			next.due = now.Add(next.pause)
@@ -120,7 +128,7 @@ func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listeners) inspe
 	return found
 }
 
-// listens reports whether a port of a ready copy listens at the host's address.
+// listens reports whether a port of a ready copy listens at the host's address, or at the copy's own.
 func (o *ownCopies) listens(key topology.CopyKey, port string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

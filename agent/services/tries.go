@@ -78,7 +78,7 @@ func (t *tries) listening(s *snapshot) (ports []int) {
 	for key, l := range s.observer.Ready {
 		service, _ := s.view.Service(key.App)
 		for name, number := range l.Ports {
-			if p, ok := service.Port(name); ok && p.Port().TCP() && t.own.listens(key, name) {
+			if p, ok := service.Port(name); ok && !l.Own.IsValid() && p.Port().TCP() && t.own.listens(key, name) {
 				ports = append(ports, number)
 			}
 		}

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"net/netip"
 	"time"
 )
 
@@ -142,6 +143,7 @@ type CopyObs struct {
 	// For Status alone.
 	Pid   int
 	Since time.Time
+	Addr  netip.Addr `json:"-"` // of a copy with a network of its own
 	// OutOfMemory and MemoryLimit are those of CopyStatus.
 	OutOfMemory bool  `json:"-"`
 	MemoryLimit int64 `json:"-"`

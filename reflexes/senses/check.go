@@ -24,6 +24,8 @@ type Target struct {
 	// Addrs are the addresses at which the copy may listen, tried in order: a
 	// copy that is bound to one of them alone is reached.
 	Addrs []string
+	// Dial, if set, connects to a port in place of Addrs, whose first then only names the copy.
+	Dial func(ctx context.Context, port string) (net.Conn, error)
 	// Ports are the copy's ports by name.
 	Ports map[string]int
 	// Exec runs a command as the copy would and returns its combined output.
@@ -101,6 +103,9 @@ func (t Target) port(name string) (string, error) {
 // does. It binds to the same address, so an address that this host lacks fails at once
 // and never reaches another host.
 func (t Target) dial(ctx context.Context, port string) (net.Conn, error) {
+	if t.Dial != nil {
+		return t.Dial(ctx, port)
+	}
 	var first error
 	for _, addr := range t.Addrs {
 		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(addr)}}

@@ -56,6 +56,9 @@ func (n *Namespace) build() (err error) {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return os.NewSyscallError("make a mount namespace", err)
 	}
+	if err := p.enterNet(); err != nil {
+		return err
+	}
 	unix.Umask(0)
 	if n.file, err = os.Open("/proc/thread-self/ns/mnt"); err != nil {
 		return err

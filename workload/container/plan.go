@@ -35,6 +35,9 @@ type Plan struct {
 	Settings workload.Settings `json:"settings,omitzero"`
 	Names    Names             `json:"names,omitzero"`
 
+	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
+	Net    string `json:"net,omitempty"`     // the pin of its network namespace
+
 	env map[string]string // the image's, with the app's over them
 }
 
@@ -87,6 +90,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
 		env: map[string]string{"HOME": user.Home},
 	}
+	p.OwnNet, p.Net = !(intent.Run{Network: c.Network}).HostNetwork(), c.Net.Namespace
 	if len(p.Argv) == 0 {
 		return nil, image.ErrNoCommand
 	}

@@ -38,6 +38,11 @@ type Process struct {
 // Start starts the first process of a copy, and returns after its exec.
 func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
+	network, err := n.plan.joinNet(s)
+	if err != nil {
+		return 0, -1, err
+	}
+	defer network.Close()
 	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
 	if !n.plan.OwnPID {
 		return n.plan.start(s, n.rest, proc, false)
@@ -76,6 +81,9 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 		return 0, -1, ErrNotRunning
 	}
 	s := &spawn.Script{}
+	if p.OwnNet {
+		s.Add("enter the copy's network", unix.SYS_SETNS, target, unix.CLONE_NEWNET)
+	}
 	s.Add("enter the copy", unix.SYS_SETNS, target, unix.CLONE_NEWNS)
 	if proc.Terminal != "" && !p.Rights.Privileged { // the copy has terminals of its own, and would find no name for this one
 		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)

@@ -1,0 +1,215 @@
+//go:build linux
+
+package netns
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// Config configures a Host.
+type Config struct {
+	Dir       string       // for the pins; see Dir
+	ForPID1   bool         // PID 1 starts the copies or the agent, and must see the pins
+	Simulated bool         // hand out addresses, and touch no kernel
+	Logger    *slog.Logger // default: none
+}
+
+// Host keeps the networks of one agent's copies. It is safe for concurrent use.
+type Host struct {
+	cfg  Config
+	wake chan struct{} // cap 1: there is something to delete
+
+	deleting sync.Mutex // held while networks are deleted; before mu
+
+	mu       sync.Mutex
+	addrs    addresses
+	released []workload.Net // not deleted yet; their addresses are still in use
+}
+
+// New returns a Host. It creates nothing.
+func New(cfg Config) *Host {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	return &Host{cfg: cfg, wake: make(chan struct{}, 1)}
+}
+
+// Run deletes released networks until ctx ends. That takes tens of milliseconds each, for which no
+// copy should wait.
+func (h *Host) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		select {
+		case <-h.wake:
+		case <-ctx.Done():
+		}
+		h.deleteReleased()
+	}
+}
+
+func (h *Host) deleteReleased() {
+	h.deleting.Lock()
+	defer h.deleting.Unlock()
+	h.mu.Lock()
+	list := h.released
+	h.released = nil
+	h.mu.Unlock()
+	if !h.cfg.Simulated {
+		if err := destroy(list); err != nil {
+			h.cfg.Logger.Warn("remove the networks of copies", "error", err)
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range list {
+		h.addrs.free(n.Addr, time.Now())
+	}
+}
+
+// Adopt returns the network of each running copy, or the zero Net for one on the host's network.
+// It releases all other networks of earlier agents. Call it once, before Make.
+func (h *Host) Adopt(running []workload.Instance) []workload.Net {
+	var pins []workload.Net
+	if !h.cfg.Simulated {
+		var err error
+		if pins, err = listPins(h.cfg.Dir); err != nil {
+			h.cfg.Logger.Warn("list the networks of copies", "error", err)
+		}
+	}
+	nets := make([]workload.Net, len(running))
+	for i, inst := range running {
+		nets[i] = h.adopt(inst, pins)
+	}
+	h.mu.Lock()
+	for _, n := range slices.Concat(nets, pins) {
+		h.addrs.hold(n.Addr)
+	}
+	h.mu.Unlock()
+	for _, n := range pins {
+		if !slices.Contains(nets, n) {
+			h.Release(n)
+		}
+	}
+	return nets
+}
+
+// adopt returns the network of one running copy. It renews a pin that went with the mount namespace
+// of an earlier agent.
+func (h *Host) adopt(inst workload.Instance, pins []workload.Net) workload.Net {
+	ofProcess := "/proc/" + strconv.Itoa(inst.Pid) + "/ns/net"
+	c := inst.Spec.Container
+	if c == nil || c.Net.Namespace == "" { // its record may be lost
+		if i := slices.IndexFunc(pins, func(n workload.Net) bool { return program.SameFile(n.Namespace, ofProcess) }); i >= 0 {
+			return pins[i]
+		}
+		return workload.Net{}
+	}
+	if h.cfg.Simulated || Pinned(c.Net) {
+		return c.Net
+	}
+	// A keeper or a launcher runs in the host's network, which must never be pinned.
+	if ns, err := os.Open(ofProcess); err == nil {
+		defer ns.Close()
+		if !program.SameFile("/proc/self/fd/"+strconv.Itoa(int(ns.Fd())), "/proc/self/ns/net") {
+			if err := pin(ns, c.Net, h.cfg.ForPID1); err != nil {
+				h.cfg.Logger.Warn("pin the network of a running copy", "copy", inst.Spec.ID.String(), "error", err)
+			}
+		}
+	}
+	return c.Net
+}
+
+// Make makes a network for a version of a copy. The error for a full block is a FullError.
+func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net, error) {
+	for {
+		var n workload.Net
+		if at.Block.IsValid() {
+			take := func() (err error) {
+				h.mu.Lock()
+				defer h.mu.Unlock()
+				n.Addr, err = h.addrs.take(at.Block, id.String()+" "+version, time.Now())
+				return err
+			}
+			if take() != nil {
+				h.deleteReleased()
+				if err := take(); err != nil {
+					return workload.Net{}, err
+				}
+			}
+		}
+		if n.Namespace = filepath.Join(h.cfg.Dir, pinName(id, n.Addr)); h.cfg.Simulated {
+			return n, nil
+		}
+		err := create(n, at, h.cfg.ForPID1)
+		if err == nil {
+			return n, nil
+		}
+		if !errors.Is(err, errNameTaken) {
+			h.Release(n)
+			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
+		}
+		if err := unpin(n); err != nil { // the address stays in use
+			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
+		}
+	}
+}
+
+// Usable reports whether a copy can start in n. It costs one system call.
+func (h *Host) Usable(n workload.Net) bool { return h.cfg.Simulated || Pinned(n) }
+
+// ErrNoLink is returned for a network whose veth somebody has deleted.
+var ErrNoLink = errors.New("its link on the host is gone")
+
+// Regroup makes sure that the veth of n is in a device group.
+func (h *Host) Regroup(n workload.Net, group uint32) error {
+	if h.cfg.Simulated {
+		return nil
+	}
+	link, err := linkOf(n)
+	switch {
+	case err != nil:
+		return err
+	case link == nil:
+		return ErrNoLink
+	case link.Attrs().Group == group:
+		return nil
+	}
+	return netlink.LinkSetGroup(link, int(group))
+}
+
+// Release has a network deleted in the background. It does not block, and ignores the zero Net.
+func (h *Host) Release(n workload.Net) {
+	if n.Namespace == "" {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.released = append(h.released, n)
+	notify.Send(h.wake)
+}
+
+// Remove deletes all networks with a pin in cfg.Dir, and that directory. No Host of it may run.
+func Remove(cfg Config) error {
+	if cfg.Simulated {
+		return nil
+	}
+	pins, err := listPins(cfg.Dir)
+	if err := errors.Join(err, destroy(pins)); err != nil {
+		return fmt.Errorf("remove the networks of copies: %w", err)
+	}
+	_ = os.Remove(cfg.Dir) // most agents never made it
+	return nil
+}

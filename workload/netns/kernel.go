@@ -1,0 +1,178 @@
+//go:build linux
+
+package netns
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// copyLink is the name of the veth in a copy.
+const copyLink = "eth0"
+
+// hostMAC is the hardware address of each veth on the host. udev replaces a random one a moment
+// later, after the copy may have learned it.
+var hostMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
+
+// LinkName returns the name of the veth on the host that leads to the copy with an IPv4 address.
+func LinkName(addr netip.Addr) string { return LinkPrefix + strconv.Itoa(int(addr.As4()[3])) }
+
+// errNameTaken is returned by create if a link that is not this Host's has the name for the address.
+var errNameTaken = errors.New("another link has the name")
+
+// create makes the namespace, the pin and the veth of n. The caller removes n after an error.
+func create(n workload.Net, at Place, forPID1 bool) error {
+	var ns *os.File
+	defer func() { ns.Close() }()
+	err := onThread(func() (err error) {
+		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return os.NewSyscallError("make a network namespace", err)
+		}
+		if ns, err = os.Open("/proc/thread-self/ns/net"); err != nil {
+			return err
+		}
+		return setUpLoopback()
+	})
+	if err != nil {
+		return err
+	}
+	if err := pin(ns, n, forPID1); err != nil || !n.Addr.IsValid() {
+		return err
+	}
+	if err := addVeth(n, ns, at); err != nil {
+		return err
+	}
+	if err := Inside(n, func() error { return setUpInside(n.Addr, at.gateway()) }); err != nil {
+		return err
+	}
+	return RedirectDNS(int(ns.Fd()), n.Addr, at.gateway())
+}
+
+// setUpLoopback runs in a new namespace.
+func setUpLoopback() error {
+	for _, s := range [][2]string{
+		{"ipv4/ip_unprivileged_port_start", "0"},
+		{"ipv4/ping_group_range", "0 2147483647"},
+		{"ipv6/conf/default/disable_ipv6", "1"}, // for the veth; loopback keeps ::1
+	} {
+		// A host that is a container may have them read-only, or lack some of the groups.
+		if err := SetSysctl(s[0], s[1]); err != nil && !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EINVAL) && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}); err != nil {
+		return fmt.Errorf("bring loopback up: %w", err)
+	}
+	return nil
+}
+
+// addVeth links the namespace ns to the host. The alias of the link is the path of the pin, which
+// marks its owner.
+func addVeth(n workload.Net, ns *os.File, at Place) error {
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name, attrs.HardwareAddr, attrs.MTU, attrs.Group = LinkName(n.Addr), hostMAC, MaxMTU, at.Group
+	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
+	link := netlink.NewVeth(attrs)
+	link.PeerName, link.PeerNamespace = copyLink, netlink.NsFd(ns.Fd())
+	switch err := netlink.LinkAdd(link); {
+	case errors.Is(err, unix.EEXIST):
+		return errNameTaken
+	case errors.Is(err, unix.EOPNOTSUPP):
+		return fmt.Errorf("add link %s: %w; load the kernel module veth", attrs.Name, err)
+	case err != nil:
+		return fmt.Errorf("add link %s: %w", attrs.Name, err)
+	}
+	if err := errors.Join(netlink.LinkSetAlias(link, n.Namespace), SetLinkSysctls(attrs.Name)); err != nil {
+		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
+	}
+	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: single(at.gateway()), Peer: single(n.Addr)})); err != nil {
+		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
+	}
+	return nil
+}
+
+// setUpInside runs in the namespace of a copy that has a veth.
+func setUpInside(addr, gateway netip.Addr) error {
+	link, err := netlink.LinkByName(copyLink)
+	if err == nil {
+		err = errors.Join(
+			netlink.AddrAdd(link, &netlink.Addr{IPNet: single(addr)}),
+			netlink.LinkSetUp(link),
+			netlink.RouteAdd(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: gateway.AsSlice(), Flags: int(netlink.FLAG_ONLINK)}),
+		)
+	}
+	if err != nil {
+		return fmt.Errorf("set up %s: %w", copyLink, err)
+	}
+	return nil
+}
+
+func single(addr netip.Addr) *net.IPNet {
+	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(32, 32)}
+}
+
+// linkOf returns the veth of n on the host, or nil if it has none.
+func linkOf(n workload.Net) (netlink.Link, error) {
+	if !n.Addr.IsValid() {
+		return nil, nil
+	}
+	link, err := netlink.LinkByName(LinkName(n.Addr))
+	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing || err == nil && link.Attrs().Alias != n.Namespace {
+		return nil, nil
+	}
+	return link, err
+}
+
+// destroy deletes the links, the connection tracking entries and the pins of networks. The pins go
+// last, so that the next agent finishes what is left.
+//
+// A link is deleted by name, because an open socket can keep its namespace alive. One that had no
+// alias yet never had a socket, and goes with its pin.
+func destroy(list []workload.Net) error {
+	var errs []error
+	var flows flowsOf
+	for _, n := range list {
+		link, err := linkOf(n)
+		if link != nil {
+			if err = netlink.LinkDel(link); errors.Is(err, unix.ENODEV) {
+				err = nil
+			}
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("delete link %s: %w", LinkName(n.Addr), err))
+		}
+		if n.Addr.IsValid() {
+			flows = append(flows, n.Addr)
+		}
+	}
+	if len(flows) > 0 {
+		if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, flows); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+			errs = append(errs, fmt.Errorf("delete the conntrack entries of copies: %w", err))
+		}
+	}
+	for _, n := range list {
+		errs = append(errs, unpin(n))
+	}
+	return errors.Join(errs...)
+}
+
+// flowsOf selects the connection tracking entries that begin or end at one of its addresses.
+type flowsOf []netip.Addr
+
+// MatchConntrackFlow implements netlink.CustomConntrackFilter.
+func (addrs flowsOf) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+	from, _ := netip.AddrFromSlice(f.Forward.SrcIP)
+	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
+	return slices.Contains(addrs, from.Unmap()) || slices.Contains(addrs, to.Unmap())
+}
