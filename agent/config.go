@@ -50,6 +50,7 @@ type Config struct {
 	Driver    string   // auto, process or systemd
 	Services  string   // how service addresses are provided: auto, kernel, forward or off
 	DNS       string   // whether they get names: auto or off
+	Firewall  string   // whether the agent opens other firewalls for own networks: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// AllowReboot and AllowUpgrade are the consent of this host to ganglion reboot and ganglion upgrade.
@@ -182,6 +183,9 @@ func (c *Config) validate() error {
 	if c.DNS != "auto" && c.DNS != "off" {
 		return fmt.Errorf("dns %q: want auto or off", c.DNS)
 	}
+	if c.Firewall != "auto" && c.Firewall != "off" {
+		return fmt.Errorf("firewall %q: want auto or off", c.Firewall)
+	}
 	if c.HTTP != "" {
 		if err := metrics.CheckAddr(c.HTTP); err != nil {
 			return err
@@ -222,6 +226,7 @@ func (c *Config) defaults() error {
 	setDefault(&c.Driver, "auto")
 	setDefault(&c.Services, "auto")
 	setDefault(&c.DNS, "auto")
+	setDefault(&c.Firewall, "auto")
 	if c.PortRange == [2]int{} {
 		c.PortRange = [2]int{20000, 29999}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
@@ -20,6 +21,7 @@ func (c *Config) servicesHost() services.Host {
 	h := services.Host{
 		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
 		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
+		Firewall: firewall.Host{Dir: c.DataDir, Root: c.HostRoot, Forbidden: c.Firewall == "off"},
 	}
 	if c.Seams.Network != nil {
 		h.Mode = services.ModeSimulated

@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -42,6 +43,7 @@ type Host struct {
 	Loopback  bool   // the agent is bound to loopback, as when one machine runs several
 	DNS       bool   // whether service addresses get names
 	HostsFile string
+	Firewall  firewall.Host
 	Forwarder []string // see forward.Client.Command
 }
 
@@ -103,16 +105,18 @@ func (k *Keeper) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer k.provider.close()
 	defer parts.Wait()
+	walls := newFirewalls(k.cfg.Host.Firewall, k.cfg.Notes, k.cfg.Logger)
 	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch, k.cfg.Mesh) })
 	if k.cfg.Host.Mode != ModeSimulated {
 		parts.Go(func() { k.naming.run(ctx, k.cfg.Directory) })
 		parts.Go(func() { k.tries.run(ctx) })
+		parts.Go(func() { walls.run(ctx, k.cfg.Directory) })
 	}
 	if b := k.provider.balancer; b != nil {
 		parts.Go(func() { k.serveCopies(ctx) })
 		parts.Go(func() { (&sweeper{pool: k.cfg.Mesh.Pool, log: k.cfg.Logger}).run(ctx, k.cfg.Directory) })
 		parts.Go(func() {
-			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules) }); err != nil {
+			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules); notify.Send(walls.rules) }); err != nil {
 				k.cfg.Logger.Warn("a flush of the nftables ruleset will not be noticed until the agent restarts", "error", err)
 			}
 		})

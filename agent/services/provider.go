@@ -1,6 +1,7 @@
 package services
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -256,12 +257,12 @@ func (p *provider) noteReferences(assigned topology.HostAssignments, running []c
 }
 
 // Remove removes all that a Keeper has left on the host: the nftables table, the routes, the
-// names and the forwarder. No Keeper may run.
+// names, the rules in other firewalls and the forwarder. No Keeper may run.
 func Remove(host Host) error {
 	if host.Mode == ModeSimulated {
 		return nil
 	}
-	err := (&forward.Client{Dir: host.Dir, Ended: func() {}}).Apply(nil)
+	err := errors.Join((&forward.Client{Dir: host.Dir, Ended: func() {}}).Apply(nil), host.Firewall.Remove(context.Background()))
 	if !isInstalled(host.Dir) {
 		return err
 	}

@@ -151,7 +151,7 @@ func (v values) config() (agent.Config, error) {
 		Bind: v["bind"].text, Advertise: v["advertise"].text,
 		Init: v["init"].on, Seeds: v["seeds"].list, TokenFile: v["token_file"].text,
 		Labels: v["labels"].pairs, Voter: v["voter"].text, Driver: v["driver"].text,
-		Services: v["services"].text, DNS: v["dns"].text,
+		Services: v["services"].text, DNS: v["dns"].text, Firewall: v["firewall"].text,
 		AllowReboot: v["allow_reboot"].on, AllowUpgrade: v["allow_upgrade"].on,
 		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list,
 		ReflexAddresses: v["reflex_addresses"].pairs,

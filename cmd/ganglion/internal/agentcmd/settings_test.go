@@ -62,6 +62,7 @@ http        = "[::1]:7980"
 driver      = "process"
 services = "forward"
 dns = "off"
+firewall = "off"
 allow_run   = true
 allow_reboot = true
 allow_upgrade = true
@@ -81,7 +82,7 @@ func TestEveryKeyParses(t *testing.T) {
 		Name: "file", DataDir: "/d", Socket: "/s", Bind: "127.0.0.1", Advertise: "10.0.0.1", Init: true,
 		Seeds: []string{"a", "b:1"}, TokenFile: "/t", Labels: map[string]string{"zone": "a", "rack": "7,8"}, Voter: "never",
 		Ports: agent.Ports{Gossip: 1, Mesh: 0, NATS: 4222, NATSCluster: 6222}, PortRange: [2]int{100, 200},
-		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
+		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
 		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980",
 	}

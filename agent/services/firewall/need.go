@@ -1,0 +1,66 @@
+package firewall
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
+)
+
+// links matches the links of copies and the link between hosts, for iptables and firewalld.
+const links = netns.LinkPrefix + "+"
+
+// maxSources is the number of hosts up to which each gets a rule of its own.
+const maxSources = 16
+
+// Need describes the traffic that the firewalls of a host must pass.
+type Need struct {
+	Range netip.Prefix // of all copies
+	Port  int          // UDP port of the link; 0: there is no link
+	Peers []netip.Addr // the other ends of the link, sorted; not empty with a Port
+	// Signed is set if the link authenticates its packets. Its port is then open to all, because a
+	// host with several addresses may send from any of them.
+	Signed bool
+}
+
+// NeedOf returns the need of a host of the network.
+func NeedOf(n *names.Network, host string) Need {
+	need := Need{Range: n.Range}
+	if n.Link == "" {
+		return need
+	}
+	for name, p := range n.Hosts {
+		if name != host && p.Addr.Is4() {
+			need.Peers, need.Port, need.Signed = append(need.Peers, p.Addr), n.Port, n.Link == "wireguard"
+		}
+	}
+	slices.SortFunc(need.Peers, netip.Addr.Compare)
+	need.Peers = slices.Compact(need.Peers)
+	return need
+}
+
+// source returns the network from which the link's port is opened for a peer.
+func (n Need) source(peer netip.Addr) netip.Prefix {
+	if n.Signed || len(n.Peers) > maxSources {
+		return n.allPeers()
+	}
+	return netip.PrefixFrom(peer, peer.BitLen())
+}
+
+// sources returns the source of each peer once.
+func (n Need) sources() (out []netip.Prefix) {
+	for _, peer := range n.Peers {
+		out = append(out, n.source(peer))
+	}
+	return slices.Compact(out)
+}
+
+// allPeers returns the smallest network that holds all addresses from which peers may send.
+func (n Need) allPeers() netip.Prefix {
+	for bits := n.Peers[0].BitLen(); ; bits-- {
+		if p, _ := n.Peers[0].Prefix(bits); bits == 0 || !n.Signed && p.Contains(n.Peers[len(n.Peers)-1]) {
+			return p
+		}
+	}
+}
