@@ -27,6 +27,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
@@ -175,6 +177,7 @@ func (r *Rig) close() {
 		if r.t.Failed() {
 			r.t.Logf("agent of %s logged (the end):\n%s", h.Name, tail(h.logPath(), 12<<10))
 		}
+		netns.Inside(workload.Net{Namespace: h.Netns()}, func() error { return netns.Remove(netns.Config{Dir: h.pins()}) })
 		exec.Command("ip", "netns", "del", h.ns).Run()
 		secretfiles.RemoveAll(h.DataDir())
 	}
@@ -477,17 +480,27 @@ func (h *Host) killAll() {
 	}
 }
 
-// Pids lists every process in the host's network namespace, the agent included. It reads /proc
-// itself, because faults call it many times a second.
+// pins is the directory with the network namespaces of the host's copies.
+func (h *Host) pins() string { return netns.Dir(h.DataDir(), false) }
+
+// Pids lists every process in the network namespaces of the host and its copies, the agent included.
+// It reads /proc itself, because faults call it many times a second.
 func (h *Host) Pids() (pids []int) {
 	var own, other syscall.Stat_t
 	if syscall.Stat(h.Netns(), &own) != nil {
 		return nil
 	}
+	inodes := []uint64{own.Ino}
+	pins, _ := filepath.Glob(h.pins() + "/*")
+	for _, pin := range pins {
+		if syscall.Stat(pin, &other) == nil && other.Dev == own.Dev {
+			inodes = append(inodes, other.Ino)
+		}
+	}
 	all, _ := os.ReadDir("/proc")
 	for _, e := range all {
 		pid, err := strconv.Atoi(e.Name())
-		if err == nil && syscall.Stat(fmt.Sprintf("/proc/%d/ns/net", pid), &other) == nil && other.Ino == own.Ino && other.Dev == own.Dev {
+		if err == nil && syscall.Stat(fmt.Sprintf("/proc/%d/ns/net", pid), &other) == nil && slices.Contains(inodes, other.Ino) && other.Dev == own.Dev {
 			pids = append(pids, pid)
 		}
 	}
