@@ -7,8 +7,10 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // advertised picks the address that others reach this host by: the bound one if it
@@ -86,7 +88,7 @@ func interfaces() ([]iface, error) {
 	outward := sourceTo(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // TEST-NET-1
 	var out []iface
 	for _, dev := range all {
-		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName {
+		if dev.Flags&net.FlagUp == 0 || dev.Name == resolver.LinkName || strings.HasPrefix(dev.Name, netns.LinkPrefix) { // links of the agent itself
 			continue
 		}
 		addrs, err := dev.Addrs()
