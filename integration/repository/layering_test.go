@@ -91,7 +91,7 @@ var house = map[string]room{
 	"workload/vip":                    {why: "addresses on interfaces: knows no lease and no rule"},
 	"workload/transfer":               {may: []string{"workload/bootclock", "internal/durable"}, why: "copies a directory tree between hosts: knows no agent, no copy and no driver"},
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
-	"workload/workloadtest":           {may: []string{"intent", "internal/waittest", "workload", "workload/image", "workload/output"}, why: "the conformance suite knows no driver"},
+	"workload/workloadtest":           {may: []string{"intent", "internal/waittest", "workload", "workload/image", "workload/netns", "workload/output"}, why: "the conformance suite knows no driver"},
 
 	"agent":                         {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},
 	"agent/leader":                  {may: []string{"agent/api", "agent/freeze", "agent/keys", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
@@ -141,7 +141,7 @@ var house = map[string]room{
 	"cmd/ganglion/internal/agentcmd":           {may: []string{"agent", "agent/api", "client", "consensus/topology", "intent", "internal/"}, why: "a shell around agent"},
 	"cmd/ganglion/internal/demo/infra":         {may: []string{"intent"}, why: "a live program must stay small"},
 	"cmd/ganglion/internal/demo/infra/program": {may: []string{"intent", "cmd/ganglion/internal/demo/infra"}, why: "likewise"},
-	"cmd/ganglion/internal/demo":               {may: []string{"cmd/ganglion/internal/demo/infra", "agent/api", "client", "consensus/topology", "events", "intent", "agent/services/forward", "workload/output", "workload/program", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
+	"cmd/ganglion/internal/demo":               {may: []string{"cmd/ganglion/internal/demo/infra", "agent/api", "client", "consensus/topology", "events", "intent", "agent/services/forward", "workload/netns", "workload/output", "workload/program", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
 
 	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "client", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -207,5 +208,30 @@ func TestTheNextAgentKeepsTheNetworksOfRunningCopies(t *testing.T) {
 	}
 	if n := mustMake(t, next, workload.CopyID{App: "web", N: 3}, testPlace); n.Addr == nets[3].Addr {
 		t.Errorf("%v was reused at once", n.Addr)
+	}
+}
+
+// BenchmarkMake times the set-up of a copy's network, and of one with loopback alone. On a busy
+// machine only the CPU time tells the cost.
+func BenchmarkMake(b *testing.B) {
+	cpu := func() time.Duration {
+		var now unix.Timespec
+		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now) // every kernel has it
+		return time.Duration(now.Nano())
+	}
+	for b.Loop() {
+		h, times := newTestHost(b), map[string][]time.Duration{}
+		for n := range 200 {
+			for name, at := range map[string]Place{"own": testPlace, "none": {}} {
+				begun, used := time.Now(), cpu()
+				mustMake(b, h, workload.CopyID{App: name, N: n}, at)
+				times[name+"-ms"], times[name+"-cpu-ms"] = append(times[name+"-ms"], time.Since(begun)), append(times[name+"-cpu-ms"], cpu()-used)
+			}
+		}
+		b.ReportMetric(0, "ns/op")
+		for unit, list := range times {
+			slices.Sort(list)
+			b.ReportMetric(list[len(list)/2].Seconds()*1000, unit)
+		}
 	}
 }

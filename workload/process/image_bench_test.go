@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
@@ -47,6 +48,9 @@ func imageSpecs(b *testing.B) (specs map[string]workload.Spec, root string) {
 // root is mounted already, with the namespaces of a root copy, and is run again as soon as it returns.
 func BenchmarkImage(b *testing.B) {
 	specs, root := imageSpecs(b)
+	own := specs["root"]
+	own.Container = &workload.Container{Network: intent.NetworkOwn, Net: workloadtest.Network(b, intent.NetworkOwn)}
+	specs["own"] = own
 	for b.Loop() {
 		subjects := map[string]*subject{"crun": crunSubject(b, root)}
 		for name, spec := range specs {
@@ -75,6 +79,7 @@ func BenchmarkImage(b *testing.B) {
 			b.ReportMetric(median(restarts[name]), name+"-restart-µs")
 			b.ReportMetric(median(starts[name]), name+"-start-µs")
 		}
+		b.ReportMetric(median(restarts["own"])/median(restarts["root"]), "own-restart/root")
 		for _, name := range []string{"user", "root"} {
 			b.ReportMetric(median(restarts[name])/median(restarts["plain"]), name+"-restart/plain")
 			b.ReportMetric(median(starts[name])/median(starts["crun"]), name+"-start/crun")

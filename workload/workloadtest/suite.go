@@ -86,6 +86,7 @@ func Run(t *testing.T, h Harness) {
 	}
 	if h.Image != "" {
 		t.Run("Image", func(t *testing.T) { runImage(t, h) })
+		t.Run("Network", func(t *testing.T) { runNetworks(t, h) })
 	}
 	if h.Now != nil {
 		t.Run("Lease", func(t *testing.T) { runLeases(t, h) })
