@@ -13,6 +13,9 @@ func (m *member) survivor() topology.Survivor {
 			s.Services = append(s.Services, topology.Service{App: name, Slot: app.Slot, Ports: app.Ports})
 		}
 	}
+	if self, ok := table.Network.Peer(m.self.Name); ok {
+		s.Network = &topology.SurvivingNetwork{Settings: table.Network.Settings(), Block: self.Block}
+	}
 	for _, c := range m.copies.Reports() {
 		if c.State == topology.CopyRunning {
 			s.Running = append(s.Running, topology.CopyKey(c.ID))

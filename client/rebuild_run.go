@@ -97,6 +97,11 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
+	if n := s.Network(); n != topology.New().Network() {
+		if _, err := c.SetMesh(ctx, api.MeshSettings{CopyRange: n.Range, Link: n.Link, LinkPort: n.Port, LinkMTU: n.MTU}); err != nil {
+			return err
+		}
+	}
 	for _, k := range s.Signing().Keys {
 		if _, err := c.Trust(ctx, api.TrustRequest{Name: k.Name, Key: k.Key}); err != nil {
 			return err

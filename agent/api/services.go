@@ -18,6 +18,18 @@ type ServicesReport struct {
 	Mode  string        `json:"mode"`
 	Why   string        `json:"why,omitempty"` // why the kernel is not used
 	Ready []names.Ready `json:"ready,omitempty"`
+	Link  LinkReport    `json:"link,omitzero"`
+}
+
+// LinkReport describes a host's part of the network of copies. It is zero for a host that does not
+// use the kernel.
+type LinkReport struct {
+	// Idle is set until the names table has a network. The other fields are unknown so long.
+	Idle      bool   `json:"idle,omitempty"`
+	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up its part, or has tried to
+	WireGuard bool   `json:"wireguard,omitempty"` // its kernel has WireGuard
+	Key       string `json:"key,omitempty"`       // its public WireGuard key
+	Why       string `json:"why,omitempty"`       // why it cannot give copies a network of their own
 }
 
 // Services is the answer of GET /v1/local/services: the service addresses as one host has them.

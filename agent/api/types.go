@@ -54,6 +54,11 @@ type Mesh struct {
 	ServiceRange string `json:"service_range"`        // the setting: "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"` // the setting: "on" or "off"
 
+	CopyRange string `json:"copy_range,omitempty"` // the setting: "10.198.0.0/16"
+	Link      string `json:"link,omitempty"`       // the setting: "wireguard" or "vxlan"; empty until the mesh needs a link
+	LinkPort  int    `json:"link_port,omitempty"`  // the setting: 7949
+	LinkMTU   int    `json:"link_mtu,omitempty"`   // the setting: 1420
+
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
@@ -68,6 +73,16 @@ type MeshSettings struct {
 	ReflexStage  string `json:"reflex_stage,omitempty"`  // "off", "on", or how long each stage has to be calm: "2m"
 	ServiceRange string `json:"service_range,omitempty"` // an IPv4 network: "198.19.0.0/17"
 	ImageRoot    string `json:"image_root,omitempty"`    // "on" or "off"
+
+	CopyRange string `json:"copy_range,omitempty"` // an IPv4 network: "10.198.0.0/16"
+	Link      string `json:"link,omitempty"`       // "wireguard" or "vxlan"
+	LinkPort  int    `json:"link_port,omitempty"`  // a UDP port
+	LinkMTU   int    `json:"link_mtu,omitempty"`   // 576 to 1420
+}
+
+// Network returns the settings of the network of copies.
+func (s MeshSettings) Network() topology.NetworkSettings {
+	return topology.NetworkSettings{Range: s.CopyRange, Link: s.Link, Port: s.LinkPort, MTU: s.LinkMTU}
 }
 
 // MeshSet is the answer of POST /v1/mesh.

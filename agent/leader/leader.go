@@ -90,6 +90,7 @@ type Leader struct {
 	probes    *hostProber
 	publisher *publisher
 	proposer  proposer
+	links     linkKeeper
 }
 
 // New returns a Leader that does nothing before Run.
@@ -267,6 +268,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
 	l.publisher.suspects(obs, l.reports, state.Revision())
+	setNetwork := l.links.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
 	l.updateGate(d.GateShut, d.Calm, state, obs, now)
 	// Every new leader holds until the hosts have reported, which needs no warning.
@@ -276,6 +278,9 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	commands := d.Commands
 	if set := planner.Maintain(state, obs).Set; set != nil { // first, or a busy mesh would always overtake it
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
+	}
+	if setNetwork != nil { // last, or it would overtake the decision
+		commands = append(commands, topology.Command{SetNetwork: setNetwork})
 	}
 	again, through := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
 		if l.cfg.Freeze.View() != frozen {

@@ -402,6 +402,8 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.NoNetwork = topology.NoNetworkServices
 	} else if strings.Contains(m.Addr, ":") {
 		ho.NoNetwork = topology.NoNetworkIPv6
+	} else {
+		ho.NoNetwork = topology.NoNetwork(topology.Clip(r.Services.Link.Why))
 	}
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
 	for _, t := range r.Transfers {

@@ -3,6 +3,8 @@ package names
 import (
 	"maps"
 	"net/netip"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // Network describes the addresses of copies that have a network of their own, and the link that
@@ -11,6 +13,7 @@ type Network struct {
 	Range netip.Prefix    `json:"range"`
 	Link  string          `json:"link,omitempty"` // a link of package topology; empty: the mesh has needed none yet
 	Port  int             `json:"port,omitempty"` // UDP port of the link
+	MTU   int             `json:"mtu,omitempty"`  // no host's link has a higher one
 	Hosts map[string]Peer `json:"hosts,omitempty"`
 }
 
@@ -33,7 +36,7 @@ func (n *Network) Equal(o *Network) bool {
 	if n == o || n == nil || o == nil {
 		return n == o
 	}
-	return n.Range == o.Range && n.Link == o.Link && n.Port == o.Port && maps.Equal(n.Hosts, o.Hosts)
+	return n.Range == o.Range && n.Link == o.Link && n.Port == o.Port && n.MTU == o.MTU && maps.Equal(n.Hosts, o.Hosts)
 }
 
 // Peer returns a host of the network. n may be nil.
@@ -43,4 +46,32 @@ func (n *Network) Peer(host string) (Peer, bool) {
 	}
 	p, ok := n.Hosts[host]
 	return p, ok
+}
+
+// Settings returns the settings that n follows from.
+func (n *Network) Settings() topology.NetworkSettings {
+	return topology.NetworkSettings{Range: n.Range.String(), Link: n.Link, Port: n.Port, MTU: n.MTU}
+}
+
+// buildNetwork returns the network of a state, or nil if no app needs it. A host without a report
+// keeps its address in previous.
+func buildNetwork(state *topology.State, reports map[string]Reported, previous *Network) *Network {
+	if !state.NetworkInUse() {
+		return nil
+	}
+	settings := state.Network()
+	n := &Network{Range: settings.Prefix(), Link: settings.Link, Port: settings.Port, MTU: settings.MTU, Hosts: map[string]Peer{}}
+	for h := range state.EachHost() {
+		if h.Block == 0 {
+			continue
+		}
+		p := Peer{Block: settings.Block(h.Block), Key: h.LinkKey}
+		if r, ok := reports[h.Name]; ok && r.Addr.Is4() {
+			p.Addr = r.Addr
+		} else if old, _ := previous.Peer(h.Name); !ok && old.Block == p.Block {
+			p.Addr = old.Addr
+		}
+		n.Hosts[h.Name] = p
+	}
+	return n
 }

@@ -119,6 +119,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		}
 	}
 	t := Table{Range: state.Services().Range(), Range6: state.Services().Range6(), Apps: map[string]App{}}
+	t.Network = buildNetwork(state, reports, previous.Network)
 	for _, a := range apps {
 		name := a.Spec.Name
 		service, served := state.Services().Of(name)

@@ -66,10 +66,12 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 
 // meshIn returns the identity and the settings of a mesh.
 func meshIn(state *topology.State) api.Mesh {
+	network := state.Network()
 	return api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
 		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
 		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()),
+		CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
 	}
 }
 
@@ -150,8 +152,15 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		}
 		cmds, set.ImageRoot = append(cmds, topology.Command{ImageRoot: &v}), req.ImageRoot
 	}
+	if n := req.Network(); n != (topology.NetworkSettings{}) {
+		if err := n.Check(); err != nil {
+			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
+		}
+		cmds = append(cmds, topology.Command{SetNetwork: &topology.SetNetwork{Settings: n}})
+		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
+	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range and image_root")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, copy_range, link, link_port and link_mtu")
 	}
 	return cmds, set, nil
 }

@@ -72,6 +72,7 @@ type Keeper struct {
 	wake     chan struct{} // cap 1
 	own      *ownCopies
 	provider *provider
+	link     *meshLink
 	naming   *naming
 	tries    *tries
 }
@@ -82,6 +83,7 @@ func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg, wake: make(chan struct{}, 1)}
 	k.own = &ownCopies{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
 	k.provider = newProvider(cfg.Host, k.Wake, cfg.Logger)
+	k.link = newMeshLink(cfg)
 	k.naming = newNaming(cfg.Host, topology.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
 	k.tries = &tries{
 		mesh: cfg.Mesh, own: k.own, directory: cfg.Directory, notes: cfg.Notes, sparePort: cfg.SparePort,
@@ -162,6 +164,7 @@ func (k *Keeper) step() *snapshot {
 	self := ownAddr(k.cfg.Mesh.Self)
 	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.ready(running, index))}
 	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
+	s.table.Network = k.link.provide(s, k.provider.idle().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)
 	k.nameNeighbours(before, s)
 	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
@@ -210,7 +213,7 @@ func observeHosts(pool *gossip.Pool) (map[string]netip.Addr, func(host string) b
 // Report returns this host's part of its report, given the result of copies.Manager.Survey.
 func (k *Keeper) Report(running []copies.CopyReport, index uint64) *api.ServicesReport {
 	s, _ := k.cfg.Directory.watch()
-	return &api.ServicesReport{Mode: s.mode, Why: s.why, Ready: k.own.ready(running, index)}
+	return &api.ServicesReport{Mode: s.mode, Why: s.why, Ready: k.own.ready(running, index), Link: k.link.report(s.mode)}
 }
 
 // Describe returns the service addresses as this host has them.

@@ -262,7 +262,7 @@ func Remove(host Host) error {
 	if host.Mode == ModeSimulated {
 		return nil
 	}
-	err := errors.Join((&forward.Client{Dir: host.Dir, Ended: func() {}}).Apply(nil), host.Firewall.Remove(context.Background()))
+	err := errors.Join((&forward.Client{Dir: host.Dir, Ended: func() {}}).Apply(nil), host.Firewall.Remove(context.Background()), removeLink(host.Dir))
 	if !isInstalled(host.Dir) {
 		return err
 	}

@@ -93,6 +93,9 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := checkPublished(t, s, c); r != nil {
 		return refuse(r)
 	}
+	if r := editors.network.follow(s); r != nil {
+		return refuse(r)
+	}
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
 		facts.record(c)
@@ -121,6 +124,7 @@ type editors struct {
 	settings   *settingsEditor
 	signing    *signingEditor
 	services   *serviceEditor
+	network    *networkEditor
 	leases     *leaseEditor
 	homes      *homeEditor
 	jobs       *jobEditor
@@ -147,6 +151,7 @@ func newEditors(t *txn) *editors {
 	ed.settings = &settingsEditor{t.state, t}
 	ed.signing = &signingEditor{t.state, t}
 	ed.services = &serviceEditor{t.state, t}
+	ed.network = &networkEditor{t.state, t}
 	ed.leases = &leaseEditor{t.state, t}
 	ed.homes = &homeEditor{t.state, t}
 	ed.jobs = &jobEditor{t.state, t}
@@ -254,6 +259,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.homes.requestBackup(*c.Backup)
 	case c.ServiceRange != nil:
 		return ed.services.setRange(*c.ServiceRange)
+	case c.SetNetwork != nil:
+		return ed.network.set(*c.SetNetwork)
 	case c.RotateGossip != nil:
 		return ed.settings.rotateGossip(*c.RotateGossip)
 	case c.PutSecret != nil:

@@ -14,6 +14,11 @@ const (
 	SettingSecret       = "secret" // the current version of a secret
 	SettingEra          = "era"    // changes in a recovery of the quorum
 	SettingLive         = "live"   // To names a live program, and whether it was applied, paused, resumed or deleted
+
+	SettingCopyRange = "copy_range"
+	SettingLink      = "link"
+	SettingLinkPort  = "link_port"
+	SettingLinkMTU   = "link_mtu"
 )
 
 const (

@@ -164,6 +164,8 @@ var features = []Feature{
 		Level: RetentionLevel, Name: "run.read_only", Fields: []string{"intent.Run.ReadOnly"},
 		usedBy: func(a intent.App) bool { return a.Run.ReadOnly },
 	},
+	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

@@ -151,6 +151,10 @@ type Host struct {
 	// host has run a Raft server while secrets existed.
 	Secrets      []SecretRef `json:"secrets,omitempty"`
 	HadSecretKey bool        `json:"had_secret_key,omitempty"`
+	// Block is the number of the host's /24 in copy_range, from 1; 0: it has none. LinkKey is its
+	// public WireGuard key.
+	Block   int    `json:"block,omitempty"`
+	LinkKey string `json:"link_key,omitempty"`
 	// Told refers to the latest fact about the host. It is used only in events.
 	Told Ref `json:"told,omitzero"`
 }

@@ -45,6 +45,8 @@ type Survivor struct {
 	Services    []Service       `json:"services,omitempty"` // of its names table
 	Running     []CopyKey       `json:"running,omitempty"`
 	Arrived     []uint64        `json:"arrived,omitempty"` // the transfers to it that are complete
+
+	Network *SurvivingNetwork `json:"network,omitempty"` // of its names table
 }
 
 // Recovered returns the state with which a mesh continues after it has lost its quorum, and the
@@ -76,6 +78,9 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	ed.leases.presumeGranted(c)
 	t.state.transfers = New().transfers // the hosts' notes of them count only in their era
 	if r := ed.services.follow(s); r != nil {
+		return nil, nil, r
+	}
+	if r := ed.network.follow(s); r != nil {
 		return nil, nil, r
 	}
 	t.touchAll()

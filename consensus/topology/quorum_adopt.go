@@ -55,6 +55,7 @@ func (ad *adopter) all(c QuorumRecovery) *Rejected {
 		return r
 	}
 	ad.serviceSlots(c.Survivors)
+	ad.network(c.Survivors)
 	for _, h := range ad.newer {
 		ad.secretRefs(h.Assignments.Secrets)
 		ad.drain(h)

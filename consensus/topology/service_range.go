@@ -57,21 +57,27 @@ func slotsIn(in netip.Prefix) int { return 1<<(32-in.Bits()) - 3 }
 
 // ParseServiceRange parses the value of the setting service_range.
 func ParseServiceRange(s string) (netip.Prefix, error) {
+	prefix, why := parseRange(s, minServiceBits, maxServiceBits)
+	if why != "" {
+		return netip.Prefix{}, fmt.Errorf("set service_range to %q: %s; want a network that no host uses, such as %s", Clip(s), why, DefaultServiceRange)
+	}
+	return prefix, nil
+}
+
+// parseRange parses an IPv4 network, or says why the mesh cannot use it.
+func parseRange(s string, minBits, maxBits int) (prefix netip.Prefix, why string) {
 	prefix, err := netip.ParsePrefix(strings.TrimSpace(s))
-	why := ""
 	switch addr := prefix.Addr(); {
 	case err != nil:
 		why = "it is not a network"
 	case !addr.Is4():
-		why = "it is not IPv4; the IPv6 range is fixed"
-	case prefix.Bits() < minServiceBits || prefix.Bits() > maxServiceBits:
-		why = fmt.Sprintf("its prefix length is not within %d and %d", minServiceBits, maxServiceBits)
+		why = "it is not IPv4"
+	case prefix.Bits() < minBits || prefix.Bits() > maxBits:
+		why = fmt.Sprintf("its prefix length is not within %d and %d", minBits, maxBits)
 	case prefix != prefix.Masked():
 		why = "the network of that address is " + prefix.Masked().String()
 	case !addr.IsGlobalUnicast() || addr.As4()[0] == 0:
 		why = "it is a loopback, link-local, multicast or unspecified network"
-	default:
-		return prefix, nil
 	}
-	return netip.Prefix{}, fmt.Errorf("set service_range to %q: %s; want a network that no host uses, such as %s", Clip(s), why, DefaultServiceRange)
+	return prefix, why
 }

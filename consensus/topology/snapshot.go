@@ -64,6 +64,9 @@ type image struct {
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
+
+	Network   NetworkSettings `json:"network,omitzero"`
+	LastBlock int             `json:"last_block,omitempty"`
 }
 
 type hostImage struct {
@@ -116,6 +119,7 @@ func (s *State) image() image {
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
+		Network: s.network, LastBlock: s.lastBlock,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -218,7 +222,7 @@ func (im image) state() (*State, error) {
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
 	}
-	s.serviceRange = im.ServiceRange
+	s.serviceRange, s.network, s.lastBlock = im.ServiceRange, im.Network, im.LastBlock
 	for _, x := range im.Services {
 		s.services = insert(s.services, x.App, &x)
 	}

@@ -36,6 +36,9 @@ type State struct {
 	serviceRange string                 // empty: DefaultServiceRange
 	services     *iradix.Tree[*Service] // by app
 
+	network   NetworkSettings
+	lastBlock int // the last Host.Block that was given; 0: no app has needed one yet
+
 	apps      *iradix.Tree[*AppEntry]
 	hosts     *iradix.Tree[*hostEntry]
 	copies    *iradix.Tree[*Placement] // by copyKey

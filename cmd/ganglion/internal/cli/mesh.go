@@ -197,6 +197,12 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.ServiceRange != "" && m.ServiceRange != topology.DefaultServiceRange {
 			fmt.Fprintln(c.out, "Service addresses are in "+m.ServiceRange+" (service_range).")
 		}
+		if m.CopyRange != "" && m.CopyRange != topology.DefaultCopyRange {
+			fmt.Fprintln(c.out, "Addresses of copies are in "+m.CopyRange+" (copy_range).")
+		}
+		if m.Link != "" {
+			fmt.Fprintln(c.out, linkLine(m))
+		}
 		if m.ImageRoot == "off" {
 			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")
 		}

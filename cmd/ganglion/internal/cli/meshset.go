@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,7 +15,7 @@ import (
 
 func meshSetCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range, image_root", Args: args(cobra.ExactArgs(1)),
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range, image_root, copy_range, link", Args: args(cobra.ExactArgs(1)),
 		Long: `Change a setting of the mesh.
 
 rebalance=10/10m   after a host has joined or come back, move healthy copies
@@ -32,7 +34,18 @@ service_range=NET  the IPv4 network of the apps' service addresses, from /16 to 
                    others before you change it. The default is ` + topology.DefaultServiceRange + `.
 
 image_root=off     no copy of an image runs as root, gains privileges by a setuid
-                   program, or gets capabilities or devices. on is the default.`,
+                   program, or gets capabilities or devices. on is the default.
+
+copy_range=NET     the IPv4 network of copies with network = "own", from /10 to /24.
+                   Each host gets a /24 of it. No host may use it otherwise. Stop
+                   these apps before you change it, unless it only grows at its end.
+                   The default is ` + topology.DefaultCopyRange + `.
+
+link=wireguard     what carries the traffic of these copies between hosts: wireguard,
+                   or vxlan, which is not encrypted. If it is not set at the first
+                   need, the mesh takes wireguard if all kernels have it.
+link_port=7949     the link's UDP port on all hosts.
+link_mtu=1420      the highest MTU of the link. Lower it if ganglion hosts says so.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -59,6 +72,12 @@ image_root=off     no copy of an image runs as root, gains privileges by a setui
 		if set.ImageRoot != "" {
 			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
 		}
+		if set.Network() != (topology.NetworkSettings{}) {
+			fmt.Fprintln(c.out, args[0])
+		}
+		if set.Link == topology.LinkVXLAN {
+			fmt.Fprintln(c.out, linkLine(api.Mesh{Link: set.Link}))
+		}
 		return nil
 	}
 	return cmd
@@ -84,8 +103,19 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "image_root":
 		_, err = topology.ParseImageRoot(value)
 		req.ImageRoot = value
+	case "copy_range":
+		req.CopyRange = value
+	case "link":
+		req.Link = value
+	case "link_port":
+		req.LinkPort, _ = strconv.Atoi(value)
+	case "link_mtu":
+		req.LinkMTU, _ = strconv.Atoi(value)
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range and image_root", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, copy_range, link, link_port and link_mtu", arg, key)
+	}
+	if err = cmp.Or(err, req.Network().Check()); err == nil && req == (api.MeshSettings{}) {
+		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}
 	if err != nil {
 		return req, usagef("mesh %w", err)
@@ -99,4 +129,16 @@ func rebalanceLine(m api.Mesh) string {
 		return "Rebalance " + m.Rebalance + ": nothing to move"
 	}
 	return "Rebalance " + m.Rebalance + ": " + textfile.OneLine(m.Balance)
+}
+
+// linkLine describes the link between the hosts.
+func linkLine(m api.Mesh) string {
+	const traffic = `Traffic of copies with network = "own" between hosts `
+	switch m.Link {
+	case topology.LinkWireGuard:
+		return traffic + "is encrypted (link=wireguard)."
+	case topology.LinkVXLAN:
+		return traffic + "is not encrypted (link=vxlan). If the kernels of all hosts have WireGuard, run: ganglion mesh set link=wireguard"
+	}
+	return traffic + "is not encrypted if the kernel of any host lacks WireGuard. To require encryption, run: ganglion mesh set link=wireguard"
 }

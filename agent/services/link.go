@@ -1,0 +1,181 @@
+package services
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/link"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+const (
+	// linkFile marks a data directory whose agent has set up the network of copies.
+	linkFile = "link.installed"
+	// linkKeyFile holds the private WireGuard key.
+	linkKeyFile = "link.key"
+)
+
+// meshLink keeps this host's part of the network of copies. It belongs to the Keeper's goroutine,
+// except for report.
+type meshLink struct {
+	cfg       Config
+	installed bool
+	applied   link.Config
+	at        time.Time // of the last write; zero: the next step writes
+	free      bool      // the range overlaps no network of this host
+	status    atomic.Pointer[api.LinkReport]
+}
+
+func newMeshLink(cfg Config) *meshLink {
+	_, err := os.Lstat(filepath.Join(cfg.Host.Dir, linkFile))
+	l := &meshLink{cfg: cfg, installed: err == nil}
+	l.status.Store(&api.LinkReport{Idle: true})
+	return l
+}
+
+// report returns the status for a host that provides service addresses in that mode.
+func (l *meshLink) report(mode string) api.LinkReport {
+	if mode != api.ServicesKernel {
+		return api.LinkReport{}
+	}
+	return *l.status.Load()
+}
+
+// provide makes the network of the table take effect. It returns that network, or nil if this host
+// must leave the range alone.
+func (l *meshLink) provide(s *snapshot, kernel bool) *names.Network {
+	next := link.Config{Network: s.table.Network, Host: s.observer.Name, Local: s.observer.Addr, Key: l.applied.Key}
+	if !kernel {
+		next.Network = nil
+	}
+	if !next.Network.Equal(l.applied.Network) || next.Local != l.applied.Local || time.Since(l.at) >= mendEvery/2 {
+		l.at = time.Now()
+		status := l.apply(&next)
+		l.applied = next
+		if old := l.status.Swap(&status); *old != status {
+			notify.Send(l.cfg.ReportNow)
+		}
+	}
+	if next.Network != nil && !l.free {
+		return nil
+	}
+	return s.table.Network
+}
+
+func (l *meshLink) apply(c *link.Config) api.LinkReport {
+	n, actual := c.Network, l.cfg.Host.Mode != ModeSimulated
+	if n == nil {
+		l.uninstall()
+		l.cfg.Notes.Set("link", "")
+		return api.LinkReport{Idle: true}
+	}
+	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !actual}
+	if n.Link != topology.LinkVXLAN && !status.WireGuard {
+		status.WireGuard = link.HasWireGuard()
+	}
+	err := l.check(*c, actual)
+	if l.free = err == nil; !l.free {
+		l.uninstall()
+	} else if err = l.loadKey(c, status.WireGuard); err == nil && actual {
+		err = l.install(*c)
+	}
+	if c.Key != (link.Key{}) {
+		status.Key = c.Key.Public()
+	}
+	note := ""
+	if err != nil {
+		status.Why = err.Error()
+		note = `this host takes no copies with network = "own": ` + status.Why
+	}
+	l.cfg.Notes.Set("link", note)
+	return status
+}
+
+// check returns why this host cannot have a part of the network.
+func (l *meshLink) check(c link.Config, actual bool) error {
+	n := c.Network
+	if !c.Local.Is4() {
+		return errors.New("it advertises an IPv6 address, and the network of copies needs IPv4")
+	}
+	if _, ok := n.Peer(c.Host); !ok {
+		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
+	}
+	if !actual || l.free && l.applied.Network != nil && l.applied.Network.Range == n.Range {
+		return nil
+	}
+	return link.CheckFree(n)
+}
+
+func (l *meshLink) install(c link.Config) error {
+	if !l.installed {
+		l.installed = true
+		if err := os.WriteFile(filepath.Join(l.cfg.Host.Dir, linkFile), nil, 0o600); err != nil {
+			l.cfg.Logger.Warn("mark the network of copies as installed: a later agent may leave it behind", "error", err)
+		}
+	}
+	err := link.Apply(c)
+	switch {
+	case !errors.Is(err, link.ErrNoDriver):
+		return err
+	case c.Network.Link == topology.LinkWireGuard:
+		return errors.New("its kernel lacks WireGuard, the link of this mesh; install the module wireguard, or give up encryption with ganglion mesh set link=vxlan")
+	}
+	return errors.New("its kernel lacks VXLAN, the link of this mesh; install the module vxlan, or run ganglion mesh set link=wireguard")
+}
+
+func (l *meshLink) uninstall() {
+	if !l.installed {
+		return
+	}
+	l.installed = false
+	if err := errors.Join(link.Remove(), removeFile(l.cfg.Host.Dir, linkFile)); err != nil {
+		l.cfg.Logger.Warn("remove the network of copies", "error", err)
+	}
+}
+
+// loadKey reads the private key if the mesh may use WireGuard. It makes a new one if the file is
+// missing or damaged.
+func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
+	if !wireGuard || c.Network.Link == topology.LinkVXLAN || c.Key != (link.Key{}) {
+		return nil
+	}
+	var key link.Key
+	path := filepath.Join(l.cfg.Host.Dir, linkKeyFile)
+	if data, _ := os.ReadFile(path); len(data) == len(key) {
+		c.Key = link.Key(data)
+		return nil
+	}
+	rand.Read(key[:])
+	if err := durable.Replace(path, key[:], 0o600); err != nil {
+		return fmt.Errorf("save a new WireGuard key: %w", err)
+	}
+	c.Key = key
+	return nil
+}
+
+// removeLink removes the network of copies, if the agent of dir has set it up, and the key.
+func removeLink(dir string) error {
+	if _, err := os.Lstat(filepath.Join(dir, linkFile)); err == nil {
+		if err := link.Remove(); err != nil {
+			return err
+		}
+	}
+	return errors.Join(removeFile(dir, linkFile), removeFile(dir, linkKeyFile))
+}
+
+func removeFile(dir, name string) error {
+	if err := os.Remove(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}

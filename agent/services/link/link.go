@@ -1,0 +1,198 @@
+// Package link gives a host its part of the network of copies: the gateway address, the routes of
+// the range, and the link gln-mesh to the other hosts, by WireGuard or VXLAN. All of it is in the
+// kernel, and outlives the process.
+//
+// The package keeps no state. Apply reads the kernel, and changes only what differs.
+package link
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
+)
+
+// overhead is the size of WireGuard's headers over IPv6. Those of VXLAN are smaller.
+const overhead = 80
+
+// ErrNoDriver means that the kernel lacks the kind of link that the mesh uses.
+var ErrNoDriver = errors.New("the kernel lacks the driver")
+
+// Config is a host's part of the network.
+type Config struct {
+	Network *names.Network
+	Host    string     // the name of this host, which Network lists
+	Local   netip.Addr // the address of this host from which the link sends
+	Key     Key        // for WireGuard
+}
+
+func (c Config) self() names.Peer { return c.Network.Hosts[c.Host] }
+
+// peers returns the other hosts that the link can reach, by name.
+func (c Config) peers() (list []names.Peer) {
+	for _, name := range slices.Sorted(maps.Keys(c.Network.Hosts)) {
+		if p := c.Network.Hosts[name]; name != c.Host && p.Addr.IsValid() && (p.Key != "" || c.Network.Link != topology.LinkWireGuard) {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// Apply makes the kernel match c. The gateway address and the route of the range are in place even
+// if the link fails.
+func Apply(c Config) error {
+	if err := errors.Join(setGateway(c.self().Gateway()), setRule(c.Network.Range)); err != nil {
+		return err
+	}
+	routes := []netlink.Route{{Dst: ipNet(c.Network.Range), Type: unix.RTN_UNREACHABLE, Priority: metricRange}}
+	dev, err := setLink(c)
+	if err != nil {
+		err = fmt.Errorf("set up the %s link %s: %w", c.Network.Link, netns.MeshLink, err)
+	}
+	if dev != nil {
+		for _, p := range c.peers() {
+			r := netlink.Route{Dst: ipNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index, Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK}
+			if c.Network.Link == topology.LinkVXLAN {
+				r.Gw, r.Flags, r.Scope = p.Gateway().AsSlice(), unix.RTNH_F_ONLINK, netlink.SCOPE_UNIVERSE
+			}
+			routes = append(routes, r)
+		}
+	}
+	return errors.Join(err, setRoutes(routes))
+}
+
+// Remove removes all that Apply has made, also in an earlier process.
+func Remove() error {
+	dev, err := findLink()
+	if dev != nil {
+		err = netlink.LinkDel(dev)
+	}
+	return errors.Join(err, setRoutes(nil), setRule(netip.Prefix{}), setGateway(netip.Addr{}))
+}
+
+// findLink returns gln-mesh, or nil.
+func findLink() (netlink.Link, error) {
+	dev, err := netlink.LinkByName(netns.MeshLink)
+	if errors.As(err, new(netlink.LinkNotFoundError)) {
+		return nil, nil
+	}
+	return dev, err
+}
+
+// setLink returns gln-mesh if it is up. That may be so despite an error.
+func setLink(c Config) (netlink.Link, error) {
+	dev, err := findLink()
+	if err != nil {
+		return nil, err
+	}
+	attrs := netlink.NewLinkAttrs()
+	attrs.Name, attrs.MTU = netns.MeshLink, wantedMTU(c)
+	var want netlink.Link
+	switch {
+	case len(c.Network.Hosts) < 2 || c.Network.Link == "":
+	case c.Network.Link == topology.LinkWireGuard:
+		want = &netlink.Wireguard{LinkAttrs: attrs}
+	case c.Network.Link == topology.LinkVXLAN:
+		want = newVXLAN(attrs, c)
+	}
+	if dev != nil && (want == nil || !sameKind(dev, want)) {
+		if err := netlink.LinkDel(dev); err != nil {
+			return nil, err
+		}
+		dev = nil
+	}
+	if want == nil {
+		return nil, nil
+	}
+	if dev == nil {
+		if dev, err = want, netlink.LinkAdd(want); errors.Is(err, unix.EOPNOTSUPP) {
+			return nil, ErrNoDriver
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	if err := setUp(dev, attrs.MTU, c); err != nil {
+		return nil, err
+	}
+	if c.Network.Link == topology.LinkVXLAN {
+		return dev, setVXLANPeers(dev, c.peers())
+	}
+	return dev, nil
+}
+
+func setUp(dev netlink.Link, mtu int, c Config) (err error) {
+	if dev.Attrs().MTU != mtu {
+		err = netlink.LinkSetMTU(dev, mtu)
+	}
+	if err == nil { // each time: a write to ip_forward resets forwarding on all links
+		err = netns.SetLinkSysctls(netns.MeshLink)
+	}
+	if err == nil && c.Network.Link == topology.LinkWireGuard {
+		err = setWireGuard(c)
+	}
+	if err == nil && dev.Attrs().Flags&net.FlagUp == 0 {
+		err = netlink.LinkSetUp(dev)
+	}
+	if errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("another program has UDP port %d; stop it, or run ganglion mesh set link_port=PORT", c.Network.Port)
+	}
+	return err
+}
+
+// wantedMTU returns the MTU of the uplink less the overhead, within the setting of the mesh.
+func wantedMTU(c Config) int {
+	mtu := c.Network.MTU
+	for _, p := range c.peers() {
+		routes, err := netlink.RouteGet(p.Addr.AsSlice())
+		if err != nil || len(routes) == 0 {
+			continue
+		}
+		if uplink, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil {
+			mtu = min(mtu, uplink.Attrs().MTU-overhead)
+			break
+		}
+	}
+	return max(mtu, topology.MinLinkMTU)
+}
+
+// CheckFree returns an error if this host, or the address of another, uses a part of the range.
+func CheckFree(n *names.Network) error {
+	const remedy = "choose another with ganglion mesh set copy_range=NET"
+	for _, name := range slices.Sorted(maps.Keys(n.Hosts)) {
+		if addr := n.Hosts[name].Addr; n.Range.Contains(addr) {
+			return fmt.Errorf("the address %s of host %s is in copy_range %s; %s", addr, name, n.Range, remedy)
+		}
+	}
+	gateways, err := listGateways()
+	if err != nil {
+		return err
+	}
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	if err := uninterrupted(err); err != nil {
+		return fmt.Errorf("list routes: %w", err)
+	}
+	for _, r := range routes {
+		to := prefixOf(r.Dst)
+		inside := to.Bits() >= n.Range.Bits() && n.Range.Contains(to.Addr())
+		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(n.Range)
+		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return prefixOf(a.IPNet) == to }) {
+			continue
+		}
+		dev, err := netlink.LinkByIndex(r.LinkIndex)
+		if r.LinkIndex != 0 && (err != nil || strings.HasPrefix(dev.Attrs().Name, netns.LinkPrefix)) {
+			continue // the link of a copy, which may have gone since
+		}
+		return fmt.Errorf("this host's network %s overlaps copy_range %s; %s", to, n.Range, remedy)
+	}
+	return nil
+}

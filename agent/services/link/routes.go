@@ -1,0 +1,146 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// routeProtocol marks the routes and the rule, as those of service addresses. Only those lead to lo.
+	routeProtocol = 71
+	// rulePriority comes before the rules by which a VPN sends everything to its own table, and
+	// after those that prohibit packets which the nftables table has not passed.
+	rulePriority = 5200
+	metricRange  = 1000 // the range may be as small as a block
+	loopback     = 1    // index of lo
+	gatewayLabel = "lo:gln"
+)
+
+// listGateways returns the addresses that setGateway has added.
+func listGateways() (list []netlink.Addr, err error) {
+	all, err := netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}, netlink.FAMILY_V4)
+	if err := uninterrupted(err); err != nil {
+		return nil, fmt.Errorf("list addresses: %w", err)
+	}
+	for _, a := range all {
+		if a.Label == gatewayLabel {
+			list = append(list, a)
+		}
+	}
+	return list, nil
+}
+
+// setGateway puts the gateway address on lo, which exists without a link or a copy, and removes
+// earlier ones. Its scope keeps the kernel from choosing it as a source for other networks.
+func setGateway(addr netip.Addr) error {
+	have, err := listGateways()
+	lo, missing := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback, Name: "lo"}}, addr.IsValid()
+	for _, a := range have {
+		if addrOf(a.IP) == addr {
+			missing = false
+		} else {
+			err = errors.Join(err, netlink.AddrDel(lo, &a))
+		}
+	}
+	if missing && err == nil {
+		err = netlink.AddrReplace(lo, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(addr, 32)), Label: gatewayLabel, Scope: unix.RT_SCOPE_HOST})
+	}
+	if err != nil {
+		return fmt.Errorf("set the gateway address of copies on lo: %w", err)
+	}
+	return nil
+}
+
+// setRoutes makes want the only routes of this package.
+func setRoutes(want []netlink.Route) error {
+	have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
+	if err := uninterrupted(err); err != nil {
+		return fmt.Errorf("list routes: %w", err)
+	}
+	type key struct {
+		to     netip.Prefix
+		metric int
+	}
+	others := map[key]netlink.Route{}
+	for _, r := range have {
+		if r.LinkIndex != loopback {
+			others[key{prefixOf(r.Dst), r.Priority}] = r
+		}
+	}
+	for _, r := range want {
+		k := key{prefixOf(r.Dst), r.Priority}
+		old, ok := others[k]
+		delete(others, k)
+		if ok && old.Type == r.Type && old.LinkIndex == r.LinkIndex && old.Gw.Equal(r.Gw) && old.Src.Equal(r.Src) {
+			continue
+		}
+		r.Protocol = routeProtocol
+		if err := netlink.RouteReplace(&r); err != nil {
+			return fmt.Errorf("add route %s: %w", r.Dst, err)
+		}
+	}
+	for _, r := range others {
+		if err := netlink.RouteDel(&r); err != nil && !errors.Is(err, unix.ESRCH) {
+			return fmt.Errorf("delete route %s: %w", r.Dst, err)
+		}
+	}
+	return nil
+}
+
+// setRule looks the range up in the main table, and removes the rules of earlier ranges.
+func setRule(prefix netip.Prefix) error {
+	rules, err := netlink.RuleList(netlink.FAMILY_V4)
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT) {
+		return nil // the kernel has no policy routing
+	}
+	missing := prefix.IsValid()
+	err = uninterrupted(err)
+	for _, r := range rules {
+		switch {
+		case r.Protocol != routeProtocol || r.Priority != rulePriority:
+		case prefixOf(r.Dst) == prefix:
+			missing = false
+		default:
+			err = errors.Join(err, netlink.RuleDel(&r))
+		}
+	}
+	if missing && err == nil {
+		rule := netlink.NewRule()
+		rule.Dst, rule.Table, rule.Priority, rule.Protocol = ipNet(prefix), unix.RT_TABLE_MAIN, rulePriority, routeProtocol
+		err = netlink.RuleAdd(rule)
+	}
+	if err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("set the routing rule of copy_range: %w", err)
+	}
+	return nil
+}
+
+// uninterrupted ignores that a list changed while it was read: the entries are still valid.
+func uninterrupted(err error) error {
+	if errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil
+	}
+	return err
+}
+
+func ipNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
+
+func prefixOf(n *net.IPNet) netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
+	}
+	bits, _ := n.Mask.Size()
+	return netip.PrefixFrom(addrOf(n.IP), bits)
+}
+
+func addrOf(ip net.IP) netip.Addr {
+	addr, _ := netip.AddrFromSlice(ip)
+	return addr.Unmap()
+}

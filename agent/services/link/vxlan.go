@@ -1,0 +1,79 @@
+package link
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/names"
+)
+
+const vxlanID = 71
+
+func newVXLAN(attrs netlink.LinkAttrs, c Config) *netlink.Vxlan {
+	attrs.HardwareAddr = hardwareAddr(c.self())
+	v := &netlink.Vxlan{LinkAttrs: attrs, VxlanId: vxlanID, Port: c.Network.Port, UDPCSum: true}
+	if c.Local.IsGlobalUnicast() { // other hosts accept the link's packets by their source
+		v.SrcAddr = c.Local.AsSlice()
+	}
+	return v
+}
+
+// hardwareAddr follows from the block, so that hosts need not exchange or learn it.
+func hardwareAddr(p names.Peer) net.HardwareAddr {
+	return append(net.HardwareAddr{2, 0}, p.Gateway().AsSlice()...)
+}
+
+// sameKind reports whether have can become want without being made anew.
+func sameKind(have, want netlink.Link) bool {
+	h, ok := have.(*netlink.Vxlan)
+	if w, wanted := want.(*netlink.Vxlan); ok && wanted {
+		return h.VxlanId == w.VxlanId && h.Port == w.Port && h.SrcAddr.Equal(w.SrcAddr) && !h.Learning && bytes.Equal(h.HardwareAddr, w.HardwareAddr)
+	}
+	return have.Type() == want.Type()
+}
+
+// setVXLANPeers maps the gateway of each peer to its hardware address, and that to its host.
+func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
+	var neighbours, remotes []netlink.Neigh
+	for _, p := range peers {
+		n := netlink.Neigh{LinkIndex: dev.Attrs().Index, Family: unix.AF_INET, State: netlink.NUD_PERMANENT, IP: p.Gateway().AsSlice(), HardwareAddr: hardwareAddr(p)}
+		neighbours = append(neighbours, n)
+		n.Family, n.Flags, n.IP = unix.AF_BRIDGE, netlink.NTF_SELF, p.Addr.AsSlice()
+		remotes = append(remotes, n)
+	}
+	return errors.Join(setNeighbours(dev, unix.AF_BRIDGE, remotes), setNeighbours(dev, unix.AF_INET, neighbours))
+}
+
+// setNeighbours makes want the only permanent entries of a family.
+func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
+	have, err := netlink.NeighList(dev.Attrs().Index, family)
+	if err := uninterrupted(err); err != nil {
+		return fmt.Errorf("list peers: %w", err)
+	}
+	key := func(n netlink.Neigh) string { return n.IP.String() + " " + n.HardwareAddr.String() }
+	missing := map[string]netlink.Neigh{}
+	for _, n := range want {
+		missing[key(n)] = n
+	}
+	for _, n := range have {
+		if n.State&netlink.NUD_PERMANENT == 0 {
+			continue
+		}
+		if _, wanted := missing[key(n)]; wanted {
+			delete(missing, key(n))
+		} else if err := netlink.NeighDel(&n); err != nil && !errors.Is(err, unix.ENOENT) {
+			return fmt.Errorf("delete peer %s: %w", n.IP, err)
+		}
+	}
+	for _, n := range missing {
+		if err := netlink.NeighSet(&n); err != nil {
+			return fmt.Errorf("add peer %s: %w", n.IP, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,276 @@
+package topology
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The links that carry the traffic of copies between hosts.
+const (
+	LinkWireGuard = "wireguard"
+	LinkVXLAN     = "vxlan" // not encrypted
+)
+
+// The defaults and bounds of the network's settings.
+const (
+	DefaultCopyRange = "10.198.0.0/16"
+	DefaultLinkPort  = 7949
+	MinLinkMTU       = 576
+	MaxLinkMTU       = 1420 // the default
+
+	blockBits   = 24
+	minCopyBits = 10 // enough blocks for MaxHosts
+)
+
+// NetworkSettings describes the network of copies that have an address of their own. A zero field
+// stands for its default, or in a command for no change.
+type NetworkSettings struct {
+	Range string `json:"range,omitempty"` // copy_range
+	Link  string `json:"link,omitempty"`  // empty until the mesh needs one
+	Port  int    `json:"port,omitempty"`  // link_port
+	MTU   int    `json:"mtu,omitempty"`   // link_mtu: no host's link has a higher MTU
+}
+
+// SetNetwork changes settings of the network, or the public keys of hosts.
+type SetNetwork struct {
+	Settings NetworkSettings `json:"settings,omitzero"`
+	// First is the leader's choice of the link. It has no effect if the mesh has one.
+	First string    `json:"first,omitempty"`
+	Keys  []LinkKey `json:"keys,omitempty"`
+}
+
+// LinkKey is the public WireGuard key of a host.
+type LinkKey struct {
+	Host string `json:"host"`
+	ID   string `json:"id"`
+	Key  string `json:"key"` // base64
+}
+
+// Network returns the settings of the network, with their defaults.
+func (s *State) Network() NetworkSettings {
+	return s.network.or(NetworkSettings{Range: DefaultCopyRange, Port: DefaultLinkPort, MTU: MaxLinkMTU})
+}
+
+// NetworkInUse reports whether a version of an app has a network of its own. Hosts have no part of
+// the network otherwise.
+func (s *State) NetworkInUse() bool {
+	if s.lastBlock == 0 {
+		return false
+	}
+	for e := range values(s.apps) {
+		if e.hasOwnNetwork() {
+			return true
+		}
+	}
+	return false
+}
+
+func (a App) hasOwnNetwork() bool {
+	for _, v := range a.Versions { // order does not matter
+		if v.Run.OwnNetwork() {
+			return true
+		}
+	}
+	return false
+}
+
+func (n NetworkSettings) or(o NetworkSettings) NetworkSettings {
+	return NetworkSettings{cmp.Or(n.Range, o.Range), cmp.Or(n.Link, o.Link), cmp.Or(n.Port, o.Port), cmp.Or(n.MTU, o.MTU)}
+}
+
+// Prefix returns Range.
+func (n NetworkSettings) Prefix() netip.Prefix {
+	prefix, _ := netip.ParsePrefix(n.Range) // checked when it was stored
+	return prefix
+}
+
+// Blocks returns how many hosts the range has room for.
+func (n NetworkSettings) Blocks() int { return 1 << (blockBits - n.Prefix().Bits()) }
+
+// Block returns the addresses of a Host.Block.
+func (n NetworkSettings) Block(number int) netip.Prefix {
+	return netip.PrefixFrom(ServiceAddr(n.Prefix(), (number-1)<<(32-blockBits)), blockBits)
+}
+
+// Check verifies the fields that are set.
+func (n NetworkSettings) Check() error {
+	prefix, why := parseRange(cmp.Or(n.Range, DefaultCopyRange), minCopyBits, blockBits)
+	switch {
+	case why == "" && n.Range != "" && n.Range != prefix.String():
+		return fmt.Errorf("set copy_range to %q: write it as %s", Clip(n.Range), prefix)
+	case why != "":
+		return fmt.Errorf("set copy_range to %q: %s; want a network that no host uses, such as %s", Clip(n.Range), why, DefaultCopyRange)
+	case n.Link != "" && n.Link != LinkWireGuard && n.Link != LinkVXLAN:
+		return fmt.Errorf("set link to %q: want %s or %s", Clip(n.Link), LinkWireGuard, LinkVXLAN)
+	case n.Port < 0 || n.Port > 65535:
+		return fmt.Errorf("set link_port to %d: want a UDP port from 1 to 65535", n.Port)
+	case n.MTU != 0 && (n.MTU < MinLinkMTU || n.MTU > MaxLinkMTU):
+		return fmt.Errorf("set link_mtu to %d: want %d to %d", n.MTU, MinLinkMTU, MaxLinkMTU)
+	}
+	return nil
+}
+
+// ValidLinkKey reports whether key is a WireGuard key in its only spelling.
+func ValidLinkKey(key string) bool {
+	b, err := base64.StdEncoding.DecodeString(key)
+	return err == nil && len(b) == 32 && base64.StdEncoding.EncodeToString(b) == key
+}
+
+// networkEditor changes the network's settings, and gives hosts their blocks.
+type networkEditor struct {
+	state *State
+	tx    *txn
+}
+
+func (ed *networkEditor) set(c SetNetwork) *Rejected {
+	stored := c.Settings.or(ed.state.network).or(NetworkSettings{Link: c.First})
+	if err := stored.Check(); err != nil {
+		return reject(RejectInvalid, "%v", err)
+	}
+	old := ed.state.Network()
+	if next := stored.or(old); next != old {
+		if r := ed.mayChangeRange(old, next); r != nil {
+			return r
+		}
+		ed.tx.noteSetting(SettingCopyRange, old.Range, next.Range)
+		ed.tx.noteSetting(SettingLink, old.Link, next.Link)
+		ed.tx.noteSetting(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
+		ed.tx.noteSetting(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
+		ed.state.network, ed.tx.changed = stored, true
+	}
+	for _, k := range c.Keys {
+		if !ValidLinkKey(k.Key) {
+			return reject(RejectInvalid, "store the WireGuard key of host %s: it is not 32 bytes in base64", Clip(k.Host))
+		}
+		if e, ok := found(ed.state.hosts, k.Host); ok && e.ID == k.ID && e.LinkKey != k.Key {
+			e.LinkKey = k.Key
+			ed.state.hosts, ed.tx.changed = insert(ed.state.hosts, k.Host, &e), true
+		}
+	}
+	return nil
+}
+
+// mayChangeRange allows a range that only grows at its end at any time, because every block stays.
+func (ed *networkEditor) mayChangeRange(old, next NetworkSettings) *Rejected {
+	from, to := old.Prefix(), next.Prefix()
+	switch services := ed.state.Services().Range(); {
+	case from == to:
+		return nil
+	case to.Overlaps(services):
+		return reject(RejectConflict, "set copy_range: %s overlaps service_range %s; choose another network", to, services)
+	case from.Addr() == to.Addr() && to.Bits() < from.Bits():
+		return nil
+	}
+	var users []string
+	for p := range values(ed.state.copies) {
+		if a, _ := ed.state.App(p.App); !p.Stopped && a.Versions[p.Version].Run.OwnNetwork() {
+			users = append(users, p.App)
+		}
+	}
+	if len(users) > 0 {
+		return reject(RejectConflict, "set copy_range: the copies of %s have addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(slices.Compact(users), ", ")), from)
+	}
+	return nil
+}
+
+// follow gives each host a block, from the first app with a network of its own on. Hosts keep their
+// blocks when the last such app goes.
+func (ed *networkEditor) follow(before *State) *Rejected {
+	s := ed.state
+	if s.lastBlock == 0 && !ed.needed() {
+		return nil
+	}
+	if s.lastBlock != 0 && s.hosts.Len() == before.hosts.Len() && s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
+		return nil
+	}
+	if copies, services := s.Network().Prefix(), s.Services().Range(); copies.Overlaps(services) {
+		return reject(RejectConflict, "service_range %s overlaps copy_range %s, which apps with network = \"own\" need; change one of them with ganglion mesh set", services, copies)
+	}
+	blocks, taken := s.Network().Blocks(), map[int]bool{}
+	s.lastBlock = cmp.Or(s.lastBlock, blocks)
+	for e := range values(s.hosts) {
+		if e.Block > 0 && e.Block <= blocks {
+			taken[e.Block] = true
+		}
+	}
+	for _, e := range listed(s.hosts) {
+		if taken[e.Block] {
+			continue
+		}
+		// Blocks are given in a circle, so a removed host's block is reused after all others.
+		for e.Block = 0; e.Block == 0 && len(taken) < blocks; {
+			if s.lastBlock = s.lastBlock%blocks + 1; !taken[s.lastBlock] {
+				e.Block, taken[s.lastBlock] = s.lastBlock, true
+			}
+		}
+		s.hosts = insert(s.hosts, e.Name, &e)
+	}
+	return nil
+}
+
+// needed reports whether the command has changed an app that has a network of its own.
+func (ed *networkEditor) needed() bool {
+	for name := range ed.tx.dirty { // order does not matter
+		if e, ok := ed.state.apps.Get([]byte(name)); ok && e.hasOwnNetwork() {
+			return true
+		}
+	}
+	return false
+}
+
+// checkNetwork verifies the settings, and that no two hosts share a block.
+func (im image) checkNetwork(s *State) error {
+	if err := im.Network.Check(); err != nil || im.LastBlock < 0 {
+		return errors.New("the settings of the network are invalid")
+	}
+	taken := map[int]bool{}
+	for e := range values(s.hosts) {
+		if e.Block < 0 || e.Block > s.Network().Blocks() || taken[e.Block] || e.LinkKey != "" && !ValidLinkKey(e.LinkKey) {
+			return fmt.Errorf("host %s: its block %d or its WireGuard key is invalid", e.Name, e.Block)
+		}
+		taken[e.Block] = e.Block != 0
+	}
+	return nil
+}
+
+// SurvivingNetwork is the network as a surviving host has it.
+type SurvivingNetwork struct {
+	Settings NetworkSettings `json:"settings"`
+	Block    netip.Prefix    `json:"block"`
+}
+
+// network keeps the link and the blocks that running copies use. The leader stores the keys again.
+func (ad *adopter) network(survivors []Survivor) {
+	s := ad.state
+	for _, h := range survivors {
+		switch n := h.Network; {
+		case n == nil || n.Settings.Check() != nil:
+		case ad.log.lastBlock == 0: // the log has missed the first app with a network of its own
+			s.network = n.Settings.or(s.network)
+		default:
+			s.network.Link = cmp.Or(s.network.Link, n.Settings.Link)
+		}
+	}
+	settings, free := s.Network(), map[netip.Prefix]int{}
+	for number := 1; number <= settings.Blocks(); number++ {
+		free[settings.Block(number)] = number
+	}
+	for e := range values(s.hosts) {
+		if e.Block != 0 {
+			delete(free, settings.Block(e.Block))
+		}
+	}
+	for _, h := range survivors {
+		if e, ok := found(s.hosts, h.Name); ok && e.ID == h.ID && e.Block == 0 && h.Network != nil && free[h.Network.Block] != 0 {
+			e.Block = free[h.Network.Block]
+			delete(free, h.Network.Block)
+			s.hosts, s.lastBlock = insert(s.hosts, h.Name, &e), max(s.lastBlock, e.Block)
+		}
+	}
+}
