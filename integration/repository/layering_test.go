@@ -82,6 +82,7 @@ var house = map[string]room{
 	"workload/systemd":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/pauses", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
 	"workload/container":              {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/image", "workload/program"}, why: "mounts and starts a copy of an image; knows no driver"},
 	"workload/image/source":           {may: []string{"internal/pause", "workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},
+	"workload/container/seccomp":      {why: "compiles Docker's seccomp profile; knows no copy"},
 	"workload/secretfiles":            {may: []string{"workload", "workload/program"}, why: "files of secrets on a tmpfs, shared by the drivers"},
 	"workload/removed":                {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
 	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},

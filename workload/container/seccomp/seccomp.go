@@ -1,0 +1,207 @@
+//go:build linux
+
+// Package seccomp compiles Docker's default seccomp profile into a filter for the kernel.
+package seccomp
+
+import (
+	_ "embed"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	profiles "github.com/moby/profiles/seccomp"
+	specs "github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/net/bpf"
+	"golang.org/x/sys/unix"
+)
+
+// numbers has a line for each system call: its name, and its number or "-" in each column.
+// TestNumbersAreCurrent writes it.
+//
+//go:embed numbers.txt
+var numbers string
+
+// convention is one way to call the kernel. A 64-bit kernel also runs 32-bit programs.
+type convention struct {
+	audit  uint32 // its name in struct seccomp_data
+	column int    // of numbers
+}
+
+func conventions(arch string) []convention {
+	switch arch {
+	case "amd64":
+		return []convention{{unix.AUDIT_ARCH_X86_64, 0}, {unix.AUDIT_ARCH_I386, 1}}
+	case "arm64":
+		return []convention{{unix.AUDIT_ARCH_AARCH64, 2}, {unix.AUDIT_ARCH_ARM, 3}}
+	}
+	return nil
+}
+
+func (c convention) calls() map[string]uint32 {
+	calls := make(map[string]uint32, 512)
+	for line := range strings.Lines(numbers) {
+		fields := strings.Fields(line)
+		if n, err := strconv.ParseUint(fields[1+c.column], 10, 32); err == nil {
+			calls[fields[0]] = uint32(n)
+		}
+	}
+	return calls
+}
+
+// The offsets in struct seccomp_data.
+const offsetNumber, offsetArch, offsetArgs = 0, 4, 16
+
+// Filter returns the filter for a machine of a GOARCH, and for a process that may have the
+// capabilities caps, which are named as CAP_SYS_ADMIN is.
+func Filter(arch string, caps []string) ([]unix.SockFilter, error) {
+	code, err := compile(arch, caps)
+	var raw []bpf.RawInstruction
+	if err == nil {
+		raw, err = bpf.Assemble(code)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("compile the seccomp profile: %w", err)
+	}
+	filter := make([]unix.SockFilter, len(raw))
+	for i, r := range raw {
+		filter[i] = unix.SockFilter{Code: r.Op, Jt: r.Jt, Jf: r.Jf, K: r.K}
+	}
+	return filter, nil
+}
+
+func compile(arch string, caps []string) ([]bpf.Instruction, error) {
+	if conventions(arch) == nil {
+		return nil, fmt.Errorf("%s is not supported", arch)
+	}
+	rules := slices.DeleteFunc(profiles.DefaultProfile().Syscalls, func(r *profiles.Syscall) bool { return !applies(r, arch, caps) })
+	code := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetArch, Size: 4}}
+	for _, c := range conventions(arch) {
+		spans, err := spansOf(rules, c.calls())
+		if err != nil {
+			return nil, err
+		}
+		body := append([]bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}, search(spans)...)
+		code = append(code, skipIf(bpf.JumpNotEqual, c.audit, body)...)
+	}
+	return append(code, refuse(unix.ENOSYS)), nil
+}
+
+// applies reports whether a rule counts. Each kernel that runs images has the version that a rule may ask for.
+func applies(r *profiles.Syscall, arch string, caps []string) bool {
+	has := func(name string) bool { return slices.Contains(caps, name) }
+	if f := r.Excludes; f != nil && (slices.Contains(f.Arches, arch) || slices.ContainsFunc(f.Caps, has)) {
+		return false
+	}
+	f := r.Includes
+	return f == nil || (len(f.Arches) == 0 || slices.Contains(f.Arches, arch)) && !slices.ContainsFunc(f.Caps, func(name string) bool { return !has(name) })
+}
+
+func refuse(errno unix.Errno) bpf.Instruction {
+	return bpf.RetConstant{Val: unix.SECCOMP_RET_ERRNO | uint32(errno)}
+}
+
+// span is the code for the calls from a number up to that of the next span.
+type span struct {
+	from uint32
+	code []bpf.Instruction
+}
+
+// privateCalls is the first number of the calls that 32-bit ARM has outside of its table.
+const privateCalls = 0xf0000
+
+// spansOf returns the code for all numbers. Calls that are newer than the profile fail with ENOSYS,
+// because only then does a C library try an older one. So do those of x32.
+func spansOf(rules []*profiles.Syscall, calls map[string]uint32) (spans []span, err error) {
+	tests, verdicts, last := map[uint32][]bpf.Instruction{}, map[uint32]bpf.Instruction{}, uint32(0)
+	for _, r := range rules {
+		verdict, test, err := compileRule(r)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range r.Names {
+			n, ok := calls[name]
+			switch {
+			case !ok:
+			case test == nil:
+				verdicts[n] = verdict
+			case tests[n] != nil && tests[n][0] != test[0]:
+				return nil, fmt.Errorf("the rules for %s test several arguments", name)
+			case tests[n] != nil:
+				tests[n] = append(tests[n], test[1], verdict)
+			default:
+				tests[n] = []bpf.Instruction{test[0], test[1], verdict}
+			}
+			if n < privateCalls {
+				last = max(last, n)
+			}
+		}
+	}
+	add := func(n uint32, code ...bpf.Instruction) {
+		if len(spans) > 0 && spans[len(spans)-1].from == n {
+			spans = spans[:len(spans)-1]
+		}
+		if len(spans) == 0 || !slices.Equal(code, spans[len(spans)-1].code) {
+			spans = append(spans, span{n, code})
+		}
+	}
+	add(0, refuse(unix.EPERM))
+	for n := range tests {
+		if verdicts[n] == nil {
+			verdicts[n] = refuse(unix.EPERM)
+		}
+	}
+	for _, n := range slices.Sorted(maps.Keys(verdicts)) {
+		add(n, append(tests[n], verdicts[n])...)
+		if n < last {
+			add(n+1, refuse(unix.EPERM))
+		} else {
+			add(n+1, refuse(unix.ENOSYS))
+		}
+	}
+	return spans, nil
+}
+
+// compileRule returns the verdict of a rule and, if it has a condition, a load and a jump that skips
+// the verdict. A condition tests the low half of an argument, which is all that the kernel reads of these.
+func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instruction, err error) {
+	switch {
+	case r.Action == specs.ActAllow:
+		verdict = bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW}
+	case r.Action == specs.ActErrno && r.ErrnoRet != nil:
+		verdict = refuse(unix.Errno(*r.ErrnoRet))
+	default:
+		return nil, nil, fmt.Errorf("the action %s for %s is not supported", r.Action, r.Names)
+	}
+	if len(r.Args) == 0 {
+		return verdict, nil, nil
+	}
+	arg := r.Args[0]
+	cond, ok := map[specs.LinuxSeccompOperator]bpf.JumpTest{
+		specs.OpEqualTo: bpf.JumpEqual, specs.OpLessThan: bpf.JumpLessThan, specs.OpMaskedEqual: bpf.JumpBitsNotSet,
+	}[arg.Op]
+	if !ok || len(r.Args) > 1 || arg.ValueTwo != 0 || arg.Value>>32 != 0 {
+		return nil, nil, fmt.Errorf("the condition for %s is not supported", r.Names)
+	}
+	return verdict, []bpf.Instruction{
+		bpf.LoadAbsolute{Off: offsetArgs + 8*uint32(arg.Index), Size: 4}, bpf.JumpIf{Cond: cond, Val: uint32(arg.Value), SkipFalse: 1},
+	}, nil
+}
+
+// search returns a binary search for the span of the loaded number.
+func search(spans []span) []bpf.Instruction {
+	if len(spans) == 1 {
+		return spans[0].code
+	}
+	mid := len(spans) / 2
+	return append(skipIf(bpf.JumpGreaterOrEqual, spans[mid].from, search(spans[:mid])), search(spans[mid:])...)
+}
+
+// skipIf returns code behind a test that skips it. A conditional jump spans at most 255 instructions.
+func skipIf(cond bpf.JumpTest, value uint32, code []bpf.Instruction) []bpf.Instruction {
+	if len(code) <= 255 {
+		return append([]bpf.Instruction{bpf.JumpIf{Cond: cond, Val: value, SkipTrue: uint8(len(code))}}, code...)
+	}
+	return append([]bpf.Instruction{bpf.JumpIf{Cond: cond, Val: value, SkipFalse: 1}, bpf.Jump{Skip: uint32(len(code))}}, code...)
+}
