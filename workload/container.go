@@ -33,7 +33,17 @@ type Container struct {
 	// Since is the generation whose scratch files the copy keeps, because only reloads have
 	// followed it. 0: the copy's own generation.
 	Since uint64 `json:"since,omitempty"`
+	// Clean makes this start delete the scratch files first. It is no part of the spec's identity.
+	Clean bool `json:"-"`
 }
+
+// OwnNetwork reports whether the copy has a network namespace of its own. c may be nil.
+func (c *Container) OwnNetwork() bool {
+	return c != nil && !(intent.Run{Network: c.Network}).HostNetwork()
+}
+
+// Cleans reports whether the start deletes the scratch files. c may be nil.
+func (c *Container) Cleans() bool { return c != nil && c.Clean }
 
 // Net is the network namespace that the agent has made for a copy.
 type Net struct {

@@ -80,7 +80,7 @@ var house = map[string]room{
 	"workload/pauses":                 {may: []string{"internal/priority", "workload", "workload/program"}, why: "pauses processes, and resumes them in time; knows no driver"},
 	"workload/process":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/pauses", "workload/program", "workload/removed", "workload/secretfiles"}, why: "a driver"},
 	"workload/systemd":                {may: []string{"internal/durable", "workload", "workload/bootclock", "workload/container", "workload/keeper", "workload/output", "workload/pauses", "workload/program", "workload/removed", "workload/secretfiles", "internal/pid1"}, why: "a driver"},
-	"workload/container":              {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/image", "workload/program"}, why: "mounts and starts a copy of an image; knows no driver"},
+	"workload/container":              {may: []string{"intent", "internal/durable", "internal/inotify", "internal/notify", "internal/spawn", "workload", "workload/bootclock", "workload/container/seccomp", "workload/image", "workload/program", "workload/secretfiles"}, why: "mounts and starts a copy of an image; knows no driver"},
 	"workload/image/source":           {may: []string{"internal/pause", "workload/artifact", "workload/image"}, why: "registries and archives, for clients: no agent imports it"},
 	"workload/container/seccomp":      {why: "compiles Docker's seccomp profile; knows no copy"},
 	"workload/secretfiles":            {may: []string{"workload", "workload/program"}, why: "files of secrets on a tmpfs, shared by the drivers"},

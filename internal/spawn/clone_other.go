@@ -8,3 +8,5 @@ import "syscall"
 const Supported = false
 
 func clone(_, _, _, _ uintptr, _, _ *call, _ *failure) int { return -int(syscall.ENOSYS) }
+
+func initAddress() *[initSize]byte { return new([initSize]byte) }

@@ -17,6 +17,7 @@ type detached struct {
 	fd    int
 	path  string
 	flags uintptr // to set when it is attached; 0: none
+	tmpfs string  // the options of a new tmpfs, which has no fd
 }
 
 type mounts []detached
@@ -43,10 +44,17 @@ const console = "/dev/console"
 
 // takeSystem takes /sys and the devices that every copy has.
 func (m *mounts) takeSystem(p *Plan) error {
-	if p.Rights.Privileged {
-		return errors.Join(m.take(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detached{path: "/sys"}), m.take(unix.AT_FDCWD, "/dev", unix.AT_RECURSIVE, detached{path: "/dev"}))
+	var errs []error
+	switch {
+	case p.OwnNet: // makeSystem mounts a new one
+	case p.Rights.Privileged:
+		errs = append(errs, m.take(unix.AT_FDCWD, "/sys", unix.AT_RECURSIVE, detached{path: "/sys"}))
+	default:
+		errs = append(errs, m.takeSys(p))
 	}
-	errs := []error{m.takeSys()}
+	if p.Rights.Privileged {
+		return errors.Join(append(errs, m.take(unix.AT_FDCWD, "/dev", unix.AT_RECURSIVE, detached{path: "/dev"}))...)
+	}
 	for _, path := range []string{"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"} {
 		errs = append(errs, m.take(unix.AT_FDCWD, path, 0, detached{path: path, flags: deviceFlags}))
 	}
@@ -56,9 +64,12 @@ func (m *mounts) takeSystem(p *Plan) error {
 // takeSys takes /sys and the control groups, where runtimes read their limits. It leaves out the
 // kernel's other file systems there, such as tracefs. A host that is a container itself has
 // a /sys that cannot be taken apart.
-func (m *mounts) takeSys() error {
+func (m *mounts) takeSys(p *Plan) error {
 	var sys unix.Statfs_t
 	if unix.Statfs("/sys", &sys) == nil && sys.Type == unix.SYSFS_MAGIC && m.takeInert("/sys", 0) == nil {
+		if p.OwnCgroup {
+			return nil
+		}
 		return m.takeInert("/sys/fs/cgroup", unix.AT_RECURSIVE)
 	}
 	return m.takeInert("/sys", unix.AT_RECURSIVE)
@@ -92,6 +103,10 @@ func (m *mounts) takeBinds(p *Plan) error {
 			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: deviceFlags})
 		case bindHost:
 			err = m.take(unix.AT_FDCWD, b.Source, 0, detached{path: b.Path, flags: unix.MS_RDONLY | inert})
+		case bindTmpfs:
+			*m = append(*m, detached{fd: -1, path: b.Path, flags: inert, tmpfs: b.Source})
+		case bindExecTmpfs:
+			*m = append(*m, detached{fd: -1, path: b.Path, flags: inert &^ unix.MS_NOEXEC, tmpfs: b.Source})
 		default:
 			err = m.takeOwn(own, b, p.nodev())
 		}
@@ -112,9 +127,15 @@ func (m *mounts) takeOwn(own *os.Root, b Bind, flags uintptr) error {
 	return m.take(int(dir.Fd()), "", unix.AT_EMPTY_PATH, detached{path: b.Path, flags: flags})
 }
 
-// attach mounts all that was taken, inside the new root.
-func (m *mounts) attach() error {
+// attach mounts all that was taken, inside the new root. It adds each tmpfs to v.
+func (m *mounts) attach(v *volatile) error {
 	for _, d := range *m {
+		if d.tmpfs != "" {
+			if err := v.mountTmpfs("tmpfs", d.path, d.flags, d.tmpfs); err != nil {
+				return err
+			}
+			continue
+		}
 		var st unix.Stat_t
 		err := unix.Fstat(d.fd, &st)
 		if err == nil {

@@ -103,6 +103,11 @@ func (p *Plan) RemoveEarlier() {
 // users on the host, and a copy can make setuid programs.
 func (h *Host) Prepare(p *Plan) error {
 	notify.Send(h.used)
+	if p.clean {
+		if err := os.RemoveAll(p.Scratch); err != nil {
+			return fmt.Errorf("remove the scratch files: %w", err)
+		}
+	}
 	err := errors.Join(os.MkdirAll(p.Scratch, 0o700), h.prepareNames(p))
 	if err != nil {
 		return fmt.Errorf("make the scratch directory: %w", err)

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
@@ -22,12 +22,18 @@ type Namespace struct {
 	file   *os.File
 	latest *os.File      // see holdLatest
 	rest   *spawn.Script // see Plan.attributes
-	procs  *spawn.Script // see Plan.mountProc
+	life   *spawn.Script // see Plan.lifeScript
+	init   *Init         // of the last start
+
+	groups   []hierarchy
+	volatile volatile
+	used     bool // a process may have written to volatile
 }
 
 // Mount makes the namespace of a prepared copy that does not run.
 func (p *Plan) Mount() (n *Namespace, err error) {
-	n = &Namespace{plan: p, procs: p.mountProc()}
+	n = &Namespace{plan: p, groups: p.hierarchies()}
+	n.life = p.lifeScript(n.groups)
 	if n.rest, err = p.attributes(); err != nil {
 		return nil, err
 	}
@@ -45,12 +51,14 @@ func (n *Namespace) Close() {
 	if n != nil { // a nil file is refused
 		n.latest.Close()
 		n.file.Close()
+		n.volatile.close()
+		n.init.Release()
 	}
 }
 
 // build runs on a thread that ends with it. It takes all that it needs from the host, and then
-// changes its root. From there on the kernel resolves every link inside the image. /proc comes
-// last, because its links lead outside.
+// changes its root. From there on the kernel resolves every link inside the image. It mounts no
+// /proc, whose links lead outside.
 func (n *Namespace) build() (err error) {
 	p := n.plan
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -72,19 +80,25 @@ func (n *Namespace) build() (err error) {
 	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p)); err != nil {
 		return err
 	}
+	run := p.listRun()
 	if err := p.enterRoot(); err != nil {
 		return err
 	}
-	if err := p.makeSystem(); err != nil {
+	n.volatile.addRun(run)
+	if err := n.makeSystem(); err != nil {
 		return err
 	}
-	if err := taken.attach(); err != nil {
+	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil || p.OwnPID {
+	if err := errors.Join(p.hideSys(), makeGroupDirs(n.groups), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
 		return err
 	}
-	return n.procs.Run()
+	n.volatile.note()
+	if p.ReadOnly {
+		return mount("", "/", "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|p.nodev(), "")
+	}
+	return nil
 }
 
 func mount(source, target, kind string, flags uintptr, options string) error {
@@ -106,7 +120,8 @@ func (p *Plan) nodev() uintptr {
 const inert = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
 
 // makeSystem makes the directories that every program expects, and /dev without its devices.
-func (p *Plan) makeSystem() error {
+func (n *Namespace) makeSystem() error {
+	p := n.plan
 	for _, dir := range []string{"/dev", "/proc", "/sys"} {
 		if info, err := os.Lstat(dir); err == nil && info.IsDir() {
 			continue
@@ -118,15 +133,20 @@ func (p *Plan) makeSystem() error {
 	if err := os.Mkdir("/tmp", fs.ModeSticky|0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	if p.OwnNet { // it shows the links of this thread's network
+		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil {
+			return err
+		}
+	}
 	if p.Rights.Privileged {
 		return nil
 	}
-	if err := mount("tmpfs", "/dev", "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755,size=64m"); err != nil {
+	if err := n.volatile.mountTmpfs("tmpfs", "/dev", unix.MS_NOSUID|unix.MS_NODEV, "mode=755,size=64m"); err != nil {
 		return err
 	}
 	return errors.Join(
 		os.Mkdir("/dev/pts", 0o755), mount("devpts", "/dev/pts", "devpts", unix.MS_NOSUID|unix.MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0620,gid=5"),
-		os.Mkdir("/dev/shm", 0o755), mount("shm", "/dev/shm", "tmpfs", inert, "mode=1777"),
+		n.volatile.mountTmpfs("shm", "/dev/shm", inert, p.shm().Source), os.Mkdir("/dev/mqueue", 0o755),
 		os.Symlink("pts/ptmx", "/dev/ptmx"), os.Symlink("/proc/self/fd", "/dev/fd"),
 		os.Symlink("fd/0", "/dev/stdin"), os.Symlink("fd/1", "/dev/stdout"), os.Symlink("fd/2", "/dev/stderr"),
 	)
@@ -135,7 +155,12 @@ func (p *Plan) makeSystem() error {
 // hideSys covers the parts of /sys that hold secrets of the firmware, or measure the power that
 // other programs use.
 func (p *Plan) hideSys() error {
-	for _, dir := range []string{"/sys/firmware", "/sys/devices/virtual/powercap"} {
+	dirs := []string{"/sys/firmware", "/sys/devices/virtual/powercap"}
+	if p.OwnNet {
+		heat, _ := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle") // the pattern is valid
+		dirs = append(dirs, heat...)
+	}
+	for _, dir := range dirs {
 		if _, err := os.Lstat(dir); err != nil || p.Rights.Privileged {
 			continue
 		}
@@ -144,30 +169,4 @@ func (p *Plan) hideSys() error {
 		}
 	}
 	return nil
-}
-
-// The parts of /proc that a copy cannot change, and those that it cannot read.
-var (
-	procReadOnly = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", "/proc/acpi", "/proc/asound", "/proc/scsi"}
-	procHidden   = []string{"/proc/kcore", "/proc/keys", "/proc/timer_list"}
-)
-
-// mountProc returns the calls that mount /proc for the PID namespace of their process.
-func (p *Plan) mountProc() *spawn.Script {
-	s := &spawn.Script{}
-	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inert, 0)
-	if p.Rights.Privileged {
-		return s
-	}
-	for _, path := range slices.Concat(procReadOnly, procHidden) {
-		switch _, err := os.Lstat(path); {
-		case errors.Is(err, fs.ErrNotExist):
-		case slices.Contains(procHidden, path):
-			s.Add("hide "+path, unix.SYS_MOUNT, "/dev/null", path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
-		default:
-			s.Add("protect "+path, unix.SYS_MOUNT, path, path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
-			s.Add("protect "+path, unix.SYS_MOUNT, 0, path, 0, unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, 0).Tolerate(unix.ENOENT)
-		}
-	}
-	return s
 }

@@ -230,5 +230,5 @@ func (m *mounts) placeNames() error {
 			return err
 		}
 	}
-	return m.attach()
+	return m.attach(nil)
 }

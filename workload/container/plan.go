@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
+	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
 // Plan is a copy of an image with nothing left to look up. Keepers and launchers get it as JSON.
@@ -31,19 +32,21 @@ type Plan struct {
 	Dir      string            `json:"dir"`
 	User     image.User        `json:"user"`
 	Rights   Rights            `json:"rights"`
-	OwnPID   bool              `json:"own_pid,omitempty"` // the copy is process 1 of a PID namespace
 	Settings workload.Settings `json:"settings,omitzero"`
 	Names    Names             `json:"names,omitzero"`
 
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
 	Net    string `json:"net,omitempty"`     // the pin of its network namespace
 
-	env map[string]string // the image's, with the app's over them
+	Isolation
+
+	clean bool              // see workload.Container.Clean
+	env   map[string]string // the image's, with the app's over them
 }
 
 // Bind is a file or directory of the host that a copy sees.
 type Bind struct {
-	Source string `json:"source"` // relative: in the copy's directory
+	Source string `json:"source"` // relative: in the copy's directory; for a tmpfs, its options
 	Path   string `json:"path"`
 	Kind   string `json:"kind"`
 }
@@ -54,7 +57,13 @@ const (
 	bindVolume = "volume"
 	bindHost   = "host"   // read-only
 	bindDevice = "device" // its owner and mode cannot be changed
+
+	bindTmpfs     = "tmpfs"
+	bindExecTmpfs = "tmpfs-exec"
 )
+
+// runSecrets is where images look for secrets.
+const runSecrets = "/run/secrets"
 
 // imageUmask is the umask that images expect.
 const imageUmask = "0022"
@@ -88,7 +97,10 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	p := &Plan{
 		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
 		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
-		env: map[string]string{"HOME": user.Home},
+		env: map[string]string{"HOME": user.Home}, clean: c.Clean,
+	}
+	if c.Hostname != "" {
+		p.env["HOSTNAME"] = c.Hostname
 	}
 	p.OwnNet, p.Net = !(intent.Run{Network: c.Network}).HostNetwork(), c.Net.Namespace
 	if len(p.Argv) == 0 {
@@ -97,7 +109,9 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	maps.Copy(p.env, about.Config.Environ())
 	maps.Copy(p.env, spec.Env)
 	p.Settings.Umask = cmp.Or(p.Settings.Umask, imageUmask)
-	p.OwnPID = c.PID == intent.PIDOwn || c.PID == "" && (user.UID == 0 || image.IsInit(p.Argv[0]))
+	if p.Isolation, err = isolationOf(spec, user, p.Argv[0]); err != nil {
+		return nil, err
+	}
 	if p.Rights, err = rightsOf(spec, user); err != nil {
 		return nil, err
 	}
@@ -135,21 +149,45 @@ func (p *Plan) WithEnv(spec workload.Spec) workload.Spec {
 	return spec
 }
 
-// addDirectories adds the volumes, outer ones first, and then STATE_DIR and the secrets, which keep
-// their paths.
+// addDirectories adds the volumes and each tmpfs, outer ones first, and then STATE_DIR and the
+// secrets, which keep their paths.
 func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
-	for _, v := range slices.SortedFunc(slices.Values(spec.Volumes), func(a, b workload.Volume) int { return strings.Compare(a.Path, b.Path) }) {
+	var dirs []Bind
+	if p.Rights.Privileged && p.ShmSize > 0 { // else it shares the host's
+		dirs = append(dirs, p.shm())
+	}
+	for _, t := range spec.Container.Tmpfs {
+		dirs = append(dirs, tmpfsBind(t))
+	}
+	for _, v := range spec.Volumes {
 		top, _, _ := strings.Cut(strings.TrimPrefix(v.Path, "/"), "/")
 		if !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path || slices.Contains([]string{"", "dev", "proc", "sys"}, top) || intent.CheckName(v.Name) != nil {
 			return fmt.Errorf("volume %s at %s: the path must be absolute and clean, and outside of /dev, /proc and /sys", v.Name, v.Path)
 		}
-		p.Binds = append(p.Binds, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})
+		dirs = append(dirs, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})
 	}
-	p.Binds = append(p.Binds, Bind{filepath.Base(at.State), at.State, bindState})
-	if at.Secrets != "" {
-		p.Binds = append(p.Binds, Bind{at.Secrets, at.Secrets, bindHost})
+	slices.SortStableFunc(dirs, func(a, b Bind) int { return strings.Compare(a.Path, b.Path) })
+	p.Binds = append(append(p.Binds, dirs...), Bind{filepath.Base(at.State), at.State, bindState})
+	if at.Secrets == "" {
+		return nil
 	}
+	source := at.Secrets
+	if p.OwnNet {
+		open := secretfiles.OpenDir(at.Secrets)
+		if !slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return strings.HasPrefix(v.Path+"/", runSecrets+"/") }) {
+			p.Binds = append(p.Binds, Bind{open, runSecrets, bindHost})
+		}
+		if p.User.UID == 0 { // only root can become another user
+			source = open
+		}
+	}
+	p.Binds = append(p.Binds, Bind{source, at.Secrets, bindHost})
 	return nil
+}
+
+// shm returns the Bind of /dev/shm.
+func (p *Plan) shm() Bind {
+	return tmpfsBind(intent.Tmpfs{Path: "/dev/shm", Size: intent.Bytes(p.ShmSize)})
 }
 
 // addDevices adds the devices, and puts the user into the groups that own them on the host.

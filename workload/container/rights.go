@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/spawn"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container/seccomp"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -92,6 +94,13 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 			s.Add("drop a capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, n).Tolerate(unix.EINVAL)
 		}
 	}
+	if p.Seccomp { // needs CAP_SYS_ADMIN, because no_new_privs would break setuid programs
+		filter, err := filterFor(bounding)
+		if err != nil {
+			return nil, err
+		}
+		s.Add("load the seccomp filter", unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW, filter)
+	}
 	s.Add("keep the capabilities", unix.SYS_PRCTL, unix.PR_SET_KEEPCAPS, 1)
 	s.Add("set the groups", unix.SYS_SETGROUPS, len(p.User.Groups), p.User.Groups)
 	s.Add(fmt.Sprintf("become group %d", p.User.GID), unix.SYS_SETGID, p.User.GID)
@@ -110,6 +119,28 @@ func (p *Plan) dropRights() (*spawn.Script, error) {
 		s.Add("forbid new privileges", unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1)
 	}
 	return s, nil
+}
+
+// filters caches a *unix.SockFprog for each bounding set, because each check needs one.
+var filters sync.Map
+
+func filterFor(bounding uint64) (*unix.SockFprog, error) {
+	if filter, ok := filters.Load(bounding); ok {
+		return filter.(*unix.SockFprog), nil
+	}
+	var caps []string
+	for n := range 64 {
+		if bounding&(1<<n) != 0 {
+			caps = append(caps, "CAP_"+intent.CapabilityName(n))
+		}
+	}
+	code, err := seccomp.Filter(runtime.GOARCH, caps)
+	if err != nil {
+		return nil, err
+	}
+	filter := &unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
+	filters.Store(bounding, filter)
+	return filter, nil
 }
 
 // deviceGroups returns the groups, other than root's, that own a device or those in a directory.

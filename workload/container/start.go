@@ -26,9 +26,10 @@ type Process struct {
 	Env    []string
 	Files  [3]uintptr // its standard streams; each is above 2, or in its place
 	Cgroup *os.File   // the directory of the v2 group that it starts in; nil: the caller's
+	Groups []string   // the cgroup.procs files of the v1 groups that it starts in
 	// Terminal is the path of the terminal behind the streams, or empty.
 	Terminal string
-	// Tied kills the process when the calling thread ends.
+	// Tied kills the process when the calling thread, which must be locked, ends.
 	Tied bool
 	// Sibling, if set, makes it a child of the caller's parent; see spawn.Script.StartSibling. No
 	// pid and no pidfd are returned then.
@@ -43,13 +44,26 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 		return 0, -1, err
 	}
 	defer network.Close()
-	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
-	if !n.plan.OwnPID {
-		return n.plan.start(s, n.rest, proc, false)
+	n.init.End()
+	if n.used {
+		n.volatile.reset()
 	}
-	s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS) // this /proc is that of one PID namespace
-	s.Append(n.procs)
-	if pid, pidfd, err = n.plan.start(s, n.rest, proc, true); pid != 0 {
+	n.used = true
+	if proc.Files[0] == 0 { // see lifeScript
+		stdin, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3)
+		if err != nil {
+			return 0, -1, fmt.Errorf("duplicate the standard input: %w", err)
+		}
+		defer unix.Close(stdin)
+		proc.Files[0] = uintptr(stdin)
+	}
+	defer closeAll(joinGroups(s, proc.Groups))
+	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
+	s.Append(n.life)
+	if n.plan.Init {
+		return n.startWithInit(s, proc)
+	}
+	if pid, pidfd, err = n.plan.start(s, n.rest, proc, n.plan.OwnPID); pid != 0 {
 		n.holdLatest(pid)
 	}
 	return pid, pidfd, err
@@ -80,11 +94,17 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
 		return 0, -1, ErrNotRunning
 	}
+	return p.join(target, rest, proc)
+}
+
+// join starts a process in the namespaces of the process with the pidfd target.
+func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
+	defer closeAll(joinGroups(s, proc.Groups))
 	if p.OwnNet {
 		s.Add("enter the copy's network", unix.SYS_SETNS, target, unix.CLONE_NEWNET)
 	}
-	s.Add("enter the copy", unix.SYS_SETNS, target, unix.CLONE_NEWNS)
+	s.Add("enter the copy", unix.SYS_SETNS, target, p.namespaces())
 	if proc.Terminal != "" && !p.Rights.Privileged { // the copy has terminals of its own, and would find no name for this one
 		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 		if err != nil {
@@ -94,28 +114,16 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 		s.Add("mount the terminal", unix.SYS_MOVE_MOUNT, terminal, "", unix.AT_FDCWD, console, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	}
-	done := make(chan error)
-	go program.OwnThread(func() { // a PID namespace is chosen by the parent's thread
-		err := os.NewSyscallError("enter the copy's PID namespace", unix.Setns(target, unix.CLONE_NEWPID))
-		if err == nil {
-			pid, pidfd, err = p.start(s, rest, proc, false)
-		}
-		done <- err
+	err = inPIDNamespace(target, proc.Tied, func() (err error) {
+		pid, pidfd, err = p.start(s, rest, proc, false)
+		return err
 	})
-	err = <-done
 	return pid, pidfd, err
 }
 
 // start completes the script s, which enters the copy's file system, and starts it.
 func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
-	s.Add("start a session", unix.SYS_SETSID)
-	for to, from := range proc.Files {
-		if from == uintptr(to) {
-			s.Add("keep a standard stream", unix.SYS_FCNTL, from, unix.F_SETFD, 0)
-		} else {
-			s.Add("connect a standard stream", unix.SYS_DUP3, from, to, 0)
-		}
-	}
+	addStreams(s, proc.Files)
 	if proc.Sibling == nil { // an image could name a directory of the agent as /proc/self/fd/N; a launcher holds none
 		s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
 	}
@@ -124,9 +132,7 @@ func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pid
 		s.Add("give the terminal to the user", unix.SYS_FCHOWN, 0, p.User.UID, -1)
 	}
 	s.Append(rest)
-	if proc.Tied { // a change of user clears it
-		s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL)
-	}
+	addTie(s, proc)
 	p.addExec(s, proc)
 	attr := spawn.Attr{NewPID: newPID, Cgroup: proc.Cgroup}
 	if proc.Sibling != nil {
@@ -135,6 +141,31 @@ func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pid
 		pid, pidfd, err = s.Start(attr)
 	}
 	return pid, pidfd, explainExec(err, proc)
+}
+
+// addStreams gives the process a session, and its standard streams.
+func addStreams(s *spawn.Script, files [3]uintptr) {
+	s.Add("start a session", unix.SYS_SETSID)
+	for to, from := range files {
+		if from == uintptr(to) {
+			s.Add("keep a standard stream", unix.SYS_FCNTL, from, unix.F_SETFD, 0)
+		} else {
+			s.Add("connect a standard stream", unix.SYS_DUP3, from, to, 0)
+		}
+	}
+}
+
+// addTie must follow the change of user, which clears its effect.
+func addTie(s *spawn.Script, proc Process) {
+	if proc.Tied {
+		s.Add("tie the process to its parent", unix.SYS_PRCTL, unix.PR_SET_PDEATHSIG, unix.SIGKILL)
+	}
+}
+
+func resetPriority(s *spawn.Script) {
+	if own, err := unix.SchedGetAttr(os.Getpid(), 0); err == nil && (own.Priority > 0 || own.Nice < 0) {
+		s.Add("reset the priority", unix.SYS_SCHED_SETATTR, 0, &unix.SchedAttr{Size: unix.SizeofSchedAttr}, 0)
+	}
 }
 
 // defaultTimerSlack is the kernel's default, in nanoseconds. The agent has another.
@@ -146,9 +177,7 @@ func (p *Plan) attributes() (*spawn.Script, error) {
 	s.Add("set the umask", unix.SYS_UMASK, p.Settings.Mask())
 	s.Add("leave the agent's keyring", unix.SYS_KEYCTL, unix.KEYCTL_JOIN_SESSION_KEYRING, 0).Tolerate(unix.ENOSYS, unix.EPERM)
 	s.Add("reset the timer slack", unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, defaultTimerSlack)
-	if own, err := unix.SchedGetAttr(os.Getpid(), 0); err == nil && (own.Priority > 0 || own.Nice < 0) {
-		s.Add("reset the priority", unix.SYS_SCHED_SETATTR, 0, &unix.SchedAttr{Size: unix.SizeofSchedAttr}, 0)
-	}
+	resetPriority(s)
 	if n := uint64(p.Settings.OpenFiles); n > 0 {
 		s.Add(fmt.Sprintf("allow %d open files (run.open_files)", n), unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, 0)
 	}

@@ -88,7 +88,7 @@ func (c *child) launch(ready chan error) {
 }
 
 func (c *child) startImage(f *fork) (int, error) {
-	proc := container.Process{Argv: f.argv, Env: f.attr.Env, Files: [3]uintptr(f.attr.Files), Tied: true}
+	proc := container.Process{Argv: f.argv, Env: f.attr.Env, Files: [3]uintptr(f.attr.Files), Groups: c.program.Attach, Tied: true}
 	if c.cg != nil {
 		proc.Cgroup = c.cg.Dir
 	}

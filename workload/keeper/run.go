@@ -196,7 +196,9 @@ func (k *keeper) do(do action) {
 // reap reaps children, and passes their exits to the machine.
 func (k *keeper) reap() {
 	if e, ok := k.child.reap(); ok {
-		k.m.ended(bootclock.Now(), e)
+		if k.m.ended(bootclock.Now(), e); k.m.phase == phaseEnding {
+			k.child.image.Init().End() // quicker than the search of kill
+		}
 	}
 	if !k.m.alive && k.child.empty() {
 		k.m.cleared(bootclock.Now())

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -35,7 +36,8 @@ type handle struct {
 	isKeeper bool   // not a copy but the keeper of one
 	cgroup   string // kept: the directory of the copy's group, which the keeper may make anew; empty: none
 
-	leave func() // of a check: takes it out of later pauses
+	init  *container.Init // of a copy that this driver has started with one
+	leave func()          // of a check: takes it out of later pauses
 
 	mu       sync.Mutex
 	group    group // its tracked set is guarded by mu
@@ -103,6 +105,7 @@ func (h *handle) retire(ctx context.Context) error {
 			return err
 		}
 	}
+	h.init.End()
 	h.mu.Lock()
 	h.retired = true
 	h.mu.Unlock()
@@ -162,6 +165,11 @@ func (h *handle) readExitAndClear() (e workload.Exit, child bool) {
 		e.Ran = sinceStart(h.inst.StartTime)
 	}
 	if !stopping {
+		if adopted := h.begun.IsZero(); child && (h.init != nil || adopted) { // an init ends only after that
+			reap(h.inst.Pid)
+			child = false
+		}
+		h.init.End()
 		h.clear()
 	}
 	if !h.check && !h.isKeeper {
@@ -262,6 +270,7 @@ func (h *handle) Stop(ctx context.Context, sig syscall.Signal, grace time.Durati
 	if lost {
 		return h.stopError(ErrClosed)
 	}
+	h.init.End()
 	h.driver.disarm(h)
 	return nil
 }

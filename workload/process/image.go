@@ -78,7 +78,7 @@ func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
 
 // process converts the attributes of a start.
 func (p *prepared) process(attr *syscall.ProcAttr) container.Process {
-	proc := container.Process{Argv: p.argv, Env: attr.Env, Files: [3]uintptr(attr.Files), Terminal: p.terminal}
+	proc := container.Process{Argv: p.argv, Env: attr.Env, Files: [3]uintptr(attr.Files), Groups: p.attach, Terminal: p.terminal}
 	if p.cg != nil {
 		proc.Cgroup = p.cg.Dir
 	}

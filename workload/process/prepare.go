@@ -163,7 +163,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := d.clearSlot(ctx, s); err != nil {
 		return nil, fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
-	if s.prep == nil || !s.prep.spec.Equal(&spec) {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
 		if err := d.reprepare(ctx, s, spec); err != nil {
 			return nil, err
 		}
@@ -270,7 +270,9 @@ func (d *Driver) start(p *prepared, n int) (*handle, error) {
 		abandon(l.pid)
 		return nil, fmt.Errorf("watch %s: %w", p.spec.ID, err)
 	}
-	h.begun, h.group.cg = begun, p.cg
+	if h.begun, h.group.cg = begun, p.cg; p.image != nil {
+		h.init = p.image.ns.Init()
+	}
 	p.next = ""
 	r.Pid, r.StartTime = l.pid, h.inst.StartTime
 	if err := d.arm(p, r); err != nil {

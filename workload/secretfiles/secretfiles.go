@@ -56,10 +56,30 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	if err != nil {
 		return err
 	}
-	if err := fill(dir, spec.Secrets, uid, gid); err != nil {
+	err = fill(dir, spec.Secrets, uid, gid, 0o400)
+	if err == nil && spec.Container.OwnNetwork() {
+		err = fillOpen(OpenDir(dir), spec.Secrets)
+	} else if err == nil {
+		err = os.RemoveAll(dir + openSuffix) // of an earlier version
+	}
+	if err != nil {
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
 	}
 	return nil
+}
+
+// openSuffix follows the name of a copy's directory in the name of the parent of OpenDir.
+const openSuffix = ".open"
+
+// OpenDir returns the directory with duplicates of the secrets in dir that any user can read. Only
+// images with a network of their own have it. On the host only root can reach it.
+func OpenDir(dir string) string { return filepath.Join(dir+openSuffix, "secrets") }
+
+func fillOpen(dir string, secrets []workload.Secret) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return fill(dir, secrets, os.Geteuid(), os.Getegid(), 0o444)
 }
 
 func (s *Store) makeDir(dir string) error {
@@ -73,7 +93,7 @@ func (s *Store) makeDir(dir string) error {
 
 // fill makes dir hold exactly the secrets. The copy's user owns dir and may have put links there,
 // so each file is prepared in the parent, which the agent owns, and then renamed.
-func fill(dir string, secrets []workload.Secret, uid, gid int) error {
+func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -84,7 +104,7 @@ func fill(dir string, secrets []workload.Secret, uid, gid int) error {
 	}
 	for _, secret := range secrets {
 		delete(stale, secret.Name)
-		if err := replace(dir, secret, uid, gid); err != nil {
+		if err := replace(dir, secret, uid, gid, mode); err != nil {
 			return err
 		}
 	}
@@ -93,9 +113,9 @@ func fill(dir string, secrets []workload.Secret, uid, gid int) error {
 			return err
 		}
 	}
-	mode := fs.FileMode(0o500)
+	mode |= mode >> 2 // who may read may enter
 	if os.Geteuid() != 0 {
-		mode = 0o700 // the agent is the same user, and has to write again
+		mode |= 0o200 // the agent is the same user, and has to write again
 	}
 	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
 }
@@ -103,7 +123,7 @@ func fill(dir string, secrets []workload.Secret, uid, gid int) error {
 // newSuffix follows the name of a copy's directory in the names of files that are being written.
 const newSuffix = ".new-"
 
-func replace(dir string, secret workload.Secret, uid, gid int) error {
+func replace(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode) error {
 	if !filepath.IsLocal(secret.Name) || filepath.Base(secret.Name) != secret.Name {
 		return fmt.Errorf("%q is not the name of a file", secret.Name)
 	}
@@ -112,7 +132,7 @@ func replace(dir string, secret workload.Secret, uid, gid int) error {
 		return err
 	}
 	_, err = f.Write(secret.Value)
-	if err = errors.Join(err, f.Chown(uid, gid), f.Chmod(0o400), f.Close()); err == nil {
+	if err = errors.Join(err, f.Chown(uid, gid), f.Chmod(mode), f.Close()); err == nil {
 		err = os.Rename(f.Name(), filepath.Join(dir, secret.Name))
 	}
 	if err != nil {
@@ -128,7 +148,7 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 		return nil //nolint:nilerr // without a root nothing was written
 	}
 	unfinished, _ := filepath.Glob(dir + newSuffix + "*")
-	for _, path := range append(unfinished, dir) {
+	for _, path := range append(unfinished, dir+openSuffix, dir) {
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("remove the secrets of %s: %w", id, err)
 		}

@@ -37,7 +37,7 @@ func conform(t *testing.T, image string) {
 		Host: "h1", Image: image,
 		New: func(t *testing.T) workload.Driver {
 			dir := dataDir(t)
-			if strings.HasSuffix(t.Name(), "/Scratch") {
+			if strings.HasSuffix(t.Name(), "/Scratch") || strings.HasSuffix(t.Name(), "/OneLife") {
 				mountScratch(t, dir)
 			}
 			d := fresh(t, dir)

@@ -37,7 +37,7 @@ func prepareImage(d *Driver, spec workload.Spec, argv []string) (*prepared, erro
 		return nil, err
 	}
 	killMode := "control-group"
-	if plan.OwnPID { // process 1 stops the others in its own order
+	if plan.OwnPID && !plan.Init { // process 1 stops the others in its own order
 		killMode = "mixed"
 	}
 	return &prepared{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{

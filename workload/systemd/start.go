@@ -31,7 +31,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := d.endStaleUnits(ctx, s, spec.ID); err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	if s.prep == nil || !s.prep.spec.Equal(&spec) {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}

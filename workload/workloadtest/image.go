@@ -17,7 +17,7 @@ import (
 const imageUID = 4242
 
 // imageTools are the programs that the suite runs.
-const imageTools = "sh cat chmod cp env grep head id ls mkdir mknod mv rm sleep stat stty tee touch tr tty"
+const imageTools = "sh cat chmod cp env grep head id ipcmk ls mkdir mknod mv readlink rm setpriv sleep stat stty tee touch tr true tty unshare"
 
 // Image returns the directory of an unpacked image for Harness.Image. It has this machine's shell
 // and some of its tools, and files that the suite looks for. The caller must be root.
@@ -49,6 +49,7 @@ func Image(t testing.TB, programs ...string) string {
 	id, _ := os.ReadFile(filepath.Join(root, "usr/bin/id"))
 	put("usr/bin/setuid-id", id, os.ModeSetuid|0o755)
 	put("etc/passwd", []byte(accounts.Passwd), 0o644)
+	put("run/app/built", nil, 0o644)
 	put("srv/seed/first", []byte("from the image"), 0o644)
 	errs = append(errs, os.Chown(filepath.Join(root, "srv/seed"), imageUID, 50), os.Chmod(filepath.Join(root, "srv/seed"), 0o750),
 		os.Symlink("usr/bin", filepath.Join(root, "bin")), os.Symlink("/srv/seed", filepath.Join(root, "seed")),

@@ -18,6 +18,8 @@ func runImage(t *testing.T, h Harness) {
 	for name, f := range map[string]func(*testing.T, *bench){
 		"Users": testImageUsers, "Rights": testImageRights, "Devices": testImageDevices, "Process1": testImageProcess1,
 		"Scratch": testImageScratch, "FilledVolume": testImageVolume, "Refusals": testImageRefusals,
+		"Defaults": testImageDefaults, "Settings": testImageSettings, "Group": testImageGroup, "EqualUsers": testImageEqualUsers,
+		"Init": testImageInit, "OneLife": testImageOneLife, "OpenSecrets": testImageOpenSecrets,
 	} {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 	}
@@ -73,7 +75,7 @@ func testImageDevices(_ *testing.T, b *bench) {
 	s := b.spec("web", 1, b.p.Sleep)
 	s.Container.Devices = []string{"/dev/zero:/dev/net/mine"}
 	h := b.start(s, 1)
-	says(b, s, `head -c2 /dev/net/mine | tr '\0' x; echo >/dev/net/mine; ls /dev | tr '\n' ' '`, "xxconsole fd full net null ptmx pts random shm stderr stdin stdout tty urandom zero")
+	says(b, s, `head -c2 /dev/net/mine | tr '\0' x; echo >/dev/net/mine; ls /dev | tr '\n' ' '`, "xxconsole fd full mqueue net null ptmx pts random shm stderr stdin stdout tty urandom zero")
 	b.stop(h, 0)
 }
 
@@ -153,13 +155,15 @@ func testImageVolume(_ *testing.T, b *bench) {
 
 func testImageRefusals(t *testing.T, b *bench) {
 	for want, edit := range map[string]func(*workload.Spec){
-		`no user "www"`:          as("www", workload.Container{}),
-		`no group "www"`:         as("app:www", workload.Container{}),
-		"image_root=off":         as("root", workload.Container{NoRoot: true}),
-		"no device /dev/nothing": as("", workload.Container{Devices: []string{"/dev/nothing"}}),
-		`execute "absent"`:       func(s *workload.Spec) { s.Command = []string{"absent"} },
-		"neither ENTRYPOINT":     func(s *workload.Spec) { s.Command = nil },
-		"/etc/passwd/v":          func(s *workload.Spec) { s.Volumes = []workload.Volume{{Name: "v", Path: "/etc/passwd/v"}} },
+		`no user "www"`:                              as("www", workload.Container{}),
+		`no group "www"`:                             as("app:www", workload.Container{}),
+		"image_root=off":                             as("root", workload.Container{NoRoot: true}),
+		"no device /dev/nothing":                     as("", workload.Container{Devices: []string{"/dev/nothing"}}),
+		`execute "absent"`:                           func(s *workload.Spec) { s.Command = []string{"absent"} },
+		"neither ENTRYPOINT":                         func(s *workload.Spec) { s.Command = nil },
+		`"net.core.somaxconn" would change the host`: as("", workload.Container{Sysctls: map[string]string{"net.core.somaxconn": "1"}}),
+		`set the sysctl kernel.shmmni to "many"`:     as("", workload.Container{Sysctls: map[string]string{"kernel.shmmni": "many"}}),
+		"/etc/passwd/v":                              func(s *workload.Spec) { s.Volumes = []workload.Volume{{Name: "v", Path: "/etc/passwd/v"}} },
 		// The working directory must not lead to the host, by its first process or by a directory that the agent holds.
 		"/proc/1/root":    func(s *workload.Spec) { s.Dir, s.User, s.Container.PID = "/proc/1/root", "root", intent.PIDHost },
 		"/proc/self/fd/7": func(s *workload.Spec) { s.Dir = "/proc/self/fd/7" },

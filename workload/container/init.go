@@ -1,0 +1,122 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// Init is process 1 of one start of a copy whose program is process 2. It is a child of the process
+// that has started the copy, and exits by itself after the copy's last process.
+type Init struct {
+	pidfd int
+	once  sync.Once
+}
+
+// Init returns the init of the last start, or nil if the copy has none.
+func (n *Namespace) Init() *Init {
+	if n == nil {
+		return nil
+	}
+	return n.init
+}
+
+// endWait bounds End. The kernel needs far less unless many processes are left.
+const endWait = 20 * time.Millisecond
+
+// End kills the init, and thereby the rest of the copy, and reaps it. The program must have been
+// reaped, because the init ends only after that. End may be called on nil, and more than once.
+func (i *Init) End() {
+	if i == nil {
+		return
+	}
+	i.once.Do(func() {
+		_ = unix.PidfdSendSignal(i.pidfd, unix.SIGKILL, nil, 0) // it may have ended
+		reap := func() {
+			for errors.Is(unix.Waitid(unix.P_PIDFD, i.pidfd, nil, unix.WEXITED, nil), unix.EINTR) {
+				continue
+			}
+			unix.Close(i.pidfd)
+		}
+		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(i.pidfd), Events: unix.POLLIN}}, int(endWait.Milliseconds())); n > 0 {
+			reap()
+		} else {
+			go reap() // the kernel ends it in any case
+		}
+	})
+}
+
+// Release leaves the init running, for the next agent. It may be called on nil, and after End.
+func (i *Init) Release() {
+	if i != nil {
+		i.once.Do(func() { unix.Close(i.pidfd) })
+	}
+}
+
+// startWithInit completes the script s, which makes the namespaces, as that of an init. It then starts
+// the program as process 2.
+func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int, err error) {
+	var gate [2]int
+	if err := unix.Pipe2(gate[:], unix.O_CLOEXEC); err != nil {
+		return 0, -1, fmt.Errorf("make a pipe: %w", err)
+	}
+	defer unix.Close(gate[0])
+	defer unix.Close(gate[1])
+	addStreams(s, [3]uintptr{uintptr(gate[0]), proc.Files[1], proc.Files[2]})
+	rest := &spawn.Script{}
+	rest.Append(n.rest)
+	addTie(rest, proc)
+	// Scripts read the environment of process 1. Without the agent's variables no driver takes it for the program.
+	env := slices.DeleteFunc(slices.Clone(proc.Env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_") })
+	if err := s.AddInit(rest, env); err != nil {
+		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or set run.pid and leave out run.init", err)
+	}
+	first, target, err := s.Start(spawn.Attr{NewPID: true, Cgroup: proc.Cgroup})
+	if err != nil {
+		return 0, -1, err
+	}
+	init := &Init{pidfd: target}
+	if pid, pidfd, err = n.plan.join(target, n.rest, proc); err != nil {
+		if proc.Sibling == nil { // a sibling that has failed must outlive the launcher
+			init.End()
+		}
+		return 0, -1, err
+	}
+	n.init = init
+	n.holdLatest(first)
+	return pid, pidfd, nil
+}
+
+// inPIDNamespace calls start on a thread whose children are in the PID namespace of a process. With
+// here that is the calling thread, which must be locked.
+func inPIDNamespace(pidfd int, here bool, start func() error) error {
+	enter := func() error {
+		if err := unix.Setns(pidfd, unix.CLONE_NEWPID); err != nil {
+			return os.NewSyscallError("enter the copy's PID namespace", err)
+		}
+		return start()
+	}
+	if !here {
+		done := make(chan error)
+		go program.OwnThread(func() { done <- enter() })
+		return <-done
+	}
+	own, err := os.Open("/proc/self/ns/pid")
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	defer unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) //nolint:errcheck // the kernel then refuses the next start
+	return enter()
+}

@@ -1,0 +1,218 @@
+//go:build linux
+
+package container
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// Isolation has the parts of a Plan that separate a copy from its host. Each copy has mount and IPC
+// namespaces of its own.
+type Isolation struct {
+	OwnPID    bool              `json:"own_pid,omitempty"`
+	Init      bool              `json:"init,omitempty"` // with OwnPID: process 1 is an init, not the program
+	OwnUTS    bool              `json:"own_uts,omitempty"`
+	OwnCgroup bool              `json:"own_cgroup,omitempty"`
+	Sysctls   map[string]string `json:"sysctls,omitempty"` // the hostname is among them
+	Seccomp   bool              `json:"seccomp,omitempty"`
+	ShmSize   int64             `json:"shm_size,omitempty"` // 0: the kernel's default
+	ReadOnly  bool              `json:"read_only,omitempty"`
+}
+
+const defaultShmSize = 64 << 20
+
+// isolationOf gives a copy with a network of its own the defaults of Docker.
+//
+// On the host's network, a user other than root gets an init: the program expects signals to have
+// their default actions, and must not see other images with the same user number. A copy with a
+// limit sees its own group there, unless it may be meant to watch the host.
+func isolationOf(spec workload.Spec, user image.User, program string) (Isolation, error) {
+	c := spec.Container
+	docker := c.OwnNetwork()
+	i := Isolation{
+		OwnPID: c.PID != intent.PIDHost, ShmSize: c.ShmSize, ReadOnly: c.ReadOnly, Sysctls: map[string]string{},
+		OwnUTS:    docker || c.Hostname != "" || c.Sysctls["kernel.domainname"] != "",
+		OwnCgroup: docker || (spec.Memory > 0 || spec.CPU > 0) && c.PID != intent.PIDHost && !c.Privileged,
+		Seccomp:   !c.Privileged && (c.Seccomp == intent.SeccompDefault || c.Seccomp == "" && docker),
+	}
+	i.Init = i.OwnPID && (c.Init || !docker && c.PID == "" && user.UID != 0 && !image.IsInit(program))
+	if docker {
+		i.ShmSize = cmp.Or(i.ShmSize, defaultShmSize)
+	}
+	for name, value := range c.Sysctls {
+		has := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+		if own := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") || name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !own || strings.Contains(name, "/") {
+			return i, fmt.Errorf("the sysctl %q would change the host; remove it from run.sysctls", name)
+		}
+		i.Sysctls[name] = value
+	}
+	if c.Hostname != "" { // the agent's unit forbids sethostname(2), to protect the host's name
+		i.Sysctls["kernel.hostname"] = c.Hostname
+	}
+	return i, nil
+}
+
+// namespaces returns the flags of the namespaces that the first process of each start makes, and
+// that the others join.
+func (i Isolation) namespaces() (flags int) {
+	if flags = unix.CLONE_NEWNS | unix.CLONE_NEWIPC; i.OwnUTS {
+		flags |= unix.CLONE_NEWUTS
+	}
+	if i.OwnCgroup {
+		flags |= unix.CLONE_NEWCGROUP
+	}
+	return flags
+}
+
+// lifeScript returns the calls that make the namespaces of one start, and the mounts that show them.
+// They close standard input.
+func (p *Plan) lifeScript(groups []hierarchy) *spawn.Script {
+	s := &spawn.Script{}
+	s.Add("make the namespaces", unix.SYS_UNSHARE, p.namespaces())
+	s.Add("mount /dev/mqueue", unix.SYS_MOUNT, "mqueue", "/dev/mqueue", "mqueue", inert, 0).Tolerate(unix.ENOENT, unix.ENODEV)
+	for _, h := range groups {
+		s.Add("mount "+h.path, unix.SYS_MOUNT, "cgroup", h.path, h.kind, p.sysFlags(), h.controllers).Tolerate(unix.ENOENT)
+	}
+	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inert, 0)
+	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
+		value := p.Sysctls[name]
+		step := fmt.Sprintf("set the sysctl %s to %q", name, value)
+		s.Add(step, unix.SYS_CLOSE, 0) // the next file gets this number
+		s.Add(step, unix.SYS_OPENAT, unix.AT_FDCWD, "/proc/sys/"+strings.ReplaceAll(name, ".", "/"), unix.O_WRONLY)
+		s.Add(step, unix.SYS_WRITE, 0, value, len(value))
+	}
+	if !p.Rights.Privileged {
+		p.protectProc(s)
+	}
+	return s
+}
+
+// sysFlags returns the flags for /sys and the control groups.
+func (p *Plan) sysFlags() uintptr {
+	if p.Rights.Privileged {
+		return inert
+	}
+	return inert | unix.MS_RDONLY
+}
+
+// protectProc adds the calls that make parts of /proc read-only, and hide others. With a network of
+// its own, a copy gets all of Docker's list.
+func (p *Plan) protectProc(s *spawn.Script) {
+	readOnly, hidden := []string{"bus", "fs", "irq", "sys", "sysrq-trigger"}, []string{"kcore", "keys", "timer_list"}
+	if hardware := []string{"acpi", "asound", "scsi"}; p.OwnNet {
+		hidden = slices.Concat(hidden, hardware, []string{"interrupts", "latency_stats", "timer_stats", "sched_debug"})
+	} else {
+		readOnly = append(readOnly, hardware...)
+	}
+	for _, name := range slices.Concat(readOnly, hidden) {
+		path := "/proc/" + name
+		switch info, err := os.Lstat(path); {
+		case errors.Is(err, fs.ErrNotExist):
+		case !slices.Contains(hidden, name):
+			s.Add("protect "+path, unix.SYS_MOUNT, path, path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
+			s.Add("protect "+path, unix.SYS_MOUNT, 0, path, 0, unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, 0).Tolerate(unix.ENOENT)
+		case err == nil && info.IsDir():
+			s.Add("hide "+path, unix.SYS_MOUNT, "tmpfs", path, "tmpfs", unix.MS_RDONLY|inert, "mode=555").Tolerate(unix.ENOENT)
+		default:
+			s.Add("hide "+path, unix.SYS_MOUNT, "/dev/null", path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
+		}
+	}
+}
+
+const cgroupDir = "/sys/fs/cgroup"
+
+// hierarchy is a mount of control groups.
+type hierarchy struct{ path, kind, controllers string }
+
+// hierarchies returns the mounts in which a copy sees its own groups. Of version 1 it gets those
+// from which runtimes read their limits.
+func (p *Plan) hierarchies() (all []hierarchy) {
+	var top unix.Statfs_t
+	if !p.OwnCgroup || unix.Statfs(cgroupDir, &top) != nil {
+		return nil
+	}
+	if top.Type == unix.CGROUP2_SUPER_MAGIC {
+		return []hierarchy{{cgroupDir, "cgroup2", ""}}
+	}
+	own, _ := os.ReadFile("/proc/self/cgroup") // missing without control groups
+	for line := range strings.Lines(string(own)) {
+		_, rest, _ := strings.Cut(line, ":")
+		controllers, _, _ := strings.Cut(rest, ":")
+		if slices.ContainsFunc(strings.Split(controllers, ","), func(c string) bool {
+			return slices.Contains([]string{"memory", "cpu", "cpuacct", "cpuset", "pids"}, c)
+		}) {
+			all = append(all, hierarchy{filepath.Join(cgroupDir, controllers), "cgroup", controllers})
+		}
+	}
+	return all
+}
+
+// makeGroupDirs makes the mount points for hierarchies of version 1, and a link for each controller
+// that shares one.
+func makeGroupDirs(groups []hierarchy) error {
+	if len(groups) == 0 || groups[0].path == cgroupDir {
+		return nil
+	}
+	if err := mount("tmpfs", cgroupDir, "tmpfs", inert, "mode=755"); err != nil {
+		return err
+	}
+	var errs []error
+	for _, h := range groups {
+		errs = append(errs, os.Mkdir(h.path, 0o755))
+		for name := range strings.SplitSeq(h.controllers, ",") {
+			if name != h.controllers {
+				errs = append(errs, os.Symlink(h.controllers, filepath.Join(cgroupDir, name)))
+			}
+		}
+	}
+	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, ""))...)
+}
+
+// joinGroups adds the calls that put a process into groups of version 1, given as their cgroup.procs
+// files. The caller closes the files after the start. A failure is left to program.AttachV1, which reports it.
+func joinGroups(s *spawn.Script, procs []string) (files []*os.File) {
+	if len(procs) > 0 {
+		resetPriority(s) // a group of cpu refuses a real-time process
+	}
+	for _, path := range procs {
+		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // moving one thread takes no global lock
+			files = append(files, f)
+			s.Add("join a control group", unix.SYS_WRITE, f.Fd(), "0", 1).Tolerate(unix.EINVAL, unix.ENODEV, unix.EACCES)
+		}
+	}
+	return files
+}
+
+func closeAll(files []*os.File) {
+	for _, f := range files {
+		f.Close()
+	}
+}
+
+// tmpfsBind returns the Bind of a tmpfs.
+func tmpfsBind(t intent.Tmpfs) Bind {
+	b := Bind{"mode=" + cmp.Or(t.Mode, "1777"), t.Path, bindTmpfs}
+	if t.Size > 0 {
+		b.Source += ",size=" + strconv.FormatInt(int64(t.Size), 10)
+	}
+	if t.Exec {
+		b.Kind = bindExecTmpfs
+	}
+	return b
+}
