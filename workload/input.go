@@ -120,10 +120,12 @@ type (
 	// not delay it.
 	Emit struct{ Note Note }
 	// Start asks for start number N; answer with Started or StartFailed. Fast marks an
-	// immediate restart: no check may delay the exec.
+	// immediate restart: no check may delay the exec. Clean marks a copy that keeps failing,
+	// which is tried without its scratch files.
 	Start struct {
-		N    int
-		Fast bool
+		N     int
+		Fast  bool
+		Clean bool
 	}
 	// Stop asks for the end of the running copy by its stop rule; answer with
 	// StopEnded.

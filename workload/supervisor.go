@@ -79,6 +79,7 @@ type failure struct {
 	state State // shown while the copy does not run: backoff, failed or pending
 	bad   bool  // the generation cannot work as it is
 	port  bool
+	clean bool      // it is over its restart limit, without a stable period in between
 	taken time.Time // since when every start has ended in FailedTaken; zero: the last did not
 }
 
@@ -322,7 +323,7 @@ func (s *Supervisor) countFailure(now time.Time, out *Output) {
 		s.needsHuman(now, out)
 	case p.Once:
 	case over:
-		s.failure.bad = true
+		s.failure.bad, s.failure.clean = true, s.backoff.streak > p.Limit
 		s.why = counted(s.why, times(max(s.starts-1, p.Limit), "restart"))
 		s.needsHuman(now, out)
 	}
@@ -381,7 +382,7 @@ func (s *Supervisor) advance(now time.Time, out *Output) {
 			return
 		}
 		s.inFlight = StateStarting
-		out.Actions = append(out.Actions, Start{N: s.starts + 1, Fast: s.fast && s.starts > 0})
+		out.Actions = append(out.Actions, Start{N: s.starts + 1, Fast: s.fast && s.starts > 0, Clean: s.failure.clean})
 	}
 }
 
@@ -417,7 +418,7 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	}
 	if !s.readySince.IsZero() && now.Sub(s.readySince) >= s.want.Policy.Stable {
 		s.backoff.stable()
-		s.failure.bad, s.proved = false, true
+		s.failure.bad, s.failure.clean, s.proved = false, false, true
 	}
 	for _, i := range s.health.due(now) {
 		out.Actions = append(out.Actions, Probe{Check: i})

@@ -71,6 +71,18 @@ func TestBackoffGrowsThenStaysAtTheMaximum(t *testing.T) {
 	}
 }
 
+// A copy loses its scratch files only if no start between its failures was stable.
+func TestCopyThatKeepsFailingStartsClean(t *testing.T) {
+	for life, want := range map[time.Duration][]int{0: {7, 8, 9}, DefaultStable + DefaultSettle + time.Second: nil} {
+		w := newWorld(t, func() float64 { return 0 })
+		w.program = exitsAfter(life, 1)
+		w.want("v1", 1)
+		if w.run(4*time.Minute + 8*life); !slices.Equal(w.cleaned, want) || len(w.starts) < 9 {
+			t.Errorf("each start runs for %s: %v of %d are clean, want %v", life, w.cleaned, len(w.starts), want)
+		}
+	}
+}
+
 // An hour of crash loop costs at most 70 restarts, for any exit times and jitter. The
 // supervisor never gives up, and calls for a person once per window.
 func TestHourOfCrashLoop(t *testing.T) {

@@ -33,6 +33,7 @@ type world struct {
 	begun   time.Time
 	starts  []time.Time
 	fast    int
+	cleaned []int // the numbers of the starts with Clean
 	stops   int
 	notes   []Note
 	pid     int
@@ -106,6 +107,9 @@ func (w *world) start(a Start) Input {
 	w.t.Helper()
 	if w.inst != nil {
 		w.t.Fatalf("start %d beside a running copy", a.N)
+	}
+	if a.Clean {
+		w.cleaned = append(w.cleaned, a.N)
 	}
 	if f := w.refuse(a.N); f != nil {
 		w.refused++

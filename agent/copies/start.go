@@ -34,6 +34,10 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return *fail
 	}
 	spec := r.net.into(r.order.spec)
+	if a.Clean && spec.Container != nil {
+		spec.Container = new(*spec.Container)
+		spec.Container.Clean = true
+	}
 	if err := r.secrets.write(ctx, spec, a.Fast); err != nil {
 		return startFailed(err)
 	}
