@@ -43,6 +43,20 @@ func TestFailureIsHeededAtOnce(t *testing.T) {
 	}
 }
 
+// On a mesh of one host, the status names the cause of a failure before the move that is not possible.
+func TestFailingCopyThatStaysShowsItsCause(t *testing.T) {
+	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
+	w.Enrol("h1")
+	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+	w.Put(NewApp("web", 1))
+	converge(w, obs)
+	p := w.State.PlacementsOf("web")[0]
+	obs.Hosts["h1"].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "already running", Age: time.Minute}
+	if why := Status(w.State, obs)[0].Copies[0].Why; !strings.HasPrefix(why, "already running; stays on h1") {
+		t.Errorf("the status says %q", why)
+	}
+}
+
 // Moving failing copies off a host costs one token for all of its copies. Other hosts and
 // reflexes wait until a token is free.
 func TestFailingCopiesLeaveWithinTheBudget(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
@@ -155,7 +156,9 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
 		cs.Ready = o.Ready && c.host.fresh
-		cs.Why = cmp.Or(cs.Why, o.Why)
+		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && strings.Contains(why, failsOn(c.Host)) {
+			cs.Why = o.Why + "; " + why // the cause comes before the refused move
+		}
 	}
 	switch {
 	case !c.host.obs.Alive:
