@@ -186,15 +186,22 @@ func (w *rootWriter) grow(ctx context.Context, n int64) error {
 	return w.disk.checkSpace(ctx, n)
 }
 
-// share links a file of a layer. It copies those of /etc and /var/spool, because cron and mail
-// servers refuse a file with several links.
+// needsOneLink reports whether programs refuse a file if it has several links: cron and mail servers
+// their files, and gzip, xz and bzip2 a file that they are to replace. /usr/share has many of those,
+// which nothing unpacks in place.
+func needsOneLink(name string) bool {
+	packed := slices.Contains([]string{".gz", ".tgz", ".xz", ".bz2"}, filepath.Ext(name)) && !strings.HasPrefix(name, "usr/share/")
+	return packed || strings.HasPrefix(name, "etc/") || strings.HasPrefix(name, "var/spool/")
+}
+
+// share links a file of a layer, or copies it if it needs one link.
 func (w *rootWriter) share(ctx context.Context, path, name string, f *image.File) error {
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
 	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
 		w.lost = f
 		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip(name))
 	}
-	if !strings.HasPrefix(name, "etc/") && !strings.HasPrefix(name, "var/spool/") && os.Link(stored, path) == nil {
+	if !needsOneLink(name) && os.Link(stored, path) == nil {
 		return nil
 	}
 	if err := w.grow(ctx, f.Size); err != nil {

@@ -169,7 +169,7 @@ func TestHostileLayers(t *testing.T) {
 func TestImagesShareALayer(t *testing.T) {
 	const size = 1 << 20
 	s := imageStore(t)
-	base := gzipped(t, makeTar(t, member{name: "lib", body: strings.Repeat("x", size)}, member{name: "etc/crontab", body: "c"}))
+	base := gzipped(t, makeTar(t, member{name: "lib", body: strings.Repeat("x", size)}, member{name: "etc/crontab", body: "c"}, member{name: "seed.sql.gz", body: "s"}))
 	images := []storedImage{putImage(t, s, base, makeTar(t, member{name: "a", body: "a"})), putImage(t, s, base, makeTar(t, member{name: "b", body: "b"}))}
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -185,6 +185,9 @@ func TestImagesShareALayer(t *testing.T) {
 	a, b := unpackImage(t, s, images[0]), unpackImage(t, s, images[1])
 	if st := lstat(t, a, "lib"); st.Ino != lstat(t, b, "lib").Ino || st.Nlink != 3 || lstat(t, a, "etc/crontab").Nlink != 1 {
 		t.Errorf("lib has %d links, crontab %d", st.Nlink, lstat(t, a, "etc/crontab").Nlink)
+	}
+	if links := lstat(t, a, "seed.sql.gz").Nlink; links != 1 {
+		t.Errorf("gzip would refuse a file with %d links", links)
 	}
 	if s.Size() < size || s.Size() > size+size/8 {
 		t.Errorf("the store counts %d bytes", s.Size())
