@@ -15,10 +15,10 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images docker qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak docker qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -107,6 +107,11 @@ mirrors: deps
 # All nine container images, with both drivers; make test runs five of them.
 images: deps
 	$(GO) test -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
+
+# A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
+docker:
+	@packaging/test-deps.sh docker
+	$(GO) test -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
 
 # Limits under cgroup version 2, on a Debian kernel in an emulator.
 qemu:

@@ -3,7 +3,7 @@
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
 # registry, what users sign packages with, restic and an S3 server; with the argument
 # "bench" also the supervisors, the container runtime and rsync, which benchmarks are
-# set beside; with "qemu" also the emulator.
+# set beside; with "qemu" also the emulator; with "docker" also dockerd.
 # Does nothing where it may not, or where everything is there; the tests
 # that need more than there is skip by name.
 set -eu
@@ -14,6 +14,8 @@ want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:ope
 want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync"
+elif [ "${1-}" = docker ]; then
+	want="$want dockerd:docker.io"
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
 fi

@@ -133,8 +133,10 @@ func (n *Namespace) makeSystem() error {
 	if err := os.Mkdir("/tmp", fs.ModeSticky|0o777); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if p.OwnNet { // it shows the links of this thread's network
-		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil {
+	if p.OwnNet {
+		// Programs look for these. An image may have them, and a full disk must not prevent a start.
+		_, _, _ = unix.Mknod("/.dockerenv", unix.S_IFREG|0o755, 0), os.Mkdir("/etc", 0o755), os.Symlink("/proc/mounts", "/etc/mtab")
+		if err := mount("sysfs", "/sys", "sysfs", p.sysFlags(), ""); err != nil { // it shows the links of this thread's network
 			return err
 		}
 	}

@@ -102,7 +102,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname
 	}
-	p.OwnNet, p.Net = !(intent.Run{Network: c.Network}).HostNetwork(), c.Net.Namespace
+	p.OwnNet, p.Net = c.OwnNetwork(), c.Net.Namespace
 	if len(p.Argv) == 0 {
 		return nil, image.ErrNoCommand
 	}

@@ -94,6 +94,11 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
 		return 0, -1, ErrNotRunning
 	}
+	for _, stream := range proc.Files { // so that the user can open /dev/stdout
+		if st := new(unix.Stat_t); unix.Fstat(int(stream), st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
+			_ = unix.Fchown(int(stream), int(p.User.UID), -1) // the descriptor works without it
+		}
+	}
 	return p.join(target, rest, proc)
 }
 

@@ -49,6 +49,7 @@ func Image(t testing.TB, programs ...string) string {
 	id, _ := os.ReadFile(filepath.Join(root, "usr/bin/id"))
 	put("usr/bin/setuid-id", id, os.ModeSetuid|0o755)
 	put("etc/passwd", []byte(accounts.Passwd), 0o644)
+	put("etc/group", []byte(accounts.Group), 0o644)
 	put("run/app/built", nil, 0o644)
 	put("srv/seed/first", []byte("from the image"), 0o644)
 	errs = append(errs, os.Chown(filepath.Join(root, "srv/seed"), imageUID, 50), os.Chmod(filepath.Join(root, "srv/seed"), 0o750),

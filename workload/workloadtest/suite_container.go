@@ -73,8 +73,8 @@ func testImageDefaults(t *testing.T, b *bench) {
 	filters := moreFilters(b)
 	allSay(b, as("", NoNetwork(t)), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo $HOSTNAME; test -d /sys/class/net/lo && ls /sys/class/net | grep -c -e eth -e host
 		stat -f -c %T /dev/mqueue; echo $(($(stat -f -c '%b * %S' /dev/shm) >> 20)); unshare --user true 2>/dev/null || echo refused; setuid-id -u
-		cat /proc/interrupts; grep -c init /proc/1/comm`,
-		"pid ipc uts cgroup own\nfilters 1\nweb-1\nweb-1\n0\nmqueue\n64\nrefused\n0\n0")
+		cat /proc/interrupts; grep -c init /proc/1/comm; ls /.dockerenv /etc/mtab >>/dev/stdout`,
+		"pid ipc uts cgroup own\nfilters 1\nweb-1\nweb-1\n0\nmqueue\n64\nrefused\n0\n0\n/.dockerenv\n/etc/mtab")
 	host, _ := os.Hostname()
 	allSay(b, as("", workload.Container{}), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo "[$HOSTNAME]"`, "pid ipc own\nfilters 0\n"+host+"\n[]")
 }
