@@ -24,7 +24,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
-	"github.com/ganglion-mesh/ganglion/workload/netns"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -142,8 +141,6 @@ func TestBesideDocker(t *testing.T) {
 		}
 		return argv
 	}
-	pins := netns.Config{Dir: filepath.Join(t.TempDir(), "pins")}
-	t.Cleanup(func() { must("", netns.Remove(pins)) })
 	seen := map[string]bool{}
 	for _, c := range []struct {
 		name, user, mode, flags string
@@ -155,14 +152,11 @@ func TestBesideDocker(t *testing.T) {
 			c.Init, c.ReadOnly, c.ShmSize, c.Sysctls, c.Capabilities = true, true, 3<<20, map[string]string{"kernel.shmmni": "77"}, []string{"SYS_ADMIN"}
 		}},
 	} {
-		id := workload.CopyID{App: c.name, N: 1}
-		network, err := netns.New(pins).Make(id, "v", netns.Place{})
-		must("", err)
-		settings := workload.Container{Network: intent.NetworkNone, Net: network, Hostname: "web-1"}
+		settings := workload.Container{Network: intent.NetworkNone, Net: workloadtest.Network(t, intent.NetworkNone), Hostname: "web-1"}
 		settings.Tmpfs = []intent.Tmpfs{{Path: "/cache", Size: 2 << 20}}
 		c.edit(&settings)
 		spec := workload.Spec{
-			ID: id, Version: "v", Generation: 1, Package: unpacked, Container: &settings,
+			ID: workload.CopyID{App: c.name, N: 1}, Version: "v", Generation: 1, Package: unpacked, Container: &settings,
 			Command: command(c.mode), User: c.user, Memory: 96 << 20,
 		}
 		flags := "run --detach --network none --hostname web-1 --cgroupns private --memory 96m --tmpfs /cache:size=2m --name " + c.name + " --user " + c.user + " " + c.flags

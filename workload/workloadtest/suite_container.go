@@ -1,7 +1,6 @@
 package workloadtest
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
@@ -18,20 +17,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// NoNetwork returns the settings of a copy with an empty network namespace, which lasts for the test.
-func NoNetwork(t testing.TB) workload.Container {
-	t.Helper()
-	holder := exec.Command("unshare", "--net", "sh", "-c", "echo; read end")
-	in, err1 := holder.StdinPipe()
-	out, err2 := holder.StdoutPipe()
-	if err := errors.Join(err1, err2, holder.Start()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { in.Close(); _ = holder.Wait() })
-	if _, err := bufio.NewReader(out).ReadByte(); err != nil {
-		t.Fatalf("make a network namespace: %v", err)
-	}
-	return workload.Container{Network: intent.NetworkNone, Hostname: "web-1", Net: workload.Net{Namespace: fmt.Sprintf("/proc/%d/ns/net", holder.Process.Pid)}}
+// noNetwork returns the settings that the agent gives to a copy with network = "none".
+func noNetwork(t *testing.T) workload.Container {
+	return workload.Container{Network: intent.NetworkNone, Hostname: "web-1", Net: Network(t, intent.NetworkNone)}
 }
 
 // allSay checks the output of a script as a copy, as a singleton, and beside each.
@@ -71,10 +59,10 @@ func moreFilters(b *bench) string {
 // testImageDefaults: a network of its own brings Docker's defaults, and the host's network does not.
 func testImageDefaults(t *testing.T, b *bench) {
 	filters := moreFilters(b)
-	allSay(b, as("", NoNetwork(t)), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo $HOSTNAME; test -d /sys/class/net/lo && ls /sys/class/net | grep -c -e eth -e host
+	allSay(b, as("", noNetwork(t)), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo $HOSTNAME; ls /sys/class/net | grep -x -e lo -e 'eth.*' -e 'host.*'
 		stat -f -c %T /dev/mqueue; echo $(($(stat -f -c '%b * %S' /dev/shm) >> 20)); unshare --user true 2>/dev/null || echo refused; setuid-id -u
 		cat /proc/interrupts; grep -c init /proc/1/comm; ls /.dockerenv /etc/mtab >>/dev/stdout`,
-		"pid ipc uts cgroup own\nfilters 1\nweb-1\nweb-1\n0\nmqueue\n64\nrefused\n0\n0\n/.dockerenv\n/etc/mtab")
+		"pid ipc uts cgroup own\nfilters 1\nweb-1\nweb-1\nlo\nmqueue\n64\nrefused\n0\n0\n/.dockerenv\n/etc/mtab")
 	host, _ := os.Hostname()
 	allSay(b, as("", workload.Container{}), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo "[$HOSTNAME]"`, "pid ipc own\nfilters 0\n"+host+"\n[]")
 }
@@ -92,6 +80,7 @@ func testImageSettings(t *testing.T, b *bench) {
 		for d in /usr /seed; do touch $d/new 2>/dev/null && echo $d; done`,
 		"filters 1\nrabbit\n77\n3\n2\n750\n1777\nnoexec\n0\n/seed")
 
+	none := noNetwork(t)
 	for i, c := range []struct {
 		edit         func(*workload.Container)
 		script, want string
@@ -103,7 +92,7 @@ func testImageSettings(t *testing.T, b *bench) {
 		{func(c *workload.Container) { c.Sysctls = map[string]string{"net.core.somaxconn": "777"} }, "cat /proc/sys/net/core/somaxconn", "777"},
 	} {
 		s := b.spec("web", 10+i, b.p.Sleep)
-		as("root", NoNetwork(t))(&s)
+		as("root", none)(&s)
 		c.edit(s.Container)
 		h := b.start(s, 1)
 		says(b, s, c.script, c.want)
@@ -116,7 +105,7 @@ func testImageSettings(t *testing.T, b *bench) {
 func testImageGroup(t *testing.T, b *bench) {
 	const first = `for f in memory.max memory/memory.limit_in_bytes; do read limit </sys/fs/cgroup/$f; done 2>/dev/null
 		echo $limit >"$STATE_DIR/half"; grep -v ':/$' /proc/$$/cgroup >>"$STATE_DIR/half"; mv "$STATE_DIR/half" "$STATE_DIR/limit"`
-	for _, c := range []workload.Container{NoNetwork(t), {}} {
+	for _, c := range []workload.Container{noNetwork(t), {}} {
 		for _, s := range b.kinds(first, func(s *workload.Spec) { as("", c)(s); s.Memory = 96 << 20 }) {
 			h := b.start(s, 1)
 			b.eventually(s, shell(`test -e "$STATE_DIR/limit"`))
@@ -161,7 +150,7 @@ func testImageEqualUsers(_ *testing.T, b *bench) {
 // testImageInit: the init reaps orphans, passes signals on, shares the copy's output, cannot be
 // overwritten, and ends with the copy, also one that another agent has started.
 func testImageInit(t *testing.T, b *bench) {
-	c := NoNetwork(t)
+	c := noNetwork(t)
 	c.Init = true
 	const script = `trap 'echo got >"$STATE_DIR/hup"' HUP; trap "exit 7" TERM; echo $$ >"$STATE_DIR/pid"; while :; do sleep 1000 & wait; done`
 	for _, s := range slices.Concat(b.kinds(script, as("root", c)), b.kinds(script, as("", workload.Container{}))) {
@@ -233,7 +222,7 @@ func testImageOpenSecrets(t *testing.T, b *bench) {
 	files := b.d.(workload.SecretsDriver).SecretFiles()
 	for user, script := range map[string]string{"root": "setpriv --reuid 33 --regid 33 --clear-groups cat", "": "cat"} {
 		s := b.spec("web", 1, b.p.Sleep)
-		as(user, NoNetwork(t))(&s)
+		as(user, noNetwork(t))(&s)
 		s.Container.Tmpfs = []intent.Tmpfs{{Path: "/run"}}
 		dir, err := files.Dir(s.ID)
 		var h workload.Handle
