@@ -23,15 +23,7 @@ import (
 // downloads of them at once. GANGLION_BENCH_PACKAGE_MB makes them smaller.
 func BenchmarkPackages(b *testing.B) {
 	const count, hosts = 10, 5
-	mb := 200
-	if s := os.Getenv("GANGLION_BENCH_PACKAGE_MB"); s != "" {
-		n, err := strconv.Atoi(s)
-		if err != nil || n < 1 {
-			b.Fatalf("GANGLION_BENCH_PACKAGE_MB %q: want a number", s)
-		}
-		mb = n
-	}
-	size := int64(mb) * 1e6
+	size := int64(packageMB(b, 200)) * 1e6
 	dir := b.TempDir()
 	var files []string
 	for i := range count {
@@ -67,6 +59,19 @@ func BenchmarkPackages(b *testing.B) {
 		b.ReportMetric(applied.Seconds()/plain.Seconds(), "apply/http")
 	}
 	b.ReportMetric(0, "ns/op")
+}
+
+// packageMB returns GANGLION_BENCH_PACKAGE_MB, or the default.
+func packageMB(b *testing.B, mb int) int {
+	s := os.Getenv("GANGLION_BENCH_PACKAGE_MB")
+	if s == "" {
+		return mb
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 1 {
+		b.Fatalf("GANGLION_BENCH_PACKAGE_MB %q: want a number", s)
+	}
+	return n
 }
 
 // packageTar makes an archive that is pushed as it is.
