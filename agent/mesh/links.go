@@ -33,13 +33,18 @@ type Links struct {
 	Handshake func(took time.Duration)
 }
 
+// BulkFrame is the size of a frame on the bulk connections. With its header it fills four records of
+// TLS. A frame of the default size overflows one record, and so takes two packets. Larger frames
+// would make a slow link look stalled.
+const BulkFrame = 64<<10 - 9
+
 // NewLinks returns Links that have no connection yet.
 func NewLinks(id *trust.Identity, network Dialer) *Links {
 	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }, Handshake: func(time.Duration) {}}
 	l.HTTP, l.Bulk = l.transport(), l.transport()
 	l.Bulk.IdleConnTimeout = 10 * time.Second
 	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
-	l.Bulk.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second}
+	l.Bulk.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, MaxReadFrameSize: BulkFrame}
 	return l
 }
 

@@ -131,7 +131,14 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Etag", `"`+string(d)+`"`)
-	http.ServeContent(w, r, "", time.Time{}, f)
+	http.ServeContent(frameWriter{w}, r, "", time.Time{}, f)
+}
+
+// frameWriter copies in whole frames of the bulk connections. io.Copy would send half frames.
+type frameWriter struct{ http.ResponseWriter }
+
+func (w frameWriter) ReadFrom(r io.Reader) (int64, error) {
+	return io.CopyBuffer(w.ResponseWriter, r, make([]byte, mesh.BulkFrame))
 }
 
 // getFiles lists the files of a package. Unless ?local=true, it asks a host that has the package
