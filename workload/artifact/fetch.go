@@ -226,11 +226,14 @@ func (s *supplier) givenUp() bool {
 // from takes chunks from one source until there is none left to take, or the
 // source is given up. A chunk that another source fails on comes back.
 func (p *pull) from(ctx context.Context, src *supplier, stop func()) {
-	buf := make([]byte, ChunkSize)
+	var buf []byte // made late: a small package leaves most streams without work
 	for ctx.Err() == nil && !src.givenUp() {
 		i, ok := p.take(ctx)
 		if !ok {
 			return
+		}
+		if buf == nil {
+			buf = make([]byte, min(ChunkSize, p.part.chunks.Size))
 		}
 		err := p.chunk(ctx, src, i, buf)
 		p.settle(i, err)
@@ -304,6 +307,9 @@ func (p *pull) settle(i int, err error) {
 // chunk fetches one chunk.
 func (p *pull) chunk(ctx context.Context, src Source, i int, buf []byte) error {
 	off, n := p.part.chunks.span(i)
+	if err := p.cfg.Store.disk.checkSpace(ctx, n); err != nil { // an unpacking may have taken the room
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	w := p.watch(cancel)

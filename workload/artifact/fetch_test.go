@@ -272,6 +272,20 @@ func TestRate(t *testing.T) {
 	}
 }
 
+// The room was there when the fetch began.
+func TestRoomEndsDuringAFetch(t *testing.T) {
+	d, ps := peers(1, noise(1, 3*ChunkSize))
+	s := newStore(t)
+	err := newFetcher(t, s).Fetch(t.Context(), Request{Digest: d, Sources: sources(ps...), Progress: func(_, _ int64, from string) {
+		if from == "" { // before the first chunk
+			s.disk.spare = 1 << 60
+		}
+	}})
+	if !errors.As(err, new(*SpaceError)) || s.Has(d) {
+		t.Errorf("got %v, want no space", err)
+	}
+}
+
 func TestNoRoom(t *testing.T) {
 	data := noise(9, 2*ChunkSize)
 	d, ps := peers(1, data)

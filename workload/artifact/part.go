@@ -6,10 +6,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -24,6 +26,10 @@ type part struct {
 	mu   sync.Mutex
 	have []bool
 	left int
+
+	summing sync.Mutex
+	sum     hash.Hash // of the first summed chunks
+	summed  int
 }
 
 // partStore keeps the files of unfinished fetches, and admits one fetch per package.
@@ -69,7 +75,7 @@ func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *part, err 
 	if err != nil {
 		return nil, err
 	}
-	p := &part{digest: d, chunks: c, f: f, have: make([]bool, len(c.Sums)), left: len(c.Sums)}
+	p := &part{digest: d, chunks: c, f: f, have: make([]bool, len(c.Sums)), left: len(c.Sums), sum: sha256.New()}
 	defer func() {
 		if err != nil {
 			f.Close()
@@ -92,7 +98,7 @@ func (s *partStore) open(ctx context.Context, d Digest, c Chunks) (_ *part, err 
 
 // resume finds the chunks that are whole.
 func (p *part) resume(size int64) error {
-	buf := make([]byte, ChunkSize)
+	buf := make([]byte, min(ChunkSize, size))
 	for i := range p.have {
 		off, n := p.chunks.span(i)
 		if off+n > size {
@@ -109,7 +115,7 @@ func (p *part) resume(size int64) error {
 	return nil
 }
 
-// put stores chunk i. ErrCorrupt means that the data does not match its hash.
+// put stores chunk i, and may overwrite data. ErrCorrupt means that the data does not match its hash.
 func (p *part) put(i int, data []byte) error {
 	off, n := p.chunks.span(i)
 	sum := sha256.Sum256(data)
@@ -120,12 +126,48 @@ func (p *part) put(i int, data []byte) error {
 		return &diskError{err}
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if !p.have[i] {
 		p.have[i] = true
 		p.left--
 	}
+	p.mu.Unlock()
+	if !p.summing.TryLock() { // a later call catches up
+		return nil
+	}
+	defer p.summing.Unlock()
+	if i == p.summed {
+		p.add(data)
+	}
+	return p.catchUp(data)
+}
+
+// add hashes the next chunk and starts writing it to the disk, so that finish waits for neither.
+// The caller holds summing.
+func (p *part) add(data []byte) {
+	off, n := p.chunks.span(p.summed)
+	startWriting(p.f, off, n)
+	p.sum.Write(data)
+	p.summed++
+}
+
+// catchUp adds the chunks that came out of order, up to the first that is missing. It may read into
+// buf. The caller holds summing.
+func (p *part) catchUp(buf []byte) error {
+	for p.has(p.summed) {
+		off, n := p.chunks.span(p.summed)
+		buf = slices.Grow(buf[:0], int(n))[:n]
+		if _, err := p.f.ReadAt(buf, off); err != nil {
+			return &diskError{err}
+		}
+		p.add(buf)
+	}
 	return nil
+}
+
+func (p *part) has(i int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return i < len(p.have) && p.have[i]
 }
 
 // done is how many bytes are here.
@@ -147,14 +189,12 @@ func (p *part) missing() (out []int) {
 // finish verifies the part and commits it to a store. With ErrCorrupt the part is
 // removed: its chunks were not those of the package.
 func (p *part) finish(into *Store, name string) error {
-	if _, err := p.f.Seek(0, io.SeekStart); err != nil {
+	p.summing.Lock()
+	defer p.summing.Unlock()
+	if err := p.catchUp(nil); err != nil {
 		return err
 	}
-	sum := sha256.New()
-	if _, err := io.Copy(sum, p.f); err != nil {
-		return &diskError{err}
-	}
-	if got := digestOf(sum.Sum(nil)); got != p.digest {
+	if got := digestOf(p.sum.Sum(nil)); got != p.digest {
 		return errors.Join(fmt.Errorf("%w: got %s", ErrCorrupt, got.Short()), os.Remove(p.f.Name()))
 	}
 	return into.commit(p.f, p.digest, meta{Chunks: p.chunks, Name: cleanName(name)})

@@ -1,6 +1,7 @@
 package artifact
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -255,8 +256,7 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 	defer os.Remove(f.Name()) //nolint:errcheck // gone if it was put in place
 	defer f.Close()
 	sum := newChunker()
-	room := &spaceWriter{ctx: ctx, disk: s.disk, w: io.MultiWriter(f, sum)}
-	n, err := io.Copy(room, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
+	n, err := s.receive(ctx, f, sum, io.LimitReader(contextReader{ctx, r}, s.cfg.Limits.Package+1))
 	if err == nil && n > s.cfg.Limits.Package {
 		err = refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}
@@ -271,6 +271,29 @@ func (s *Store) Put(ctx context.Context, r io.Reader, opt PutOptions) (Digest, e
 		return "", fmt.Errorf("store package %s: %w: got %s", opt.Want.Short(), ErrCorrupt, d.Short())
 	}
 	return d, s.commit(f, d, meta{Chunks: chunks, Name: cleanName(opt.Name)})
+}
+
+// receive copies r to f and sum. It hashes one block while it reads and writes the next, and has
+// the disk write meanwhile, so that the flush at the end is short.
+func (s *Store) receive(ctx context.Context, f *os.File, sum *chunker, r io.Reader) (size int64, err error) {
+	const block = 1 << 20
+	var hashing sync.WaitGroup
+	defer hashing.Wait()
+	room := &spaceWriter{ctx: ctx, disk: s.disk, w: f}
+	for buf, other := new(bytes.Buffer), new(bytes.Buffer); ; buf, other = other, buf {
+		buf.Reset()
+		n, err := buf.ReadFrom(io.LimitReader(r, block))
+		if err == nil && n > 0 {
+			_, err = room.Write(buf.Bytes())
+		}
+		if err != nil || n == 0 {
+			return size, err
+		}
+		startWriting(f, size, n)
+		size += n
+		hashing.Wait()
+		hashing.Go(func() { _, _ = sum.Write(buf.Bytes()) })
+	}
 }
 
 // commit puts a checked file in place: first durable, then visible.

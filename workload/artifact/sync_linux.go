@@ -1,6 +1,8 @@
 package artifact
 
 import (
+	"os"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -11,4 +13,10 @@ func freeSpace(dir string) (int64, error) {
 		return 0, err
 	}
 	return int64(st.Bavail) * st.Bsize, nil
+}
+
+// startWriting has the kernel begin to write a range of f to the disk. It promises nothing: a later
+// flush reports any error.
+func startWriting(f *os.File, off, n int64) {
+	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE)
 }
