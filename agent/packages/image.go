@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"sync"
+	"sync/atomic"
 
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
 // unpackImage fetches the layers of an image whose own package is here and admitted, and unpacks
@@ -20,14 +23,63 @@ func (j *job) unpackImage(ctx context.Context) error {
 	if !ok {
 		return fmt.Errorf("%w: image %s is not for %s; apply the app again", artifact.ErrRefused, d.Short(), runtime.GOARCH)
 	}
-	for _, l := range p.Layers {
-		if layer := artifact.Digest(l.Digest); !s.UnpackedLayer(layer) {
-			if err := j.fetch(ctx, layer); err != nil {
-				return err
-			}
-		}
+	if err := j.unpackLayers(ctx, p.Layers); err != nil {
+		return err
 	}
 	j.say("unpacking image " + d.Short())
 	_, err = s.Unpack(ctx, d, p)
 	return err
+}
+
+// unpackLayers unpacks each layer once it is here and verified, and fetches the next ones meanwhile.
+// The state shows the fetch while there is one.
+func (j *job) unpackLayers(ctx context.Context, layers []image.Layer) error {
+	s := j.k.cfg.Store.Images
+	var fetcher sync.WaitGroup
+	defer fetcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var fetching atomic.Bool
+	fetched := make(chan error, len(layers))
+	fetcher.Go(func() {
+		defer fetching.Store(false)
+		for i, l := range layers {
+			var err error
+			if d := artifact.Digest(l.Digest); !s.UnpackedLayer(d) {
+				err = j.fetch(ctx, d, func(done, _ int64, from string) {
+					fetching.Store(true)
+					j.progress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromText(from))
+				})
+			}
+			if fetched <- err; err != nil {
+				return
+			}
+		}
+	})
+	for i, l := range layers {
+		if err := <-fetched; err != nil {
+			return err
+		}
+		d := artifact.Digest(l.Digest)
+		_, err := s.UnpackLayer(ctx, d, func(done int64) {
+			if !fetching.Load() {
+				j.progress("unpacking " + imageProgress(j.ref.Digest, layers, i, done))
+			}
+		})
+		if err != nil {
+			return fmt.Errorf("unpack image %s: layer %d of %d, %s: %w", j.ref.Digest.Short(), i+1, len(layers), d.Short(), err)
+		}
+	}
+	return nil
+}
+
+// imageProgress describes work that has reached done bytes of layer i. The bytes are of all layers.
+func imageProgress(d artifact.Digest, layers []image.Layer, i int, done int64) string {
+	var size int64
+	for n, l := range layers {
+		if size += l.Size; n < i {
+			done += l.Size
+		}
+	}
+	return fmt.Sprintf("image %s, layer %d of %d: %s of %s", d.Short(), i+1, len(layers), artifact.Bytes(done), artifact.Bytes(size))
 }

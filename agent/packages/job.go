@@ -76,7 +76,10 @@ func (j *job) try(ctx context.Context) error {
 	if j.k.have(j.ref) {
 		return nil
 	}
-	if err := j.fetch(ctx, j.ref.Digest); err != nil || j.ref.Plain == onlyStored {
+	err := j.fetch(ctx, j.ref.Digest, func(done, size int64, from string) {
+		j.progress(fmt.Sprintf("fetching package %s: %s of %s%s", j.ref.Digest.Short(), artifact.Bytes(done), artifact.Bytes(size), fromText(from)))
+	})
+	if err != nil || j.ref.Plain == onlyStored {
 		return err
 	}
 	j.say("unpacking package " + j.ref.Digest.Short())
@@ -86,38 +89,40 @@ func (j *job) try(ctx context.Context) error {
 	if j.ref.Image {
 		return j.unpackImage(ctx)
 	}
-	_, err := j.k.cfg.Store.Unpack(ctx, j.ref.Digest, j.ref.Plain)
+	_, err = j.k.cfg.Store.Unpack(ctx, j.ref.Digest, j.ref.Plain)
 	return err
 }
 
 // fetch gets the job's package, or a layer of it, unless it is here.
-func (j *job) fetch(ctx context.Context, d artifact.Digest) error {
+func (j *job) fetch(ctx context.Context, d artifact.Digest, progress func(done, size int64, from string)) error {
 	if j.k.cfg.Store.Has(d) {
 		return nil
 	}
-	return j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{
-		Digest: d, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL,
-		Progress: func(done, size int64, from string) { j.progress(d, done, size, from) },
-	})
+	return j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{Digest: d, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL, Progress: progress})
+}
+
+func fromText(source string) string {
+	if source == "" {
+		return ""
+	}
+	return " from " + source
 }
 
 // progress updates the state, at most every progressEvery.
-func (j *job) progress(d artifact.Digest, done, size int64, from string) {
-	if from != "" {
-		from = " from " + from
-	}
+func (j *job) progress(why string) {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
 	if time.Since(j.updated) < progressEvery {
 		return
 	}
 	j.updated = time.Now()
-	j.set(State{Failed: j.state.Failed, Why: fmt.Sprintf("fetching package %s: %s of %s%s", d.Short(), artifact.Bytes(done), artifact.Bytes(size), from)})
+	j.set(State{Failed: j.state.Failed, Why: why})
 }
 
 func (j *job) say(why string) {
 	j.k.mu.Lock()
 	defer j.k.mu.Unlock()
+	j.updated = time.Time{} // a new step shows its first progress at once
 	j.set(State{Failed: j.state.Failed, Why: why})
 }
 

@@ -36,7 +36,7 @@ func (s *Images) UnpackedLayer(d Digest) bool {
 // reaches the disk before image.Tree has resolved it.
 func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
 	dir, err := s.build(ctx, d, suffixImage, func(temp string) (int64, error) {
-		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.unpackLayer(ctx, d) })
+		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.UnpackLayer(ctx, d, func(int64) {}) })
 		if err != nil {
 			return 0, err
 		}
@@ -60,10 +60,12 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 	return dir, nil
 }
 
-func (s *Images) unpackLayer(ctx context.Context, d Digest) (string, error) {
+// UnpackLayer does the work of Unpack for one layer that is here, once, and returns the layer's
+// directory. It calls progress with the bytes of the package that it has read.
+func (s *Images) UnpackLayer(ctx context.Context, d Digest, progress func(done int64)) (string, error) {
 	return s.build(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
 		room, buf := &spaceWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
-		listing, err := s.scanLayer(ctx, d, temp, func(i int, e image.Entry, content io.Reader) error {
+		listing, err := s.scanLayer(ctx, d, temp, progress, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
 				room.w = holeWriter{f}

@@ -263,7 +263,7 @@ func TestDamagedLayerHeals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := imageStore(t)
 			im := putImage(t, s, layer)
-			dir, err := s.Images.unpackLayer(t.Context(), im.layer(0))
+			dir, err := s.Images.UnpackLayer(t.Context(), im.layer(0), func(int64) {})
 			if err != nil || spoil(dir) != nil {
 				t.Fatal(dir, err)
 			}

@@ -70,7 +70,7 @@ func (s *Images) List(ctx context.Context, p image.Platform) (*image.Tree, error
 		if dir, ok := s.treeDir(d, suffixLayer); ok {
 			return dir, nil
 		}
-		return s.build(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, nil) })
+		return s.build(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
 	})
 	return t, err
 }
@@ -170,7 +170,7 @@ func (s *Images) claim(ctx context.Context, name string) (done func(), err error
 
 // scanLayer writes the listing of a layer into dir, and hands its files to store. It returns
 // the size of the listing.
-func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func(int, image.Entry, io.Reader) error) (int64, error) {
+func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress func(int64), store func(int, image.Entry, io.Reader) error) (int64, error) {
 	f, err := s.store.Open(d)
 	if err != nil {
 		return 0, err
@@ -181,7 +181,7 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func
 		return 0, err
 	}
 	sum := sha256.New()
-	r := io.TeeReader(contextReader{ctx, f}, sum)
+	r := io.TeeReader(contextReader{ctx, &progressReader{r: f, progress: progress}}, sum)
 	data := &dataBound{left: info.Size()*s.store.cfg.Limits.Ratio + ratioFree, next: store}
 	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+freeZeros), data.store)
 	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !intact(f, d) {
@@ -197,6 +197,20 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, store func
 	check := sha256.Sum256(b)
 	b = append(b, check[:]...)
 	return int64(len(b)), os.WriteFile(filepath.Join(dir, fileListing), b, 0o600)
+}
+
+// progressReader calls progress with the bytes read so far.
+type progressReader struct {
+	r        io.Reader
+	done     int64
+	progress func(int64)
+}
+
+func (p *progressReader) Read(b []byte) (int, error) {
+	n, err := p.r.Read(b)
+	p.done += int64(n)
+	p.progress(p.done)
+	return n, err
 }
 
 // scanLayer lists a layer behind its compression. It reads to the end, where the checksums are.
