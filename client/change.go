@@ -152,7 +152,7 @@ func (c *Client) await(ctx context.Context, g goal, bound limit) (Result, error)
 			c.notifyf(NoticeNote, "%s", last.note)
 			noted = last.note
 		}
-		c.progress(last.wait)
+		c.progress(last.wait + last.details)
 		// A fast stream of changes must not become a fast stream of reads.
 		if w.cursor == "" || isCode(err, api.CodeNotFound) {
 			pause.For(waiting, retryPause)

@@ -2,7 +2,9 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -33,53 +35,96 @@ func (s *imageSet) push(ctx context.Context) error {
 	return nil
 }
 
-// push sends the layers that no host has and then the image's own package, each to enough hosts.
-// Last it has the agent check the image.
-func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
-	var layers []image.Layer
+// imagePart is a package of an image: a layer, or the image's own.
+type imagePart struct {
+	image.Layer
+	what string // for people
+}
+
+// partsOf returns the distinct layers of all platforms, the lowest first, and then the image's own package.
+func partsOf(im *resolvedImage) (parts []imagePart) {
 	for _, platform := range im.image.Platforms {
-		layers = append(layers, platform.Layers...)
-	}
-	slices.SortFunc(layers, func(a, b image.Layer) int { return strings.Compare(a.Digest, b.Digest) })
-	layers = slices.Compact(layers)
-	var size, sent int64
-	for i, l := range layers {
-		what := fmt.Sprintf("layer %d of %d of %s", i+1, len(layers), textfile.AsTyped(im.name))
-		n, err := p.send(ctx, im, l, what, func() (io.ReadCloser, error) { return im.source.Open(ctx, l.Digest) })
-		if err != nil {
-			return err
+		for _, l := range platform.Layers {
+			if !slices.Contains(parts, imagePart{Layer: l}) {
+				parts = append(parts, imagePart{Layer: l})
+			}
 		}
-		size, sent = size+l.Size, sent+n
 	}
-	own := image.Layer{Digest: im.digest, Size: int64(len(im.content))}
-	if _, err := p.send(ctx, im, own, textfile.AsTyped(im.name), func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(im.content)), nil }); err != nil {
+	for i := range parts {
+		parts[i].what = fmt.Sprintf("layer %d of %d of %s", i+1, len(parts), textfile.AsTyped(im.name))
+	}
+	return append(parts, imagePart{image.Layer{Digest: im.digest, Size: int64(len(im.content))}, textfile.AsTyped(im.name)})
+}
+
+// push sends the packages of an image that no host has, and has the agent check the image. Meanwhile
+// each package spreads to enough hosts, and push waits for that too.
+func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
+	defer p.client.progress("")
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	parts := partsOf(im)
+	arrived, spread := make(chan imagePart, len(parts)), make(chan error, 1)
+	go func() {
+		err := p.spread(ctx, arrived)
+		if err != nil {
+			cancel(err)
+		}
+		spread <- err
+	}()
+	size, sent, err := p.send(ctx, im, parts, arrived)
+	close(arrived)
+	if err != nil {
+		cancel(err)
+		if spreadErr := <-spread; errors.Is(context.Cause(ctx), spreadErr) { // it failed first
+			return spreadErr
+		}
 		return err
 	}
-	if err := p.check(ctx, im); err != nil {
+	err = p.check(ctx, im)
+	p.client.progress("waiting until enough hosts have " + textfile.AsTyped(im.name))
+	if err := cmp.Or(<-spread, err); err != nil {
 		return err
 	}
 	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent", textfile.AsTyped(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
 	return nil
 }
 
-// send sends one package unless the mesh has it, and waits until enough hosts do. It returns the
-// bytes that it sent.
-func (p *imagePush) send(ctx context.Context, im *resolvedImage, l image.Layer, what string, open func() (io.ReadCloser, error)) (sent int64, err error) {
+// send sends the parts that the mesh lacks, and passes each part on once a host has it. It reports
+// each layer, unless the mesh has them all. It returns the bytes of all layers, and of those sent.
+func (p *imagePush) send(ctx context.Context, im *resolvedImage, parts []imagePart, arrived chan<- imagePart) (size, sent int64, err error) {
 	if im.source != nil {
 		if err := p.listPackages(ctx); err != nil {
-			return 0, err
+			return 0, 0, err
 		}
-		if !p.has[l.Digest] {
-			if err := p.put(ctx, im, l, what, open); err != nil {
-				return 0, err
+	}
+	lacks := func(part imagePart) bool { return im.source != nil && !p.has[part.Digest] }
+	report := slices.ContainsFunc(parts[:len(parts)-1], lacks)
+	for _, part := range parts {
+		outcome, n := "already there", int64(0)
+		if lacks(part) {
+			if err := p.put(ctx, im, part); err != nil {
+				return 0, 0, err
 			}
-			p.has[l.Digest], sent = true, l.Size
+			p.has[part.Digest], outcome, n = true, "sent", part.Size
+		}
+		if arrived <- part; part.Digest == im.digest {
+			break
+		}
+		if size, sent = size+part.Size, sent+n; report {
+			p.client.notifyf(NoticeLayer, "%s: %s, %s, %s", part.what, artifact.Digest(part.Digest).Short(), artifact.Bytes(part.Size), outcome)
 		}
 	}
-	if _, err := p.client.spread(ctx, l.Digest); err != nil {
-		return 0, fmt.Errorf("push %s: %w", what, err)
+	return size, sent, nil
+}
+
+// spread waits until enough hosts have each part. It runs beside the call, so it reports no progress.
+func (p *imagePush) spread(ctx context.Context, parts <-chan imagePart) error {
+	for part := range parts {
+		if _, err := p.client.spreadQuietly(ctx, part.Digest); err != nil {
+			return fmt.Errorf("push %s: %w", part.what, err)
+		}
 	}
-	return sent, nil
+	return nil
 }
 
 func (p *imagePush) listPackages(ctx context.Context) error {
@@ -97,24 +142,25 @@ func (p *imagePush) listPackages(ctx context.Context) error {
 	return nil
 }
 
-func (p *imagePush) put(ctx context.Context, im *resolvedImage, l image.Layer, what string, open func() (io.ReadCloser, error)) error {
+func (p *imagePush) put(ctx context.Context, im *resolvedImage, part imagePart) error {
 	agent, err := p.client.API()
 	if err != nil {
 		return err
 	}
-	r, err := open()
-	if err != nil {
-		return fmt.Errorf("read %s: %w", what, escapedError{err})
+	l, what := part.Layer, part.what
+	show := func(n int64) {
+		p.client.progress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
 	}
-	defer r.Close()
-	defer p.client.progress("")
-	name := im.name[strings.LastIndexByte(im.name, '/')+1:]
+	show(0)
+	name, r := im.name[strings.LastIndexByte(im.name, '/')+1:], io.NopCloser(bytes.NewReader(im.content))
 	if l.Digest != im.digest {
 		name += ".layer"
+		if r, err = im.source.Open(ctx, l.Digest); err != nil {
+			return fmt.Errorf("read %s: %w", what, escapedError{err})
+		}
 	}
-	content := &meter{r: r, show: func(n int64) {
-		p.client.progress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
-	}}
+	defer r.Close()
+	content := &meter{r: r, show: show}
 	err = agent.PutArtifact(ctx, l.Digest, name, content, l.Size)
 	switch unread := content.failed.Load(); {
 	case err != nil && unread != nil:
@@ -129,7 +175,6 @@ func (p *imagePush) put(ctx context.Context, im *resolvedImage, l image.Layer, w
 
 // check has the agent list the layers, and look for the users and programs of the apps in them.
 func (p *imagePush) check(ctx context.Context, im *resolvedImage) error {
-	defer p.client.progress("")
 	p.client.progress("checking " + textfile.AsTyped(im.name))
 	for heard := time.Now(); ; pause.For(ctx, 100*time.Millisecond) {
 		out, err := post[api.ImageChecked](ctx, p.client, "/v1/images/"+im.digest+"/check", nil, api.ImageCheck{Apps: im.apps})

@@ -14,7 +14,8 @@ type NoticeKind string
 
 // The kinds of notices.
 const (
-	NoticeProgress NoticeKind = "progress" // replaces the last progress; an empty text ends it
+	NoticeProgress NoticeKind = "progress" // replaces the last progress; an empty text ends it. Indented lines are details
+	NoticeLayer    NoticeKind = "layer"    // a layer of an image was sent, or the mesh has it already
 	NoticePushed   NoticeKind = "pushed"   // a package or an image, with its digest
 	NoticeWarning  NoticeKind = "warning"  // the call goes on, but the result may surprise
 	NoticeNote     NoticeKind = "note"     // input that is left out, or a rollback that has begun

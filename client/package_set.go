@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -148,23 +149,27 @@ func (b *packageSet) send(ctx context.Context, l *artifact.Local) (api.ArtifactS
 	return b.client.spread(ctx, string(l.Digest))
 }
 
-// meter is a reader that reports its progress every 4 MiB.
+// meter is a reader that reports its progress every 4 MiB, and each second on a slow link.
 type meter struct {
 	r     io.Reader
 	n     int64
 	shown int64
+	at    time.Time // of the last report
 	show  func(int64)
 
 	failed atomic.Pointer[error] // of r; the transport reads on a goroutine of its own
 }
 
 func (m *meter) Read(p []byte) (int, error) {
+	if m.at.IsZero() {
+		m.at = time.Now()
+	}
 	n, err := m.r.Read(p)
 	if err != nil && err != io.EOF { //nolint:errorlint // as io.Reader defines it
 		m.failed.Store(&err)
 	}
-	if m.n += int64(n); m.n-m.shown >= 4<<20 {
-		m.shown = m.n
+	if m.n += int64(n); m.n-m.shown >= 4<<20 || n > 0 && time.Since(m.at) >= time.Second {
+		m.shown, m.at = m.n, time.Now()
 		m.show(m.n)
 	}
 	return n, err
@@ -174,5 +179,9 @@ func (m *meter) Read(p []byte) (int, error) {
 func (c *Client) spread(ctx context.Context, digest string) (api.ArtifactSpread, error) {
 	defer c.progress("")
 	c.progress("waiting until enough hosts have " + digest)
+	return c.spreadQuietly(ctx, digest)
+}
+
+func (c *Client) spreadQuietly(ctx context.Context, digest string) (api.ArtifactSpread, error) {
 	return post[api.ArtifactSpread](ctx, c, "/v1/artifacts/"+digest+"/spread", nil, struct{}{})
 }

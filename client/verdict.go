@@ -12,6 +12,7 @@ type verdict struct {
 	wait string // the reason to keep waiting, in one line
 	mark string // changes between two checks if there was progress
 
+	details   string        // for the progress: indented lines, each behind a line break
 	stableFor time.Duration // for how long it must stay done before it counts
 	shortfall error         // with done: the part of the request that cannot be met
 	note      string        // a message to report at once, while the wait goes on

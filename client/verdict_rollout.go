@@ -21,7 +21,7 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 	for _, st := range list {
 		byName[st.App] = st
 	}
-	var missing []string
+	var missing, fetching []string
 	var marks strings.Builder
 	var all verdict
 	for _, app := range slices.Sorted(maps.Keys(versions)) {
@@ -38,6 +38,7 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 		}
 		if !v.done {
 			missing = append(missing, v.wait)
+			fetching = append(fetching, awaitingPackage(st)...)
 			marks.WriteString(app + v.mark)
 		}
 		all.stableFor = max(all.stableFor, v.stableFor)
@@ -49,7 +50,25 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 		}
 	}
 	all.done, all.wait, all.mark = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
+	if len(fetching) > maxDetails {
+		fetching = append(fetching[:maxDetails-1], fmt.Sprintf("\n  and %d more", len(fetching)-maxDetails+1))
+	}
+	all.details = strings.Join(fetching, "")
 	return all
+}
+
+// maxDetails is how many lines of details the progress has.
+const maxDetails = 8
+
+// awaitingPackage returns a line of details for each copy whose host fetches or unpacks its package.
+// The previous version runs during that time, and its reason has the progress.
+func awaitingPackage(st AppStatus) (lines []string) {
+	for _, cp := range st.Copies {
+		if cp.Why != "" && (cp.State == topology.CopyFetching || cp.Ready && cp.Version != st.Version) {
+			lines = append(lines, fmt.Sprintf("\n  %s on %s: %s", cp.ID, cp.Host, textfile.OneLine(cp.Why)))
+		}
+	}
+	return lines
 }
 
 // withHeld adds the apps whose versions wait for a job to that job's failure.

@@ -64,3 +64,21 @@ func TestRestartOfJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestProgressNamesEachFetchingHost(t *testing.T) {
+	st := topology.AppStatus{App: "web", Version: "v2", State: topology.AppRolling, Copies: []topology.CopyStatus{
+		{ID: "web/0", Host: "h1", Version: "v2", State: topology.CopyFetching, Why: "unpacking image"},
+		{ID: "web/1", Host: "h2", Version: "v1", State: topology.CopyRunning, Ready: true, Why: "version v2 waits: fetching image"},
+		{ID: "web/2", Host: "h3", Version: "v1", State: topology.CopyRunning, Ready: true},
+	}}
+	details := func() string { return applied(map[string]string{"web": "v2"}, []AppStatus{st}).details }
+	if got, want := details(), "\n  web/0 on h1: unpacking image\n  web/1 on h2: version v2 waits: fetching image"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	for range 20 {
+		st.Copies = append(st.Copies, st.Copies[0])
+	}
+	if got := details(); strings.Count(got, "\n") != maxDetails || !strings.HasSuffix(got, "\n  and 15 more") {
+		t.Errorf("%q", got)
+	}
+}

@@ -135,7 +135,7 @@ func (l *life) ganglion(t *testing.T, args ...string) string {
 	return out
 }
 
-var pushReport = regexp.MustCompile(`^.* were sent\n`)
+var pushReport = regexp.MustCompile(`(?m)^(layer \d+ of .*, (sent|already there)|.* were sent)\n`)
 
 // refusals checks that apply refuses a wrong login, a missing tag and root with image_root=off,
 // each in one line, and declares nothing.

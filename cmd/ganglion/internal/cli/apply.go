@@ -76,7 +76,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err := checkSet("apply", a.set, a.prune); err != nil {
 		return err
 	}
-	a.cli.pushed = a.cli.outUnlessJSON(a.format)
+	a.cli.pushed, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.json()
 	d, err := a.cli.mesh().Load(ctx, path)
 	if err != nil {
 		return err

@@ -45,7 +45,8 @@ type cli struct {
 
 	client        *client.Client // nil until mesh is called
 	pushed        io.Writer      // gets a line for each pushed package and image; nil: nobody
-	showsProgress bool           // the last line of errs is one of progress
+	progressLines int            // how many lines at the end of errs are progress
+	showsLayers   bool           // print a line for each layer of a pushed image
 
 	agent    *api.Client   // of tests; nil: GANGLION_ADDR picks the agent
 	patience time.Duration // of tests; 0: a completion waits for completionWait

@@ -26,6 +26,7 @@ func (c *cli) printNotice(n client.Notice) {
 	switch {
 	case n.Kind == client.NoticeWarning:
 		printWarnings(c, n.Text)
+	case n.Kind == client.NoticeLayer && !c.showsLayers:
 	case n.Kind != client.NoticePushed:
 		fmt.Fprintln(c.errs, n.Text)
 	case c.pushed != nil:

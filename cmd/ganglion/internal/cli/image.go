@@ -42,7 +42,7 @@ Apps get a pushed image at their next apply.`,
 		if in, ok := c.in.(*os.File); ok && term.IsTerminal(int(in.Fd())) && intent.IsImageName(args[0]) {
 			return usagef("image push: the image comes through standard input: docker save %[1]s | ganglion image push %[1]s", args[0])
 		}
-		c.pushed = c.errs
+		c.pushed, c.showsLayers = c.errs, !f.json()
 		pushed, err := c.mesh().PushImage(cmd.Context(), args[0])
 		if err != nil {
 			return fmt.Errorf("image push: %w", err)

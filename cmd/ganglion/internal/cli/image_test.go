@@ -120,7 +120,29 @@ func TestImageCommands(t *testing.T) {
 		expect(t, m, 0, "nothing to change", imageApp("wiki", there, ""), "plan -")
 		expect(t, m, 0, "nothing to change", imageApp("wiki", there, ""), "apply - --detach")
 		expect(t, m, exitChanges, "run.image", imageApp("wiki", writeFile(t, there, two), ""), "plan -")
+		checkLayerLines(t, m)
 	})
+}
+
+// checkLayerLines needs a mesh that has the lowest layer of savedImage.
+func checkLayerLines(t *testing.T, m *virtual.Mesh) {
+	short := func(file string) string { return sumOf(tarOf(map[string]string{file: "x"}))[:19] }
+	lines := func(name, file string) string {
+		return fmt.Sprintf("layer 1 of 2 of %s: %s, 2.0 KiB, already there\nlayer 2 of 2 of %[1]s: %[3]s, 2.0 KiB, sent\n", name, short("bin/shop"), short(file))
+	}
+	with := func(file string) string { return savedImage(t, native(image.Config{}), file) }
+	if r, _ := onMesh(t, m, with("p"), "image", "push", "p:1"); r.code != 0 || !strings.HasPrefix(r.errs, lines("p:1", "p")) {
+		t.Errorf("image push: %+v", r)
+	}
+	path := writeFile(t, filepath.Join(t.TempDir(), "a.tar"), with("a"))
+	if r, _ := onMesh(t, m, imageApp("layers", path, ""), "apply", "-", "--detach"); r.code != 0 || r.errs != lines(path, "a") || strings.Contains(r.out, "layer 1") {
+		t.Errorf("apply: %+v", r)
+	}
+	for _, args := range [][]string{{with("p"), "image", "push", "p:1"}, {with("j"), "image", "push", "j:1", "--json"}} {
+		if r, _ := onMesh(t, m, args[0], args[1:]...); r.code != 0 || strings.Contains(r.errs+r.out, "layer 1") {
+			t.Errorf("without a new layer, or with --json: %+v", r)
+		}
+	}
 }
 
 func TestMeshSetImageRoot(t *testing.T) {

@@ -38,7 +38,7 @@ func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	if a.yes && a.detach {
 		return usagef("apply: --yes approves the first output of a live program, and --detach does not wait for it; leave one out")
 	}
-	c.pushed = c.outUnlessJSON(a.format)
+	c.pushed, c.showsLayers = c.outUnlessJSON(a.format), !a.format.json()
 	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: set, Approve: a.yes, RequireRegistry: a.requireRegistry})
 	if err != nil {
 		return err

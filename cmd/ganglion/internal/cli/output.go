@@ -193,23 +193,32 @@ func (c *cli) painter(on bool) func(string) string {
 	}
 }
 
-// progress writes over the last line of a terminal, and clears it for "". Elsewhere it prints
-// nothing.
-func (c *cli) progress(line string) {
-	if !c.errTerm || line == "" && !c.showsProgress {
+// progress writes over the last progress on a terminal, and clears it for "". It shows the first line
+// of text and the indented ones. Elsewhere it prints nothing.
+func (c *cli) progress(text string) {
+	if !c.errTerm || text == "" && c.progressLines == 0 {
 		return
 	}
-	line, _, _ = strings.Cut(line, "\n")
 	width := c.width() - 1 // a line that is full may wrap
 	if width < 0 {
 		width = 110
 	}
-	if r := []rune(line); len(r) > width { // keep the subject at the start and the reason at the end
-		head := width / 3
-		line = string(r[:head]) + "…" + string(r[len(r)-width+head+1:])
+	var lines []string
+	for i, line := range strings.Split(text, "\n") {
+		if i > 0 && !strings.HasPrefix(line, "  ") {
+			continue
+		}
+		if r := []rune(line); len(r) > width { // keep the subject at the start and the reason at the end
+			head := width / 3
+			line = string(r[:head]) + "…" + string(r[len(r)-width+head+1:])
+		}
+		lines = append(lines, c.colour(true, dim, line))
 	}
-	fmt.Fprint(c.errs, "\r\x1b[K"+c.colour(true, dim, line))
-	c.showsProgress = line != ""
+	const clearLine, up = "\r\x1b[K", "\x1b[A"
+	fmt.Fprint(c.errs, strings.Repeat(clearLine+up, max(c.progressLines-1, 0))+clearLine+strings.Join(lines, "\n"))
+	if c.progressLines = len(lines); text == "" {
+		c.progressLines = 0
+	}
 }
 
 // ago prints an age in its two largest units.

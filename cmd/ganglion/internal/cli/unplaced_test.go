@@ -20,6 +20,17 @@ func TestProgressKeepsTheReason(t *testing.T) {
 	}
 }
 
+func TestProgressReplacesItsDetails(t *testing.T) {
+	var errs bytes.Buffer
+	c := &cli{errs: &errs, errTerm: true, env: func(string) (string, bool) { return "1", true }}
+	for _, text := range []string{"a\nb\n  c\n  d", "e", "", ""} {
+		c.progress(text)
+	}
+	if got := strings.NewReplacer("\r\x1b[K", "<clear>", "\x1b[A", "<up>").Replace(errs.String()); got != "<clear>a\n  c\n  d<clear><up><clear><up><clear>e<clear>" {
+		t.Errorf("shown: %q", got)
+	}
+}
+
 // TestDrainAsks: drain names each copy that no other host can take, with the reason, and stops
 // it only with the user's consent.
 func TestDrainAsks(t *testing.T) {
