@@ -17,11 +17,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/images"
 )
 
-var all = flag.Bool("all-images", false, "run all nine container images, as make images does")
+// All asks for the long form of the tests of images.
+var All = flag.Bool("all-images", false, "run all nine container images, as make images does")
 
 // Batches returns the groups of images to test. Each needs a mesh of its own, because their ports overlap.
 func Batches() [][]string {
-	if *all {
+	if *All {
 		return [][]string{images.Quick, images.Names[len(images.Quick):]}
 	}
 	return [][]string{images.Quick}

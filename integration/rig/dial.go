@@ -16,32 +16,35 @@ func (h *Host) Dial(ctx context.Context, network, addr string) (net.Conn, error)
 
 // DialIn connects to an IP address and port from the network namespace at a path.
 func DialIn(ctx context.Context, path, network, addr string) (conn net.Conn, err error) {
-	ns, err := netns.GetFromPath(path)
-	if err != nil {
-		return nil, err
-	}
-	defer ns.Close()
-	onSpareThread(func() {
-		if err = netns.Set(ns); err == nil {
-			conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-		}
+	err = In(path, func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
+		return err
 	})
 	return conn, err
 }
 
 // ListenIn listens in the network namespace at a path.
 func ListenIn(path, network, addr string) (l net.Listener, err error) {
+	err = In(path, func() (err error) {
+		l, err = net.Listen(network, addr)
+		return err
+	})
+	return l, err
+}
+
+// In runs f in the network namespace at a path. The sockets that f makes stay there.
+func In(path string, f func() error) error {
 	ns, err := netns.GetFromPath(path)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer ns.Close()
 	onSpareThread(func() {
 		if err = netns.Set(ns); err == nil {
-			l, err = net.Listen(network, addr)
+			err = f()
 		}
 	})
-	return l, err
+	return err
 }
 
 // onSpareThread runs f on a thread that ends afterwards. It is never the main thread, whose
