@@ -18,6 +18,7 @@ import (
 func TestOwnNetworks(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
+	t.Cleanup(rig.RemoveBinary)
 	lan := rig.New(t, 3).Hosts
 	var hosts []agent
 	var machines []paths.Machine
