@@ -16,7 +16,7 @@ import (
 
 const (
 	// passMark is the bit of a packet's mark without which the routing rules refuse to forward it to
-	// a copy. In the mark of a connection it stands for a port that is not declared. Tailscale,
+	// a copy. For the mark of a connection, see markFinal. Tailscale,
 	// Calico, Cilium, kube-proxy and CNI use other bits.
 	passMark = 0x1000
 
@@ -66,6 +66,7 @@ func (r *ruleset) addNetwork() {
 	}
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.set(setSame), same))
 	r.regular(chainRefuse,
+		markFinal(),
 		slices.Concat(protocol(unix.IPPROTO_TCP), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 		one(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
 	r.addGuard()
@@ -169,16 +170,13 @@ func (r *ruleset) sources() [][]expr.Any {
 	}
 }
 
-// balanceOthers adds the rule for the ports that an app does not declare. It marks the connection,
-// because retryRefused would make a closed port hang.
-func (r *ruleset) balanceOthers(chain *nftables.Chain, to []names.Backend) {
-	r.balance(chain, []expr.Any{
-		&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true},
-	}, to)
+// markFinal marks a connection whose refusal is final. retryRefused would make it hang.
+func markFinal() []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
 
-// wasDeclared matches the connections that balanceOthers has not marked.
-func (r *ruleset) wasDeclared() []expr.Any {
+// notFinal matches the connections that markFinal has not marked.
+func (r *ruleset) notFinal() []expr.Any {
 	if !r.network.copies.IsValid() {
 		return nil
 	}

@@ -160,7 +160,7 @@ func (r *ruleset) retryRefused() []expr.Any {
 		tcpFlags(tcpRST|tcpACK),
 		one(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
 		one(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), masked(word(ctAssured|ctDNAT), word(ctDNAT)),
-		r.wasToService(), r.wasDeclared(), one(&expr.Verdict{Kind: expr.VerdictDrop}))
+		r.wasToService(), r.notFinal(), one(&expr.Verdict{Kind: expr.VerdictDrop}))
 }
 
 func (r *ruleset) base(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
@@ -198,7 +198,7 @@ func (r *ruleset) change(before, next names.View) {
 				r.balance(chain, toPort(proto, uint16(p.Number)), p.Backends)
 			}
 		}
-		r.balanceOthers(chain, s.Others)
+		r.balance(chain, markFinal(), s.Others) // nothing need listen at such a port
 	}
 	for part := range slices.Chunk(added, elementsPerMessage) {
 		r.err = cmp.Or(r.err, r.conn.SetAddElements(r.services, part))
