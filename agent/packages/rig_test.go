@@ -38,7 +38,7 @@ func newRig(t *testing.T, edit ...func(*Config, *artifact.Config)) *rig {
 	r.store = open(t, stored)
 	cfg.Store = r.store
 	var err error
-	if cfg.Fetcher, err = artifact.NewFetcher(artifact.FetcherConfig{Store: r.store, Retry: time.Millisecond}); err != nil {
+	if cfg.Fetcher, err = artifact.NewFetcher(artifact.FetcherConfig{Store: r.store, Retry: time.Millisecond, Stall: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	if r.k, err = New(cfg); err != nil {
