@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -119,4 +120,11 @@ func TestStartsDuringCollections(t *testing.T) {
 		})
 	}
 	wg.Wait()
+}
+
+func TestInitFitsItsProgram(t *testing.T) {
+	first := uintptr(unsafe.Pointer(initAddress()))
+	if f, behind := runtime.FuncForPC(first), runtime.FuncForPC(first+initSize); !strings.Contains(f.Name(), "initCode") || behind.Entry() == first {
+		t.Errorf("%s has more than %d bytes; raise initSize", f.Name(), initSize)
+	}
 }
