@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -82,12 +81,12 @@ func (i Isolation) namespaces() (flags int) {
 
 // lifeScript returns the calls that make the namespaces of one start, and the mounts that show them.
 // They close standard input.
-func (p *Plan) lifeScript(groups []hierarchy) *spawn.Script {
+func (p *Plan) lifeScript() *spawn.Script {
 	s := &spawn.Script{}
 	s.Add("make the namespaces", unix.SYS_UNSHARE, p.namespaces())
 	s.Add("mount /dev/mqueue", unix.SYS_MOUNT, "mqueue", "/dev/mqueue", "mqueue", inert, 0).Tolerate(unix.ENOENT, unix.ENODEV)
-	for _, h := range groups {
-		s.Add("mount "+h.path, unix.SYS_MOUNT, "cgroup", h.path, h.kind, p.sysFlags(), h.controllers).Tolerate(unix.ENOENT)
+	if p.OwnCgroup && hasGroupsV2() {
+		s.Add("mount "+cgroupDir, unix.SYS_MOUNT, "cgroup", cgroupDir, "cgroup2", p.sysFlags(), 0)
 	}
 	s.Add("mount /proc", unix.SYS_MOUNT, "proc", "/proc", "proc", inert, 0)
 	for _, name := range slices.Sorted(maps.Keys(p.Sysctls)) {
@@ -132,76 +131,6 @@ func (p *Plan) protectProc(s *spawn.Script) {
 		default:
 			s.Add("hide "+path, unix.SYS_MOUNT, "/dev/null", path, 0, unix.MS_BIND, 0).Tolerate(unix.ENOENT)
 		}
-	}
-}
-
-const cgroupDir = "/sys/fs/cgroup"
-
-// hierarchy is a mount of control groups.
-type hierarchy struct{ path, kind, controllers string }
-
-// hierarchies returns the mounts in which a copy sees its own groups. Of version 1 it gets those
-// from which runtimes read their limits.
-func (p *Plan) hierarchies() (all []hierarchy) {
-	var top unix.Statfs_t
-	if !p.OwnCgroup || unix.Statfs(cgroupDir, &top) != nil {
-		return nil
-	}
-	if top.Type == unix.CGROUP2_SUPER_MAGIC {
-		return []hierarchy{{cgroupDir, "cgroup2", ""}}
-	}
-	own, _ := os.ReadFile("/proc/self/cgroup") // missing without control groups
-	for line := range strings.Lines(string(own)) {
-		_, rest, _ := strings.Cut(line, ":")
-		controllers, _, _ := strings.Cut(rest, ":")
-		if slices.ContainsFunc(strings.Split(controllers, ","), func(c string) bool {
-			return slices.Contains([]string{"memory", "cpu", "cpuacct", "cpuset", "pids"}, c)
-		}) {
-			all = append(all, hierarchy{filepath.Join(cgroupDir, controllers), "cgroup", controllers})
-		}
-	}
-	return all
-}
-
-// makeGroupDirs makes the mount points for hierarchies of version 1, and a link for each controller
-// that shares one.
-func makeGroupDirs(groups []hierarchy) error {
-	if len(groups) == 0 || groups[0].path == cgroupDir {
-		return nil
-	}
-	if err := mount("tmpfs", cgroupDir, "tmpfs", inert, "mode=755"); err != nil {
-		return err
-	}
-	var errs []error
-	for _, h := range groups {
-		errs = append(errs, os.Mkdir(h.path, 0o755))
-		for name := range strings.SplitSeq(h.controllers, ",") {
-			if name != h.controllers {
-				errs = append(errs, os.Symlink(h.controllers, filepath.Join(cgroupDir, name)))
-			}
-		}
-	}
-	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, ""))...)
-}
-
-// joinGroups adds the calls that put a process into groups of version 1, given as their cgroup.procs
-// files. The caller closes the files after the start. A failure is left to program.AttachV1, which reports it.
-func joinGroups(s *spawn.Script, procs []string) (files []*os.File) {
-	if len(procs) > 0 {
-		resetPriority(s) // a group of cpu refuses a real-time process
-	}
-	for _, path := range procs {
-		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // moving one thread takes no global lock
-			files = append(files, f)
-			s.Add("join a control group", unix.SYS_WRITE, f.Fd(), "0", 1).Tolerate(unix.EINVAL, unix.ENODEV, unix.EACCES)
-		}
-	}
-	return files
-}
-
-func closeAll(files []*os.File) {
-	for _, f := range files {
-		f.Close()
 	}
 }
 

@@ -25,20 +25,18 @@ type Namespace struct {
 	life   *spawn.Script // see Plan.lifeScript
 	init   *Init         // of the last start
 
-	groups   []hierarchy
 	volatile volatile
 	used     bool // a process may have written to volatile
 }
 
-// Mount makes the namespace of a prepared copy that does not run.
-func (p *Plan) Mount() (n *Namespace, err error) {
-	n = &Namespace{plan: p, groups: p.hierarchies()}
-	n.life = p.lifeScript(n.groups)
+// Mount makes the namespace of a prepared copy that does not run. groups is Process.Groups of its starts.
+func (p *Plan) Mount(groups ...string) (n *Namespace, err error) {
+	n = &Namespace{plan: p, life: p.lifeScript()}
 	if n.rest, err = p.attributes(); err != nil {
 		return nil, err
 	}
 	done := make(chan error)
-	go program.OwnThread(func() { done <- n.build() })
+	go program.OwnThread(func() { done <- n.build(groups) })
 	if err := <-done; err != nil {
 		n.Close()
 		return nil, fmt.Errorf("mount the image: %w", err)
@@ -59,7 +57,7 @@ func (n *Namespace) Close() {
 // build runs on a thread that ends with it. It takes all that it needs from the host, and then
 // changes its root. From there on the kernel resolves every link inside the image. It mounts no
 // /proc, whose links lead outside.
-func (n *Namespace) build() (err error) {
+func (n *Namespace) build(procs []string) (err error) {
 	p := n.plan
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return os.NewSyscallError("make a mount namespace", err)
@@ -74,10 +72,11 @@ func (n *Namespace) build() (err error) {
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return err
 	}
-	var taken, names mounts
+	var taken, names, groups mounts
 	defer taken.close()
 	defer names.close()
-	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p)); err != nil {
+	defer groups.close()
+	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p), groups.takeGroups(p, procs)); err != nil {
 		return err
 	}
 	run := p.listRun()
@@ -91,7 +90,7 @@ func (n *Namespace) build() (err error) {
 	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), makeGroupDirs(n.groups), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
+	if err := errors.Join(p.hideSys(), groups.placeGroups(), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
 		return err
 	}
 	n.volatile.note()

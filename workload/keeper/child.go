@@ -55,7 +55,7 @@ func (c *child) prepare(p Program) (err error) {
 		return err
 	}
 	if p.Image != nil {
-		if c.image, err = p.Image.Mount(); err != nil {
+		if c.image, err = p.Image.Mount(p.Attach...); err != nil {
 			return err
 		}
 	}

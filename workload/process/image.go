@@ -66,7 +66,7 @@ func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
 		}
 	}
 	if c.ns == nil {
-		if c.ns, err = c.plan.Mount(); err != nil {
+		if c.ns, err = c.plan.Mount(proc.Groups...); err != nil {
 			return err
 		}
 	}

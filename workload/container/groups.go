@@ -1,0 +1,94 @@
+//go:build linux
+
+package container
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+)
+
+const cgroupDir = "/sys/fs/cgroup"
+
+// hasGroupsV2 reports whether the host has only version 2 of control groups. Each start mounts that,
+// because drivers make a group anew after a kill.
+func hasGroupsV2() bool {
+	var top unix.Statfs_t
+	return unix.Statfs(cgroupDir, &top) == nil && top.Type == unix.CGROUP2_SUPER_MAGIC
+}
+
+// takeGroups takes the copy's groups of version 1, in the hierarchies from which runtimes read their
+// limits. They are the caller's, except for those in procs; see Process.Groups. A new mount would
+// cost milliseconds, because the kernel then visits every group of version 2.
+func (m *mounts) takeGroups(p *Plan, procs []string) error {
+	if !p.OwnCgroup || hasGroupsV2() {
+		return nil
+	}
+	own, _ := os.ReadFile("/proc/self/cgroup") // missing without control groups
+	for line := range strings.Lines(string(own)) {
+		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
+		controllers, path, _ := strings.Cut(rest, ":")
+		names := strings.Split(controllers, ",")
+		top, err := filepath.EvalSymlinks(filepath.Join(cgroupDir, names[0]))
+		if err != nil || !slices.ContainsFunc(names, func(c string) bool { return slices.Contains([]string{"memory", "cpu", "cpuacct", "cpuset", "pids"}, c) }) {
+			continue
+		}
+		dir := filepath.Join(top, path)
+		if i := slices.IndexFunc(procs, func(file string) bool { return strings.HasPrefix(file, top+"/") }); i >= 0 {
+			dir = filepath.Dir(procs[i])
+		} else if _, err := os.Stat(dir); err != nil { // a host that is a container has its group at the top
+			dir = top
+		}
+		if err := m.take(unix.AT_FDCWD, dir, 0, detached{path: filepath.Join(cgroupDir, controllers), flags: p.sysFlags()}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// placeGroups mounts the groups of takeGroups, with a link for each controller that shares a hierarchy.
+func (m *mounts) placeGroups() error {
+	if len(*m) == 0 {
+		return nil
+	}
+	if err := mount("tmpfs", cgroupDir, "tmpfs", inert, "mode=755"); err != nil {
+		return err
+	}
+	errs := []error{m.attach(nil)}
+	for _, d := range *m {
+		controllers := filepath.Base(d.path)
+		for name := range strings.SplitSeq(controllers, ",") {
+			if name != controllers {
+				errs = append(errs, os.Symlink(controllers, filepath.Join(cgroupDir, name)))
+			}
+		}
+	}
+	return errors.Join(append(errs, mount("", cgroupDir, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|inert, ""))...)
+}
+
+// joinGroups adds the calls that put a process into groups of version 1, given as their cgroup.procs
+// files. The caller closes the files after the start. A failure is left to program.AttachV1, which reports it.
+func joinGroups(s *spawn.Script, procs []string) (files []*os.File) {
+	if len(procs) > 0 {
+		resetPriority(s) // a group of cpu refuses a real-time process
+	}
+	for _, path := range procs {
+		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // moving one thread takes no global lock
+			files = append(files, f)
+			s.Add("join a control group", unix.SYS_WRITE, f.Fd(), "0", 1).Tolerate(unix.EINVAL, unix.ENODEV, unix.EACCES)
+		}
+	}
+	return files
+}
+
+func closeAll(files []*os.File) {
+	for _, f := range files {
+		f.Close()
+	}
+}
