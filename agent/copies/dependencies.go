@@ -22,7 +22,7 @@ type Services interface {
 	Up(app string) bool
 	// Place returns where an app's copies with their own network get their addresses, or else what
 	// they wait for.
-	Place(app string) (at netns.Place, waits string)
+	Place(app string, refers ...intent.Reference) (at netns.Place, waits string)
 	// Changed returns a channel that is closed when an answer may have changed.
 	Changed() <-chan struct{}
 }
@@ -33,8 +33,10 @@ type noServices struct{}
 func (noServices) Addr(intent.Reference) (netip.AddrPort, bool) { return netip.AddrPort{}, false }
 func (noServices) Fault() error                                 { return nil }
 func (noServices) Up(string) bool                               { return false }
-func (noServices) Place(string) (netns.Place, string)           { return netns.Place{}, "waits for a network" }
-func (noServices) Changed() <-chan struct{}                     { return nil }
+func (noServices) Place(string, ...intent.Reference) (netns.Place, string) {
+	return netns.Place{}, "waits for a network"
+}
+func (noServices) Changed() <-chan struct{} { return nil }
 
 // startOrder tracks the wait of one generation for the apps in its after list. It belongs to the
 // runner's goroutine.

@@ -47,7 +47,7 @@ func (c *copyNet) waits(o *order) string {
 	if !o.app.Run.OwnNetwork() || c.serves(o) {
 		return ""
 	}
-	_, why := c.cfg.Services.Place(o.id.App)
+	_, why := c.cfg.Services.Place(o.id.App, o.app.References()...)
 	return why
 }
 
@@ -65,7 +65,7 @@ func (c *copyNet) provide(o *order, fast bool) *workload.StartFailed {
 	var at netns.Place
 	if o.app.Run.OwnNetwork() {
 		var why string
-		if at, why = c.cfg.Services.Place(o.id.App); why != "" {
+		if at, why = c.cfg.Services.Place(o.id.App, o.app.References()...); why != "" {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-func (o *otherApps) Place(string) (netns.Place, string) {
+func (o *otherApps) Place(string, ...intent.Reference) (netns.Place, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.block.IsValid() {

@@ -1,13 +1,16 @@
 package services
 
 import (
+	"slices"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // Place returns where the copies of an app with its own network get their addresses on this host.
-// Until the kernel has the rules for them, it returns what they wait for instead.
-func (d *Directory) Place(app string) (at netns.Place, waits string) {
+// Until the kernel has the rules for them and for these references, it returns what they wait for instead.
+func (d *Directory) Place(app string, refers ...intent.Reference) (at netns.Place, waits string) {
 	s, _ := d.watch()
 	entry := s.table.Apps[app]
 	switch {
@@ -15,12 +18,16 @@ func (d *Directory) Place(app string) (at netns.Place, waits string) {
 		return at, `waits for service addresses in the kernel, which network = "own" needs; this host has none, because ` + s.why
 	case s.err != nil:
 		return at, "waits for this host's network: " + s.err.Error()
+	case s.unrouted != nil:
+		return at, "waits for this host's network: " + s.unrouted.Error()
 	case s.observer.Addr.Is6():
 		return at, `waits for an IPv4 address of this host, which network = "own" needs; set advertise to one`
 	case s.view.Network == nil:
 		return at, "waits for this host's block of addresses from the leader"
 	case entry.Slot == 0 || !entry.Own:
 		return at, "waits for the app's service address from the leader"
+	case slices.ContainsFunc(refers, func(r intent.Reference) bool { return !slices.Contains(entry.Refers, r.App) }):
+		return at, "waits for the rules of its references from the leader"
 	}
 	return netns.Place{Block: s.view.Self.Block, Group: uint32(entry.Slot)}, "" //nolint:gosec // a slot is small
 }

@@ -41,6 +41,7 @@ type provided struct {
 	err       error // the view is not fully provided
 
 	unpublished string // describes a published port that this host cannot provide
+	unrouted    error  // why the host does not forward for copies with their own network
 }
 
 // provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's
@@ -56,6 +57,7 @@ type provider struct {
 	refusal   string           // why the kernel does not get that range
 	replaced  int
 	held      heldPorts
+	unrouted  error
 
 	upstream *resolver.Upstream // the host's resolver
 
@@ -120,7 +122,7 @@ func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, runni
 	unpublished := p.held.hold(s.view)
 	err := p.balance(s)
 	out := p.idle()
-	out.unpublished = unpublished
+	out.unpublished, out.unrouted = unpublished, p.unrouted
 	// Copies that started with a forwarder keep using it after the host has got its table.
 	if p.inherited = p.inherited && p.forwarder.Running(); out.mode == api.ServicesForward || p.inherited {
 		out.forwarded, out.err = p.forward(s.view, assigned, running)
@@ -163,20 +165,28 @@ func (p *provider) balance(s *snapshot) error {
 	return p.balancer.Mend()
 }
 
-// apply writes the table. Links forward for copies only while the table confines them.
+// apply writes the table. Links forward for copies only while the table confines them. A failure of
+// the forwarding concerns only copies with their own network, so it goes to p.unrouted.
 func (p *provider) apply(s *snapshot) error {
-	write := func(uplinks []string) error {
-		p.balancer.Confine(uplinks)
-		replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
-		if replaced && err == nil {
-			p.replaced++
-		}
+	f := forwarding(p.host.Dir)
+	var plan kernel.ForwardingPlan
+	if s.view.Network == nil {
+		p.unrouted = f.Restore()
+	} else {
+		plan, p.unrouted = f.Plan()
+	}
+	p.balancer.Confine(plan.Uplinks)
+	replaced, err := p.balancer.Apply(s.view, s.observer.Addr)
+	if err != nil {
 		return err
 	}
-	if s.view.Network == nil {
-		return errors.Join(forwarding(p.host.Dir).Restore(), write(nil))
+	if replaced {
+		p.replaced++
 	}
-	return forwarding(p.host.Dir).TurnOn(write)
+	if p.unrouted == nil {
+		p.unrouted = plan.TurnOn()
+	}
+	return nil
 }
 
 func forwarding(dir string) kernel.Forwarding {

@@ -214,7 +214,7 @@ func (h *Host) start() (err error) {
 		argv = append(argv, "--bind="+dir+":"+inside)
 	}
 	h.nspawn = exec.Command(argv[0], argv[1:]...)
-	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
+	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
 	h.nspawn.Stdout, h.nspawn.Stderr = h.console, h.console
 	group, err := h.makeGroup()
 	if err != nil {

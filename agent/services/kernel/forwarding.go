@@ -23,15 +23,23 @@ type Forwarding struct {
 	File string
 }
 
-// TurnOn makes the links forward. Before that it passes confine the links of other programs that
-// forward only for copies. A host with ip_forward is a router already, and has no such links.
-func (f Forwarding) TurnOn(confine func(uplinks []string) error) error {
-	router, off, err := linksOff()
-	if err != nil {
-		return err
-	}
+// ForwardingPlan names the links whose forwarding is to be turned on.
+type ForwardingPlan struct {
+	// Uplinks are the links of other programs that forward only for copies, also those that do so
+	// already. A host with ip_forward is a router, and has none.
+	Uplinks []string
+	off     []string
+}
+
+// Plan finds the links that do not forward, and records the uplinks. After an error the plan still
+// has the uplinks that were recorded before.
+func (f Forwarding) Plan() (ForwardingPlan, error) {
 	before, _ := os.ReadFile(f.File) // missing: none yet
 	uplinks := strings.Fields(string(before))
+	router, off, err := linksOff()
+	if err != nil {
+		return ForwardingPlan{Uplinks: uplinks}, err
+	}
 	foreign := func(name string) bool { return !strings.HasPrefix(name, netns.LinkPrefix) }
 	if router {
 		uplinks, off = nil, slices.DeleteFunc(off, foreign)
@@ -43,14 +51,14 @@ func (f Forwarding) TurnOn(confine func(uplinks []string) error) error {
 	}
 	if text := strings.Join(uplinks, "\n"); text != string(before) {
 		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" { // a full disk must not cut copies off
-			return fmt.Errorf("record the links that forward for copies: %w", err)
+			return ForwardingPlan{Uplinks: uplinks}, fmt.Errorf("record the links that forward for copies: %w", err)
 		}
 	}
-	if err := confine(uplinks); err != nil {
-		return err
-	}
-	return setForwarding(off, "1")
+	return ForwardingPlan{uplinks, off}, nil
 }
+
+// TurnOn makes the links forward. Call it once the table confines the uplinks.
+func (p ForwardingPlan) TurnOn() error { return setForwarding(p.off, "1") }
 
 // Restore undoes TurnOn.
 func (f Forwarding) Restore() error {

@@ -32,7 +32,7 @@ func (h *host) randomView(r *rand.Rand) names.View {
 		name := fmt.Sprint("a", i)
 		a := names.App{Slot: slot + 1, Own: r.IntN(4) > 0, Set: []string{"", "shop", `my "blog"; {`}[r.IntN(3)], Refers: []string{fmt.Sprint("a", r.IntN(4))}}
 		publish := []string{"", fmt.Sprint(8080 + slot), fmt.Sprint("127.0.0.1:", 8080+slot)}[r.IntN(3)]
-		a.Ports = []topology.ServicePort{{Name: "http", Number: 80, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: publish}.Published()}}
+		a.Ports = []topology.ServicePort{{Name: "http", Number: 80, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(publish)}.Published()}}
 		for n := range r.IntN(3) {
 			at := byte(1 + r.IntN(2))
 			c := names.Copy{N: n, Host: fmt.Sprint("h", at), Ready: true}
@@ -90,12 +90,11 @@ func TestForwardingIsTurnedOnAndRestored(t *testing.T) {
 	f := Forwarding{File: filepath.Join(t.TempDir(), "uplinks")}
 	expect := func(when, uplinks, forwarding string) {
 		t.Helper()
-		err := f.TurnOn(func(got []string) error {
-			if got := strings.Join(slices.Sorted(slices.Values(got)), " "); got != uplinks {
-				t.Errorf("%s: confined %q, want %q", when, got, uplinks)
-			}
-			return nil
-		})
+		plan, err := f.Plan()
+		if got := strings.Join(slices.Sorted(slices.Values(plan.Uplinks)), " "); err != nil || got != uplinks {
+			t.Errorf("%s: uplinks %q, want %q: %v", when, got, uplinks, err)
+		}
+		err = plan.TurnOn()
 		if got := h.sh(conf + "cat all/forwarding eth0/forwarding eth1/forwarding | tr -d '\n'"); err != nil || got != forwarding {
 			t.Errorf("%s: all, eth0 and eth1 have %s, want %s: %v", when, got, forwarding, err)
 		}
