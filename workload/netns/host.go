@@ -68,7 +68,7 @@ func (h *Host) deleteReleased() {
 	h.released = nil
 	h.mu.Unlock()
 	if !h.cfg.Simulated {
-		if err := destroy(list); err != nil {
+		if err := destroy(list, h.cfg.ForPID1); err != nil {
 			h.cfg.Logger.Warn("remove the networks of copies", "error", err)
 		}
 	}
@@ -161,7 +161,7 @@ func (h *Host) Make(id workload.CopyID, version string, at Place) (workload.Net,
 			h.Release(n)
 			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
 		}
-		if err := unpin(n); err != nil { // the address stays in use
+		if err := unpin(n, h.cfg.ForPID1); err != nil { // the address stays in use
 			return workload.Net{}, fmt.Errorf("make the copy's network: %w", err)
 		}
 	}
@@ -207,7 +207,7 @@ func Remove(cfg Config) error {
 		return nil
 	}
 	pins, err := listPins(cfg.Dir)
-	if err := errors.Join(err, destroy(pins)); err != nil {
+	if err := errors.Join(err, destroy(pins, cfg.ForPID1)); err != nil {
 		return fmt.Errorf("remove the networks of copies: %w", err)
 	}
 	_ = os.Remove(cfg.Dir) // most agents never made it

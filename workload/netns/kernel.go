@@ -139,7 +139,7 @@ func linkOf(n workload.Net) (netlink.Link, error) {
 //
 // A link is deleted by name, because an open socket can keep its namespace alive. One that had no
 // alias yet never had a socket, and goes with its pin.
-func destroy(list []workload.Net) error {
+func destroy(list []workload.Net, forPID1 bool) error {
 	var errs []error
 	var flows flowsOf
 	for _, n := range list {
@@ -162,7 +162,7 @@ func destroy(list []workload.Net) error {
 		}
 	}
 	for _, n := range list {
-		errs = append(errs, unpin(n))
+		errs = append(errs, unpin(n, forPID1))
 	}
 	return errors.Join(errs...)
 }

@@ -81,18 +81,21 @@ func pin(ns *os.File, n workload.Net, forPID1 bool) error {
 		return nil
 	}
 	if forPID1 {
-		if err := asPID1(bind); err != nil {
+		if err := asPID1(bind); err != nil && !errors.Is(err, fs.ErrNotExist) { // the caller may have a /run of its own
 			return err
 		}
 	}
 	return bind()
 }
 
-// unpin removes a pin. Removing its file unmounts it in all other mount namespaces.
-func unpin(n workload.Net) error {
-	for unix.Unmount(n.Namespace, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) == nil {
-		continue // a mount that has spread may lie on top of the caller's own
+// unpin removes a pin. Removing its file unmounts it in all other mount namespaces. The agent's unit
+// has the mount twice, once hidden, and only an unmount at PID 1 reaches the hidden one.
+func unpin(n workload.Net, forPID1 bool) error {
+	unmount := func() error { return unix.Unmount(n.Namespace, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) }
+	if forPID1 {
+		_ = asPID1(unmount) // the removal reports a mount that is left
 	}
+	_ = unmount()
 	if err := os.Remove(n.Namespace); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
