@@ -145,7 +145,7 @@ func serviceNotes(state *topology.State, st topology.AppStatus, reports HostRepo
 			note("why "+why, fmt.Sprintf("%s on %s reaches other apps through a forwarder on loopback, because %s: names do not resolve there, and traffic is slower", st.App, c.Host, why))
 		}
 		for _, ready := range r.Services.Ready {
-			if alone || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {
+			if alone && !ready.Own.IsValid() || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {
 				continue
 			}
 			for _, port := range slices.Sorted(maps.Keys(ready.Loopback)) {

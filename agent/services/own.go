@@ -71,8 +71,6 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 		key := topology.CopyKey(c.ID)
 		if c.Unchecked {
 			assume(key)
-		} else if c.Ready && c.Net.Namespace != "" && !c.Addr.IsValid() { // nothing reaches its ports
-			out = append(out, names.Ready{Copy: key})
 		} else if c.Ready {
 			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
 		}

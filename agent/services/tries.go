@@ -180,7 +180,9 @@ func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]ap
 	maps.DeleteFunc(copies, func(key topology.CopyKey, _ names.Listening) bool { return key.App != app })
 	var ports []int
 	for _, l := range copies {
-		ports = slices.AppendSeq(ports, maps.Values(l.Ports))
+		if !l.Own.IsValid() {
+			ports = slices.AppendSeq(ports, maps.Values(l.Ports))
+		}
 	}
 	found, err := t.ask(ctx, ports)
 	out := map[string]map[string]api.PortReach{}
@@ -190,7 +192,9 @@ func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]ap
 			r := found[number]
 			port, _ := service.Port(name)
 			switch addr, confined := l.Loopback[name]; {
-			case r.Outcome == api.ReachOpen && port.Port().TCP():
+			case l.Own.IsValid() && !confined:
+				r = api.PortReach{Outcome: api.ReachUnknown, Why: "a copy with its own network is not tried; ganglion hosts reports a closed link"}
+			case r.Outcome == api.ReachOpen && port.Port().TCP() && !l.Own.IsValid():
 			case confined:
 				r = api.PortReach{Outcome: api.ReachLoopback, Why: api.LoopbackRemedy(addr)}
 			case !port.Port().TCP():
