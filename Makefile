@@ -79,7 +79,7 @@ screenshots: deps
 # Then singletons under faults for SOAK, with the lease timers that meshes have; and
 # what a freeze and the gate held, until it is held no more. Before that, ten
 # thousand histories of the action budget, the freeze and the failure gate, and a hundred with whole agents.
-# After it, a host whose disk fills up again and again, for SOAK, and service addresses through a hundred cuts.
+# After it, a host whose disk fills up again and again, for SOAK, a thousand networks of copies, and service addresses through a hundred cuts.
 soak: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime
@@ -87,6 +87,7 @@ soak: deps
 	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
+	GANGLION_TEST_NETWORKS=1000 $(GO) test -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
 	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
 
 # The figures of docs/scale.md: whole agents in virtual time, real agents among thousands of
