@@ -238,6 +238,7 @@ var endpoints = []struct {
 	{"GET /v1/local/services", "", nil, anyMember},
 	{"GET /v1/local/endpoints/{app}", "/v1/local/endpoints/none", nil, anyMember},
 	{"POST /v1/try", "", api.TryRequest{}, "host"},
+	{"POST /v1/try/link", "", api.TryLinkRequest{}, "host"},
 	{"POST /v1/duplicate", "", api.Duplicate{Host: "h2"}, "host handed-on-agent"},
 	{"POST /v1/lease", "", api.LeaseRequest{Host: "h2"}, "host"},
 	{"POST /v1/permit", "", api.PermitRequest{Action: api.ActRequest{Host: "h2"}}, "host"},

@@ -85,6 +85,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	}
 	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
 	p.Warnings = append(p.Warnings, api.UnknownPlaces(in, b.State)...)
+	p.Warnings = append(p.Warnings, api.LinkWarnings(in, b.State)...)
 	if len(p.Refused) > 0 {
 		var lines []string
 		for _, k := range b.State.Signing().Keys {

@@ -2,8 +2,11 @@ package api
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // The ways in which a host provides service addresses.
@@ -59,6 +62,40 @@ const MaxTried = 256
 // The answer is a list with one outcome for each port.
 type TryRequest struct {
 	Ports []int `json:"ports"`
+}
+
+// TryLinkRequest is the body of POST /v1/try/link. A host asks another for datagrams to the port of
+// the link and through the link.
+type TryLinkRequest struct {
+	Nonce  uint32 `json:"nonce"`            // begins each datagram
+	Ladder bool   `json:"ladder,omitempty"` // send many sizes, not only a small and a full one
+}
+
+// TryLinkResponse is the answer to a TryLinkRequest.
+type TryLinkResponse struct {
+	MTU    int        `json:"mtu"`    // the size of the full datagrams
+	Caller netip.Addr `json:"caller"` // the source of the request, as the answering host sees it
+}
+
+// LinkNote says whether a link encrypts. It takes "" for a link that the mesh has yet to choose.
+func LinkNote(link string) string {
+	const traffic = `traffic of copies with network = "own" between hosts `
+	switch link {
+	case topology.LinkWireGuard:
+		return traffic + "is encrypted (link=wireguard)"
+	case topology.LinkVXLAN:
+		return traffic + "is not encrypted (link=vxlan); if the kernels of all hosts have WireGuard, run: ganglion mesh set link=wireguard"
+	}
+	return traffic + "is encrypted only if the kernels of all hosts have WireGuard; to require that, run: ganglion mesh set link=wireguard"
+}
+
+// LinkWarnings returns the LinkNote if apps of in may send unencrypted between hosts.
+func LinkWarnings(in intent.Intents, state *topology.State) []string {
+	own := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
+	if link := state.Network().Link; own && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {
+		return []string{LinkNote(link)}
+	}
+	return nil
 }
 
 // The outcomes of trying a port from another host.

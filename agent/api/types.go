@@ -216,6 +216,8 @@ type ApplyResponse struct {
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
 	// BackupWarnings are about the passwords of backup targets, and about hosts without restic.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
+	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
+	LinkWarnings []string `json:"link_warnings,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
 	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.

@@ -15,6 +15,8 @@ type Network struct {
 	Port  int             `json:"port,omitempty"` // UDP port of the link
 	MTU   int             `json:"mtu,omitempty"`  // no host's link has a higher one
 	Hosts map[string]Peer `json:"hosts,omitempty"`
+	// Generation is that of the gossip key. Each host makes a new WireGuard key when it changes.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // Peer is a host of the Network.
@@ -36,7 +38,7 @@ func (n *Network) Equal(o *Network) bool {
 	if n == o || n == nil || o == nil {
 		return n == o
 	}
-	return n.Range == o.Range && n.Link == o.Link && n.Port == o.Port && n.MTU == o.MTU && maps.Equal(n.Hosts, o.Hosts)
+	return n.Range == o.Range && n.Link == o.Link && n.Port == o.Port && n.MTU == o.MTU && n.Generation == o.Generation && maps.Equal(n.Hosts, o.Hosts)
 }
 
 // Peer returns a host of the network. n may be nil.
@@ -46,6 +48,11 @@ func (n *Network) Peer(host string) (Peer, bool) {
 	}
 	p, ok := n.Hosts[host]
 	return p, ok
+}
+
+// Linked reports whether the link can reach a host.
+func (n *Network) Linked(p Peer) bool {
+	return p.Addr.IsValid() && (n.Link == topology.LinkVXLAN || n.Link == topology.LinkWireGuard && p.Key != "")
 }
 
 // Settings returns the settings that n follows from.
@@ -61,6 +68,7 @@ func buildNetwork(state *topology.State, reports map[string]Reported, previous *
 	}
 	settings := state.Network()
 	n := &Network{Range: settings.Prefix(), Link: settings.Link, Port: settings.Port, MTU: settings.MTU, Hosts: map[string]Peer{}}
+	n.Generation = state.Trust().Rotation.Generation()
 	for h := range state.EachHost() {
 		if h.Block == 0 {
 			continue

@@ -88,6 +88,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
 	obs := s.view.leader.Observations(state)
 	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
+	resp.LinkWarnings = api.LinkWarnings(in, state)
 	if obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)
 	}
@@ -225,7 +226,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = slices.Concat(preview.Warnings, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs))
+	preview.Warnings = slices.Concat(preview.Warnings, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")

@@ -161,6 +161,7 @@ func (s *Server) routeServices(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/services", readMesh, to.here(services.getLocalServices))
 	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", readApp, to.here(services.getLocalEndpoints))
 	s.mux.HandleFunc("POST /v1/try", asAgent, to.here(services.postTry))
+	s.mux.HandleFunc("POST /v1/try/link", asAgent, to.here(services.postTryLink))
 }
 
 func (s *Server) routeStreams(cfg *Config, to *dispatcher) {

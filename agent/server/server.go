@@ -154,6 +154,8 @@ type Services interface {
 	Describe() api.Services
 	// TryCopies has another host try this host's ready copies of an app. The result is by copy and port.
 	TryCopies(ctx context.Context, app string) map[string]map[string]api.PortReach
+	// TryLink sends datagrams to a host through the link, and returns the size of the largest.
+	TryLink(host string, req api.TryLinkRequest) (mtu int, err error)
 }
 
 // Copies runs the copies of this host.

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
@@ -92,6 +93,24 @@ func (s *servicesAPI) postTry(r *http.Request, body []byte) (any, error) {
 	}
 	dials.Wait()
 	return outcomes, nil
+}
+
+// postTryLink sends datagrams to the asking host, and to no other.
+func (s *servicesAPI) postTryLink(r *http.Request, body []byte) (any, error) {
+	var req api.TryLinkRequest
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	c, err := callerOf(r)
+	if err != nil || !c.isHost(c.peer.Host) {
+		return nil, api.Errorf(api.CodeDenied, "try link: only an agent may, and only its own")
+	}
+	mtu, err := s.services.TryLink(c.peer.Host, req)
+	if err != nil {
+		return nil, api.Errorf(api.CodeRejected, "try link of host %s: %v", c.peer.Host, err)
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return api.TryLinkResponse{MTU: mtu, Caller: from.Addr().Unmap()}, nil
 }
 
 // addReach has the host of each endpoint try its ports from another host.

@@ -108,6 +108,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	defer k.provider.close()
 	defer parts.Wait()
 	walls := newFirewalls(k.cfg.Host.Firewall, k.cfg.Notes, k.cfg.Logger)
+	probe := &linkProbe{tries: k.tries, rules: make(chan struct{}, 1)}
 	parts.Go(func() { k.cfg.Replica.follow(ctx, k.cfg.Fetch, k.cfg.Mesh) })
 	if k.cfg.Host.Mode != ModeSimulated {
 		parts.Go(func() { k.naming.run(ctx, k.cfg.Directory) })
@@ -116,9 +117,10 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	if b := k.provider.balancer; b != nil {
 		parts.Go(func() { k.serveCopies(ctx) })
+		parts.Go(func() { probe.run(ctx) })
 		parts.Go(func() { (&sweeper{pool: k.cfg.Mesh.Pool, log: k.cfg.Logger}).run(ctx, k.cfg.Directory) })
 		parts.Go(func() {
-			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules); notify.Send(walls.rules) }); err != nil {
+			if err := b.Watch(ctx, func() { k.Wake(); notify.Send(k.tries.rules); notify.Send(walls.rules); notify.Send(probe.rules) }); err != nil {
 				k.cfg.Logger.Warn("a flush of the nftables ruleset will not be noticed until the agent restarts", "error", err)
 			}
 		})

@@ -1,7 +1,9 @@
 package services
 
 import (
+	"bytes"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,19 +23,20 @@ import (
 const (
 	// linkFile marks a data directory whose agent has set up the network of copies.
 	linkFile = "link.installed"
-	// linkKeyFile holds the private WireGuard key.
+	// linkKeyFile holds a generation of 8 bytes, and its private WireGuard key.
 	linkKeyFile = "link.key"
 )
 
 // meshLink keeps this host's part of the network of copies. It belongs to the Keeper's goroutine,
 // except for report.
 type meshLink struct {
-	cfg       Config
-	installed bool
-	applied   link.Config
-	at        time.Time // of the last write; zero: the next step writes
-	free      bool      // the range overlaps no network of this host
-	status    atomic.Pointer[api.LinkReport]
+	cfg        Config
+	installed  bool
+	applied    link.Config
+	at         time.Time // of the last write; zero: the next step writes
+	free       bool      // the range overlaps no network of this host
+	generation uint64    // of applied.Key
+	status     atomic.Pointer[api.LinkReport]
 }
 
 func newMeshLink(cfg Config) *meshLink {
@@ -144,22 +147,25 @@ func (l *meshLink) uninstall() {
 }
 
 // loadKey reads the private key if the mesh may use WireGuard. It makes a new one if the file is
-// missing or damaged.
+// missing, damaged or of another generation.
 func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
-	if !wireGuard || c.Network.Link == topology.LinkVXLAN || c.Key != (link.Key{}) {
+	if !wireGuard || c.Network.Link == topology.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
 		return nil
 	}
-	var key link.Key
-	path := filepath.Join(l.cfg.Host.Dir, linkKeyFile)
-	if data, _ := os.ReadFile(path); len(data) == len(key) {
-		c.Key = link.Key(data)
-		return nil
+	path, head := filepath.Join(l.cfg.Host.Dir, linkKeyFile), binary.BigEndian.AppendUint64(nil, c.Network.Generation)
+	data, _ := os.ReadFile(path)
+	key, ok := bytes.CutPrefix(data, head)
+	if !ok || len(key) != len(c.Key) {
+		key = make([]byte, len(c.Key))
+		rand.Read(key)
+		if err := durable.Replace(path, append(head, key...), 0o600); err != nil {
+			if c.Key != (link.Key{}) {
+				return nil // the old key serves until the disk takes the new one
+			}
+			return fmt.Errorf("save a new WireGuard key: %w", err)
+		}
 	}
-	rand.Read(key[:])
-	if err := durable.Replace(path, key[:], 0o600); err != nil {
-		return fmt.Errorf("save a new WireGuard key: %w", err)
-	}
-	c.Key = key
+	c.Key, l.generation = link.Key(key), c.Network.Generation
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -34,7 +35,8 @@ var loopbackRange = netip.MustParsePrefix("127.0.0.0/8")
 type layout struct {
 	copies  netip.Prefix
 	block   netip.Prefix
-	port    int // of the link between hosts
+	port    int  // of the link between hosts
+	plain   bool // the link does not authenticate its packets
 	uplinks []string
 }
 
@@ -42,11 +44,11 @@ func layoutOf(view names.View, uplinks []string) layout {
 	if view.Network == nil {
 		return layout{}
 	}
-	return layout{view.Network.Range, view.Self.Block, view.Network.Port, uplinks}
+	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks}
 }
 
 func (l layout) equal(o layout) bool {
-	return l.copies == o.copies && l.block == o.block && l.port == o.port && slices.Equal(l.uplinks, o.uplinks)
+	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && slices.Equal(l.uplinks, o.uplinks)
 }
 
 func (l layout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -57,7 +59,7 @@ func (r *ruleset) addNetwork() {
 	if !r.network.copies.IsValid() {
 		return
 	}
-	for _, name := range []string{setSenders, setRefers, setPublished, setBound} {
+	for _, name := range []string{setSenders, setHosts, setRefers, setPublished, setBound} {
 		r.err = cmp.Or(r.err, r.conn.AddSet(r.set(name), nil))
 	}
 	var same []nftables.SetElement
@@ -70,6 +72,7 @@ func (r *ruleset) addNetwork() {
 		slices.Concat(protocol(unix.IPPROTO_TCP), one(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 		one(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
 	r.addGuard()
+	r.addLinkGuard()
 	r.addIsolation()
 	r.addAdmission()
 	r.addForward()
@@ -96,6 +99,15 @@ func (r *ruleset) addGuard() {
 		slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, "lo"), accept()),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), drop()),
 		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copies), drop()))
+}
+
+// addLinkGuard lets only the hosts of the mesh send into a link that does not authenticate them.
+func (r *ruleset) addLinkGuard() {
+	if r.network.plain {
+		stranger := []expr.Any{loadAddr(firstWord, saddrOffset), &expr.Lookup{SourceRegister: firstWord, SetName: setHosts, Invert: true}}
+		r.base("guard-input", nftables.ChainTypeFilter, nftables.ChainHookInput, priorityGuard,
+			slices.Concat(toPort(unix.IPPROTO_UDP, uint16(r.network.port)), stranger, drop()))
+	}
 }
 
 // addIsolation refuses the connections of this host's copies to apps of other sets.

@@ -23,6 +23,7 @@ const (
 	setPublished = "published" // from a protocol and port to the chain that publishes it
 	setBound     = "bound"     // the same, for a port at one address
 	setSame      = "same"      // each address of the block, twice
+	setHosts     = "hosts"     // the addresses of the hosts of the link
 )
 
 // setOfApps returns a name that nft can read back. That of a set of apps is any text.
@@ -71,6 +72,11 @@ func elementsOf(view names.View) elements {
 	}
 	e := elements{map[string]bool{}, map[element]string{}}
 	add := func(set, chain string, key ...[]byte) { e.chains[element{set, string(slices.Concat(key...))}] = chain }
+	for _, p := range view.Network.Hosts {
+		if p.Addr.Is4() {
+			add(setHosts, "", p.Addr.AsSlice())
+		}
+	}
 	for _, s := range view.Services {
 		if s.Sender == 0 {
 			continue

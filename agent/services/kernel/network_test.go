@@ -3,19 +3,21 @@ package kernel
 import (
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-var twoHosts = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16"), Port: 7949, Hosts: map[string]names.Peer{
+var twoHosts = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16"), Link: topology.LinkVXLAN, Port: 7949, Hosts: map[string]names.Peer{
 	"h1": {Block: netip.MustParsePrefix("10.198.1.0/24"), Addr: netip.MustParseAddr("10.77.0.1")},
 	"h2": {Block: netip.MustParsePrefix("10.198.2.0/24"), Addr: netip.MustParseAddr("10.77.0.2")},
 }}
@@ -110,4 +112,29 @@ func TestForwardingIsTurnedOnAndRestored(t *testing.T) {
 	expect("on a router", "", "111")
 	h.sh(conf + "echo 0 >all/forwarding")
 	expect("after ip_forward was turned off", "eth0 eth1", "011")
+}
+
+func TestOnlyHostsSendIntoVXLAN(t *testing.T) {
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	table := names.Table{Range: h.prefix, Network: twoHosts}
+	if _, err := h.Apply(table.View(names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil)}), h.self); err != nil {
+		t.Fatal(err)
+	}
+	link, err := net.ListenUDP("udp4", &net.UDPAddr{IP: h.self.AsSlice(), Port: twoHosts.Port})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer link.Close()
+	for _, from := range []net.IP{{127, 0, 0, 1}, h.self.AsSlice()} {
+		conn, err := net.DialUDP("udp4", &net.UDPAddr{IP: from}, link.LocalAddr().(*net.UDPAddr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Write([]byte{0})
+		conn.Close()
+	}
+	link.SetReadDeadline(time.Now().Add(time.Minute))
+	if _, from, err := link.ReadFromUDPAddrPort(make([]byte, 1)); err != nil || from.Addr() != h.self {
+		t.Errorf("the first datagram came from %s: %v", from, err)
+	}
 }

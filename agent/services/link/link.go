@@ -41,7 +41,7 @@ func (c Config) self() names.Peer { return c.Network.Hosts[c.Host] }
 // peers returns the other hosts that the link can reach, by name.
 func (c Config) peers() (list []names.Peer) {
 	for _, name := range slices.Sorted(maps.Keys(c.Network.Hosts)) {
-		if p := c.Network.Hosts[name]; name != c.Host && p.Addr.IsValid() && (p.Key != "" || c.Network.Link != topology.LinkWireGuard) {
+		if p := c.Network.Hosts[name]; name != c.Host && c.Network.Linked(p) {
 			list = append(list, p)
 		}
 	}

@@ -2,6 +2,7 @@ package link
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -307,4 +308,33 @@ func TestCheckFree(t *testing.T) {
 	if err := h.try(check); err == nil || !strings.Contains(err.Error(), "of host h9") {
 		t.Errorf("a host in the range: %v", err)
 	}
+}
+
+func TestProbeSeesWhatArrives(t *testing.T) {
+	eachLink(t, func(t *testing.T, kind string) {
+		lan, hosts := newLAN(t, kind, 2)
+		from, to := hosts[0], hosts[1]
+		apply(hosts...)
+		from.reaches(to)
+		expect := func(want Arrived) {
+			t.Helper()
+			waittest.For(t, "the outcome of a probe", func() error {
+				var l *Listener
+				to.do(func() (err error) { l, err = Listen(); return err })
+				defer l.Close()
+				from.do(func() error { return second(Send(from.Local, to.self(), 7949, l.Nonce, true)) })
+				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+				defer cancel()
+				if got := l.Await(ctx, 1420); got != want {
+					return fmt.Errorf("got %+v, want %+v", got, want)
+				}
+				return nil
+			})
+		}
+		expect(Arrived{Port: true, Largest: 1420})
+		lan.sh("ip link set h1 mtu 1405") // the port drops larger packets silently
+		expect(Arrived{Port: true, Largest: map[string]int{topology.LinkVXLAN: 1350, topology.LinkWireGuard: 1340}[kind]})
+		lan.sh("ip link set h2 nomaster")
+		expect(Arrived{})
+	})
 }

@@ -100,7 +100,18 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err := a.printCommitted(dep.Intents(), change.Response); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
+	defer a.warnOfChosenLink(ctx, change.Response)
 	return a.settle(ctx, change, d.Intents)
+}
+
+// warnOfChosenLink says so if this apply has made the mesh choose a link without encryption.
+func (a *applyCmd) warnOfChosenLink(ctx context.Context, resp api.ApplyResponse) {
+	if !slices.Contains(resp.LinkWarnings, api.LinkNote("")) {
+		return
+	}
+	if m, err := a.cli.mesh().Mesh(ctx); err == nil && m.Link == topology.LinkVXLAN {
+		printWarnings(a.cli, api.LinkNote(m.Link))
+	}
 }
 
 func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) error {
@@ -115,6 +126,7 @@ func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) err
 	}
 	printWarnings(a.cli, resp.UnknownLabels...)
 	printWarnings(a.cli, resp.BackupWarnings...)
+	printWarnings(a.cli, resp.LinkWarnings...)
 	printChanges(a.cli, resp.Changes)
 	printData(a.cli.out, resp.Data)
 	printNotes(a.cli, resp.Dangling)

@@ -201,7 +201,7 @@ func meshCommand(c *cli) *cobra.Command {
 			fmt.Fprintln(c.out, "Addresses of copies are in "+m.CopyRange+" (copy_range).")
 		}
 		if m.Link != "" {
-			fmt.Fprintln(c.out, linkLine(m))
+			fmt.Fprintln(c.out, "The "+api.LinkNote(m.Link))
 		}
 		if m.ImageRoot == "off" {
 			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")

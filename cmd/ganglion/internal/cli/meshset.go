@@ -76,7 +76,7 @@ link_mtu=1420      the highest MTU of the link. Lower it if ganglion hosts says 
 			fmt.Fprintln(c.out, args[0])
 		}
 		if set.Link == topology.LinkVXLAN {
-			fmt.Fprintln(c.out, linkLine(api.Mesh{Link: set.Link}))
+			printWarnings(c, api.LinkNote(set.Link))
 		}
 		return nil
 	}
@@ -129,16 +129,4 @@ func rebalanceLine(m api.Mesh) string {
 		return "Rebalance " + m.Rebalance + ": nothing to move"
 	}
 	return "Rebalance " + m.Rebalance + ": " + textfile.OneLine(m.Balance)
-}
-
-// linkLine describes the link between the hosts.
-func linkLine(m api.Mesh) string {
-	const traffic = `Traffic of copies with network = "own" between hosts `
-	switch m.Link {
-	case topology.LinkWireGuard:
-		return traffic + "is encrypted (link=wireguard)."
-	case topology.LinkVXLAN:
-		return traffic + "is not encrypted (link=vxlan). If the kernels of all hosts have WireGuard, run: ganglion mesh set link=wireguard"
-	}
-	return traffic + "is not encrypted if the kernel of any host lacks WireGuard. To require encryption, run: ganglion mesh set link=wireguard"
 }

@@ -1,0 +1,84 @@
+package services
+
+import (
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/link"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// startLink returns the report of a new agent of h1, after a table with n.
+func startLink(dir string, n names.Network) api.LinkReport {
+	log := slog.New(slog.DiscardHandler)
+	l := newMeshLink(Config{Host: Host{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewNotes(log, nil), Logger: log})
+	l.provide(&snapshot{table: names.Table{Network: &n}, observer: names.Observer{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
+	return l.report(api.ServicesKernel)
+}
+
+func TestLinkKeyLastsForItsGeneration(t *testing.T) {
+	dir := t.TempDir()
+	path, block := filepath.Join(dir, linkKeyFile), netip.MustParsePrefix("10.9.0.0/24")
+	n := names.Network{Range: block, Generation: 1, Hosts: map[string]names.Peer{"h1": {Block: block}}}
+	last := ""
+	expect := func(when string, changed bool) {
+		t.Helper()
+		key := startLink(dir, n).Key
+		if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 || !topology.ValidLinkKey(key) || (key != last) != changed {
+			t.Fatalf("%s: the key went from %q to %q; file %v, %v", when, last, key, info, err)
+		}
+		last = key
+	}
+	expect("first", true)
+	expect("after a restart", false)
+	n.Generation++
+	expect("after a rotation", true)
+	os.Truncate(path, 20)
+	expect("with a damaged file", true)
+	if err := removeLink(dir); err != nil {
+		t.Fatal(err)
+	}
+	expect("after leave", true)
+}
+
+func TestFullRangeIsExplained(t *testing.T) {
+	got := startLink(t.TempDir(), names.Network{Range: netip.MustParsePrefix("10.9.0.0/22")})
+	if !strings.Contains(got.Why, "10.9.0.0/22 has blocks for 4 hosts") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestProbeNotes(t *testing.T) {
+	own, outer := netip.MustParseAddr("192.168.1.5"), netip.MustParseAddr("203.0.113.7")
+	for _, c := range []struct {
+		link             string
+		advertised, seen netip.Addr
+		arrived          link.Arrived
+		want             string
+	}{
+		{topology.LinkVXLAN, own, own, link.Arrived{Port: true, Largest: 1420}, ""},
+		{topology.LinkVXLAN, outer, outer, link.Arrived{Port: true, Largest: 1420}, ""},
+		{topology.LinkVXLAN, own, own, link.Arrived{Largest: 1420}, ""},
+		{topology.LinkWireGuard, own, own, link.Arrived{Largest: 1420}, "UDP port 7949 of the link is closed to host h2"},
+		{topology.LinkVXLAN, own, own, link.Arrived{}, "for its own firewall, COMMAND"},
+		{topology.LinkVXLAN, own, outer, link.Arrived{}, "behind NAT: host h2 sees it as 203.0.113.7"},
+		{topology.LinkVXLAN, outer, outer, link.Arrived{}, "forward and open that port"},
+		{topology.LinkWireGuard, own, own, link.Arrived{Port: true}, "although UDP port 7949 is open"},
+		{topology.LinkVXLAN, own, own, link.Arrived{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
+	} {
+		o := probeOutcome{
+			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, translated: c.seen != own,
+			sent: api.TryLinkResponse{MTU: 1420, Caller: c.seen}, arrived: c.arrived,
+		}
+		if got := o.note(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
