@@ -90,7 +90,7 @@ func (j *Journal) Remember(table Table, at Cursor) {
 // Answer returns the changes that a host asks for.
 func (j *Journal) Answer(read Read) Update {
 	i := slices.IndexFunc(j.recent, func(e earlier) bool { return e.at == read.At })
-	if !read.Patch || i < 0 {
+	if !read.Patch || i < 0 || j.table.Network == nil && j.recent[i].table.Network != nil {
 		return j.Since(read.At)
 	}
 	u, known := j.patches[read.At]
@@ -138,7 +138,8 @@ func (j *Journal) Set(next Table) bool {
 // table.
 func (j *Journal) Since(c Cursor) Update {
 	u := Update{Cursor: j.at, Table: j.table}
-	if u.Whole = c.Journal != j.at.Journal || c.Version < j.oldest || c.Version > j.at.Version; u.Whole {
+	gone := j.table.Network == nil && j.network > c.Version // only a whole table can say that
+	if u.Whole = c.Journal != j.at.Journal || c.Version < j.oldest || c.Version > j.at.Version || gone; u.Whole {
 		return u
 	}
 	u.Apps = map[string]App{}
