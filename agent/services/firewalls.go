@@ -110,7 +110,7 @@ func (f *firewalls) round(ctx context.Context, network *names.Network, self stri
 		notes = append(notes, failure+strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	for _, a := range result.Advice {
-		notes = append(notes, a.Firewall+" blocks own networks; on "+self+" run: "+strings.Join(a.Commands, " && "))
+		notes = append(notes, a.Firewall+" blocks own networks; run on this host: "+strings.Join(a.Commands, " && "))
 	}
 	for i := range max(len(notes), f.noted) {
 		text := ""

@@ -92,7 +92,7 @@ func (n Need) nftAdvice(c *nftables.Chain) Advice {
 	var lines []string
 	switch hookOf(c) {
 	case forward:
-		lines = []string{"iifname " + pattern, "oifname " + pattern + " ct status dnat", "oifname " + pattern + " ct state established,related"}
+		lines = []string{"iifname " + pattern, "oifname " + pattern}
 	case input:
 		if lines = []string{"iifname " + pattern + " ct status dnat"}; n.Port != 0 {
 			lines = append(lines, fmt.Sprintf("ip saddr %s udp dport %d", n.allPeers(), n.Port))
