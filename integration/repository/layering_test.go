@@ -111,7 +111,7 @@ var house = map[string]room{
 	"agent/names":                   {may: []string{"consensus/topology", "intent"}, pure: true, why: "the names table and what a host makes of it: stepped in virtual time"},
 	"agent/services":                {may: []string{"agent/api", "agent/copies", "agent/mesh", "agent/names", "agent/services/", "consensus/topology", "gossip", "intent", "workload", "workload/netns", "internal/"}, why: "a role: it imports neither leader nor server"},
 	"agent/services/kernel":         {may: []string{"agent/names", "consensus/topology", "intent", "internal/durable", "internal/notify", "workload/netns"}, why: "writes a view into nftables; knows no agent"},
-	"agent/services/firewall":       {may: []string{"agent/names", "workload/netns", "internal/durable"}, why: "opens the firewalls of other programs; knows no agent"},
+	"agent/services/firewall":       {may: []string{"agent/names", "consensus/topology", "workload/netns", "internal/durable"}, why: "opens the firewalls of other programs; knows no agent"},
 	"agent/services/link":           {may: []string{"agent/names", "consensus/topology", "workload/netns"}, why: "writes the network of a view into links and routes; knows no agent"},
 	"agent/services/forward":        {may: []string{"intent"}, why: "a process of its own, which must stay small; knows no agent"},
 	"agent/services/resolver":       {may: []string{"agent/names", "internal/durable", "internal/inotify"}, why: "gives a view names; knows no agent"},

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -32,7 +33,7 @@ func NeedOf(n *names.Network, host string) Need {
 	}
 	for name, p := range n.Hosts {
 		if name != host && p.Addr.Is4() {
-			need.Peers, need.Port, need.Signed = append(need.Peers, p.Addr), n.Port, n.Link == "wireguard"
+			need.Peers, need.Port, need.Signed = append(need.Peers, p.Addr), n.Port, n.Link == topology.LinkWireGuard
 		}
 	}
 	slices.SortFunc(need.Peers, netip.Addr.Compare)
