@@ -83,7 +83,8 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 		return api.LinkReport{Idle: true}
 	}
 	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !actual}
-	if n.Link != topology.LinkVXLAN && !status.WireGuard {
+	// Each question to a kernel without WireGuard starts modprobe.
+	if !status.WireGuard && (n.Link == topology.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()
 	}
 	err := l.check(*c, actual)
