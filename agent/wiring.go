@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
 	"sync"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
@@ -20,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
@@ -57,6 +60,11 @@ func (m *member) connect() {
 	m.nats = m.newNATS()
 }
 
+// permitProgram refuses the output of a live program where an apply would be refused.
+func (m *member) permitProgram(op api.Operator, state *topology.State, in intent.Intents) error {
+	return cmp.Or(server.Permit(op, state, in), server.CheckPublished(state, m.pool.Members, in))
+}
+
 func (m *member) newNATS() *natsserver.Slot {
 	return natsserver.New(natsserver.Config{
 		Mesh: m.membership(), Tags: m.tags, Bind: m.cfg.Bind, Port: m.ports.NATS, ClusterPort: m.ports.NATSCluster,
@@ -88,7 +96,7 @@ func (m *member) openWork() error {
 	})
 	m.programs = programs.New(programs.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Permit: server.Permit, Run: m.cfg.Seams.RunProgram, Logger: m.log,
+		Permit: m.permitProgram, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
 	m.backups = backups.New(backups.Config{
 		Raft: m.raft, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,

@@ -6,6 +6,7 @@ func (in Intents) Warnings() []Problem {
 	for i, a := range in.Apps {
 		var s scope
 		warnOfGrace(s.root(), a.WithDefaults())
+		warnOfNetwork(s.root(), a)
 		out = append(out, prefixed(appPath(i, a), s.problems)...)
 	}
 	return out
@@ -22,4 +23,24 @@ func warnOfGrace(f field, a App) {
 			f.at("checks").item(i).at("grace").fail("%v is longer than update.deadline (%v), at which a copy that is not ready has failed; raise update.deadline", c.Grace, a.Update.Deadline)
 		}
 	}
+}
+
+// warnOfNetwork reports placeholders whose addresses a copy off the host's network cannot use.
+func warnOfNetwork(f field, a App) {
+	if a.Run.HostNetwork() {
+		return
+	}
+	if a.Run.Network == NetworkNone {
+		a.eachReference(func(at field, ref Reference) {
+			at.fail("%v cannot be reached with network = %q; write network = %q", ref, NetworkNone, NetworkOwn)
+		}, f)
+	}
+	for _, p := range a.Ports {
+		if p.Publish != "" {
+			return // the program may announce its published port
+		}
+	}
+	a.eachPlaceholder(PlaceholderHostAddr, f, func(at field, _ string) {
+		at.fail("${host.addr} is not an address of a copy with network = %q; to listen, use 0.0.0.0", a.Run.Network)
+	})
 }

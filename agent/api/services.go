@@ -118,3 +118,12 @@ type PortReach struct {
 func LoopbackRemedy(addr netip.Addr) string {
 	return "it listens on " + addr.String() + " alone, so other hosts cannot reach it; make it listen on 0.0.0.0 or ${host.addr}"
 }
+
+// LoopbackRemedyOf explains a port in l.Loopback. A copy with a network of its own cannot listen on
+// its host's address.
+func LoopbackRemedyOf(l names.Listening, port string) string {
+	if l.Own.IsValid() {
+		return "it listens on " + l.Loopback[port].String() + " alone, in its own network, so nothing else can reach it; make it listen on 0.0.0.0"
+	}
+	return LoopbackRemedy(l.Loopback[port])
+}

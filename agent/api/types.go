@@ -276,6 +276,8 @@ type Endpoint struct {
 	Host  string         `json:"host"`
 	Addr  string         `json:"addr"`
 	Ports map[string]int `json:"ports"`
+	// Published has, by port, the HOST:PORT at which the copy's host publishes it.
+	Published map[string]string `json:"published,omitempty"`
 	// Reach says, by port, whether the copy answers other hosts; only with ?try=true.
 	Reach map[string]PortReach `json:"reach,omitempty"`
 }

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -57,11 +58,12 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 }
 
 // copyAddr returns the address of a ready copy's port. A port that listens on loopback keeps
-// that address only on the host private. Elsewhere it gets its host's address, and shows as down.
+// that address only on the host private, and only on the host's network. Otherwise it gets the
+// address of the copy or its host, and shows as down.
 func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
 	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
-	addr := c.Addr
-	if loopback, confined := c.Loopback[port]; confined && c.Host == private {
+	addr := cmp.Or(c.Own, c.Addr)
+	if loopback, confined := c.Loopback[port]; confined && c.Host == private && !c.Own.IsValid() {
 		addr = loopback
 	}
 	return netip.AddrPortFrom(addr, uint16(number)), ok && c.Ready

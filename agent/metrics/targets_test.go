@@ -28,9 +28,13 @@ func TestTargets(t *testing.T) {
 			ready(1, "private", "10.0.0.4", names.Listening{Ports: ports, Loopback: map[string]netip.Addr{"m": netip.IPv6Loopback()}}),
 			ready(2, "any", "10.0.0.1", names.Listening{Ports: map[string]int{"http": 80}}), // of an earlier version
 			{N: 3, Host: "any"},
+			{N: 4, Host: "private", Ready: true, Listening: names.Listening{
+				Ports: ports, Own: netip.MustParseAddr("10.198.4.2"), Loopback: map[string]netip.Addr{"m": netip.IPv6Loopback()},
+			}},
 		}},
 	}}
 	common := []string{
+		"[10.198.4.2:9100] map[__metrics_path__:/stats app:web copy:4 host:private job:ganglion/web mesh:m]",
 		"[10.0.0.1:7980] map[host:any job:ganglion mesh:m]",
 		"[[fd00::2]:7980] map[host:six job:ganglion mesh:m]",
 		"[192.168.0.3:80] map[host:other job:ganglion mesh:m]",

@@ -71,6 +71,10 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 				c.Usage = usage[r.ID.String()]
 			}
 			if metrics[app] != nil {
+				addrs := addrs
+				if r.Addr.IsValid() { // the host's port of that number belongs to another program
+					addrs = []string{r.Addr.String()}
+				}
 				c.Metrics, c.Failed = scrapeCopy(ctx, addrs, r.Ports, declared[topology.CopyKey{App: app, N: r.ID.N}], metrics[app])
 			}
 			mu.Lock()

@@ -69,7 +69,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkDeclaration(r, state, req, in), checkMeshBackups(r, state, in.BackupTargets)); err != nil {
+	if err := cmp.Or(checkDeclaration(r, state, req, in), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
 	warnings, err := api.Warnings(in, state.Declared(""))
@@ -214,7 +214,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkPlan(r, state, req, in); err != nil {
+	if err := cmp.Or(checkPlan(r, state, req, in), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
 	what, err := req.WhatIf(state.ExplicitDays(in), s.view.voterNames())

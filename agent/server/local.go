@@ -106,11 +106,14 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 }
 
 func (s *localAPI) localCopy(c copies.CopyReport) topology.CopyStatus {
-	return topology.CopyStatus{
-		ID: c.ID.String(), Host: s.self.Name, Addr: s.self.IP(), Version: c.Version, State: c.State,
+	cs := topology.CopyStatus{
+		ID: c.ID.String(), Host: s.self.Name, Version: c.Version, State: c.State,
 		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinNotes(s.notes.List()),
 		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 	}
+	cs.SetOwnAddr(c.Addr)
+	cs.SetHostAddr(s.self.IP())
+	return cs
 }
 
 // postLocalVerb stops, starts or restarts copies of this host with no leader.

@@ -168,7 +168,7 @@ func serviceNotes(state *topology.State, st topology.AppStatus, reports HostRepo
 				continue
 			}
 			for _, port := range slices.Sorted(maps.Keys(ready.Loopback)) {
-				note("port "+port, fmt.Sprintf("port %s of %s: %s", port, c.ID, api.LoopbackRemedy(ready.Loopback[port])))
+				note("port "+port, fmt.Sprintf("port %s of %s: %s", port, c.ID, api.LoopbackRemedyOf(ready.Listening, port)))
 			}
 		}
 	}

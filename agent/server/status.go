@@ -175,7 +175,8 @@ func (s *statusAPI) addAddrs(copies []topology.CopyStatus) {
 	now := time.Now()
 	for i, c := range copies {
 		if r, _, ok := s.reports.Last(c.Host, now); ok {
-			copies[i].Addr, copies[i].HostNote = r.Addr, mesh.JoinNotes(r.Notes)
+			copies[i].SetHostAddr(r.Addr)
+			copies[i].HostNote = mesh.JoinNotes(r.Notes)
 		}
 	}
 }
@@ -190,11 +191,24 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 	out := []api.Endpoint{}
 	for _, c := range st.Copies {
 		if c.Ready && c.Role != topology.RoleStandby {
-			out = append(out, api.Endpoint{Copy: c.ID, Host: c.Host, Addr: c.Addr, Ports: c.Ports})
+			out = append(out, endpointOf(c, st.Service))
 		}
 	}
 	if r.URL.Query().Get("try") == "true" {
 		addReach(r.Context(), s.pool, s.links, st.App, out)
 	}
 	return out, nil
+}
+
+func endpointOf(c topology.CopyStatus, service *topology.ServiceStatus) api.Endpoint {
+	e := api.Endpoint{Copy: c.ID, Host: c.Host, Addr: c.Addr, Ports: c.Ports}
+	for name := range c.Ports {
+		if at := service.PublishedAt(c, name); at.IsValid() {
+			if e.Published == nil {
+				e.Published = map[string]string{}
+			}
+			e.Published[name] = at.String()
+		}
+	}
+	return e
 }

@@ -147,7 +147,7 @@ var capacityFilters = []filter{
 	}, {
 		check: func(n *need, h *hostPlan) bool { return h.givesNetwork(n) },
 		explain: func(_ *need, h *hostPlan) string {
-			return "unable to give a copy its own network (" + string(h.obs.NoNetwork) + ")"
+			return "unable to give a copy its own network (" + string(h.noNetwork()) + ")"
 		},
 	}, {
 		check:   func(n *need, h *hostPlan) bool { return h.staticTaken(n) == "" },
@@ -172,8 +172,13 @@ var capacityFilters = []filter{
 	},
 }
 
-func (h *hostPlan) givesNetwork(n *need) bool {
-	return h.obs.NoNetwork == "" || !n.spec.Run.OwnNetwork()
+func (h *hostPlan) givesNetwork(n *need) bool { return !n.spec.Run.OwnNetwork() || h.noNetwork() == "" }
+
+func (h *hostPlan) noNetwork() topology.NoNetwork {
+	if h.obs.NoNetwork == "" && h.Block == 0 {
+		return "copy_range has no block left for it; set a larger one with ganglion mesh set"
+	}
+	return h.obs.NoNetwork
 }
 
 // refuses returns why a host cannot have the copy, or "".

@@ -15,6 +15,26 @@ func httpChecked(c intent.Check) intent.App {
 	return NewApp("web", 1, func(a *intent.App) { a.Ports, a.Checks = map[string]intent.Port{"http": {}}, []intent.Check{c} })
 }
 
+func TestContainerSettingsAvoidEarlierReleases(t *testing.T) {
+	for want, run := range map[string]intent.Run{
+		"":              {Network: intent.NetworkHost, Seccomp: intent.SeccompUnconfined},
+		"run.network":   {Network: intent.NetworkNone},
+		"run.hostname":  {Hostname: "a"},
+		"run.init":      {Init: true},
+		"run.seccomp":   {Seccomp: intent.SeccompDefault},
+		"run.tmpfs":     {Tmpfs: []intent.Tmpfs{{Path: "/run"}}},
+		"run.shm_size":  {ShmSize: intent.GiB},
+		"run.sysctls":   {Sysctls: map[string]string{"kernel.shmmax": "1"}},
+		"run.read_only": {ReadOnly: true},
+	} {
+		run.Image = "web"
+		spec := intent.App{Name: "web", Run: run}.WithDefaults()
+		if before, now := (HostObs{LevelsBehind: Level - ImageLevel}).UnknownFeature(spec), (HostObs{}).UnknownFeature(spec); before != want || now != "" {
+			t.Errorf("%+v: the earlier release lacks %q, this one %q; want %q", run, before, now, want)
+		}
+	}
+}
+
 func TestFieldsOfLevel4AvoidEarlierReleases(t *testing.T) {
 	for name, c := range map[string]struct {
 		spec  intent.App

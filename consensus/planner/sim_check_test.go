@@ -343,6 +343,9 @@ func (s *sim) checkMesh() {
 	for _, a := range s.State.Apps() {
 		s.checkCounts(a)
 	}
+	if s.networks {
+		s.checkNetworks()
+	}
 }
 
 // checkCounts: copies do not exceed the count and the surge of the update policy (disruption
@@ -408,7 +411,8 @@ func (s *sim) heal() {
 		bad := a.Spec.Run.Env["GOES"] != "well" && a.Spec.Run.Env["GOES"] != "slow"
 		held := bad || a.Spec.Run.Env["SMOKE"] == "bad" || strings.Contains(a.Rollout.Reason, "found no room")
 		if slices.ContainsFunc(st.Copies, func(c CopyStatus) bool {
-			return strings.Contains(c.Why, "host will do") || strings.Contains(c.Why, "without enough") || strings.Contains(c.Why, "ruled out")
+			return strings.Contains(c.Why, "host will do") || strings.Contains(c.Why, "without enough") || strings.Contains(c.Why, "ruled out") ||
+				a.Spec.PerHost && strings.Contains(c.Why, "unable to give a copy its own network")
 		}) || strings.Contains(st.Why, "host will do") || strings.Contains(st.Why, "the second set waits for it") {
 			continue // the app requests more than the mesh has, and its status shows that
 		}
@@ -461,6 +465,11 @@ func TestHastyHistories(t *testing.T) {
 func randomHistory(t *testing.T, seed int, set Rebalance, hasty bool) int {
 	s := &sim{hasty: hasty, World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 1)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 	s.Apply(Command{Rebalance: &SetRebalance{Rebalance: set}})
+	return s.history(seed)
+}
+
+// history runs a random history from an empty mesh.
+func (s *sim) history(seed int) int {
 	for i, zone := range []string{"a", "b", "c", "a", "b"}[:3+s.rnd.IntN(3)] {
 		s.addHost("h"+string(rune('1'+i)), zone)
 	}
@@ -475,7 +484,7 @@ func randomHistory(t *testing.T, seed int, set Rebalance, hasty bool) int {
 	}
 	s.heal()
 	if len(s.mistakes) > 0 {
-		t.Fatalf("seed %d:\n%s\n\n%s", seed, strings.Join(s.log, "\n"), strings.Join(s.mistakes, "\n"))
+		s.T.Fatalf("seed %d:\n%s\n\n%s", seed, strings.Join(s.log, "\n"), strings.Join(s.mistakes, "\n"))
 	}
 	return s.balance.done
 }

@@ -30,6 +30,7 @@ type sim struct {
 	excused  map[string]bool // a user took copies on trial out of it by stopping them
 	balance  balanceWatch
 	quiet    bool            // do not print the time
+	networks bool            // some versions have their own network
 	hasty    bool            // users do not wait, and reports are late
 	decided  Observations    // the input of the last decision
 	waits    map[uint64]int  // when any leader first saw each wait for room
@@ -237,6 +238,9 @@ func (s *sim) observe() Observations {
 			for key, x := range h.procs { // of a cut host: as it was, or worse
 				o.Copies[key] = x.observe(h.last)
 			}
+		}
+		if s.networks && name == hostWithoutNetwork {
+			o.NoNetwork = NoNetworkIPv6
 		}
 		o.Transfers = h.transfers()
 		o.WellFor = s.balance.wellFor(s, name, o)
@@ -506,6 +510,9 @@ func (s *sim) declareAs(name string) {
 		}
 		if name == "web" && a.Run.Env["V"] == "3" {
 			a.Place.Hosts = s.names[1:]
+		}
+		if s.networks {
+			s.shapeNetwork(a)
 		}
 		if s.data != nil {
 			s.data.shape(a, s.rnd)

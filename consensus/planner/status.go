@@ -160,6 +160,8 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Why = o.Why + "; " + why // the cause comes before the refused move
 		}
 	}
+	cs.Network = a.Versions[cs.Version].Run.Network
+	cs.SetOwnAddr(c.obs.Addr)
 	switch {
 	case !c.host.obs.Alive:
 		cs.State = topology.CopyLost

@@ -279,8 +279,14 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{},
 		Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
 	}
-	for name := range spec.Ports {
+	for name, p := range spec.Ports {
 		st.Ports[name] = numberOf(x.Ports, name)
+		if at := p.Published(); at.IsValid() {
+			if st.Published == nil {
+				st.Published = map[string]netip.AddrPort{}
+			}
+			st.Published[name] = at
+		}
 	}
 	return st
 }

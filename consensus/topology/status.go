@@ -2,7 +2,10 @@ package topology
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // AppState is the state of an app in one word.
@@ -46,7 +49,7 @@ type AppStatus struct {
 	// Live is set if the app is in the set of a live program.
 	Live *AppLive `json:"live,omitempty"`
 
-	// Service is the app's fixed address; nil for an app without ports.
+	// Service is the app's fixed address; nil for an app on the host's network without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
 	Notes []string `json:"notes,omitempty"`
@@ -117,6 +120,8 @@ type ServiceStatus struct {
 	Addr  string         `json:"addr"`  // on hosts that advertise an IPv4 address
 	Addr6 string         `json:"addr6"` // on hosts that advertise an IPv6 address
 	Ports map[string]int `json:"ports"`
+	// Published has the address at which every host publishes a port; 0.0.0.0 stands for all of its own.
+	Published map[string]netip.AddrPort `json:"published,omitempty"`
 }
 
 // CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and
@@ -124,7 +129,7 @@ type ServiceStatus struct {
 type CopyStatus struct {
 	ID       string         `json:"id"`
 	Host     string         `json:"host"`
-	Addr     string         `json:"addr"`
+	Addr     string         `json:"addr"` // at which Ports listen: the host's, or the copy's own
 	Version  string         `json:"version"`
 	State    CopyState      `json:"state"`
 	Ready    bool           `json:"ready"`
@@ -136,6 +141,9 @@ type CopyStatus struct {
 	Why      string         `json:"why"`
 	Role     CopyRole       `json:"role,omitempty"`
 	HostNote string         `json:"host_note,omitempty"` // why its host cannot work as it should
+	// Network is run.network of the running version; empty: the host's. HostAddr is set with it.
+	Network  string `json:"network,omitempty"`
+	HostAddr string `json:"host_addr,omitempty"`
 	// NoPlace is the reason why no host runs the copy; the app continues without it. WaitsFor
 	// is an off or drained host that would run it, if any. HadPlace is true if the copy was
 	// placed before, for example on a removed host.
@@ -151,6 +159,36 @@ type CopyStatus struct {
 	// if the host had no memory left.
 	OutOfMemory bool  `json:"out_of_memory,omitempty"`
 	MemoryLimit int64 `json:"memory_limit,omitempty"`
+}
+
+// SetHostAddr records the address of the copy's host.
+func (c *CopyStatus) SetHostAddr(addr string) {
+	if c.Network == "" {
+		c.Addr = addr
+	} else {
+		c.HostAddr = addr
+	}
+}
+
+// SetOwnAddr records the address of a copy with a network of its own, if it is valid.
+func (c *CopyStatus) SetOwnAddr(addr netip.Addr) {
+	if addr.IsValid() {
+		c.Network, c.Addr = intent.NetworkOwn, addr.String()
+	}
+}
+
+// PublishedAt returns the address at which the host of a copy publishes a port. It is not valid if
+// the port is not published. s may be nil.
+func (s *ServiceStatus) PublishedAt(c CopyStatus, port string) netip.AddrPort {
+	if s == nil || c.Network != intent.NetworkOwn {
+		return netip.AddrPort{}
+	}
+	at := s.Published[port]
+	if at.Addr().IsUnspecified() {
+		host, _ := netip.ParseAddr(c.HostAddr)
+		return netip.AddrPortFrom(host, at.Port())
+	}
+	return at
 }
 
 // CopyRole is the purpose of a copy beyond the count.

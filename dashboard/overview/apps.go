@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // App is one app of an Overview.
@@ -40,7 +41,8 @@ type Copy struct {
 	Since   time.Time `json:"since,omitzero"`
 	Usage
 	Address Address `json:"address,omitzero"`
-	Mirror  string  `json:"mirror,omitempty"` // in words; empty: the app declares none
+	OwnAddr string  `json:"own_addr,omitempty"` // of a copy with a network of its own
+	Mirror  string  `json:"mirror,omitempty"`   // in words; empty: the app declares none
 	Backup  string  `json:"backup,omitempty"`
 	// Restarts counts the restarts in each of the last 60 minutes, the oldest first; nil: none.
 	Restarts []int `json:"restarts,omitempty"`
@@ -74,11 +76,16 @@ func (v Verdicts) apps(now time.Time) []App {
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
 			a.State += " (" + string(st.Rollout.Phase) + ")"
 		}
-		if s := st.Service; s != nil && len(s.Ports) > 0 {
-			a.Service = fmt.Sprintf("%s:%d", s.Name, s.Ports[mainPort(s.Ports)])
+		if s := st.Service; s != nil {
+			if a.Service = s.Name; len(s.Ports) > 0 {
+				a.Service = fmt.Sprintf("%s:%d", s.Name, s.Ports[mainPort(s.Ports)])
+			}
 		}
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
+			if cs.Network == intent.NetworkOwn {
+				c.OwnAddr, c.Address = cs.Addr, ownAddressOf(cs, st.Service)
+			}
 			c.Restarts = in.History.restartsByMinute(cs.ID, now)
 			c.Mirror, c.Backup = mirrorAndBackup(dataOf(st, cs.ID), now)
 			if cs.Pid != 0 && cs.State != topology.CopyLost {
@@ -124,7 +131,7 @@ func newCopy(cs topology.CopyStatus) Copy {
 }
 
 // mainPort returns http or https if there is such a port, and else the first name.
-func mainPort(ports map[string]int) string {
+func mainPort[V any](ports map[string]V) string {
 	for _, name := range []string{"http", "https"} {
 		if _, ok := ports[name]; ok {
 			return name
@@ -133,7 +140,7 @@ func mainPort(ports map[string]int) string {
 	return slices.Min(slices.Collect(maps.Keys(ports)))
 }
 
-// addressOf returns the copy's own address and not the service address, which only the hosts of
+// addressOf returns the copy's address and not the service address, which only the hosts of
 // the mesh can reach.
 func addressOf(cs topology.CopyStatus) Address {
 	ip, err := netip.ParseAddr(cs.Addr)
@@ -141,7 +148,29 @@ func addressOf(cs topology.CopyStatus) Address {
 		return Address{}
 	}
 	port := mainPort(cs.Ports)
-	a := Address{Text: netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])).String()}
+	return linked(port, netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])))
+}
+
+// ownAddressOf returns the address of a copy with a network of its own: a published port if there
+// is one. Only a port that answers outside of the hosts gets a link.
+func ownAddressOf(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
+	if s == nil || len(s.Published) == 0 {
+		return Address{Text: addressOf(cs).Text}
+	}
+	port := mainPort(s.Published)
+	switch at := s.PublishedAt(cs, port); {
+	case !at.IsValid():
+		return Address{}
+	case at.Addr().IsLoopback():
+		return Address{Text: at.String()}
+	default:
+		return linked(port, at)
+	}
+}
+
+// linked returns an address, with a link if the name of the port is a scheme.
+func linked(port string, at netip.AddrPort) Address {
+	a := Address{Text: at.String()}
 	if port == "http" || port == "https" {
 		a.URL = port + "://" + a.Text + "/"
 	}

@@ -3,6 +3,7 @@ package overview
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 var now = time.Date(2026, 12, 1, 12, 0, 30, 0, time.UTC)
@@ -225,6 +227,28 @@ func TestUsageAndAddresses(t *testing.T) {
 	a := Build(in, now).Apps[0]
 	if *a.CPU != 0.25 || a.Memory != 15 || a.Copies[1].CPU != nil || a.Address.URL != "https://[fd00::2]:8443/" {
 		t.Errorf("got %+v", a)
+	}
+}
+
+// A browser reaches a copy with its own network only through a published port.
+func TestAddressesOfOwnNetworks(t *testing.T) {
+	for publish, want := range map[intent.HostPort]Address{
+		"":               {Text: "10.198.1.2:80"},
+		"8080":           {Text: "192.0.2.1:8080", URL: "http://192.0.2.1:8080/"},
+		"127.0.0.1:8080": {Text: "127.0.0.1:8080"},
+	} {
+		in := wellMesh(2, 1)
+		st := &in.Apps[0]
+		st.Service = &topology.ServiceStatus{Ports: map[string]int{"http": 80}}
+		if publish != "" {
+			st.Service.Published = map[string]netip.AddrPort{"http": intent.Port{Publish: publish}.Published()}
+		}
+		st.Copies[0].Ports = st.Service.Ports
+		st.Copies[0].SetOwnAddr(netip.MustParseAddr("10.198.1.2"))
+		st.Copies[0].SetHostAddr("192.0.2.1")
+		if a := Build(in, now).Apps[0]; a.Address != want || a.Copies[0].OwnAddr != "10.198.1.2" {
+			t.Errorf("publish = %q: %+v, want %+v", publish, a, want)
+		}
 	}
 }
 

@@ -45,8 +45,15 @@ var foreign = map[string]func(written string) string{
 	"never":        says("write restart { limit = 0 } in a job"),
 	"ports":        ports,
 	"port":         ports,
-	"network":      says("a copy uses the network of its host: port \"http\" { static = 80 }, or port \"http\" {} for any free port, which the program finds in $PORT_HTTP"),
-	"networks":     says("a copy uses the network of its host, and needs none of its own"),
+	"network":      says(network),
+	"networks":     says(network),
+	"network_mode": says(network),
+	"publish":      says("it stands in a port: port \"http\" { publish = \"8080\" }"),
+
+	"hostname": inRun("hostname = \"NAME\""), "init": inRun("init = true"), "read_only": inRun("read_only = true"),
+	"shm_size": inRun("shm_size = \"256MiB\""), "sysctls": inRun("sysctls = { \"net.core.somaxconn\" = 1024 }"),
+	"seccomp": inRun("seccomp = \"unconfined\""), "security_opt": says("write run { seccomp = \"unconfined\" } to turn the filter off"),
+	"tmpfs": says("write a block for each directory in run: tmpfs \"/run\" { size = \"64MiB\" }"),
 
 	"service": says(services), "services": says(services),
 	"group": says(oneProgram), "task": says(oneProgram), "container": says(oneProgram), "containers": says(oneProgram),
@@ -69,6 +76,8 @@ var foreignTop = map[string]func(written string) string{
 const checks = "write check \"http\" { path = \"/healthz\" }, or check \"exec\" { command = [\"/usr/bin/PROGRAM\"] }"
 
 const services = "write port \"http\" {} and check \"http\" { path = \"/healthz\" } in the app; other apps reach it at ${app.NAME.http}"
+
+const network = "a copy uses the network of its host, unless its image has run { network = \"own\" }; apps of one set then find each other by name"
 
 const openFiles = "write run { open_files = 65536 }; the limits of CPU and memory stand in resources"
 
@@ -112,7 +121,7 @@ func ports(v string) string {
 	if m := portNumber.FindStringSubmatch(v + "]"); m != nil {
 		number = m[1]
 	}
-	return fmt.Sprintf("write port \"http\" { static = %s }: the program itself listens there, and nothing is translated; port \"http\" {} is any free port", number)
+	return fmt.Sprintf("write port \"http\" { static = %s }: the program itself listens there, and nothing is translated; port \"http\" {} is any free port. An image with network = \"own\" can publish a port at another number", number)
 }
 
 func orElse(v, otherwise string) string {

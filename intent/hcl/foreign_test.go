@@ -25,6 +25,8 @@ func TestNamesOfOtherTools(t *testing.T) {
 		`service {}`:                              `service is not known: write port "http" {} and check "http"`,
 		`task "db" {}`:                            `task is not known: an app runs one program`,
 		`port = 8081`:                             `write port "http" { static = 8081 }`,
+		`networks = ["back"]`:                     `run { network = "own" }`,
+		`tmpfs = ["/run"]`:                        `tmpfs "/run" {`,
 		`memory = 512`:                            `write resources { memory = "256MiB" }`,
 		`constraint { attribute = "x" }`:          `write place { require = ["zone == 'a'"] }`,
 	} {
@@ -46,11 +48,13 @@ func TestMistakesInFiles(t *testing.T) {
 	inApp := func(text string) string { return "app \"web\" {\nrun { command = [\"a\"] }\n" + text + "\n}" }
 	inReflex := func(when, act string) string { return "reflex \"r\" {\nwhen = \"" + when + "\"\nact = " + act + "\n}" }
 	for text, want := range map[string]string{
-		inApp(`resources { cpu = "500m" }`):                           "write cpu = 0.5",
-		inApp(`restart { policy = "always" }`):                        "This place takes limit, window, backoff_max.",
-		inApp(`update { batch = 2 }`):                                 "This place takes strategy, parallel,",
-		inApp(`restart { never = true }`):                             "write restart { limit = 0 }",
-		inApp(`schedule = "every day"`):                               "there are also @daily",
+		inApp(`resources { cpu = "500m" }`):     "write cpu = 0.5",
+		inApp(`restart { policy = "always" }`):  "This place takes limit, window, backoff_max.",
+		inApp(`update { batch = 2 }`):           "This place takes strategy, parallel,",
+		inApp(`restart { never = true }`):       "write restart { limit = 0 }",
+		inApp(`schedule = "every day"`):         "there are also @daily",
+		inApp(`port "http" { publish = 8080 }`): `publish is for an image with network = "own"`,
+		"app \"web\" {\nrun {\nimage = \"a\"\ntmpfs \"/z\" {}\ntmpfs \"/a.b\" { mode = \"rw\" }\n}\n}": `x.hcl:5:23: `,
 		inApp(`after = "db"`):                                         `after = ["db"]`,
 		inReflex("true", `emit("x")`):                                 `act = [restart("web")]`,
 		inReflex("true", `[webhook("https://example.org", "hello")]`): `{ text = "hello" }`,

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -66,6 +67,13 @@ func PutReflexes(set string, list ...intent.Reflex) topology.Command {
 // Declaring gives an app ports.
 func Declaring(ports map[string]intent.Port) func(*intent.App) {
 	return func(a *intent.App) { a.Ports = ports }
+}
+
+// OwnNetwork makes an app run an image with a network of its own.
+func OwnNetwork(a *intent.App) {
+	digest := "sha256:" + strings.Repeat("ab", 32)
+	a.Run.Image, a.Run.Digest, a.Run.Layers = a.Name, digest, map[string][]string{"amd64": {digest}}
+	a.Run.Network = intent.NetworkOwn
 }
 
 // Referring makes an app refer to a service.

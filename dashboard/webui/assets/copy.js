@@ -77,6 +77,7 @@ const Facts = ({ app, copy }) => html`
     <div><dt>CPU</dt><dd>${cpu(copy.cpu)}</dd></div>
     <div><dt>Memory</dt><dd>${bytes(copy.memory)}</dd></div>
     <div class="wide"><dt>Address</dt><dd class="mono"><${Address} address=${copy.address} /></dd></div>
+    ${copy.own_addr && html`<div class="wide"><dt>Own address</dt><dd class="mono">${copy.own_addr}</dd></div>`}
     ${app.service && html`<div class="wide"><dt>In the mesh</dt><dd class="mono">${app.service}</dd></div>`}
     ${copy.mirror && html`<div class="wide"><dt>Mirror</dt><dd>${copy.mirror}</dd></div>`}
     ${copy.backup && html`<div class="wide"><dt>Backup</dt><dd>${copy.backup}</dd></div>`}

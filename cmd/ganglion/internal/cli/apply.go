@@ -129,7 +129,7 @@ func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) err
 	printWarnings(a.cli, resp.LinkWarnings...)
 	printChanges(a.cli, resp.Changes)
 	printData(a.cli.out, resp.Data)
-	printNotes(a.cli, resp.Dangling)
+	printNotes(a.cli, append(publishedNotes(resp.Changes), resp.Dangling...))
 	printStaged(a.cli, resp.Staged, "is", resp.Stage)
 	return nil
 }

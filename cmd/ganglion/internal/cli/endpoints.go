@@ -42,6 +42,10 @@ TCP port once, and the column ANSWERS gives the result. With -f no port is tried
 
 func printEndpoints(c *cli, list []api.Endpoint) {
 	t := newTable("COPY", "HOST", "PORT", "ENDPOINT")
+	published := slices.ContainsFunc(list, func(e api.Endpoint) bool { return len(e.Published) > 0 })
+	if published {
+		t.head = append(t.head, "PUBLISHED")
+	}
 	tried := slices.ContainsFunc(list, func(e api.Endpoint) bool { return e.Reach != nil })
 	if tried {
 		t.head, t.whole = append(t.head, "ANSWERS", "WHY"), true // a remedy must not be cut
@@ -49,13 +53,16 @@ func printEndpoints(c *cli, list []api.Endpoint) {
 	for _, e := range list {
 		for _, name := range sortedKeys(e.Ports) {
 			cells := []string{e.Copy, e.Host, name, hostPort(e.Addr, e.Ports[name])}
+			if published {
+				cells = append(cells, orDash(e.Published[name]))
+			}
 			if tried {
 				cells = append(cells, reachWord(e.Reach[name]), textfile.OneLine(e.Reach[name].Why))
 			}
 			t.row(cells...)
 		}
 		if len(e.Ports) == 0 {
-			t.row(e.Copy, e.Host, "-", e.Addr)
+			t.row(e.Copy, e.Host, "-", orDash(e.Addr))
 		}
 	}
 	c.printTable(t)

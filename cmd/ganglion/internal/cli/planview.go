@@ -17,6 +17,7 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes, p.Packages...)
 	}
+	printNotes(c, publishedNotes(p.Changes))
 	printData(c.out, p.Data)
 	for _, v := range p.Parted {
 		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	nametable "github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
@@ -56,24 +57,46 @@ get its new connections. It needs no leader.`,
 const shownBackends = 4
 
 func servicesTable(have api.Services, wide bool) *table {
-	t := newTable("APP", "PORT", "PROTOCOL", "ADDRESS", "COPIES")
+	published := slices.ContainsFunc(have.Services, func(s nametable.Service) bool {
+		return slices.ContainsFunc(s.Ports, func(p nametable.Port) bool { return p.Publish.IsValid() })
+	})
+	cells := func(all ...string) []string {
+		if !published {
+			return slices.Delete(all, 4, 5)
+		}
+		return all
+	}
+	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "COPIES")...)
 	t.whole = wide
 	for _, s := range have.Services {
+		declared := false
 		for _, p := range s.Ports {
-			if p.Former && !wide {
+			if declared = declared || !p.Former; p.Former && !wide {
 				continue
 			}
-			var backends []string
-			for _, b := range p.Backends {
-				backends = append(backends, b.Addr.String())
+			at := "-"
+			if p.Publish.IsValid() {
+				at = p.Publish.String()
 			}
-			if more := len(backends) - shownBackends; more > 0 && !wide {
-				backends = append(backends[:shownBackends], fmt.Sprintf("and %d more", more))
-			}
-			t.row(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), orDash(strings.Join(backends, " ")))
+			t.row(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, backendText(p.Backends, wide))...)
+		}
+		if len(s.Others) > 0 && (wide || !declared) || len(s.Ports) == 0 {
+			t.row(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", backendText(s.Others, wide))...)
 		}
 	}
 	return t
+}
+
+// backendText lists the addresses of copies.
+func backendText(backends []nametable.Backend, wide bool) string {
+	var list []string
+	for _, b := range backends {
+		list = append(list, strings.TrimSuffix(b.Addr.String(), ":0"))
+	}
+	if more := len(list) - shownBackends; more > 0 && !wide {
+		list = append(list[:shownBackends], fmt.Sprintf("and %d more", more))
+	}
+	return orDash(strings.Join(list, " "))
 }
 
 // servicesNotes says how the addresses and their names work on a host.
@@ -102,7 +125,41 @@ func serviceLine(st topology.AppStatus) string {
 	if slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return strings.Contains(cp.Addr, ":") }) {
 		addr = st.Service.Addr6
 	}
-	return fmt.Sprintf("Service address: %s (%s)  %s", addr, st.Service.Name, portText(st.Service.Ports))
+	line := fmt.Sprintf("Service address: %s (%s)", addr, st.Service.Name)
+	if len(st.Service.Ports) > 0 {
+		line += "  " + portText(st.Service.Ports)
+	}
+	var published []string
+	for _, name := range sortedKeys(st.Service.Published) {
+		published = append(published, name+"="+st.Service.Published[name].String())
+	}
+	if len(published) > 0 {
+		line += "\nPublished on every host: " + strings.Join(published, ",")
+	}
+	return line
+}
+
+// publishedNotes says who reaches the ports that changes publish.
+func publishedNotes(changes []intent.Change) (notes []string) {
+	for _, ch := range changes {
+		for _, f := range ch.Fields {
+			to, _ := f.To.(string)
+			at := intent.Port{Publish: intent.HostPort(to)}.Published()
+			if !at.IsValid() || !strings.HasPrefix(f.Path, "ports.") || !strings.HasSuffix(f.Path, ".publish") {
+				continue
+			}
+			const open = "over IPv4 only. It passes the default deny of ufw and firewalld"
+			switch {
+			case at.Addr().IsLoopback():
+				notes = append(notes, fmt.Sprintf("%s answers at %s on every host, for programs of that host and over IPv4 only.", ch.Name, at))
+			case at.Addr().IsUnspecified():
+				notes = append(notes, fmt.Sprintf("%s answers at port %d of every host, %s; publish = \"127.0.0.1:%d\" keeps it to the hosts.", ch.Name, at.Port(), open, at.Port()))
+			default:
+				notes = append(notes, fmt.Sprintf("%s answers at %s on every host with that address, %s.", ch.Name, at, open))
+			}
+		}
+	}
+	return notes
 }
 
 // printNotes prints sentences about apps beside a command's result.

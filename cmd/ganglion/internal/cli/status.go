@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
@@ -205,9 +206,13 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 
 func copyTable(st topology.AppStatus, wide bool) *table {
 	t := newTable("COPY", "HOST", "STATE", "READY", "SINCE", "PID", "RESTARTS", "PORTS", "WHY")
-	if wide {
+	own := slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Network == intent.NetworkOwn })
+	switch {
+	case wide:
 		t.whole = true
 		t.head = append(slices.Clone(t.head[:8]), "ADDR", "VERSION", "WHY")
+	case own:
+		t.head = append(slices.Clone(t.head[:8]), "ADDR", "WHY")
 	}
 	now := time.Now()
 	for _, cp := range st.Copies {
@@ -223,8 +228,11 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 			state += " (" + string(cp.Role) + ")"
 		}
 		cells := []string{cp.ID, orDash(cp.Host), state, ready, ago(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
+		if wide || own {
+			cells = append(cells, orDash(cp.Addr))
+		}
 		if wide {
-			cells = append(cells, orDash(cp.Addr), orDash(cp.Version))
+			cells = append(cells, orDash(cp.Version))
 		}
 		t.row(append(cells, textfile.OneLine(cp.Why))...)
 	}

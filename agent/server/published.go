@@ -1,0 +1,69 @@
+package server
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
+)
+
+// agentPort is a port that ganglion uses on a host.
+type agentPort struct {
+	what string
+	port intent.Port // Publish holds its address
+}
+
+// CheckPublished refuses intents that publish a port of ganglion itself. Each host may have other
+// ports, so only gossip knows them.
+func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
+	var used []agentPort
+	for _, app := range in.Apps {
+		for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
+			p := app.Ports[name]
+			if p.Publish == "" {
+				continue
+			}
+			if used == nil {
+				used = agentPorts(state, members())
+			}
+			if i := slices.IndexFunc(used, func(u agentPort) bool { return p.PublishedWith(u.port) }); i >= 0 {
+				return api.Invalidf("app.%s.ports.%s.publish: %s is ganglion's %s; publish another port", app.Name, name, p.Publish, used[i].what)
+			}
+		}
+	}
+	return nil
+}
+
+// agentPorts returns each port of ganglion once, with the first host that has it.
+func agentPorts(state *topology.State, members []gossip.Member) (list []agentPort) {
+	seen := map[intent.Port]bool{}
+	add := func(what, at, protocol string) {
+		if ap, err := netip.ParseAddrPort(at); err == nil && !ap.Addr().Is4() {
+			at = strconv.Itoa(int(ap.Port())) // [::] takes the IPv4 port too
+		}
+		if p := (intent.Port{Publish: intent.HostPort(at), Protocol: protocol}); !seen[p] {
+			seen[p], list = true, append(list, agentPort{what, p})
+		}
+	}
+	add("DNS port for copies", strconv.Itoa(netns.DNSPort), intent.ProtocolBoth)
+	add("link_port", strconv.Itoa(state.Network().Port), intent.ProtocolUDP)
+	for _, m := range members {
+		if _, ok := state.Host(m.Name); !ok {
+			continue
+		}
+		meshAt, _ := netip.ParseAddrPort(m.Tags[mesh.TagMesh])
+		add("gossip port on "+m.Name, strconv.Itoa(m.Port), intent.ProtocolBoth)
+		add("mesh port on "+m.Name, strconv.Itoa(int(meshAt.Port())), intent.ProtocolTCP)
+		add("NATS port on "+m.Name, m.Tags[mesh.TagNATS], intent.ProtocolTCP)
+		add("NATS cluster port on "+m.Name, m.Tags[mesh.TagCluster], intent.ProtocolTCP)
+		add("port for metrics on "+m.Name, m.Tags[mesh.TagHTTP], intent.ProtocolTCP)
+	}
+	return list
+}
