@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
@@ -63,9 +64,10 @@ func testNetwork(t *testing.T, b *bench, c workload.Container, links string) {
 		s.SelfHeal = s.Lease == nil
 		inside := func(when string, h workload.Handle) {
 			t.Helper()
-			if now, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", h.Instance().Pid)); err != nil || !os.SameFile(now, pin) {
-				t.Errorf("%s is not in its network %s (%v)", s.ID, when, err)
-			}
+			waittest.Until(t, s.ID.String()+" is in its network "+when, func() bool { // PID 1 starts a launcher first
+				now, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", h.Instance().Pid))
+				return err == nil && os.SameFile(now, pin)
+			})
 		}
 		h := b.start(s, 1)
 		inside("at first", h)
@@ -84,7 +86,6 @@ func testNetwork(t *testing.T, b *bench, c workload.Container, links string) {
 		if e, _ := b.receive(h); e.Successor == nil {
 			h = b.start(s, 2)
 		}
-		b.eventually(s, shell("true")) // a launcher has ended
 		inside("after a restart", h)
 		b.stop(h, 0)
 	}
