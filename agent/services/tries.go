@@ -191,12 +191,12 @@ func (t *tries) tryApp(ctx context.Context, app string) map[string]map[string]ap
 		for name, number := range l.Ports {
 			r := found[number]
 			port, _ := service.Port(name)
-			switch addr, confined := l.Loopback[name]; {
+			switch _, confined := l.Loopback[name]; {
 			case l.Own.IsValid() && !confined:
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: "a copy with its own network is not tried; ganglion hosts reports a closed link"}
 			case r.Outcome == api.ReachOpen && port.Port().TCP() && !l.Own.IsValid():
 			case confined:
-				r = api.PortReach{Outcome: api.ReachLoopback, Why: api.LoopbackRemedy(addr)}
+				r = api.PortReach{Outcome: api.ReachLoopback, Why: api.LoopbackRemedyOf(l, name)}
 			case !port.Port().TCP():
 				r = api.PortReach{Outcome: api.ReachUnknown, Why: "UDP is not tried"}
 			case r.Outcome == "":
