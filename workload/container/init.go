@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -14,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/spawn"
-	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // Init is process 1 of one start of a copy whose program is process 2. It is a child of the process
@@ -98,25 +98,22 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	return pid, pidfd, nil
 }
 
-// inPIDNamespace calls start on a thread whose children are in the PID namespace of a process. With
-// here that is the calling thread, which must be locked.
-func inPIDNamespace(pidfd int, here bool, start func() error) error {
-	enter := func() error {
-		if err := unix.Setns(pidfd, unix.CLONE_NEWPID); err != nil {
-			return os.NewSyscallError("enter the copy's PID namespace", err)
-		}
-		return start()
-	}
-	if !here {
-		done := make(chan error)
-		go program.OwnThread(func() { done <- enter() })
-		return <-done
-	}
+// inPIDNamespace calls start while the children of the calling thread are in the PID namespace of a
+// process. A thread of its own would be slower, and would kill a tied child by its end.
+func inPIDNamespace(pidfd int, start func()) error {
 	own, err := os.Open("/proc/self/ns/pid")
 	if err != nil {
 		return err
 	}
 	defer own.Close()
-	defer unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) //nolint:errcheck // the kernel then refuses the next start
-	return enter()
+	runtime.LockOSThread()
+	if err := unix.Setns(pidfd, unix.CLONE_NEWPID); err != nil {
+		runtime.UnlockOSThread()
+		return os.NewSyscallError("enter the copy's PID namespace", err)
+	}
+	start()
+	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // else no other goroutine may get this thread
+		runtime.UnlockOSThread()
+	}
+	return nil
 }

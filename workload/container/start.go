@@ -119,10 +119,9 @@ func (p *Plan) join(target int, rest *spawn.Script, proc Process) (pid, pidfd in
 		s.Add("copy the mount namespace", unix.SYS_UNSHARE, unix.CLONE_NEWNS)
 		s.Add("mount the terminal", unix.SYS_MOVE_MOUNT, terminal, "", unix.AT_FDCWD, console, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	}
-	err = inPIDNamespace(target, proc.Tied, func() (err error) {
-		pid, pidfd, err = p.start(s, rest, proc, false)
-		return err
-	})
+	if failed := inPIDNamespace(target, func() { pid, pidfd, err = p.start(s, rest, proc, false) }); failed != nil {
+		return 0, -1, failed
+	}
 	return pid, pidfd, err
 }
 
