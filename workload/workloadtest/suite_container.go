@@ -152,7 +152,7 @@ func testImageEqualUsers(_ *testing.T, b *bench) {
 func testImageInit(t *testing.T, b *bench) {
 	c := noNetwork(t)
 	c.Init = true
-	const script = `trap 'echo got >"$STATE_DIR/hup"' HUP; trap "exit 7" TERM; echo $$ >"$STATE_DIR/pid"; while :; do sleep 1000 & wait; done`
+	const script = `sleep 1000 & trap 'echo got >"$STATE_DIR/hup"' HUP; trap "exit 7" TERM; echo $$ >"$STATE_DIR/pid"; while :; do wait; done`
 	for _, s := range slices.Concat(b.kinds(script, as("root", c)), b.kinds(script, as("", workload.Container{}))) {
 		first := b.start(s, 1).Instance()
 		b.eventually(s, shell(`test "$(cat "$STATE_DIR/pid")" = 2`))
