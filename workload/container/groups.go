@@ -53,8 +53,9 @@ func (m *mounts) takeGroups(p *Plan, procs []string) error {
 }
 
 // placeGroups mounts the groups of takeGroups, with a link for each controller that shares a hierarchy.
-func (m *mounts) placeGroups() error {
-	if len(*m) == 0 {
+// It also covers a version 2 that came with the host's /sys, because the kernel mounts no file system on itself.
+func (m *mounts) placeGroups(p *Plan) error {
+	if covers := p.OwnCgroup && hasGroupsV2(); len(*m) == 0 && !covers {
 		return nil
 	}
 	if err := mount("tmpfs", cgroupDir, "tmpfs", inert, "mode=755"); err != nil {

@@ -90,7 +90,7 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), groups.placeGroups(), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
+	if err := errors.Join(p.hideSys(), groups.placeGroups(p), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
 		return err
 	}
 	n.volatile.note()
