@@ -58,6 +58,12 @@ func openInit() (*os.File, error) {
 	return f, nil
 }
 
+// CanInit reports whether this host runs an init. The sysctl vm.memfd_noexec can forbid it.
+func CanInit() bool {
+	_, err := openInit()
+	return !errors.Is(err, unix.EACCES)
+}
+
 func initELF() []byte {
 	const address = 0x400000
 	var file struct {

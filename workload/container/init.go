@@ -80,7 +80,7 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	// Scripts read the environment of process 1. Without the agent's variables no driver takes it for the program.
 	env := slices.DeleteFunc(slices.Clone(proc.Env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_") })
 	if err := s.AddInit(rest, env); err != nil {
-		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or set run.pid and leave out run.init", err)
+		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or leave out run.init", err)
 	}
 	first, target, err := s.Start(spawn.Attr{NewPID: true, Cgroup: proc.Cgroup})
 	if err != nil {
