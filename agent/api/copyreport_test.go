@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"net/netip"
 	"reflect"
 	"testing"
 	"time"
@@ -26,6 +27,8 @@ func fullObs(t *testing.T) (o topology.CopyObs) {
 			f.SetBool(true)
 		case f.Type() == reflect.TypeFor[time.Time]():
 			f.Set(reflect.ValueOf(time.Unix(n, 0).UTC()))
+		case f.Type() == reflect.TypeFor[netip.Addr]():
+			f.Set(reflect.ValueOf(netip.AddrFrom4([4]byte{10, 198, 0, byte(i)})))
 		default:
 			t.Fatalf("add a case for fields of type %s", f.Type())
 		}

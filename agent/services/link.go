@@ -112,6 +112,9 @@ func (l *meshLink) check(c link.Config, actual bool) error {
 		return errors.New("it advertises an IPv6 address, and the network of copies needs IPv4")
 	}
 	if _, ok := n.Peer(c.Host); !ok {
+		if len(n.Hosts) < n.Settings().Blocks() { // it has just joined, or is leaving
+			return errors.New("the mesh has given it no block of addresses")
+		}
 		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
 	}
 	if !actual || l.free && l.applied.Network != nil && l.applied.Network.Range == n.Range {

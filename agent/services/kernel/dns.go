@@ -58,7 +58,7 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: reg, RegProtoMin: reg + 1, Specified: true},
 		}
 	}
-	const sourcePort, udpLength, udpHeader = 0, 4, 8
+	const sourcePort, destinationPort, udpLength, udpHeader = 0, 2, 4, 8
 	var rules [][]expr.Any
 	for _, proto := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 		query := slices.Concat(r.daddr(), equals(self.Resolver().AsSlice()), toPort(proto, 53),
@@ -75,8 +75,8 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 
 	// A NAT chain sees only the first packet of a flow. The drop makes each datagram a first one.
 	signal := func(payload string, operation uint32) []expr.Any {
-		return slices.Concat(r.daddr(), equals(gateway), toPort(unix.IPPROTO_UDP, netns.DNSPort),
-			field(sourcePort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,
+		return slices.Concat(r.daddr(), equals(gateway), protocol(unix.IPPROTO_UDP),
+			field(sourcePort, netns.DNSPort), field(destinationPort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,
 			one(&expr.Dynset{SrcRegKey: reg, SetName: alive.Name, SetID: alive.ID, Operation: operation}), drop())
 	}
 	r.base("dns-output", nftables.ChainTypeNAT, nftables.ChainHookOutput, priorityDNS, signal(DNSAlive, unix.NFT_DYNSET_OP_UPDATE), signal(DNSGone, dynsetDelete))

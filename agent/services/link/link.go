@@ -51,7 +51,7 @@ func (c Config) peers() (list []names.Peer) {
 // Apply makes the kernel match c. The gateway address and the route of the range are in place even
 // if the link fails.
 func Apply(c Config) error {
-	if err := errors.Join(setGateway(c.self().Gateway()), setRule(c.Network.Range)); err != nil {
+	if err := setGateway(c.self().Gateway()); err != nil {
 		return err
 	}
 	routes := []netlink.Route{{Dst: ipNet(c.Network.Range), Type: unix.RTN_UNREACHABLE, Priority: metricRange}}
@@ -77,7 +77,7 @@ func Remove() error {
 	if dev != nil {
 		err = netlink.LinkDel(dev)
 	}
-	return errors.Join(err, setRoutes(nil), setRule(netip.Prefix{}), setGateway(netip.Addr{}))
+	return errors.Join(err, setRoutes(nil), setGateway(netip.Addr{}))
 }
 
 // findLink returns gln-mesh, or nil.

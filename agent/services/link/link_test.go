@@ -161,7 +161,7 @@ func TestLinkCarriesAndMends(t *testing.T) {
 		whole := h1.sh(dump)
 		for _, damage := range []string{
 			"ip link del gln-mesh", "ip link set gln-mesh down", "ip route flush proto 71", "ip addr del 10.198.1.1/32 dev lo",
-			"ip rule del to 10.198.0.0/16", "ip neigh flush dev gln-mesh nud permanent", "ip link del gln-mesh; ip link add gln-mesh type bridge",
+			"ip neigh flush dev gln-mesh nud permanent", "ip link del gln-mesh; ip link add gln-mesh type bridge",
 		} {
 			h1.sh(damage)
 			if apply(h1); h1.sh(dump) != whole {

@@ -11,14 +11,11 @@ import (
 )
 
 const (
-	// routeProtocol marks the routes and the rule, as those of service addresses. Only those lead to lo.
+	// routeProtocol marks the routes, as those of service addresses. Only those lead to lo.
 	routeProtocol = 71
-	// rulePriority comes before the rules by which a VPN sends everything to its own table, and
-	// after those that prohibit packets which the nftables table has not passed.
-	rulePriority = 5200
-	metricRange  = 1000 // the range may be as small as a block
-	loopback     = 1    // index of lo
-	gatewayLabel = "lo:gln"
+	metricRange   = 1000 // the range may be as small as a block
+	loopback      = 1    // index of lo
+	gatewayLabel  = "lo:gln"
 )
 
 // listGateways returns the addresses that setGateway has added.
@@ -88,34 +85,6 @@ func setRoutes(want []netlink.Route) error {
 		if err := netlink.RouteDel(&r); err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("delete route %s: %w", r.Dst, err)
 		}
-	}
-	return nil
-}
-
-// setRule looks the range up in the main table, and removes the rules of earlier ranges.
-func setRule(prefix netip.Prefix) error {
-	rules, err := netlink.RuleList(netlink.FAMILY_V4)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT) {
-		return nil // the kernel has no policy routing
-	}
-	missing := prefix.IsValid()
-	err = uninterrupted(err)
-	for _, r := range rules {
-		switch {
-		case r.Protocol != routeProtocol || r.Priority != rulePriority:
-		case prefixOf(r.Dst) == prefix:
-			missing = false
-		default:
-			err = errors.Join(err, netlink.RuleDel(&r))
-		}
-	}
-	if missing && err == nil {
-		rule := netlink.NewRule()
-		rule.Dst, rule.Table, rule.Priority, rule.Protocol = ipNet(prefix), unix.RT_TABLE_MAIN, rulePriority, routeProtocol
-		err = netlink.RuleAdd(rule)
-	}
-	if err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("set the routing rule of copy_range: %w", err)
 	}
 	return nil
 }
