@@ -99,6 +99,7 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 		if round%2 == 1 { // the next agent deletes what this one has made
 			h.Kill()
 			h.StartAgent()
+			readyCopies(t, h, "web", atOnce) // a copy that ends before it is adopted gets a new network
 		}
 		for _, c := range first {
 			if err := syscall.Kill(c.Pid, syscall.SIGKILL); err != nil {
