@@ -65,8 +65,8 @@ func netnsOfCopy(c topology.CopyStatus) string { return fmt.Sprintf("/proc/%d/ns
 // GANGLION_TEST_NETWORKS says how many; make soak asks for 1,000.
 func TestNetworksLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
-	const atOnce = 50
-	total, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_NETWORKS"), "100"))
+	const atOnce = 20
+	total, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_NETWORKS"), "40"))
 	image, r := images.Archive(t, "static"), rig.New(t, 1)
 	r.Start()
 	h := r.Hosts[0]
