@@ -48,6 +48,13 @@ func TestWireGuardMesh(t *testing.T) {
 			return nil
 		})
 	}
+	defer func() {
+		if t.Failed() {
+			out, _ := h.Run(t.Context(), "sh", "-c", `journalctl --no-pager -n 120 -u ganglion -u h2; ganglion status
+				cat /var/lib/ganglion/names.json /root/h2/data/names.json; ip -s link; ip route; ip -n h2 -s link; ip -n h2 route`)
+			t.Logf("%s", out)
+		}
+	}()
 	h.must("sh", "-ec", `
 		ip netns add h2
 		ip link set eth1 netns h2
