@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
@@ -85,6 +86,10 @@ func interfaces() ([]iface, error) {
 	if err != nil {
 		return nil, err
 	}
+	gateways, err := link.Gateways()
+	if err != nil {
+		return nil, err
+	}
 	outward := sourceTo(netip.AddrFrom4([4]byte{192, 0, 2, 1})) // TEST-NET-1
 	var out []iface
 	for _, dev := range all {
@@ -97,7 +102,7 @@ func interfaces() ([]iface, error) {
 		}
 		i := iface{name: dev.Name}
 		for _, a := range addrs {
-			if ipnet, ok := a.(*net.IPNet); ok {
+			if ipnet, ok := a.(*net.IPNet); ok && !slices.Contains(gateways, addrOf(ipnet.IP)) {
 				bits, _ := ipnet.Mask.Size()
 				i.addrs, i.nets = append(i.addrs, ipnet.IP), append(i.nets, netip.PrefixFrom(addrOf(ipnet.IP), bits))
 			}

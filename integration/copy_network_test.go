@@ -68,8 +68,9 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 	const atOnce = 20
 	total, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_NETWORKS"), "40"))
 	image, r := images.Archive(t, "static"), rig.New(t, 1)
-	r.Start()
 	h := r.Hosts[0]
+	h.Flags = []string{"--advertise", ""} // it must not take the gateway address of its copies
+	r.Start()
 	h.Must("apply", h.File("shy.hcl", serverApp("shy", image, "own", "127.0.0.1:9090", "")))
 	rig.Await(t, func() error {
 		var have api.Services
@@ -100,6 +101,10 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 			h.Kill()
 			h.StartAgent()
 			readyCopies(t, h, "web", atOnce) // a copy that ends before it is adopted gets a new network
+			var hosts []api.Host
+			if err := h.Get("/v1/local/hosts", &hosts); err != nil || hosts[0].Addr != h.Addr {
+				t.Fatalf("the host is %+v, want it at %s: %v", hosts, h.Addr, err)
+			}
 		}
 		for _, c := range first {
 			if err := syscall.Kill(c.Pid, syscall.SIGKILL); err != nil {

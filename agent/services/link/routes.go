@@ -32,6 +32,15 @@ func listGateways() (list []netlink.Addr, err error) {
 	return list, nil
 }
 
+// Gateways returns the gateway addresses of this host. Other hosts cannot count on them.
+func Gateways() (addrs []netip.Addr, err error) {
+	list, err := listGateways()
+	for _, a := range list {
+		addrs = append(addrs, addrOf(a.IP))
+	}
+	return addrs, err
+}
+
 // setGateway puts the gateway address on lo, which exists without a link or a copy, and removes
 // earlier ones. Its scope keeps the kernel from choosing it as a source for other networks.
 func setGateway(addr netip.Addr) error {
