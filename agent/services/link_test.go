@@ -49,9 +49,13 @@ func TestLinkKeyLastsForItsGeneration(t *testing.T) {
 }
 
 func TestFullRangeIsExplained(t *testing.T) {
-	got := startLink(t.TempDir(), names.Network{Range: netip.MustParsePrefix("10.9.0.0/22")})
-	if !strings.Contains(got.Why, "10.9.0.0/22 has blocks for 4 hosts") {
+	n := names.Network{Range: netip.MustParsePrefix("10.9.0.0/23"), Hosts: map[string]names.Peer{"h2": {}, "h3": {}}}
+	if got := startLink(t.TempDir(), n); !strings.Contains(got.Why, "10.9.0.0/23 has blocks for 2 hosts") {
 		t.Errorf("got %+v", got)
+	}
+	delete(n.Hosts, "h3")
+	if got := startLink(t.TempDir(), n); got.Why == "" || strings.Contains(got.Why, "taken") {
+		t.Errorf("a host that is leaving: got %+v", got)
 	}
 }
 

@@ -232,7 +232,8 @@ func TestAsOrdinaryUser(t *testing.T) {
 	if err := os.Chmod(tmp, 0o1777); err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"-test.v", "-test.run=.", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0])}
+	const readsTheCheckout = "TestDifferencesFromDockerAreDocumented"
+	args := []string{"-test.v", "-test.run=.", "-test.skip=" + readsTheCheckout, fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0])}
 	cmd := exec.Command(self(t), args...)
 	cmd.Dir = tmp
 	cmd.Env = []string{"TMPDIR=" + tmp, "PATH=" + workload.PlainPath}
