@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -509,4 +510,55 @@ func TestConnectionsSurviveAFirewallWithANATChain(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// A packet may still be in a chain while a transaction removes the backends of that chain's rule.
+func TestNoConnectionIsRefusedDuringAChange(t *testing.T) {
+	tiertest.Timed(t) // it keeps all cores busy
+	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
+	l, err := net.Listen("tcp", "10.77.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer l.Close()
+	all.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			conn.Close()
+		}
+	})
+	a := netip.MustParseAddrPort(l.Addr().String())
+	service := func(copies int) names.Service { // the other ports keep a packet in the chain for longer
+		s := h.service(1, slices.Repeat([]netip.AddrPort{a}, copies)...)
+		for number := range 50 {
+			other := s.Ports[len(s.Ports)-1]
+			other.Number = 1000 + number
+			s.Ports = slices.Insert(s.Ports, 0, other)
+		}
+		return s
+	}
+	h.apply(service(2))
+	changing, done := context.WithCancel(t.Context())
+	defer done()
+	var clients sync.WaitGroup
+	for range 4 {
+		clients.Go(func() {
+			for changing.Err() == nil {
+				conn, err := new(net.Dialer).DialContext(changing, "tcp", "198.19.0.1:80")
+				if err == nil {
+					conn.SetDeadline(time.Now().Add(time.Second))
+					io.Copy(io.Discard, conn)
+					conn.Close()
+				} else if errors.Is(err, syscall.ECONNREFUSED) {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	for i := range 300 {
+		h.apply(service(2 + i%2))
+	}
+	done()
+	clients.Wait()
 }

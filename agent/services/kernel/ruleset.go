@@ -220,29 +220,36 @@ func protocols(p names.Port) (out []byte) {
 	return out
 }
 
-// balance adds the rule that sends each new connection that matches to a random backend. A counter
+// balance adds the rules that send each new connection that matches to a random backend. A counter
 // would start again at each change, and so prefer the first backend. Backends with port 0 leave the
 // port as it is.
 func (r *ruleset) balance(chain *nftables.Chain, match []expr.Any, to []names.Backend) {
 	if len(to) == 0 {
 		return
 	}
-	backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: r.family.addrType}
+	first := to[0].Addr
+	kind, load := r.family.addrType, one(&expr.Immediate{Register: reg, Data: first.Addr().AsSlice()})
 	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
-	if to[0].Addr.Port() != 0 {
-		backends.DataType = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
+	if first.Port() != 0 {
+		kind = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
 		nat.Specified, nat.RegProtoMin = true, firstWord+r.family.addrType.Bytes/4
+		load = append(load, &expr.Immediate{Register: nat.RegProtoMin, Data: portField(first.Port())[:2]})
 	}
-	elements := make([]nftables.SetElement, len(to))
-	for i, b := range to {
-		elements[i] = nftables.SetElement{Key: word(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:backends.DataType.Bytes]}
+	if len(to) > 1 {
+		backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind}
+		elements := make([]nftables.SetElement, len(to))
+		for i, b := range to {
+			elements[i] = nftables.SetElement{Key: word(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
+		}
+		r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
+		r.fill(chain, slices.Concat(match, []expr.Any{
+			&expr.Numgen{Register: reg, Modulus: uint32(len(elements)), Type: unix.NFT_NG_RANDOM},
+			&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
+			nat,
+		}))
 	}
-	r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
-	r.fill(chain, slices.Concat(match, []expr.Any{
-		&expr.Numgen{Register: reg, Modulus: uint32(len(elements)), Type: unix.NFT_NG_RANDOM},
-		&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
-		nat,
-	}))
+	// A packet that is in the chain while a transaction replaces it finds the map empty.
+	r.fill(chain, slices.Concat(match, load, one(nat)))
 }
 
 // portField encodes a port as a field of a concatenation, which fills a whole 4-byte register.
