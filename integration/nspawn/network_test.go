@@ -25,11 +25,11 @@ func TestOwnNetworks(t *testing.T) {
 	for _, at := range lan {
 		machines = append(machines, paths.Machine{Name: at.Name, Netns: at.Netns(), Addr: at.Addr})
 	}
-	for _, at := range lan[:2] {
+	for i, at := range lan[:2] {
 		paths.Sh(t, paths.Place{Netns: at.Netns()}, "echo 0 >/proc/sys/net/ipv4/ip_forward; ip addr flush dev eth0")
-		a := newAgent(t, Boot(t, Options{Name: at.Name, Netns: filepath.Base(at.Netns()), Disk: dataDir}), nil)
+		a := newAgent(t, Boot(t, Options{Netns: filepath.Base(at.Netns()), Disk: dataDir}), nil)
 		a.enableUnit(at.Addr, "--driver systemd")
-		hosts = append(hosts, a)
+		hosts, machines[i].Name = append(hosts, a), a.Name
 	}
 	h1 := hosts[0]
 	h1.must("ganglion", "init")

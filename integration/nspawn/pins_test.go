@@ -20,7 +20,7 @@ func TestPinsUnderTheUnit(t *testing.T) {
 	t.Cleanup(rig.RemoveBinary)
 	at := rig.New(t, 1).Hosts[0]
 	at.IP("addr", "flush", "dev", "eth0")
-	a := newAgent(t, Boot(t, Options{Name: at.Name, Netns: filepath.Base(at.Netns()), Disk: dataDir}), nil)
+	a := newAgent(t, Boot(t, Options{Netns: filepath.Base(at.Netns()), Disk: dataDir}), nil)
 	a.enableUnit(at.Addr, "--driver systemd --init")
 	a.awaitMesh()
 	a.CopyIn(t, image, "/root/static.tar", 0o644)

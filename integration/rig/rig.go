@@ -84,6 +84,9 @@ func Public(t testing.TB, program string) string {
 
 // RemoveBinary removes the copies that Public made; call it from TestMain.
 func RemoveBinary() {
+	public.Lock()
+	defer public.Unlock()
+	defer clear(public.copies)
 	for _, path := range public.copies {
 		os.RemoveAll(filepath.Dir(path))
 	}
