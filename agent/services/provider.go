@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -215,10 +214,7 @@ func removeTable(dir string, b *kernel.Balancer) error {
 	if err := errors.Join(forwarding(dir).Restore(), b.Remove()); err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(dir, installedFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return removeFile(dir, installedFile)
 }
 
 // forward gives the forwarder a route for each reference of this host's copies, and returns the

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -88,7 +89,7 @@ func bigEndian(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(
 // not. nginx keeps its socket, and would stay with the server that it first reached.
 func EndDNSFlows(self names.Peer, toAgent bool) error {
 	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, dnsFlows{self, toAgent})
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("delete conntrack entries of DNS queries: %w", err)
 	}
 	return nil
@@ -101,5 +102,5 @@ type dnsFlows struct {
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (d dnsFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	return f.Forward.Protocol == unix.IPPROTO_UDP && addrOf(f.Forward.DstIP) == d.self.Resolver() && (f.Reverse.SrcPort == netns.DNSPort) == d.toAgent
+	return f.Forward.Protocol == unix.IPPROTO_UDP && rtnl.Addr(f.Forward.DstIP) == d.self.Resolver() && (f.Reverse.SrcPort == netns.DNSPort) == d.toAgent
 }

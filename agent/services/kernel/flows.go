@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 // EndFlows deletes the conntrack entries that lead from a service address or a published port to anything
@@ -27,11 +28,11 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	if len(s.published) > 0 {
 		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // without them, older flows end by their timeout
 		for _, a := range addrs {
-			s.local = append(s.local, addrOf(a.IP))
+			s.local = append(s.local, rtnl.Addr(a.IP))
 		}
 	}
 	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(addressFamily(view.Range.Addr())), s)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return s.left, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
 	return s.left, nil
@@ -49,8 +50,8 @@ type sweep struct {
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	service := netip.AddrPortFrom(addrOf(f.Forward.DstIP), f.Forward.DstPort)
-	backend := netip.AddrPortFrom(addrOf(f.Reverse.SrcIP), f.Reverse.SrcPort)
+	service := netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort)
+	backend := netip.AddrPortFrom(rtnl.Addr(f.Reverse.SrcIP), f.Reverse.SrcPort)
 	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
 	if !s.stale(service, backend, ok) {
 		return false
@@ -63,7 +64,7 @@ func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	case slices.Contains(s.dead, host):
 		// A client that only reads would wait for ever. Clients in containers cannot be
 		// reached this way; they get a reset when they next write.
-		_ = destroySocket(netip.AddrPortFrom(addrOf(f.Forward.SrcIP), f.Forward.SrcPort), service)
+		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
 	case !slices.Contains(s.left, host):
 		s.left = append(s.left, host)

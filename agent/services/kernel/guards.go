@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 // guards returns the routing rules that keep copies apart while the table is missing: only a
@@ -21,11 +23,11 @@ func guards(copies netip.Prefix) []netlink.Rule {
 	rules := make([]netlink.Rule, 4)
 	for i := range rules {
 		r := netlink.NewRule()
-		r.Family, r.Dst, r.Priority, r.Protocol = unix.AF_INET, ipNet(copies), firstGuard+i, routeProtocol
+		r.Family, r.Dst, r.Priority, r.Protocol = unix.AF_INET, rtnl.IPNet(copies), firstGuard+i, routeProtocol
 		rules[i] = *r
 	}
 	rules[0].Mark, rules[0].Mask, rules[0].Table = passMark, new(uint32(passMark)), unix.RT_TABLE_MAIN
-	rules[1].Src, rules[1].Type = ipNet(loopbackRange), unix.FR_ACT_PROHIBIT
+	rules[1].Src, rules[1].Type = rtnl.IPNet(loopbackRange), unix.FR_ACT_PROHIBIT
 	rules[2].IifName, rules[2].Table = "lo", unix.RT_TABLE_MAIN
 	rules[3].Type = unix.FR_ACT_PROHIBIT
 	return rules
@@ -40,18 +42,18 @@ func replaceGuards(copies netip.Prefix) error {
 	if withoutRules(err) && !copies.IsValid() {
 		return nil
 	}
-	errs := []error{uninterrupted(err)}
+	errs := []error{rtnl.Uninterrupted(err)}
 	present = slices.DeleteFunc(present, func(r netlink.Rule) bool {
 		return r.Protocol != routeProtocol || r.Priority < firstGuard || r.Priority >= rulePriority
 	})
 	for _, want := range guards(copies) {
-		if !slices.ContainsFunc(present, func(r netlink.Rule) bool { return r.Priority == want.Priority && prefixOf(r.Dst) == copies }) {
+		if !slices.ContainsFunc(present, func(r netlink.Rule) bool { return r.Priority == want.Priority && rtnl.Prefix(r.Dst) == copies }) {
 			errs = append(errs, netlink.RuleAdd(&want))
 		}
 	}
 	for _, r := range present {
-		if prefixOf(r.Dst) != copies {
-			errs = append(errs, netlink.RuleDel(&guards(prefixOf(r.Dst))[r.Priority-firstGuard]))
+		if rtnl.Prefix(r.Dst) != copies {
+			errs = append(errs, netlink.RuleDel(&guards(rtnl.Prefix(r.Dst))[r.Priority-firstGuard]))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 // Prompt makes the client of each open TCP connection to a service address send an ACK. Call it
@@ -23,12 +25,12 @@ import (
 func Prompt(prefix netip.Prefix) error {
 	family := addressFamily(prefix.Addr())
 	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(family))
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list conntrack entries: %w", err)
 	}
 	flows = slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
 		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(addrOf(f.Forward.DstIP))
+		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(rtnl.Addr(f.Forward.DstIP))
 	})
 	if len(flows) == 0 {
 		return nil
@@ -41,12 +43,12 @@ func Prompt(prefix netip.Prefix) error {
 	// Older kernels answer about 1,000 prompts a second. Each call reaches other connections.
 	rand.Shuffle(len(flows), func(i, j int) { flows[i], flows[j] = flows[j], flows[i] })
 	for _, f := range flows {
-		client := netip.AddrPortFrom(addrOf(f.Forward.SrcIP), f.Forward.SrcPort)
+		client := netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort)
 		var to unix.Sockaddr = &unix.SockaddrInet6{Addr: client.Addr().As16()}
 		if client.Addr().Is4() {
 			to = &unix.SockaddrInet4{Addr: client.Addr().As4()}
 		}
-		packet := promptPacket(netip.AddrPortFrom(addrOf(f.Forward.DstIP), f.Forward.DstPort), client)
+		packet := promptPacket(netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort), client)
 		if failed := unix.Sendto(fd, packet, unix.MSG_DONTWAIT, to); failed != nil {
 			err = cmp.Or(err, fmt.Errorf("send to client %s: %w", client, failed))
 		}

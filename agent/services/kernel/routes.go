@@ -3,12 +3,13 @@ package kernel
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 // ends; the second one stays. A route of type local would make every program that listens on
 // 0.0.0.0 answer at the service addresses.
 func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) error {
-	route := netlink.Route{LinkIndex: loopback, Dst: ipNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
+	route := netlink.Route{LinkIndex: loopback, Dst: rtnl.IPNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
 	if err := netlink.RouteReplace(&route); err != nil {
 		return fmt.Errorf("add route %s: %w", prefix, err)
 	}
@@ -36,7 +37,7 @@ func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) erro
 		return fmt.Errorf("add route %s from %s: %w", prefix, self, err)
 	}
 	rule := netlink.NewRule()
-	rule.Dst, rule.Table, rule.Priority, rule.Protocol = ipNet(prefix), unix.RT_TABLE_MAIN, rulePriority, routeProtocol
+	rule.Dst, rule.Table, rule.Priority, rule.Protocol = rtnl.IPNet(prefix), unix.RT_TABLE_MAIN, rulePriority, routeProtocol
 	if err := netlink.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) && !withoutRules(err) {
 		return fmt.Errorf("add routing rule for %s: %w", prefix, err)
 	}
@@ -54,47 +55,39 @@ func withoutRules(err error) bool {
 // routed reports whether connections to the range take the route with the source self.
 func routed(prefix netip.Prefix, self netip.Addr) bool {
 	found, err := netlink.RouteGet(prefix.Addr().Next().AsSlice())
-	return err == nil && len(found) == 1 && found[0].LinkIndex == loopback && addrOf(found[0].Src) == self
+	return err == nil && len(found) == 1 && found[0].LinkIndex == loopback && rtnl.Addr(found[0].Src) == self
 }
 
 // removeRoutes removes the routes and rules of this package, except those of keep.
 func removeRoutes(keep netip.Prefix) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopback}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
-	errs := []error{uninterrupted(err)}
+	errs := []error{rtnl.Uninterrupted(err)}
 	for _, r := range routes {
-		if prefixOf(r.Dst) != keep {
+		if rtnl.Prefix(r.Dst) != keep {
 			errs = append(errs, netlink.RouteDel(&r))
 		}
 	}
 	rules, err := netlink.RuleList(netlink.FAMILY_ALL)
 	if !withoutRules(err) {
-		errs = append(errs, uninterrupted(err))
+		errs = append(errs, rtnl.Uninterrupted(err))
 	}
 	for _, r := range rules {
-		if r.Protocol == routeProtocol && r.Priority == rulePriority && prefixOf(r.Dst) != keep {
+		if r.Protocol == routeProtocol && r.Priority == rulePriority && rtnl.Prefix(r.Dst) != keep {
 			errs = append(errs, netlink.RuleDel(&r))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// uninterrupted ignores that a list changed while it was read: the entries are still valid.
-func uninterrupted(err error) error {
-	if errors.Is(err, netlink.ErrDumpInterrupted) {
-		return nil
-	}
-	return err
-}
-
 // CheckFree returns an error if the host uses a part of the range, which the table would cut
 // off. spare is an address of the range that the agent itself may have taken.
 func CheckFree(prefix netip.Prefix, spare netip.Addr) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 	i := slices.IndexFunc(routes, func(r netlink.Route) bool {
-		to := prefixOf(r.Dst)
+		to := rtnl.Prefix(r.Dst)
 		inside := to.Bits() >= prefix.Bits() && prefix.Contains(to.Addr())
 		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(prefix)
 		return r.Protocol != routeProtocol && to.Addr() != spare && (inside || onLink)
@@ -113,7 +106,7 @@ func LocalAddr(advertised netip.Addr) netip.Addr {
 		if found[0].Type == unix.RTN_LOCAL {
 			return advertised
 		}
-		if src := addrOf(found[0].Src); src.IsGlobalUnicast() {
+		if src := rtnl.Addr(found[0].Src); src.IsGlobalUnicast() {
 			return src
 		}
 	}
@@ -121,21 +114,4 @@ func LocalAddr(advertised netip.Addr) netip.Addr {
 		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	}
 	return netip.IPv6Loopback()
-}
-
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
-func prefixOf(n *net.IPNet) netip.Prefix {
-	if n == nil {
-		return netip.Prefix{}
-	}
-	bits, _ := n.Mask.Size()
-	return netip.PrefixFrom(addrOf(n.IP), bits)
-}
-
-func addrOf(ip net.IP) netip.Addr {
-	addr, _ := netip.AddrFromSlice(ip)
-	return addr.Unmap()
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
@@ -54,14 +55,14 @@ func Apply(c Config) error {
 	if err := setGateway(c.self().Gateway()); err != nil {
 		return err
 	}
-	routes := []netlink.Route{{Dst: ipNet(c.Network.Range), Type: unix.RTN_UNREACHABLE, Priority: metricRange}}
+	routes := []netlink.Route{{Dst: rtnl.IPNet(c.Network.Range), Type: unix.RTN_UNREACHABLE, Priority: metricRange}}
 	dev, err := setLink(c)
 	if err != nil {
 		err = fmt.Errorf("set up the %s link %s: %w", c.Network.Link, netns.MeshLink, err)
 	}
 	if dev != nil {
 		for _, p := range c.peers() {
-			r := netlink.Route{Dst: ipNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index, Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK}
+			r := netlink.Route{Dst: rtnl.IPNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index, Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK}
 			if c.Network.Link == topology.LinkVXLAN {
 				r.Gw, r.Flags, r.Scope = p.Gateway().AsSlice(), unix.RTNH_F_ONLINK, netlink.SCOPE_UNIVERSE
 			}
@@ -178,14 +179,14 @@ func CheckFree(n *names.Network) error {
 		return err
 	}
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 	for _, r := range routes {
-		to := prefixOf(r.Dst)
+		to := rtnl.Prefix(r.Dst)
 		inside := to.Bits() >= n.Range.Bits() && n.Range.Contains(to.Addr())
 		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(n.Range)
-		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return prefixOf(a.IPNet) == to }) {
+		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return rtnl.Prefix(a.IPNet) == to }) {
 			continue
 		}
 		dev, err := netlink.LinkByIndex(r.LinkIndex)

@@ -3,11 +3,12 @@ package link
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // listGateways returns the addresses that setGateway has added.
 func listGateways() (list []netlink.Addr, err error) {
 	all, err := netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}, netlink.FAMILY_V4)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
 	for _, a := range all {
@@ -36,7 +37,7 @@ func listGateways() (list []netlink.Addr, err error) {
 func Gateways() (addrs []netip.Addr, err error) {
 	list, err := listGateways()
 	for _, a := range list {
-		addrs = append(addrs, addrOf(a.IP))
+		addrs = append(addrs, rtnl.Addr(a.IP))
 	}
 	return addrs, err
 }
@@ -47,14 +48,14 @@ func setGateway(addr netip.Addr) error {
 	have, err := listGateways()
 	lo, missing := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback, Name: "lo"}}, addr.IsValid()
 	for _, a := range have {
-		if addrOf(a.IP) == addr {
+		if rtnl.Addr(a.IP) == addr {
 			missing = false
 		} else {
 			err = errors.Join(err, netlink.AddrDel(lo, &a))
 		}
 	}
 	if missing && err == nil {
-		err = netlink.AddrReplace(lo, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(addr, 32)), Label: gatewayLabel, Scope: unix.RT_SCOPE_HOST})
+		err = netlink.AddrReplace(lo, &netlink.Addr{IPNet: rtnl.IPNet(netip.PrefixFrom(addr, 32)), Label: gatewayLabel, Scope: unix.RT_SCOPE_HOST})
 	}
 	if err != nil {
 		return fmt.Errorf("set the gateway address of copies on lo: %w", err)
@@ -65,7 +66,7 @@ func setGateway(addr netip.Addr) error {
 // setRoutes makes want the only routes of this package.
 func setRoutes(want []netlink.Route) error {
 	have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 	type key struct {
@@ -75,11 +76,11 @@ func setRoutes(want []netlink.Route) error {
 	others := map[key]netlink.Route{}
 	for _, r := range have {
 		if r.LinkIndex != loopback {
-			others[key{prefixOf(r.Dst), r.Priority}] = r
+			others[key{rtnl.Prefix(r.Dst), r.Priority}] = r
 		}
 	}
 	for _, r := range want {
-		k := key{prefixOf(r.Dst), r.Priority}
+		k := key{rtnl.Prefix(r.Dst), r.Priority}
 		old, ok := others[k]
 		delete(others, k)
 		if ok && old.Type == r.Type && old.LinkIndex == r.LinkIndex && old.Gw.Equal(r.Gw) && old.Src.Equal(r.Src) {
@@ -96,29 +97,4 @@ func setRoutes(want []netlink.Route) error {
 		}
 	}
 	return nil
-}
-
-// uninterrupted ignores that a list changed while it was read: the entries are still valid.
-func uninterrupted(err error) error {
-	if errors.Is(err, netlink.ErrDumpInterrupted) {
-		return nil
-	}
-	return err
-}
-
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
-func prefixOf(n *net.IPNet) netip.Prefix {
-	if n == nil {
-		return netip.Prefix{}
-	}
-	bits, _ := n.Mask.Size()
-	return netip.PrefixFrom(addrOf(n.IP), bits)
-}
-
-func addrOf(ip net.IP) netip.Addr {
-	addr, _ := netip.AddrFromSlice(ip)
-	return addr.Unmap()
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 )
 
 const vxlanID = 71
@@ -52,7 +53,7 @@ func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
 // setNeighbours makes want the only permanent entries of a family.
 func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
 	have, err := netlink.NeighList(dev.Attrs().Index, family)
-	if err := uninterrupted(err); err != nil {
+	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list peers: %w", err)
 	}
 	key := func(n netlink.Neigh) string { return n.IP.String() + " " + n.HardwareAddr.String() }

@@ -9,6 +9,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -64,8 +65,8 @@ func wireGuardChange(dev *wgtypes.Device, c Config) (change wgtypes.Config) {
 		endpoint := net.UDPAddrFromAddrPort(netip.AddrPortFrom(p.Addr, uint16(c.Network.Port)))
 		old := others[key]
 		delete(others, key)
-		if old.Endpoint.String() != endpoint.String() || len(old.AllowedIPs) != 1 || prefixOf(&old.AllowedIPs[0]) != p.Block {
-			change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: key, Endpoint: endpoint, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*ipNet(p.Block)}})
+		if old.Endpoint.String() != endpoint.String() || len(old.AllowedIPs) != 1 || rtnl.Prefix(&old.AllowedIPs[0]) != p.Block {
+			change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: key, Endpoint: endpoint, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*rtnl.IPNet(p.Block)}})
 		}
 	}
 	for key := range others {

@@ -8,6 +8,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -19,7 +20,7 @@ func TestWireGuardChange(t *testing.T) {
 		"h1": {Key: old.Public()}, "h2": h2, "without a key": {Addr: netip.MustParseAddr("192.0.2.3")},
 	}}}
 	dev := &wgtypes.Device{PublicKey: public(old), ListenPort: 7949, Peers: []wgtypes.Peer{
-		{PublicKey: public(peer), Endpoint: &net.UDPAddr{IP: net.ParseIP("192.0.2.2"), Port: 7949}, AllowedIPs: []net.IPNet{*ipNet(h2.Block)}},
+		{PublicKey: public(peer), Endpoint: &net.UDPAddr{IP: net.ParseIP("192.0.2.2"), Port: 7949}, AllowedIPs: []net.IPNet{*rtnl.IPNet(h2.Block)}},
 		{PublicKey: public(removed)},
 	}}
 	got := wireGuardChange(dev, c)
