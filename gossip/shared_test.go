@@ -95,6 +95,9 @@ func TestNoteThatPanicsIsDropped(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		sender, k := keepNotes(hosts[0]), &keeper{host: hosts[1]}
+		for _, h := range hosts[2:] { // they pass notes on; the sender alone may miss a host
+			keepNotes(h)
+		}
 		var dropped atomic.Int32
 		hosts[1].OnNote(func(b []byte) {
 			if string(b) == "poison" {
