@@ -74,7 +74,7 @@ func (a App) checkContainer(f field) {
 	}
 	if r.Network == "bridge" {
 		f.at("network").fail("Docker's bridge is network = %q here", NetworkOwn)
-	} else if r.Network != "" {
+	} else if r.Network != "" && r.NetworkApp() == "" {
 		f.at("network").word(r.Network, NetworkHost, NetworkOwn, NetworkNone)
 	}
 	if r.Seccomp != "" {

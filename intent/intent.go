@@ -19,6 +19,8 @@ func (in Intents) Empty() bool {
 // set; with none of them, and without Once, one copy runs.
 type App struct {
 	Name string `json:"name"`
+	// Service is the name of the app within its set: "db" for the app shop-db. Default: Name.
+	Service string `json:"service,omitempty"`
 
 	Count     *int   `json:"count,omitempty"`     // copies in the whole mesh; nil means the default
 	PerHost   bool   `json:"per_host,omitempty"`  // one copy on every host that satisfies Place
@@ -44,6 +46,10 @@ type App struct {
 	Disconnect Disconnect        `json:"disconnect,omitzero"`
 	Stop       Stop              `json:"stop,omitzero"`
 	Reflexes   []Reflex          `json:"reflexes,omitempty"`
+
+	Files    map[string]File    `json:"files,omitempty"`    // by the path in the copy
+	Mounts   map[string]Mount   `json:"mounts,omitempty"`   // by the path in the copy
+	Networks map[string]Network `json:"networks,omitempty"` // that it joins, with NetworkOwn; default: DefaultNetwork
 }
 
 // Run is the process of a copy.
@@ -82,6 +88,15 @@ type Run struct {
 	Sysctls  map[string]string `json:"sysctls,omitempty"`   // of the copy's own namespaces: net.core.somaxconn
 	ReadOnly bool              `json:"read_only,omitempty"` // the image's files cannot be written
 
+	ExtraHosts       map[string]string `json:"extra_hosts,omitempty"`       // IP addresses, or HostGateway, by name
+	DNS              []string          `json:"dns,omitempty"`               // servers for names outside of the mesh
+	DropCapabilities []string          `json:"drop_capabilities,omitempty"` // of Docker's default set, or ALL
+	NoNewPrivileges  bool              `json:"no_new_privileges,omitempty"` // setuid programs gain no rights
+	Groups           []string          `json:"groups,omitempty"`            // more groups of the user, by name or number
+	Ulimits          map[string]string `json:"ulimits,omitempty"`           // by resource: "64", "64:128" or "unlimited"
+
+	Build *Build `json:"build,omitempty"`
+
 	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
 	Layers map[string][]string `json:"layers,omitempty"`
 }
@@ -90,6 +105,10 @@ type Run struct {
 type Resources struct {
 	CPU    float64 `json:"cpu,omitempty"`    // cores
 	Memory Bytes   `json:"memory,omitempty"` // bytes
+
+	// CPU and Memory are a reservation and a limit. These set a higher limit, and reserve nothing.
+	CPULimit    float64 `json:"cpu_limit,omitempty"`
+	MemoryLimit Bytes   `json:"memory_limit,omitempty"`
 }
 
 // Place says where copies may and should run.
@@ -100,6 +119,7 @@ type Place struct {
 	Host    string   `json:"host,omitempty"`    // the only host for its copies
 	Hosts   []string `json:"hosts,omitempty"`   // as Host, for several
 	Avoid   []string `json:"avoid,omitempty"`   // apps with which it shares no host; binds those apps too
+	With    []string `json:"with,omitempty"`    // apps with which it forms a group on one host
 }
 
 // CheckType is the kind of a check.
@@ -142,7 +162,15 @@ type Restart struct {
 	// Never makes a job start at most once in each run: it is not tried again after a failure, a reboot or the
 	// loss of its host. HCL writes it limit = 0.
 	Never bool `json:"never,omitempty"`
+	// On is RestartOnExit (the default) or RestartOnFailure.
+	On string `json:"on,omitempty"`
 }
+
+// The values of Restart.On.
+const (
+	RestartOnExit    = "exit"    // a copy that ends is restarted
+	RestartOnFailure = "failure" // a copy that exits with 0 is done
+)
 
 // The update strategies and the reactions to a failed one.
 const (

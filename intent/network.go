@@ -15,6 +15,22 @@ const (
 	NetworkNone = "none" // the copy has a network namespace with loopback alone
 )
 
+// Network is an app's membership of a network. Its key in App.Networks is the name of the network
+// within the set. Apps with NetworkOwn reach each other, also by name, if they have a network in common.
+type Network struct {
+	Aliases []string `json:"aliases,omitempty"` // more names of the app in this network
+	// Internal keeps a copy from connecting outside of its networks, if all of them are internal.
+	Internal bool `json:"internal,omitempty"`
+	// External makes the name one of the mesh, so that apps of other sets can join the network.
+	External bool `json:"external,omitempty"`
+}
+
+// DefaultNetwork is the network of an app that names none.
+const DefaultNetwork = "default"
+
+// HostGateway stands in Run.ExtraHosts for the address at which a copy reaches its host.
+const HostGateway = "host-gateway"
+
 // OwnNetwork reports whether each copy has an address of its own.
 func (r Run) OwnNetwork() bool { return r.Network == NetworkOwn }
 

@@ -88,6 +88,9 @@ func CheckPlaceholder(name string) error {
 			return nil
 		}
 	}
+	if _, ok := ParseSecretValue(name); ok {
+		return nil
+	}
 	if _, _, ok := ParseReference(name); ok {
 		return nil
 	}

@@ -15,6 +15,7 @@ type Port struct {
 	Protocol string   `json:"protocol,omitempty"` // default tcp
 	Scrape   string   `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
 	Publish  HostPort `json:"publish,omitempty"`  // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
+	Count    int      `json:"count,omitempty"`    // with Publish, so many consecutive ports from Static and Publish on; 0: one
 }
 
 // The protocols of a port.

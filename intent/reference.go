@@ -104,6 +104,9 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	for _, name := range sortedKeys(a.Run.Env) {
 		scan(a.Run.Env[name], func() field { return f.at("run.env").key(name) })
 	}
+	for _, path := range sortedKeys(a.Files) {
+		scan(a.Files[path].Content, func() field { return f.at("files").key(path).at("content") })
+	}
 	for i, c := range a.Checks {
 		scan(c.Path, func() field { return f.at("checks").item(i).at("path") })
 		for _, name := range sortedKeys(c.Headers) {

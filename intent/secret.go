@@ -34,6 +34,20 @@ const SecretsDirEnv = "CREDENTIALS_DIRECTORY"
 // SecretPath returns the placeholder for the path of a secret's file.
 func SecretPath(name string) string { return "${" + SecretPlaceholder + name + "}" }
 
+// SecretValue returns the placeholder for the value of a secret.
+func SecretValue(name string) string { return SecretPath(name + "." + PartValue) }
+
+// PartValue ends ${secret.NAME.value}.
+const PartValue = "value"
+
+// ParseSecretValue returns the secret of a placeholder such as "secret.db-password.value". ok is
+// false for any other placeholder.
+func ParseSecretValue(placeholder string) (name string, ok bool) {
+	rest, secret := strings.CutPrefix(placeholder, SecretPlaceholder)
+	name, value := strings.CutSuffix(rest, "."+PartValue)
+	return name, secret && value && CheckName(name) == nil
+}
+
 // mapSecrets returns a copy of secrets with change applied to each.
 func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secret {
 	out := maps.Clone(secrets)
@@ -77,7 +91,7 @@ func (a App) checkSecrets(f field) {
 		taken[s.Env] = "secret " + FieldKey(name)
 	}
 	a.eachPlaceholder(SecretPlaceholder, f, func(at field, placeholder string) {
-		name := strings.TrimPrefix(placeholder, SecretPlaceholder)
+		name := strings.TrimSuffix(strings.TrimPrefix(placeholder, SecretPlaceholder), "."+PartValue)
 		if _, ok := a.Secrets[name]; !ok {
 			at.fail("${%s}: the app declares no such secret; add secret %q {}", placeholder, name)
 		}

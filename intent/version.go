@@ -17,7 +17,7 @@ import (
 func (a App) Version() string {
 	a = a.WithDefaults()
 	a.Run.Timeout = 0
-	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape, p.Publish = 0, "", "" })
+	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape, p.Publish, p.Count = 0, "", "", 0 })
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.
 	data, _ := json.Marshal(struct {
@@ -27,7 +27,10 @@ func (a App) Version() string {
 		Checks    []Check           `json:"checks,omitempty"`
 		Volumes   map[string]string `json:"volumes,omitempty"`
 		Secrets   map[string]Secret `json:"secrets,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != "")})
+		Files     map[string]File   `json:"files,omitempty"`
+		Mounts    map[string]Mount  `json:"mounts,omitempty"`
+		Views     map[string]Volume `json:"views,omitempty"`
+	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, views(a.Volumes)})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

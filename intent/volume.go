@@ -16,6 +16,17 @@ type Volume struct {
 
 	Mirror *Mirror `json:"mirror,omitempty"`
 	Backup *Backup `json:"backup,omitempty"`
+
+	// Shared gives all copies of the app the files of copy 0, and lets other apps mount them.
+	Shared bool `json:"shared,omitempty"`
+	// From mounts a Shared volume in place of files of its own: "APP" for the volume of the same
+	// name, or "APP:VOLUME". The apps then form a group on one host.
+	From     string `json:"from,omitempty"`
+	Subdir   string `json:"subdir,omitempty"` // with From: a directory in that volume
+	ReadOnly bool   `json:"read_only,omitempty"`
+	// Source is a local directory with the first files of the volume. A later change of a file there
+	// reaches the volume, unless the app has changed that file. apply replaces Source by sha256:….
+	Source string `json:"source,omitempty"`
 }
 
 // What a copy does when the host that has its data is lost: it waits for the host, or it
@@ -66,6 +77,17 @@ func mounts(volumes map[string]Volume) map[string]string {
 				out = make(map[string]string)
 			}
 			out[name] = v.Path
+		}
+	}
+	return out
+}
+
+// views returns the fields that decide which files a copy sees in its volumes, for those that set any.
+func views(volumes map[string]Volume) map[string]Volume {
+	out := map[string]Volume{}
+	for name, v := range volumes {
+		if view := (Volume{Shared: v.Shared, From: v.From, Subdir: v.Subdir, ReadOnly: v.ReadOnly, Source: v.Source}); view != (Volume{}) {
+			out[name] = view
 		}
 	}
 	return out

@@ -66,6 +66,7 @@ type Spec struct {
 	Container *Container `json:"container,omitempty"`
 	// Volumes are directories that the copy alone sees at a path of its own.
 	Volumes  []Volume `json:"volumes,omitempty"`
+	Binds    []Bind   `json:"binds,omitempty"`    // sorted by Path
 	SelfHeal bool     `json:"self_heal,omitzero"` // whether the driver's own manager (PID 1) may restart the copy
 	// Secrets are sorted by name. SecretFiles provides their files; Start sets their variables.
 	// The Spec of an adopted copy has none.

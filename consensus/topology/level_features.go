@@ -2,6 +2,7 @@ package topology
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -164,6 +165,47 @@ var features = []Feature{
 		Level: RetentionLevel, Name: "run.read_only", Fields: []string{"intent.Run.ReadOnly"},
 		usedBy: func(a intent.App) bool { return a.Run.ReadOnly },
 	},
+	{
+		Level: RetentionLevel, Name: "a file of an app", Fields: []string{"intent.App.Files"},
+		usedBy: func(a intent.App) bool { return len(a.Files) > 0 }, onHost: "files",
+	},
+	{
+		Level: RetentionLevel, Name: "the source of a volume", Fields: []string{"intent.Volume.Source"},
+		usedBy: anyVolume(func(v intent.Volume) bool { return v.Source != "" }), onHost: "source of a volume",
+	},
+	{
+		Level: RetentionLevel, Name: "a mount", Fields: []string{"intent.App.Mounts"},
+		usedBy: func(a intent.App) bool { return len(a.Mounts) > 0 }, onHost: "mounts",
+	},
+	{
+		Level: RetentionLevel, Name: "a shared or read-only volume",
+		Fields: []string{"intent.Volume.Shared", "intent.Volume.From", "intent.Volume.Subdir", "intent.Volume.ReadOnly"},
+		usedBy: anyVolume(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), onHost: "shared or read-only volumes",
+	},
+	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
+	{Level: RetentionLevel, Name: "the service name of an app", Fields: []string{"intent.App.Service"}},
+	{Level: RetentionLevel, Name: "a network of an app", Fields: []string{"intent.App.Networks"}},
+	{Level: RetentionLevel, Name: "the count of a port", Fields: []string{"intent.Port.Count"}},
+	{
+		Level: RetentionLevel, Name: "run.extra_hosts or run.dns", Fields: []string{"intent.Run.ExtraHosts", "intent.Run.DNS"},
+		usedBy: func(a intent.App) bool { return len(a.Run.ExtraHosts)+len(a.Run.DNS) > 0 },
+	},
+	{
+		Level: RetentionLevel, Name: "run.drop_capabilities, run.no_new_privileges, run.groups or run.ulimits",
+		Fields: []string{"intent.Run.DropCapabilities", "intent.Run.NoNewPrivileges", "intent.Run.Groups", "intent.Run.Ulimits"},
+		usedBy: func(a intent.App) bool {
+			return a.Run.NoNewPrivileges || len(a.Run.DropCapabilities)+len(a.Run.Groups)+len(a.Run.Ulimits) > 0
+		},
+	},
+	{
+		Level: RetentionLevel, Name: "resources.cpu_limit or resources.memory_limit", Fields: []string{"intent.Resources.CPULimit", "intent.Resources.MemoryLimit"},
+		usedBy: func(a intent.App) bool { return a.Resources.CPULimit != 0 || a.Resources.MemoryLimit != 0 },
+	},
+	{
+		Level: RetentionLevel, Name: "restart.on", Fields: []string{"intent.Restart.On"},
+		usedBy: func(a intent.App) bool { return a.Restart.On != "" },
+	},
+	{Level: RetentionLevel, Fields: []string{"intent.Run.Build"}},
 	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
@@ -172,6 +214,10 @@ var features = []Feature{
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {
 	return func(a intent.App) bool { return slices.ContainsFunc(a.Checks, uses) }
+}
+
+func anyVolume(uses func(intent.Volume) bool) func(intent.App) bool {
+	return func(a intent.App) bool { return slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), uses) }
 }
 
 // UnknownFeature names a feature of spec that the host's agent would ignore, or returns "".

@@ -9,10 +9,11 @@ import (
 // decodeApp reads an app block.
 func decodeApp(b top) intent.App {
 	b.read(b.body,
-		[]string{"count", "per_host", "singleton", "schedule", "once", "ttl_after_finished", "after", "after_timeout"},
-		[]string{"run", "port", "volume", "secret", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex"},
-		"port", "volume", "secret", "check", "reflex")
+		[]string{"service", "count", "per_host", "singleton", "schedule", "once", "ttl_after_finished", "after", "after_timeout"},
+		[]string{"run", "port", "volume", "secret", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex", "file", "mount", "network"},
+		"port", "volume", "secret", "check", "reflex", "file", "mount", "network")
 	a := intent.App{Name: b.name}
+	b.str("service", &a.Service)
 	if b.attrs["count"] != nil {
 		a.Count = new(int)
 		b.whole("count", a.Count, false)
@@ -26,6 +27,8 @@ func decodeApp(b top) intent.App {
 	b.span("after_timeout", &a.AfterTimeout)
 	decodeRunning(b.block, &a)
 	decodeSecrets(b.block, &a)
+	decodeFiles(b.block, &a)
+	decodeNetworks(b.block, &a)
 	decodeKeeping(b.block, &a)
 	b.listed("check", "checks", func(c *block, body hcl.Body) {
 		a.Checks = append(a.Checks, decodeCheck(c, body))
@@ -53,7 +56,9 @@ func decodeRunning(b *block, a *intent.App) {
 			"command", "artifact", "digest", "env", "user", "dir", "timeout", "umask", "open_files", "runtime_dir",
 			"image", "args", "capabilities", "devices", "privileged", "pid", "expose",
 			"network", "hostname", "init", "seccomp", "shm_size", "sysctls", "read_only",
-		}, []string{"tmpfs"}, "tmpfs")
+			"extra_hosts", "dns", "drop_capabilities", "no_new_privileges", "groups", "ulimits",
+		}, []string{"tmpfs", "build"}, "tmpfs")
+		decodeBuild(c, &a.Run)
 		decodeImage(c, &a.Run)
 		decodeContainer(c, &a.Run)
 		c.strings("command", &a.Run.Command)
@@ -68,25 +73,28 @@ func decodeRunning(b *block, a *intent.App) {
 		c.str("dir", &a.Run.Dir)
 	})
 	b.keyed("port", "ports", func(c *block, body hcl.Body) {
-		c.read(body, []string{"static", "service", "publish", "protocol", "scrape"}, nil)
+		c.read(body, []string{"static", "service", "publish", "protocol", "scrape", "count"}, nil)
 		var p intent.Port
 		c.whole("static", &p.Static, true)
 		c.whole("service", &p.Service, true)
 		c.str("publish", (*string)(&p.Publish))
 		c.str("protocol", &p.Protocol)
 		c.str("scrape", &p.Scrape)
+		c.whole("count", &p.Count, true)
 		put(&a.Ports, c.name, p)
 	})
 	b.keyed("volume", "volumes", func(c *block, body hcl.Body) {
 		put(&a.Volumes, c.name, decodeVolume(c, body))
 	})
 	b.one("resources", func(c *block, body hcl.Body) {
-		c.read(body, []string{"cpu", "memory"}, nil)
+		c.read(body, []string{"cpu", "memory", "cpu_limit", "memory_limit"}, nil)
 		c.float("cpu", &a.Resources.CPU)
 		c.parsed("memory", &a.Resources.Memory)
+		c.float("cpu_limit", &a.Resources.CPULimit)
+		c.parsed("memory_limit", &a.Resources.MemoryLimit)
 	})
 	b.one("place", func(c *block, body hcl.Body) {
-		c.read(body, []string{"require", "prefer", "spread", "host", "hosts", "avoid"}, nil)
+		c.read(body, []string{"require", "prefer", "spread", "host", "hosts", "avoid", "with"}, nil)
 		c.strings("require", &a.Place.Require)
 		c.strings("prefer", &a.Place.Prefer)
 		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
@@ -94,6 +102,7 @@ func decodeRunning(b *block, a *intent.App) {
 		c.str("host", &a.Place.Host)
 		c.strings("hosts", &a.Place.Hosts)
 		c.strings("avoid", &a.Place.Avoid)
+		c.strings("with", &a.Place.With)
 		if at := c.attrs["hosts"]; at != nil && len(a.Place.Hosts) == 0 && !c.failed() {
 			c.addf(at.Expr.Range(), "hosts is empty; name a host, or leave it out to allow every host")
 		}
@@ -121,6 +130,12 @@ func decodeContainer(c *block, r *intent.Run) {
 	c.parsed("shm_size", &r.ShmSize)
 	c.stringMap("sysctls", &r.Sysctls)
 	c.boolean("read_only", &r.ReadOnly)
+	c.stringMap("extra_hosts", &r.ExtraHosts)
+	c.strings("dns", &r.DNS)
+	c.strings("drop_capabilities", &r.DropCapabilities)
+	c.boolean("no_new_privileges", &r.NoNewPrivileges)
+	c.strings("groups", &r.Groups)
+	c.stringMap("ulimits", &r.Ulimits)
 	c.keyed("tmpfs", "tmpfs", func(c *block, body hcl.Body) {
 		c.read(body, []string{"size", "mode", "exec"}, nil)
 		t := intent.Tmpfs{Path: c.name}
@@ -128,6 +143,17 @@ func decodeContainer(c *block, r *intent.Run) {
 		c.str("mode", &t.Mode)
 		c.boolean("exec", &t.Exec)
 		r.Tmpfs = append(r.Tmpfs, t)
+	})
+}
+
+func decodeNetworks(b *block, a *intent.App) {
+	b.keyed("network", "networks", func(c *block, body hcl.Body) {
+		c.read(body, []string{"aliases", "internal", "external"}, nil)
+		var n intent.Network
+		c.strings("aliases", &n.Aliases)
+		c.boolean("internal", &n.Internal)
+		c.boolean("external", &n.External)
+		put(&a.Networks, c.name, n)
 	})
 }
 
@@ -152,7 +178,8 @@ func decodeSecrets(b *block, a *intent.App) {
 // decodeKeeping reads the restart, update, disconnect and stop blocks.
 func decodeKeeping(b *block, a *intent.App) {
 	b.one("restart", func(c *block, body hcl.Body) {
-		c.read(body, []string{"limit", "window", "backoff_max"}, nil)
+		c.read(body, []string{"on", "limit", "window", "backoff_max"}, nil)
+		c.str("on", &a.Restart.On)
 		c.whole("limit", &a.Restart.Limit, false)
 		a.Restart.Never = c.attrs["limit"] != nil && a.Restart.Limit == 0
 		c.span("window", &a.Restart.Window)

@@ -49,7 +49,7 @@ func TestMistakesInFiles(t *testing.T) {
 	inReflex := func(when, act string) string { return "reflex \"r\" {\nwhen = \"" + when + "\"\nact = " + act + "\n}" }
 	for text, want := range map[string]string{
 		inApp(`resources { cpu = "500m" }`):     "write cpu = 0.5",
-		inApp(`restart { policy = "always" }`):  "This place takes limit, window, backoff_max.",
+		inApp(`restart { policy = "always" }`):  "This place takes on, limit, window, backoff_max.",
 		inApp(`update { batch = 2 }`):           "This place takes strategy, parallel,",
 		inApp(`restart { never = true }`):       "write restart { limit = 0 }",
 		inApp(`schedule = "every day"`):         "there are also @daily",

@@ -72,7 +72,7 @@ func (s section) labelled(kind, label string, fill func(section)) {
 // block appends a block, unless nothing is in it.
 func (s section) block(kind string, fill func(section)) {
 	b := hclwrite.NewBlock(kind, nil)
-	if fill(section{b.Body()}); len(b.Body().Attributes()) > 0 {
+	if fill(section{b.Body()}); len(b.Body().Attributes())+len(b.Body().Blocks()) > 0 {
 		s.body.AppendBlock(b)
 	}
 }
@@ -98,6 +98,12 @@ func (s section) size(name string, n intent.Bytes) {
 func (s section) whole(name string, n int) {
 	if n != 0 {
 		s.body.SetAttributeValue(name, cty.NumberIntVal(int64(n)))
+	}
+}
+
+func (s section) float(name string, n float64) {
+	if n != 0 {
+		s.body.SetAttributeValue(name, cty.NumberFloatVal(n))
 	}
 }
 
@@ -155,7 +161,7 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 }
 
 // placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|reflex\.(name|target|facts|result)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|app(\.[a-z][a-z0-9-]*){2,3})\}`)
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|reflex\.(name|target|facts|result)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app(\.[a-z][a-z0-9-]*){2,3})\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
 // escaped: a literal one, and a placeholder that must be doubled.

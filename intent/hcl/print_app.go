@@ -12,6 +12,7 @@ import (
 
 // app writes the fields of an app in the order of decodeApp.
 func (s section) app(a intent.App) {
+	s.text("service", a.Service)
 	if a.Count != nil {
 		s.body.SetAttributeValue("count", cty.NumberIntVal(int64(*a.Count)))
 	}
@@ -43,6 +44,7 @@ func (s section) app(a intent.App) {
 			s.body.SetAttributeValue("expose", cty.False)
 		}
 		s.container(a.Run)
+		s.build(a.Run.Build)
 	})
 	for _, name := range slices.Sorted(maps.Keys(a.Ports)) {
 		s.labelled("port", name, func(s section) {
@@ -51,8 +53,17 @@ func (s section) app(a intent.App) {
 			s.text("publish", string(a.Ports[name].Publish))
 			s.text("protocol", a.Ports[name].Protocol)
 			s.text("scrape", a.Ports[name].Scrape)
+			s.whole("count", a.Ports[name].Count)
 		})
 	}
+	for _, name := range slices.Sorted(maps.Keys(a.Networks)) {
+		s.labelled("network", name, func(s section) {
+			s.list("aliases", a.Networks[name].Aliases)
+			s.flag("internal", a.Networks[name].Internal)
+			s.flag("external", a.Networks[name].External)
+		})
+	}
+	s.files(a)
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
 		s.labelled("volume", name, func(s section) { s.volume(a.Volumes[name]) })
 	}
@@ -63,10 +74,10 @@ func (s section) app(a intent.App) {
 		})
 	}
 	s.block("resources", func(s section) {
-		if a.Resources.CPU != 0 {
-			s.body.SetAttributeValue("cpu", cty.NumberFloatVal(a.Resources.CPU))
-		}
+		s.float("cpu", a.Resources.CPU)
 		s.size("memory", a.Resources.Memory)
+		s.float("cpu_limit", a.Resources.CPULimit)
+		s.size("memory_limit", a.Resources.MemoryLimit)
 	})
 	s.block("place", func(s section) {
 		s.list("require", each(a.Place.Require, intent.Literal))
@@ -75,6 +86,7 @@ func (s section) app(a intent.App) {
 		s.text("host", a.Place.Host)
 		s.list("hosts", a.Place.Hosts)
 		s.list("avoid", a.Place.Avoid)
+		s.list("with", a.Place.With)
 	})
 	for _, c := range a.Checks {
 		s.labelled("check", string(c.Type), func(s section) { s.check(c) })
@@ -94,6 +106,12 @@ func (s section) container(r intent.Run) {
 	s.size("shm_size", r.ShmSize)
 	s.object("sysctls", r.Sysctls)
 	s.flag("read_only", r.ReadOnly)
+	s.object("extra_hosts", r.ExtraHosts)
+	s.list("dns", r.DNS)
+	s.list("drop_capabilities", r.DropCapabilities)
+	s.flag("no_new_privileges", r.NoNewPrivileges)
+	s.list("groups", r.Groups)
+	s.object("ulimits", r.Ulimits)
 	for _, t := range r.Tmpfs {
 		s.labelled("tmpfs", t.Path, func(s section) {
 			s.size("size", t.Size)
@@ -106,6 +124,7 @@ func (s section) container(r intent.Run) {
 // keeping writes the restart, update, disconnect and stop blocks.
 func (s section) keeping(a intent.App) {
 	s.block("restart", func(s section) {
+		s.text("on", a.Restart.On)
 		if a.Restart.Never {
 			s.body.SetAttributeValue("limit", cty.Zero)
 		} else {

@@ -15,7 +15,93 @@ import (
 )
 
 // all declares something in every field there is.
-const all = `app "web" {
+const all = `app "shop-front" {
+  service = "front"
+  run {
+    image   = "shop-front"
+    network = "own"
+    extra_hosts = {
+      engine = "host-gateway"
+    }
+    dns               = ["192.0.2.53"]
+    drop_capabilities = ["NET_RAW"]
+    no_new_privileges = true
+    groups            = ["video"]
+    ulimits = {
+      memlock = "unlimited"
+    }
+    build {
+      context    = "./front"
+      dockerfile = "Containerfile"
+      target     = "release"
+      args = {
+        MODE = "small"
+      }
+      options = ["--no-cache"]
+    }
+  }
+  port "rtp" {
+    static  = 10000
+    publish = "10000"
+    count   = 100
+  }
+  network "back" {
+    aliases  = ["www"]
+    internal = true
+  }
+  network "proxy" {
+    external = true
+  }
+  file "/etc/front.conf" {
+    source    = "./front.conf"
+    mode      = "0640"
+    owner     = "33:33"
+    on_change = "signal"
+  }
+  file "/etc/motd" {
+    content  = "copy ${copy.n}"
+    writable = true
+  }
+  mount "/music" {
+    host      = "/srv/music"
+    read_only = true
+    optional  = true
+  }
+  volume "site" {
+    path   = "/site"
+    shared = true
+    source = "./site"
+  }
+  resources {
+    cpu_limit    = 1.5
+    memory_limit = "1GiB"
+  }
+}
+
+app "shop-worker" {
+  run {
+    image   = "shop-worker"
+    network = "app:shop-front"
+    build {
+      context = "."
+      inline  = "FROM scratch"
+    }
+  }
+  volume "uploads" {
+    path      = "/uploads"
+    from      = "shop-front:site"
+    subdir    = "uploads"
+    read_only = true
+  }
+  place {
+    with = ["shop-front"]
+  }
+  restart {
+    on = "failure"
+  }
+}
+
+app "web" {
   count         = 3
   after         = ["db"]
   after_timeout = "30s"

@@ -7,9 +7,14 @@ import (
 )
 
 func decodeVolume(b *block, body hcl.Body) (v intent.Volume) {
-	b.read(body, []string{"path", "on_loss"}, []string{"mirror", "backup"})
+	b.read(body, []string{"path", "on_loss", "shared", "from", "subdir", "read_only", "source"}, []string{"mirror", "backup"})
 	b.str("path", &v.Path)
 	b.str("on_loss", &v.OnLoss)
+	b.boolean("shared", &v.Shared)
+	b.str("from", &v.From)
+	b.str("subdir", &v.Subdir)
+	b.boolean("read_only", &v.ReadOnly)
+	b.str("source", &v.Source)
 	b.one("mirror", func(c *block, body hcl.Body) {
 		c.read(body, []string{"every", "hosts", "max_pause", "lost_after"}, nil)
 		v.Mirror = &intent.Mirror{}
@@ -44,6 +49,11 @@ func decodeKeep(b *block, k *intent.Keep) {
 func (s section) volume(v intent.Volume) {
 	s.text("path", v.Path)
 	s.text("on_loss", v.OnLoss)
+	s.flag("shared", v.Shared)
+	s.text("from", v.From)
+	s.text("subdir", v.Subdir)
+	s.flag("read_only", v.ReadOnly)
+	s.text("source", v.Source)
 	if m := v.Mirror; m != nil {
 		s := section{s.body.AppendNewBlock("mirror", nil).Body()} // also if it is empty
 		s.span("every", m.Every)

@@ -1,0 +1,126 @@
+// Package model reads Compose files as Compose does. It merges them, fills in the variables, and
+// returns one tree in the long syntax, in which each value knows its file and line.
+//
+// The package does no I/O. The caller supplies the environment and the files.
+package model
+
+import "fmt"
+
+// Input names the files of a project. Paths are absolute, or relative to the directory of the
+// project, with forward slashes.
+type Input struct {
+	// Files are merged in this order. Without any, Load takes those of COMPOSE_FILE, or else the
+	// default file of the directory and its override file.
+	Files []string
+	// Dir is the absolute path of the project's directory. Its name is the default name of the project.
+	Dir      string
+	Name     string   // as docker compose --project-name
+	Profiles []string // as --profile; default: COMPOSE_PROFILES
+	EnvFiles []string // as --env-file; default: .env
+	// ReadFile returns an error that wraps fs.ErrNotExist for a missing file.
+	ReadFile func(path string) ([]byte, error)
+	// LookupEnv reads the environment, which overrides .env. nil: it is empty.
+	LookupEnv func(name string) (string, bool)
+}
+
+// Project is a loaded project.
+type Project struct {
+	Name string // as Compose chooses it
+	// Root has the keys services, networks, volumes, secrets and configs, in the form that docker
+	// compose config prints. Keys that begin with x- are kept. Services are in the order of the files.
+	Root *Node
+	// Inactive holds the services that no active profile turns on. Root does not have them.
+	Inactive []*Node
+	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
+	Unknown  []Unknown
+	Warnings []Problem // such as a variable that is not set
+}
+
+// Unknown is a key that the Compose specification does not have.
+type Unknown struct {
+	Pos
+	Service string // empty outside of services
+	Path    string // within the service, or within the file: "healthcheck.intervall"
+	Near    string // the key that was probably meant, or ""
+}
+
+// Pos is a place in a file. Line is 0 if it is not known.
+type Pos struct {
+	File string
+	Line int
+}
+
+// Problem is a warning, or the reason why a project cannot be loaded. Text is one line of printable
+// text, without any value from the environment or from an env file.
+type Problem struct {
+	Pos
+	Text string
+}
+
+func (p *Problem) Error() string {
+	switch {
+	case p.File == "":
+		return p.Text
+	case p.Line == 0:
+		return p.File + ": " + p.Text
+	}
+	return fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Text)
+}
+
+// Node is a value of a project. Its methods take a nil Node as an absent value.
+type Node struct {
+	Pos            // of the key, if the node has one
+	Key     string // in its mapping
+	Scalar  bool   // false for null
+	Null    bool
+	Text    string  // of a scalar
+	Parts   []Part  // Text in pieces, if a piece comes from the environment or from an env file
+	Items   []*Node // of a sequence
+	Entries []*Node // of a mapping, in the order of the files
+}
+
+// Part is a piece of a text.
+type Part struct {
+	Text string
+	// Variable is the variable of the environment or of an env file that Text is the value of. It is
+	// empty for text of a Compose file.
+	Variable string
+}
+
+// Get returns the value at a path of keys, or nil.
+func (n *Node) Get(keys ...string) *Node {
+	if n == nil || len(keys) == 0 {
+		return n
+	}
+	for _, e := range n.Entries {
+		if e.Key == keys[0] {
+			return e.Get(keys[1:]...)
+		}
+	}
+	return nil
+}
+
+// Empty reports whether n is absent, null, [] or {}.
+func (n *Node) Empty() bool { return n == nil || !n.Scalar && len(n.Items)+len(n.Entries) == 0 }
+
+// String returns the text of a scalar, or "".
+func (n *Node) String() string {
+	if n == nil {
+		return ""
+	}
+	return n.Text
+}
+
+// True reports whether n is the boolean true. Load spells booleans "true" and "false".
+func (n *Node) True() bool { return n.String() == "true" }
+
+// All returns the items of a sequence, or the entries of a mapping.
+func (n *Node) All() []*Node {
+	switch {
+	case n == nil:
+		return nil
+	case len(n.Items) > 0:
+		return n.Items
+	}
+	return n.Entries
+}
