@@ -26,6 +26,9 @@ type Declaration struct {
 	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
 	// its image, and KeptImages of the response lists it.
 	RequireRegistry bool
+	// Secrets holds values by name, which Apply stores together with the apps. They belong to Set. A
+	// value is not empty, and an app of Intents must declare its secret.
+	Secrets map[string][]byte
 }
 
 // Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory

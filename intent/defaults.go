@@ -75,6 +75,9 @@ func (a App) WithDefaults() App {
 	}
 	a.Run, a.Ports, a.Volumes = a.Run.normal(), normalPorts(a.Ports), normalVolumes(a.Volumes)
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
+	if a.Restart.On == RestartOnExit || a.Restart.On == RestartOnFailure && (a.Once || a.Schedule != "") {
+		a.Restart.On = "" // the default of its kind, which must not change the version
+	}
 	orElse(&a.Restart.Limit, 5)
 	orElse(&a.Restart.Window, 10*Minute)
 	orElse(&a.Restart.BackoffMax, 60*Second)

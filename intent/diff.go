@@ -21,6 +21,7 @@ const (
 	ChangeLive   = "live" // a live program, in the changes of a restore
 
 	ChangeBackupTarget = "backup_target"
+	ChangeSecret       = "secret" // a secret that travels with an apply; it has no fields
 )
 
 // Change is the difference in one intent.

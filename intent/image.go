@@ -77,6 +77,8 @@ func (r Run) RootField() string {
 		return "run.capabilities"
 	case len(r.Devices) > 0:
 		return "run.devices"
+	case RaisesPriority(r.Ulimits):
+		return "run.ulimits"
 	case IsRootUser(r.User):
 		return "run.user"
 	}
@@ -91,6 +93,7 @@ func (r Run) checkImage(f field, ports map[string]Port) {
 			"privileged": r.Privileged, "pid": r.PID != "", "expose": r.NoExpose, "layers": len(r.Layers) > 0,
 			"network": r.Network != "", "hostname": r.Hostname != "", "init": r.Init, "seccomp": r.Seccomp != "",
 			"tmpfs": len(r.Tmpfs) > 0, "shm_size": r.ShmSize != 0, "sysctls": len(r.Sysctls) > 0, "read_only": r.ReadOnly,
+			"drop_capabilities": len(r.DropCapabilities) > 0, "no_new_privileges": r.NoNewPrivileges, "groups": len(r.Groups) > 0, "ulimits": len(r.Ulimits) > 0,
 		}
 		for _, name := range sortedKeys(set) {
 			if set[name] {
@@ -154,19 +157,8 @@ func ValidLayers(layers map[string][]string) bool {
 }
 
 func (r Run) checkRights(f field) {
-	for i, name := range r.Capabilities[:min(len(r.Capabilities), len(capabilities))] {
-		if _, ok := CapabilityNumber(name); ok {
-			continue
-		}
-		hint := "capabilities(7) lists them"
-		if near := Nearest(strings.TrimPrefix(strings.ToUpper(name), "CAP_"), capabilities); near != "" {
-			hint = "did you mean " + quote(near) + "?"
-		}
-		f.at("capabilities").item(i).fail("%s is not a capability of Linux; %s", quote(name), hint)
-	}
-	if len(r.Capabilities) > len(capabilities) {
-		f.at("capabilities").fail("%d capabilities; Linux has %d", len(r.Capabilities), len(capabilities))
-	}
+	f.at("capabilities").capabilities(r.Capabilities)
+	r.checkRestrictions(f)
 	if len(r.Devices) > MaxDevices {
 		f.at("devices").fail("%d devices; at most %d are allowed", len(r.Devices), MaxDevices)
 		return

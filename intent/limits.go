@@ -19,7 +19,7 @@ const (
 	MaxName       = 63        // bytes of any name
 	MaxArgv       = 256       // words of a command
 	MaxWord       = 32 << 10  // bytes of one word or one environment value
-	MaxEnv        = 256       // environment variables
+	MaxEnv        = 1024      // environment variables
 	MaxEnvName    = 128       // bytes of a variable's name
 	MaxPorts      = 32        // ports of an app
 	MaxAfter      = 32        // apps that an app starts after

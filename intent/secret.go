@@ -23,7 +23,7 @@ const (
 )
 
 // MaxSecrets is how many secrets an app may use.
-const MaxSecrets = 64
+const MaxSecrets = 128
 
 // SecretPlaceholder begins ${secret.NAME}, the path of a secret's file.
 const SecretPlaceholder = "secret."
@@ -74,7 +74,7 @@ func (a App) checkSecrets(f field) {
 		secrets.fail("%d secrets; at most %d are allowed", len(a.Secrets), MaxSecrets)
 		return
 	}
-	if _, set := a.Run.Env[SecretsDirEnv]; set && len(a.Secrets) > 0 {
+	if _, set := a.Run.Env[SecretsDirEnv]; set && len(a.Secrets) > 0 && a.Run.Image == "" {
 		f.at("run.env").key(SecretsDirEnv).fail("%s is set by the agent for an app with secrets; choose another name", SecretsDirEnv)
 	}
 	taken := map[string]string{SecretsDirEnv: "the agent"} // sources, by variable
@@ -85,15 +85,23 @@ func (a App) checkSecrets(f field) {
 		s, at := a.Secrets[name], secrets.key(name)
 		at.failIf(CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
-		if env := at.at("env"); s.Env != "" && env.envName(s.Env) && taken[s.Env] != "" {
+		if env := at.at("env"); s.Env != "" && env.envName(s.Env, a.Run) && taken[s.Env] != "" {
 			env.fail("%s is set by %s too; keep one", quote(s.Env), taken[s.Env])
 		}
 		taken[s.Env] = "secret " + FieldKey(name)
 	}
 	a.eachPlaceholder(SecretPlaceholder, f, func(at field, placeholder string) {
 		name := strings.TrimSuffix(strings.TrimPrefix(placeholder, SecretPlaceholder), "."+PartValue)
-		if _, ok := a.Secrets[name]; !ok {
+		s, declared := a.Secrets[name]
+		_, value := ParseSecretValue(placeholder)
+		switch {
+		case !declared:
 			at.fail("${%s}: the app declares no such secret; add secret %q {}", placeholder, name)
+		case !value:
+		case strings.HasSuffix(at.path, "command[0]"):
+			at.fail("${%s}: the name of a program cannot be secret; use it in an argument or in run.env", placeholder)
+		case s.OnChange == OnChangeSignal && strings.HasPrefix(at.path, f.at("run").path):
+			at.fail("${%s}: a signal cannot change the command or the variables of a running process; give the secret on_change = %q", placeholder, OnChangeRestart)
 		}
 	})
 }

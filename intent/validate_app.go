@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// signals are the ones a copy can be stopped with.
+// signals are the ones that a reflex can send. A copy can be stopped with more: see StopSignal.
 var signals = []string{
 	"SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGABRT", "SIGWINCH", "SIGCONT", "SIGKILL",
 }
@@ -119,30 +119,6 @@ func (r Run) checkArtifact(f field) {
 	}
 }
 
-func (r Run) checkEnv(f field, ports map[string]Port) {
-	if len(r.Env) > MaxEnv {
-		f.fail("%d variables; at most %d are allowed", len(r.Env), MaxEnv)
-		return
-	}
-	for _, name := range sortedKeys(r.Env) {
-		if f.key(name).envName(name) {
-			f.key(name).filled(r.Env[name], ports)
-		}
-	}
-}
-
-// envName validates the name of a variable that an app sets, and reports whether it is well formed.
-func (f field) envName(name string) bool {
-	switch {
-	case len(name) > MaxEnvName || !envForm.MatchString(name):
-		f.fail("%s is not the name of an environment variable", quote(name))
-		return false
-	case strings.HasPrefix(name, "GANGLION_") || strings.HasPrefix(name, "PORT_") || name == "STATE_DIR":
-		f.fail("%s is set by the agent; choose another name", quote(name))
-	}
-	return true
-}
-
 // checkCommand validates an argv. Its first word is an absolute path, a path
 // inside the package, or a bare name that is looked up in the plain PATH that
 // copies get.
@@ -174,15 +150,6 @@ func local(p string) bool {
 	return clean != ".." && !strings.HasPrefix(clean, "../")
 }
 
-func (r Resources) check(f field) {
-	if !(r.CPU >= 0 && r.CPU <= 4096) { // also refuses NaN
-		f.at("cpu").fail("%v is not a number of cores from 0 to 4096", r.CPU)
-	}
-	if r.Memory != 0 && r.Memory < MiB {
-		f.at("memory").fail("%v is less than 1MiB; write a unit, as in 256MiB", r.Memory)
-	}
-}
-
 func (p Place) check(f field) {
 	rules := func(f field, list []string) {
 		if len(list) > MaxRules {
@@ -205,6 +172,12 @@ func (a App) checkLife(f field) {
 	f.at("restart.limit").count(a.Restart.Limit, 1, 10000)
 	if a.Restart.Never && !a.Once && a.Schedule == "" {
 		f.at("restart.limit").fail("0 is for jobs, and a service is always restarted; add once = true, or write at least 1")
+	}
+	if a.Restart.On != "" {
+		f.at("restart.on").word(a.Restart.On, RestartOnExit, RestartOnFailure)
+	}
+	if a.Restart.On == RestartOnFailure && a.Singleton {
+		f.at("restart.on").fail("a singleton is always restarted; for a program that ends, use once = true")
 	}
 	f.at("restart.window").span(a.Restart.Window)
 	f.at("restart.backoff_max").span(a.Restart.BackoffMax)
@@ -233,7 +206,7 @@ func (a App) checkLife(f field) {
 	f.at("disconnect.policy").word(a.Disconnect.Policy, DisconnectReplace, DisconnectKeep)
 	f.at("disconnect.grace").span(a.Disconnect.Grace)
 	if a.Stop.Signal != "" {
-		f.at("stop.signal").word(a.Stop.Signal, signals...)
+		f.at("stop.signal").stopSignal(a.Stop.Signal)
 	}
 	f.at("stop.grace").span(a.Stop.Grace)
 	f.at("stop.delay").span(a.Stop.Delay)

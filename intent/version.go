@@ -7,10 +7,10 @@ import (
 )
 
 // Version is the first 12 hex digits of a hash over what a running copy
-// embodies: its process, ports, resources, checks, the paths of its volumes and the
+// embodies: its process, ports, resources, checks, restart.on, the paths of its volumes and the
 // versions of its secrets, with defaults filled. Two
 // apps with equal versions can take over each other's copies as they are.
-// Count, place, update, restart, stop, disconnect, after, reflexes, the timeout of a job and
+// Count, place, update, the limits of restart, stop, disconnect, after, reflexes, the timeout of a job and
 // the service numbers, scrape paths and published ports are left out: to change them restarts nothing.
 //
 // The app must be valid.
@@ -30,7 +30,8 @@ func (a App) Version() string {
 		Files     map[string]File   `json:"files,omitempty"`
 		Mounts    map[string]Mount  `json:"mounts,omitempty"`
 		Views     map[string]Volume `json:"views,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, views(a.Volumes)})
+		RestartOn string            `json:"restart_on,omitempty"`
+	}{a.Run, a.Ports, a.Resources, a.Checks, mounts(a.Volumes), versionedSecrets(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, views(a.Volumes), a.Restart.On})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

@@ -89,6 +89,7 @@ func (a App) withVersion(version string, index uint64) App {
 	made := a.Versions[version]
 	a.Spec = a.Spec.WithVolumesOf(made).WithPortsOf(made)
 	a.Spec.Run, a.Spec.Resources, a.Spec.Checks, a.Spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
+	a.Spec.Restart.On = made.Restart.On
 	a.Version, a.Modified = version, index
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[version] = a.Spec

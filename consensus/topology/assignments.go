@@ -226,6 +226,7 @@ func (a App) assigned(version string) intent.App {
 	made := a.Versions[version]
 	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
 	spec.Run, spec.Resources, spec.Checks, spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
+	spec.Restart.On = made.Restart.On
 	spec.Files, spec.Mounts, spec.Place = made.Files, made.Mounts, intent.Place{}
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil
