@@ -38,3 +38,60 @@ func (a App) Partners() []string {
 	slices.Sort(apps)
 	return slices.Compact(apps)
 }
+
+// Grouped reports whether the declaration of a ties all its copies to one host. An app is also in a
+// group if another app names it.
+func (a App) Grouped() bool {
+	for _, v := range a.Volumes {
+		if v.Shared || v.From != "" {
+			return true
+		}
+	}
+	return len(a.Place.With) > 0 || a.Run.NetworkApp() != ""
+}
+
+// OwnVolumes returns the names of the volumes that have files of their own, sorted.
+func (a App) OwnVolumes() []string {
+	return slices.DeleteFunc(sortedKeys(a.Volumes), func(name string) bool { return a.Volumes[name].From != "" })
+}
+
+// KeepsData reports whether a has a volume with files of its own.
+func (a App) KeepsData() bool {
+	for _, v := range a.Volumes {
+		if v.From == "" {
+			return true
+		}
+	}
+	return false
+}
+
+// Groups returns the groups that apps form, each sorted, by their first members. partners has an
+// entry for each member, with the apps that it names. A name without an entry is ignored.
+func Groups(partners map[string][]string) (groups [][]string) {
+	names, linked := sortedKeys(partners), make(map[string][]string, len(partners))
+	for _, name := range names {
+		for _, other := range partners[name] {
+			if _, ok := partners[other]; ok {
+				linked[name], linked[other] = append(linked[name], other), append(linked[other], name)
+			}
+		}
+	}
+	seen := make(map[string]bool, len(names))
+	for _, name := range names {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		members := []string{name}
+		for i := 0; i < len(members); i++ {
+			for _, other := range linked[members[i]] {
+				if !seen[other] {
+					seen[other], members = true, append(members, other)
+				}
+			}
+		}
+		slices.Sort(members)
+		groups = append(groups, members)
+	}
+	return groups
+}

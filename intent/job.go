@@ -15,7 +15,7 @@ func checkJob(f field, a App) {
 		ttl.fail("only an app with once = true is ever finished; remove ttl_after_finished")
 	case a.TTLAfterFinished < Minute:
 		ttl.fail("%v leaves no time to read the outcome; write at least 1m", a.TTLAfterFinished)
-	case len(a.Volumes) > 0:
+	case a.KeepsData():
 		ttl.fail("the data of the volumes would be deleted with the app; remove ttl_after_finished, and use ganglion delete")
 	}
 }

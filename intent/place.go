@@ -54,6 +54,10 @@ func (p Place) checkNames(f field, app string) {
 	}
 	names(f.at("hosts"), p.Hosts, MaxPlaceHosts)
 	names(f.at("avoid"), p.Avoid, MaxRules)
+	names(f.at("with"), p.With, MaxRules)
+	if i := slices.Index(p.With, app); i >= 0 {
+		f.at("with").item(i).fail("an app cannot name itself; name the other apps of its group")
+	}
 	if i := slices.Index(p.Avoid, app); i >= 0 {
 		f.at("avoid").item(i).fail("an app cannot avoid itself; its copies spread over hosts by default, and per_host gives each host one")
 	}

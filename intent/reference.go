@@ -118,7 +118,7 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 	}
 }
 
-// CheckDependencies returns the problems of the references and the After lists in apps as a
+// CheckDependencies returns the problems of the references, After lists and groups of apps as a
 // *ValidationError, or nil. declared holds every app of the mesh by name, apps included.
 func CheckDependencies(apps []App, declared map[string]App) error {
 	var out []Problem
@@ -126,7 +126,7 @@ func CheckDependencies(apps []App, declared map[string]App) error {
 	for i, a := range apps {
 		out = append(out, prefixed(appPath(i, a), deps.problems(a))...)
 	}
-	return asError(out)
+	return asError(append(out, deps.otherMembers(apps)...))
 }
 
 // dependencies checks apps against the apps that they name.
@@ -135,6 +135,8 @@ type dependencies struct {
 	whole    bool            // an app that is missing from declared does not exist
 	acyclic  map[string]bool // apps from which no chain of After leads into a cycle
 	hints    int             // searches for a similar name so far
+
+	members map[string]*groupRules // see groups
 }
 
 // maxHints bounds the searches for a similar name, each of which reads all names.
@@ -165,6 +167,8 @@ func (d *dependencies) problems(a App) []Problem {
 			f.fail("app %s runs on a schedule and is never ready; remove it from after", name)
 		}
 	}
+	d.checkPartners(s.root(), a)
+	d.checkMember(s.root(), a)
 	if cycle := d.cycle([]string{a.Name}); cycle != nil {
 		s.root().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))
 	}

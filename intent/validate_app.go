@@ -26,6 +26,7 @@ func (a App) check(f field) {
 	checkPorts(f.at("ports"), a.Ports)
 	a.checkNetwork(f.at("ports"))
 	a.checkVolumes(f.at("volumes"))
+	a.checkSharing(f)
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
 	a.Place.checkNames(f.at("place"), a.Name)
@@ -190,7 +191,7 @@ func (a App) checkLife(f field) {
 			}
 		}
 	}
-	if a.Update.Strategy == StrategyBlueGreen && len(a.Volumes) > 0 {
+	if a.Update.Strategy == StrategyBlueGreen && a.KeepsData() {
 		f.at("update.strategy").fail("blue-green begins a second set of copies, which would not have the data of the volumes; use rolling")
 	}
 	f.at("update.parallel").count(a.Update.Parallel, 1, MaxCopies)

@@ -44,11 +44,11 @@ const MaxVolumes = 16
 // host that has the data is lost. One volume that waits is enough for the copy to wait.
 func (a App) BeginsEmpty() bool {
 	for _, v := range a.Volumes {
-		if v.OnLoss != OnLossEmpty {
+		if v.From == "" && v.OnLoss != OnLossEmpty {
 			return false
 		}
 	}
-	return len(a.Volumes) > 0
+	return a.KeepsData()
 }
 
 // VolumeDir returns where the data of a volume is, relative to the directory of a copy.
@@ -59,9 +59,9 @@ func (a App) VolumeDir(name string) string {
 	return "volumes/" + name
 }
 
-// VolumeDirs returns the VolumeDir of each volume, ordered by name.
+// VolumeDirs returns the VolumeDir of each volume with files of its own, ordered by name.
 func (a App) VolumeDirs() (dirs []string) {
-	for _, name := range sortedKeys(a.Volumes) {
+	for _, name := range a.OwnVolumes() {
 		dirs = append(dirs, a.VolumeDir(name))
 	}
 	return dirs
@@ -107,7 +107,7 @@ func (a App) WithVolumesOf(made App) App {
 		if v.Path == "" {
 			continue
 		}
-		if now, kept := a.Volumes[name]; kept || mirrored {
+		if now, kept := a.Volumes[name]; (kept || mirrored) && v.From == "" {
 			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
 				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
 			}
@@ -131,6 +131,9 @@ func normalVolumes(volumes map[string]Volume) map[string]Volume {
 		v.Mirror, v.Backup = mapped(v.Mirror, Mirror.withDefaults), mapped(v.Backup, Backup.withDefaults)
 		if path.IsAbs(v.Path) {
 			v.Path = path.Clean(v.Path)
+		}
+		if v.Subdir = path.Clean(v.Subdir); v.Subdir == "." {
+			v.Subdir = ""
 		}
 		out[name] = v
 	}

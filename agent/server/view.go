@@ -109,7 +109,7 @@ func (s *leaderView) removedData(state *topology.State, changes []intent.Change)
 func (s *leaderView) dataOn(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
 	out := s.reportedData(state, h, now)
 	for _, a := range state.Apps() {
-		if len(a.Spec.Volumes) == 0 {
+		if !a.KeepsData() {
 			continue
 		}
 		if i := slices.IndexFunc(out, func(d topology.AppData) bool { return d.App == a.Spec.Name }); i >= 0 {

@@ -64,6 +64,9 @@ func (ed *placementEditor) place(c Place) *Rejected {
 		ed.tx.putPlacement(p)
 		ed.homes.record(p, rehomed)
 	}
+	for _, p := range c.Put {
+		ed.homes.recordLenders(p)
+	}
 	return ed.checkPlaced(before, c.Put)
 }
 

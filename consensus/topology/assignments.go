@@ -17,6 +17,8 @@ type Assignment struct {
 	Data Data `json:"data,omitzero"`
 	// Checkpoint is the last recorded description of that data.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
+	// Borrowed lists the volumes of Spec whose files belong to another copy, by name.
+	Borrowed []Borrowed `json:"borrowed,omitempty"`
 	// Smoke, if not 0, asks the host to run the smoke checks of Spec against this
 	// copy, once for each value, and to report how they ended.
 	Smoke uint64 `json:"smoke,omitempty"`
@@ -82,7 +84,9 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	out.Leases, out.ImageRootOff = share.leases(), s.images.RootOff
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
-		out.Assignments = append(out.Assignments, app.assignment(*p))
+		as := app.assignment(*p)
+		as.Borrowed = s.borrowed(as)
+		out.Assignments = append(out.Assignments, as)
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
 	out.Mirrors, out.Targets = s.mirrors.of(host), share.targets()

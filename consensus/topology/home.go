@@ -3,7 +3,6 @@ package topology
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -55,7 +54,7 @@ type Older struct {
 }
 
 // KeepsData reports whether the copies of an app stay where their data is.
-func (a App) KeepsData() bool { return len(a.Spec.Volumes) > 0 }
+func (a App) KeepsData() bool { return a.Spec.KeepsData() }
 
 // Home returns the host that has the data of a copy.
 func (a App) Home(n int) (Home, bool) {
@@ -193,12 +192,12 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 		return nil
 	}
 	before, after := e.Spec.VolumeDirs(), spec.VolumeDirs()
-	for _, old := range slices.Sorted(maps.Keys(e.Spec.Volumes)) {
+	for _, old := range e.Spec.OwnVolumes() {
 		dir := e.Spec.VolumeDir(old)
 		// A volume that has never worked, such as one with a path that hosts refuse, may be corrected.
 		used := e.Stable != "" && slices.Contains(e.assigned(e.Stable).VolumeDirs(), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
-		for _, name := range slices.Sorted(maps.Keys(spec.Volumes)) {
+		for _, name := range spec.OwnVolumes() {
 			replaces := name == old || !slices.Contains(after, dir)
 			if used && replaces && !slices.Contains(before, spec.VolumeDir(name)) {
 				return reject(RejectInvalid, "apply app %s: volume %q would start empty, because data does not follow a new name or an added or removed path; "+

@@ -11,7 +11,7 @@ import (
 // CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
 // would not be declared. The proposer calls it; Apply does not.
 func CheckDependencies(s *State, put PutIntents) *Rejected {
-	if !slices.ContainsFunc(put.Intents.Apps, dependsOnOthers) {
+	if !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {
 		return nil
 	}
 	declared := map[string]intent.App{}

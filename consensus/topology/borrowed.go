@@ -1,0 +1,68 @@
+package topology
+
+import (
+	"maps"
+	"slices"
+)
+
+// Borrowed is a volume whose files are in the directory of copy 0 of an app, its lender. These are
+// the volumes with From, and the Shared ones of every copy but copy 0.
+type Borrowed struct {
+	Volume string  `json:"volume"` // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
+	Lender CopyKey `json:"lender"` // it need not be assigned: its app may be a job, or have no copies
+	Dir    string  `json:"dir"`    // relative to the lender's directory, as intent.App.VolumeDir
+	// Created, Data and Checkpoint are those of an Assignment of the lender. Data.ID is 0 if this host
+	// does not have the lender's data. The copy must not start then.
+	Created    uint64     `json:"created,omitempty"`
+	Data       Data       `json:"data,omitzero"`
+	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
+	Volumes    []string   `json:"volumes,omitempty"` // intent.App.VolumeDirs of the lender
+}
+
+// borrowed returns the borrowed volumes of an assignment, by name.
+func (s *State) borrowed(as Assignment) (list []Borrowed) {
+	if !as.Spec.Grouped() {
+		return nil
+	}
+	host, _ := s.Host(as.Placement.Host)
+	for _, name := range slices.Sorted(maps.Keys(as.Spec.Volumes)) {
+		v := as.Spec.Volumes[name]
+		app, volume, ok := v.Lender(name)
+		if v.Shared && as.Placement.N > 0 && v.Path != "" {
+			app, volume, ok = as.Placement.App, name, true
+		}
+		if !ok {
+			continue
+		}
+		lender, _ := s.App(app)
+		spec := lender.Spec
+		if app == as.Placement.App {
+			spec = as.Spec
+		}
+		b := Borrowed{Volume: name, Lender: CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
+		if h, ok := lender.Home(0); ok && h.IsOn(host) && spec.Volumes[volume].Shared {
+			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
+		}
+		list = append(list, b)
+	}
+	return list
+}
+
+// recordLenders gives a home to each lender of a copy that was just placed, if the lender has none.
+func (ed *homeEditor) recordLenders(p Placement) {
+	app, _ := ed.state.apps.Get([]byte(p.App))
+	made := app.Versions[p.Version]
+	if !made.Grouped() {
+		return
+	}
+	for _, b := range ed.state.borrowed(Assignment{Placement: p, Spec: made}) {
+		lender, ok := ed.state.apps.Get([]byte(b.Lender.App))
+		if !ok || !lender.KeepsData() {
+			continue
+		}
+		if _, has := lender.Home(0); !has {
+			host, _ := ed.state.Host(p.Host)
+			ed.set(lender, lender.withHome(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
+		}
+	}
+}
