@@ -2,7 +2,9 @@ package repository_test
 
 import (
 	"bytes"
+	"debug/buildinfo"
 	"os"
+	"strings"
 	"testing"
 )
 
@@ -15,5 +17,19 @@ func TestBinaryExecutesNoTemplates(t *testing.T) {
 	}
 	if bytes.Contains(binary, []byte("text/template.(*state).evalField")) {
 		t.Error("text/template is linked; go build -ldflags=-dumpdep shows its caller")
+	}
+}
+
+// compose-go compiles patterns and fills tables when a process starts, which each agent and launcher
+// would pay for. It serves only as the oracle of tests.
+func TestBinaryDoesNotLinkComposeGo(t *testing.T) {
+	info, err := buildinfo.ReadFile(build(t).path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dep := range info.Deps {
+		if strings.HasPrefix(dep.Path, "github.com/compose-spec/") {
+			t.Errorf("%s is linked; go mod why shows its importer", dep.Path)
+		}
 	}
 }

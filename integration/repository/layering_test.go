@@ -32,6 +32,9 @@ var house = map[string]room{
 	"intent/compose": {may: []string{"intent", "intent/expr", "intent/hcl", "internal/textfile"}, pure: true, why: "converts text to text; the caller reads the files"},
 	"intent/cron":    {pure: true, why: "times of schedules alone; the zones it reads are data of the system"},
 
+	"intent/compose/model": {may: []string{"intent", "internal/textfile"}, pure: true, why: "reads Compose files as Compose does, ignorant of apps; the caller reads the files"},
+	"internal/composetest": {why: "the reading of compose-go, which only tests may import"},
+
 	"consensus/topology": {may: []string{"intent", "intent/expr", "intent/cron"}, pure: true, why: "every voter must compute the same: no clock, randomness or I/O"},
 	"consensus/planner":  {may: []string{"consensus/topology", "intent", "intent/cron"}, pure: true, why: "only proposes, so it may change in any release; topology does not know it"},
 	"consensus/live":     {may: []string{"consensus/topology", "consensus/planner", "intent", "workload/image"}, pure: true, why: "the limits of live programs are stepped in virtual time"},

@@ -23,12 +23,18 @@ type Input struct {
 	LookupEnv func(name string) (string, bool)
 }
 
-// Project is a loaded project.
+// Project is a loaded project. A key whose value is null is left out, except in environment and in
+// the networks of a service. Local paths are ".", begin with "./", "../" or "~", or are absolute.
+//
+// Beyond the form of docker compose config, each ulimit has soft and hard, extra_hosts maps a name
+// to a list, each secret and config of a service has an absolute target, and its mode is octal.
+// depends_on names only active services.
 type Project struct {
 	Name string // as Compose chooses it
 	// Root has the keys services, networks, volumes, secrets and configs, in the form that docker
 	// compose config prints. Keys that begin with x- are kept. Services are in the order of the files.
-	Root *Node
+	Root  *Node
+	Files []string // that were merged, without those of include and extends
 	// Inactive holds the services that no active profile turns on. Root does not have them.
 	Inactive []*Node
 	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
@@ -77,6 +83,10 @@ type Node struct {
 	Parts   []Part  // Text in pieces, if a piece comes from the environment or from an env file
 	Items   []*Node // of a sequence
 	Entries []*Node // of a mapping, in the order of the files
+
+	tag    string // of YAML
+	number string // Text as Compose prints a YAML number or boolean: 1.1 for 1.10
+	origin string // Key for messages, if a variable has supplied it
 }
 
 // Part is a piece of a text.
@@ -85,6 +95,12 @@ type Part struct {
 	// Variable is the variable of the environment or of an env file that Text is the value of. It is
 	// empty for text of a Compose file.
 	Variable string
+	// File is the env file that sets Variable, or "" for the environment. Two env files may give one
+	// variable different values.
+	File string
+	// Piece reports that Text is only a piece of the value: one word of it in a command, or the text
+	// around ${OTHER} in a line of an env file.
+	Piece bool
 }
 
 // Get returns the value at a path of keys, or nil.

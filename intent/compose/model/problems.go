@@ -1,0 +1,82 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// MaxFile is the size limit of a Compose file and of an env file, in bytes.
+const MaxFile = intent.MaxSpec
+
+// Bounds on a project after its aliases, variables, ranges and extends are expanded.
+const (
+	maxNodes    = 100_000
+	maxExpanded = 4 << 20 // bytes
+	maxDepth    = 32
+	maxFiles    = 400
+	maxWarnings = 200
+)
+
+// report collects the outcome of a Load. The first failure stays, and each later step does nothing.
+type report struct {
+	err          *Problem
+	warnings     []Problem
+	warned       map[string]bool
+	nodes, bytes int
+}
+
+func (r *report) fail(at Pos, format string, args ...any) {
+	if r.err == nil {
+		r.err = &Problem{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}
+	}
+}
+
+// warn adds a warning, unless an earlier one has the same text.
+func (r *report) warn(at Pos, format string, args ...any) {
+	text := textfile.Escaped(fmt.Sprintf(format, args...))
+	if !r.warned[text] && len(r.warnings) < maxWarnings {
+		r.warned[text] = true
+		r.warnings = append(r.warnings, Problem{Pos: at, Text: text})
+	}
+}
+
+// spend counts values and bytes against the bounds, and reports whether the work may go on.
+func (r *report) spend(at Pos, nodes, bytes int) bool {
+	r.nodes, r.bytes = r.nodes+nodes, r.bytes+bytes
+	if r.nodes > maxNodes || r.bytes > maxExpanded {
+		r.fail(at, "the project is too large with its aliases, variables and port ranges expanded; use fewer of them, or split it")
+	}
+	return r.err == nil
+}
+
+// clip shortens the user's text for a message.
+func clip(s string) string {
+	const most = 100
+	if len(s) > most {
+		return strings.ToValidUTF8(s[:most], "") + "…"
+	}
+	return s
+}
+
+// masked returns the text of n with ${NAME} in place of the value of each variable.
+func (n *Node) masked() string {
+	var out strings.Builder
+	for _, p := range n.parts() {
+		if p.Variable == "" {
+			out.WriteString(p.Text)
+		} else {
+			out.WriteString("${" + p.Variable + "}")
+		}
+	}
+	return clip(out.String())
+}
+
+func (n *Node) quoted() string { return strconv.Quote(n.masked()) }
+
+// name returns the key of n for a message.
+func (n *Node) name() string { return clip(cmp.Or(n.origin, n.Key)) }

@@ -1,0 +1,135 @@
+package model
+
+import "strings"
+
+// lookup returns the value of a variable, and reports whether it is set.
+type lookup func(name string) ([]Part, bool)
+
+// or returns a lookup that tries l and then next.
+func (l lookup) or(next lookup) lookup {
+	return func(name string) ([]Part, bool) {
+		if value, ok := l(name); ok {
+			return value, true
+		}
+		return next(name)
+	}
+}
+
+// among looks variables up in nodes. A null node is not set.
+func among(nodes map[string]*Node) lookup {
+	return func(name string) ([]Part, bool) {
+		if n := nodes[name]; n != nil && n.Scalar {
+			return n.parts(), true
+		}
+		return nil, false
+	}
+}
+
+// text returns the value of a variable, or "".
+func (l lookup) text(name string) string {
+	value, _ := l(name)
+	return joined(Pos{}, value).Text
+}
+
+// interpolate fills the variables into the values of a tree. Keys stay as they are.
+func (r *report) interpolate(n *Node, vars lookup) {
+	if strings.Contains(n.Text, "$") {
+		filled := joined(n.Pos, expansion{report: r, at: n.Pos, vars: vars}.expand(n.Text, 0))
+		n.Text, n.Parts = filled.Text, filled.Parts
+	}
+	for _, e := range n.All() {
+		r.interpolate(e, vars)
+	}
+}
+
+// expansion interpolates one value.
+type expansion struct {
+	*report
+	at      Pos
+	vars    lookup
+	private bool // the value is in an env file, so no message may quote it
+}
+
+// expand replaces $NAME, ${NAME} with its modifiers, and $$.
+func (x expansion) expand(s string, depth int) []Part {
+	var out []Part
+	var plain strings.Builder
+	for s != "" && x.err == nil {
+		head, rest, found := strings.Cut(s, "$")
+		var value []Part
+		if s = rest; found {
+			value, s = x.substitute(rest, depth)
+		}
+		plain.WriteString(head)
+		for _, p := range value {
+			if p.Variable == "" {
+				x.spend(x.at, 0, len(p.Text))
+				plain.WriteString(p.Text)
+			} else if p.Text != "" && x.spend(x.at, 1, len(p.Text)) {
+				out = append(out, Part{Text: plain.String()}, p)
+				plain.Reset()
+			}
+		}
+	}
+	return append(out, Part{Text: plain.String()})
+}
+
+var (
+	variableName = pattern(`^[A-Za-z_][A-Za-z0-9_]*`)
+	modified     = pattern(`^([A-Za-z_][A-Za-z0-9_]*)(?:$|(:?)([-+?]))`)
+)
+
+// substitute reads the expression that follows a $, and returns its value and the rest of s.
+func (x expansion) substitute(s string, depth int) (value []Part, rest string) {
+	expression := variableName().FindString(s)
+	switch {
+	case expression != "":
+		rest = s[len(expression):]
+	case !strings.HasPrefix(s, "{"):
+		return []Part{{Text: "$"}}, strings.TrimPrefix(s, "$")
+	default:
+		if end := closingBrace(s); end > 0 {
+			expression, rest = s[1:end], s[end+1:]
+		}
+	}
+	m := modified().FindStringSubmatch(expression)
+	if m == nil || depth > maxDepth {
+		x.fail(x.at, "a ${…} is invalid; write ${NAME} or ${NAME:-DEFAULT}, or $$ for a dollar sign")
+		return nil, ""
+	}
+	name, colon, modifier, word := m[1], m[2], m[3], expression[len(m[0]):]
+	value, set := x.vars(name)
+	set = set && (colon == "" || joined(x.at, value).Text != "")
+	switch {
+	case modifier == "+" && set, modifier == "-" && !set:
+		return x.expand(word, depth+1), rest
+	case set, modifier == "+":
+	case modifier == "" && x.private:
+		// The name may be the end of a password that has a dollar sign.
+		x.warn(x.at, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", x.at.Line)
+	case modifier == "":
+		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip(name))
+	case word == "" || x.private:
+		x.fail(x.at, "%s is required; set it in .env or in the environment", clip(name))
+	default:
+		x.fail(x.at, "%s is required (%s); set it in .env or in the environment", clip(name), clip(word))
+	}
+	return value, rest
+}
+
+// closingBrace returns the index of the brace that closes s[0]. If the braces do not pair up, that is
+// the last one, or -1.
+func closingBrace(s string) int {
+	open := 0
+	for i := range len(s) {
+		switch s[i] {
+		case '{':
+			open++
+		case '}':
+			if open--; open == 0 {
+				return i
+			}
+		}
+	}
+	return strings.LastIndexByte(s, '}')
+}

@@ -1,0 +1,114 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// pattern compiles on first use, so that agents and keepers, which share the binary, pay nothing.
+func pattern(expr string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expr) })
+}
+
+// parse returns the documents of a file that are not empty, with their aliases and merge keys resolved.
+func (r *report) parse(file, text string) []*Node {
+	var docs []*Node
+	for dec := yaml.NewDecoder(strings.NewReader(text)); r.err == nil; {
+		var doc yaml.Node
+		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
+			return docs
+		} else if err != nil {
+			r.syntaxError(file, err)
+			break
+		}
+		switch root := r.resolve(file, doc.Content[0], 0); {
+		case len(root.Entries) > 0:
+			docs = append(docs, root)
+		case !root.Empty():
+			r.fail(root.Pos, "this is not a Compose file; it must be a mapping with the key services")
+		}
+	}
+	return nil
+}
+
+var yamlLine = pattern(`^yaml: (?:line (\d+): )?`)
+
+func (r *report) syntaxError(file string, err error) {
+	text, at := err.Error(), Pos{File: file}
+	if m := yamlLine().FindStringSubmatch(text); m != nil {
+		at.Line, _ = strconv.Atoi(m[1]) // 0 without a line
+		text = text[len(m[0]):]
+	}
+	text = clip(text)
+	if strings.Contains(text, "cannot start any token") || strings.Contains(text, "tab character") {
+		text += "; indent with spaces, and quote a value that begins with @, % or `"
+	}
+	r.fail(at, "invalid YAML: %s", text)
+}
+
+func (r *report) resolve(file string, y *yaml.Node, depth int) *Node {
+	n := &Node{Pos: Pos{file, y.Line}, tag: y.Tag}
+	if depth > maxDepth {
+		r.fail(n.Pos, "values are nested more than %d deep, or an alias contains itself", maxDepth)
+	}
+	switch {
+	case !r.spend(n.Pos, 1, len(y.Value)):
+	case y.Kind == yaml.AliasNode:
+		return r.resolve(file, y.Alias, depth+1)
+	case y.Kind == yaml.MappingNode:
+		r.mapping(n, y, depth+1)
+	case y.Kind == yaml.SequenceNode:
+		for _, item := range y.Content {
+			if child := r.resolve(file, item, depth+1); child.tag != "!reset" {
+				n.Items = append(n.Items, child)
+			}
+		}
+	case y.Tag == "!!null":
+		n.Null = true
+	default:
+		n.Scalar, n.Text = true, y.Value
+		var typed any
+		if (y.Tag == "!!int" || y.Tag == "!!float" || y.Tag == "!!bool") && y.Decode(&typed) == nil {
+			n.number = fmt.Sprint(typed)
+		}
+	}
+	return n
+}
+
+// mapping fills the entries of n. Its own keys override merged ones, and an earlier merge
+// overrides a later one.
+func (r *report) mapping(n *Node, y *yaml.Node, depth int) {
+	seen := map[string]int{}
+	var merged []*Node
+	for i := 0; i+1 < len(y.Content); i += 2 {
+		key, value := r.resolve(n.File, y.Content[i], depth), r.resolve(n.File, y.Content[i+1], depth)
+		switch first, twice := seen[key.Text]; {
+		case key.tag == "!!merge" && value.tag == "!!seq":
+			merged = append(merged, value.Items...)
+		case key.tag == "!!merge":
+			merged = append(merged, value)
+		case twice:
+			r.fail(key.Pos, "the key %s is also in line %d; remove one", key.quoted(), first)
+		default:
+			value.Pos, seen[key.Text] = key.Pos, key.Line
+			n.add(key.Text, value)
+		}
+	}
+	for _, m := range merged {
+		if m.Scalar || len(m.Items) > 0 {
+			r.fail(m.Pos, "<< merges only mappings; write <<: *NAME with the anchor of a mapping")
+		}
+		for _, e := range m.Entries {
+			if _, has := seen[e.Key]; !has {
+				seen[e.Key], n.Entries = e.Line, append(n.Entries, e)
+			}
+		}
+	}
+}
