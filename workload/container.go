@@ -65,7 +65,7 @@ func (c *Container) equal(o *Container) bool {
 func (s *Spec) Equal(o *Spec) bool {
 	return s.ID == o.ID && s.Version == o.Version && s.Generation == o.Generation &&
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&
-		s.User == o.User && s.Package == o.Package && s.Dir == o.Dir && slices.Equal(s.Volumes, o.Volumes) && slices.Equal(s.Binds, o.Binds) &&
+		s.User == o.User && s.Package == o.Package && s.Dir == o.Dir && slices.Equal(s.Volumes, o.Volumes) && slices.EqualFunc(s.Binds, o.Binds, Bind.Equal) &&
 		s.CPU == o.CPU && s.Memory == o.Memory && s.Settings == o.Settings && s.Container.equal(o.Container) &&
 		s.SelfHeal == o.SelfHeal && s.Once == o.Once && (s.Lease == nil) == (o.Lease == nil)
 }

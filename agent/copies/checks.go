@@ -41,6 +41,7 @@ type checker struct {
 	id     workload.CopyID
 	pauses *pauseTurns
 	net    *copyNet
+	binds  []workload.Bind // of the running instance
 	wg     sync.WaitGroup
 
 	life     context.Context // ends with the running instance
@@ -74,6 +75,7 @@ func (c *checker) makeProbes(o order) {
 // the reason.
 func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 	spec, own := c.net.into(o.spec), c.net.Net
+	spec.Binds = c.binds
 	target := senses.Target{
 		Addrs: slices.Compact([]string{c.probedAt, "127.0.0.1", "::1"}),
 		Ports: o.ports,

@@ -77,7 +77,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	}
 	if main != nil {
 		inst := main.Instance()
-		r.release.image = inst.Spec.Container != nil
+		r.release.image, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
 		r.net.hold(m.nets[main], inst.Spec.Version)
 		r.view = view{version: inst.Spec.Version, net: r.net.Net, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}

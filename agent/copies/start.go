@@ -33,7 +33,12 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if fail := r.net.provide(&r.order, a.Fast); fail != nil {
 		return *fail
 	}
+	binds, err := r.collectBinds(ctx, a.Fast)
+	if err != nil {
+		return startFailed(err)
+	}
 	spec := r.net.into(r.order.spec)
+	spec.Binds, r.checks.binds = binds, binds
 	if a.Clean && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true

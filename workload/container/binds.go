@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // detached is a mount that was taken from the host and is not attached yet.
@@ -18,13 +20,17 @@ type detached struct {
 	path  string
 	flags uintptr // to set when it is attached; 0: none
 	tmpfs string  // the options of a new tmpfs, which has no fd
+
+	bind *program.Mount // of the app; it has no fd here
 }
 
 type mounts []detached
 
 func (m *mounts) close() {
 	for _, d := range *m {
-		unix.Close(d.fd)
+		if unix.Close(d.fd); d.bind != nil {
+			d.bind.Close()
+		}
 	}
 }
 
@@ -130,6 +136,12 @@ func (m *mounts) takeOwn(own *os.Root, b Bind, flags uintptr) error {
 // attach mounts all that was taken, inside the new root. It adds each tmpfs to v.
 func (m *mounts) attach(v *volatile) error {
 	for _, d := range *m {
+		if d.bind != nil {
+			if err := d.bind.Attach(); err != nil {
+				return err
+			}
+			continue
+		}
 		if d.tmpfs != "" {
 			if err := v.mountTmpfs("tmpfs", d.path, d.flags, d.tmpfs); err != nil {
 				return err
@@ -157,10 +169,13 @@ func (m *mounts) attach(v *volatile) error {
 // mountPoint makes a directory or a file to mount on, unless there is one.
 func mountPoint(path string, dir bool) error {
 	if dir {
-		return os.MkdirAll(path, 0o755)
+		return program.MakeDir(path)
 	}
 	if _, err := os.Stat(path); err == nil {
 		return nil
 	}
-	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), unix.Mknod(path, unix.S_IFREG|0o644, 0))
+	if err := program.MakeDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	return unix.Mknod(path, unix.S_IFREG|0o644, 0)
 }

@@ -33,6 +33,7 @@ type Host struct {
 	etc       string        // the host's
 	used      chan struct{} // cap 1: there is a copy of an image
 	mu        sync.Mutex    // held while names are copied
+	filling   sync.Mutex    // held while a bind is filled
 
 	neighbours atomic.Pointer[Neighbours] // nil: not known yet
 	renamed    chan struct{}              // cap 1: name files may be out of date
@@ -137,7 +138,7 @@ func (h *Host) Prepare(p *Plan) error {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
 		}
 	}
-	return nil
+	return h.fillBinds(p)
 }
 
 // handOver gives the volumes to the copy's user if that has changed. The state directory belongs to

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
 // listing has the names in a directory. It is nil for a file, and for a mount point.
@@ -108,7 +110,7 @@ func (v *volatile) addRun(inImage map[string]listing) {
 
 // mountTmpfs mounts a tmpfs, and adds it.
 func (v *volatile) mountTmpfs(source, path string, flags uintptr, options string) error {
-	if err := os.MkdirAll(path, 0o755); err != nil {
+	if err := program.MakeDir(path); err != nil {
 		return err
 	}
 	if err := mount(source, path, "tmpfs", flags, options); err != nil {

@@ -72,11 +72,12 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
 		return err
 	}
-	var taken, names, groups mounts
+	var taken, names, groups, ofApp mounts
+	defer ofApp.close()
 	defer taken.close()
 	defer names.close()
 	defer groups.close()
-	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p), groups.takeGroups(p, procs)); err != nil {
+	if err := errors.Join(taken.takeSystem(p), taken.takeBinds(p), names.takeNames(p), groups.takeGroups(p, procs), ofApp.takeAppBinds(p, &taken)); err != nil {
 		return err
 	}
 	run := p.listRun()
@@ -90,7 +91,13 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := taken.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.hideSys(), groups.placeGroups(p), names.placeNames(), os.MkdirAll(p.Dir, 0o755)); err != nil {
+	if err := errors.Join(p.hideSys(), groups.placeGroups(p), names.placeNames(), p.linkSecrets()); err != nil {
+		return err
+	}
+	if err := ofApp.attach(&n.volatile); err != nil {
+		return err
+	}
+	if err := errors.Join(program.MakeDir(p.Dir), ofApp.seal()); err != nil {
 		return err
 	}
 	n.volatile.note()

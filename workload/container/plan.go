@@ -28,6 +28,9 @@ type Plan struct {
 	Own     string `json:"own"`     // the copy's directory
 	Binds   []Bind `json:"binds"`   // in the order of mounting
 
+	AppBinds    []workload.Bind `json:"app_binds,omitempty"`    // Spec.Binds
+	SecretLinks []string        `json:"secret_links,omitempty"` // the files that get a link in runSecrets
+
 	Argv     []string          `json:"argv"`
 	Dir      string            `json:"dir"`
 	User     image.User        `json:"user"`
@@ -115,7 +118,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	if p.Rights, err = rightsOf(spec, user); err != nil {
 		return nil, err
 	}
-	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at))
+	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at), p.addAppBinds(spec))
 	if p.Names = namesOf(spec); !p.Names.Own || p.Names.Hostname == "" {
 		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
 	}
@@ -174,9 +177,7 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 	source := at.Secrets
 	if p.OwnNet {
 		open := secretfiles.OpenDir(at.Secrets)
-		if !slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return strings.HasPrefix(v.Path+"/", runSecrets+"/") }) {
-			p.Binds = append(p.Binds, Bind{open, runSecrets, bindHost})
-		}
+		p.addOpenSecrets(spec, open, at.Secrets)
 		if p.User.UID == 0 { // only root can become another user
 			source = open
 		}

@@ -75,7 +75,13 @@ func checkProgram(app intent.App, c Config, t *Tree, program string) error {
 	return cmp.Or(unfit, fmt.Errorf("the image has no program %.80q in its PATH %.200q", program, searchPath))
 }
 
+// inVolume reports whether a path lies in a volume, a file or a mount of the app.
 func inVolume(app intent.App, p string) bool {
+	for _, at := range slices.AppendSeq(slices.Collect(maps.Keys(app.Files)), maps.Keys(app.Mounts)) {
+		if strings.HasPrefix(p+"/", path.Clean(at)+"/") {
+			return true
+		}
+	}
 	for _, v := range app.Volumes {
 		if v.Path != "" && strings.HasPrefix(p, path.Clean(v.Path)+"/") {
 			return true

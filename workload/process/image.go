@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -22,8 +23,9 @@ type imageCopy struct {
 	ready bool                 // its directories are prepared
 	ns    *container.Namespace // kept for restarts; nil before the first start, and under a keeper
 
-	secrets string      // their directory; empty: none
-	bound   fs.FileInfo // the one that ns shows; it is made anew after the copy was at rest
+	secrets string        // their directory; empty: none
+	bound   fs.FileInfo   // the one that ns shows; it is made anew after the copy was at rest
+	sources []fs.FileInfo // of the binds that ns shows
 }
 
 // prepareImage is the part of prepare for a spec with an image. It mounts nothing, because an
@@ -64,6 +66,10 @@ func (c *imageCopy) start(l *launch, proc container.Process) (err error) {
 			c.ns.Close()
 			c.ns, c.bound = nil, now
 		}
+	}
+	if now := c.plan.Sources(); !slices.EqualFunc(now, c.sources, os.SameFile) {
+		c.ns.Close()
+		c.ns, c.sources = nil, now
 	}
 	if c.ns == nil {
 		if c.ns, err = c.plan.Mount(proc.Groups...); err != nil {

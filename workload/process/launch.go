@@ -25,6 +25,7 @@ type launch struct {
 	attr *syscall.ProcAttr
 
 	volumes []workload.Volume
+	binds   []workload.Bind
 	own     string // the copy's directory, which has them
 
 	settings workload.Settings // its umask and LowPorts count here
@@ -56,7 +57,7 @@ func (l *launch) giveWay() {
 func (p *prepared) launch(attr *syscall.ProcAttr, own string) *launch {
 	return &launch{
 		path: p.path, argv: p.argv, attr: attr,
-		volumes: p.spec.Volumes, own: own, settings: program.Granted(p.spec.Settings),
+		volumes: p.spec.Volumes, binds: p.spec.Binds, own: own, settings: program.Granted(p.spec.Settings),
 	}
 }
 
@@ -91,7 +92,7 @@ func (d *Driver) fork(kind int, l *launch) error {
 
 // dispatch gives l to a thread that carries it out.
 func (d *Driver) dispatch(kind int, l *launch) error {
-	if len(l.volumes) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
+	if len(l.volumes)+len(l.binds) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
 		if !d.spawn(func() { program.OwnThread(func() { d.runAlone(kind, l) }) }) {
 			return ErrClosed
 		}

@@ -140,7 +140,7 @@ func (d *Driver) startKeeper(p *prepared, n int) (*handle, error) {
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	}}
 	if p.image == nil { // else the keeper mounts them
-		l.volumes, l.own = p.spec.Volumes, d.dirs.copyDir(p.spec.ID)
+		l.volumes, l.binds, l.own = p.spec.Volumes, p.spec.Binds, d.dirs.copyDir(p.spec.ID)
 	}
 	if err := d.fork(plain, l); err != nil {
 		if errors.As(err, new(*volumeError)) {

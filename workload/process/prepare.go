@@ -100,11 +100,14 @@ func prepareProgram(d *Driver, p *prepared) (err error) {
 	if err = program.CheckVolumes(spec, d.cfg.Dir, d.root); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
+	if err = program.OpenBindsToAll(spec); err != nil {
+		return &workload.StartError{ID: spec.ID, Err: err}
+	}
 	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
 		return fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
 	}
 	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
-	if err = program.StatDir(p.dir); err != nil {
+	if err = program.StatDir(spec.OnHost(p.dir)); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	return p.resolve(d.dirs.copyDir(spec.ID))
@@ -362,5 +365,6 @@ func (p *prepared) attr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.
 func cloneSpec(s workload.Spec) workload.Spec {
 	s.Command, s.Env, s.Volumes = slices.Clone(s.Command), maps.Clone(s.Env), slices.Clone(s.Volumes)
+	s.Binds = slices.Clone(s.Binds)
 	return s
 }

@@ -5,8 +5,10 @@ package process
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -15,8 +17,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// runAlone starts a copy that has volumes, a umask or low ports, from a thread of its own. For
-// volumes the thread gets a mount namespace: children inherit it, and it ends with the last of them.
+// runAlone starts a copy that has volumes, binds, a umask or low ports, from a thread of its own. For
+// the first two the thread gets a mount namespace: children inherit it, and it ends with the last of them.
 func (d *Driver) runAlone(kind int, l *launch) {
 	defer close(l.done)
 	confine := program.Confinement{Plain: kind == plain, Privileged: d.root, KeepClass: d.keepClass, Settings: l.settings}
@@ -29,8 +31,10 @@ func (d *Driver) runAlone(kind int, l *launch) {
 		l.err = fmt.Errorf("confine a thread for starting copies: %w", err)
 		return
 	}
-	if len(l.volumes) > 0 {
-		l.err = mountVolumes(l.own, l.volumes)
+	if len(l.volumes)+len(l.binds) > 0 {
+		if err := mountAll(l.own, l.volumes, l.binds); err != nil {
+			l.err = &volumeError{err}
+		}
 	}
 	if l.err == nil {
 		l.run(nil)
@@ -38,24 +42,21 @@ func (d *Driver) runAlone(kind int, l *launch) {
 	}
 }
 
-// volumeError is a volume that cannot be mounted for its copy.
-type volumeError struct {
-	volume workload.Volume
-	err    error
-}
+// volumeError is a volume or a bind that cannot be mounted for its copy.
+type volumeError struct{ err error }
 
 func (e *volumeError) Error() string {
 	if errors.Is(e.err, unix.EPERM) || errors.Is(e.err, unix.EACCES) {
-		return fmt.Sprintf("show volume %s at %s: this agent may not mount (%v); leave path out, and have the program use STATE_DIR", e.volume.Name, e.volume.Path, e.err)
+		return fmt.Sprintf("this agent may not mount (%v); leave path out, and have the program use STATE_DIR", e.err)
 	}
-	return fmt.Sprintf("show volume %s at %s: %v", e.volume.Name, e.volume.Path, e.err)
+	return e.err.Error()
 }
 
 func (e *volumeError) Unwrap() error { return e.err }
 
-// mountVolumes gives the calling thread a mount namespace in which the volumes of the copy
-// with the directory own are at their paths.
-func mountVolumes(own string, volumes []workload.Volume) error {
+// mountAll gives the calling thread a mount namespace in which the binds, and the volumes of the copy
+// with the directory own, are at their paths.
+func mountAll(own string, volumes []workload.Volume, binds []workload.Bind) error {
 	err := unix.Unshare(unix.CLONE_NEWNS)
 	if err == nil {
 		// Later mounts of the host appear in this namespace, but not the other way
@@ -63,19 +64,40 @@ func mountVolumes(own string, volumes []workload.Volume) error {
 		err = unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, "")
 	}
 	if err != nil {
-		return &volumeError{volumes[0], err}
+		return fmt.Errorf("make a mount namespace: %w", err)
 	}
+	defer unix.Umask(unix.Umask(0)) // of this thread; every user may pass through a new mount point
 	root, err := os.OpenRoot(own)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+	attach, seal := map[string]func() error{}, []func() error{}
+	for _, b := range binds {
+		m, err := program.TakeBind(b, false)
+		if err != nil {
+			return err
+		}
+		defer m.Close()
+		attach[b.Path], seal = m.Attach, append(seal, m.Seal)
+	}
 	for _, v := range volumes {
-		if err := mountVolume(root, v); err != nil {
-			return &volumeError{v, err}
+		attach[v.Path] = func() error {
+			if err := mountVolume(root, v); err != nil {
+				return fmt.Errorf("show volume %s at %s: %w", v.Name, v.Path, err)
+			}
+			return nil
 		}
 	}
-	return nil
+	for _, path := range slices.Sorted(maps.Keys(attach)) { // outer ones first
+		if err := attach[path](); err != nil {
+			return err
+		}
+	}
+	for _, do := range seal {
+		err = errors.Join(err, do())
+	}
+	return err
 }
 
 // mountVolume mounts by descriptor: the copy may have put a link anywhere in its directory.

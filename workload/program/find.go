@@ -59,9 +59,9 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 		return "", errors.New("the command is empty")
 	case filepath.IsAbs(name):
 		name = OnDisk(name)
-		return name, executableFile(name)
+		return name, executableFile(spec.OnHost(name))
 	case !strings.Contains(name, "/"):
-		return searchPath(name)
+		return searchPath(spec, name)
 	case !filepath.IsLocal(name):
 		return "", fmt.Errorf("%s leads out of the package", name)
 	}
@@ -70,12 +70,12 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 		dir = WorkDir(spec, own)
 	}
 	path := OnDisk(filepath.Join(dir, name))
-	return path, executableFile(path)
+	return path, executableFile(spec.OnHost(path))
 }
 
-func searchPath(name string) (string, error) {
+func searchPath(spec workload.Spec, name string) (string, error) {
 	for dir := range strings.SplitSeq(workload.PlainPath, ":") {
-		if path := filepath.Join(dir, name); executableFile(path) == nil {
+		if path := filepath.Join(dir, name); executableFile(spec.OnHost(path)) == nil {
 			return path, nil
 		}
 	}

@@ -18,8 +18,8 @@ var system = []string{"/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc"
 // inside are those of them that no volume may be mounted in either.
 var inside = []string{"/dev", "/proc", "/sys"}
 
-// CheckVolumes refuses volumes that cannot be mounted for a copy on this host, and
-// makes the directories on the host that they are mounted on.
+// CheckVolumes refuses volumes and binds that cannot be mounted for a copy on this host, and
+// makes the directories on the host that volumes are mounted on.
 func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 	for i, v := range spec.Volumes {
 		if err := checkVolume(v, dataDir, root); err != nil {
@@ -31,7 +31,15 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 			}
 		}
 	}
+	for _, b := range spec.Binds {
+		if err := checkBind(b, dataDir, root); err != nil {
+			return fmt.Errorf("mount %s: %w", b.Path, err)
+		}
+	}
 	for _, v := range spec.Volumes {
+		if spec.OnHost(v.Path) != v.Path { // the mount point lies in a bind
+			continue
+		}
 		if err := MountPoint(v.Path); err != nil {
 			return fmt.Errorf("volume %s at %s: make the directory to mount it on: %w", v.Name, v.Path, err)
 		}
@@ -64,20 +72,40 @@ func checkVolume(v workload.Volume, dataDir string, root bool) error {
 		return errors.New("only an agent that runs as root can show a volume at a path; leave path out, and have the program use STATE_DIR")
 	case v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, "/\x00"):
 		return errors.New("its name cannot be that of a directory")
-	case !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path:
-		return errors.New("the path must be absolute, without . or .. and without a slash at its end")
-	case strings.ContainsAny(v.Path, "\x00\n\t :%\\\"'"): // systemd reads these in its own way
+	case strings.ContainsAny(v.Path, UnitSyntax):
 		return errors.New("the path must not have spaces, quotes, colons, percent signs or backslashes")
-	case within(dataDir, v.Path) || within(v.Path, dataDir):
+	}
+	return checkPath(v.Path, dataDir)
+}
+
+// UnitSyntax has the characters of a path that systemd reads in its own way.
+const UnitSyntax = "\x00\n\t :%\\\"'"
+
+func checkBind(b workload.Bind, dataDir string, root bool) error {
+	if !root {
+		return errors.New("only an agent that runs as root can show files at a path")
+	}
+	if _, err := os.Stat(b.Source); err != nil {
+		return err
+	}
+	return checkPath(b.Path, dataDir)
+}
+
+// checkPath refuses a path at which a plain program cannot have a mount.
+func checkPath(path, dataDir string) error {
+	switch {
+	case !filepath.IsAbs(path) || filepath.Clean(path) != path:
+		return errors.New("the path must be absolute, without . or .. and without a slash at its end")
+	case within(dataDir, path) || within(path, dataDir):
 		return fmt.Errorf("the agent has its own files in %s; choose another path", dataDir)
 	}
 	for _, dir := range system {
-		if within(dir, v.Path) {
+		if within(dir, path) {
 			return fmt.Errorf("it would hide %s of the host; choose a directory below", dir)
 		}
 	}
 	for _, dir := range inside {
-		if within(v.Path, dir) {
+		if within(path, dir) {
 			return fmt.Errorf("%s belongs to the kernel; choose another path", dir)
 		}
 	}

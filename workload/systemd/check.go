@@ -85,7 +85,15 @@ func (d *Driver) runBeside(ctx context.Context, s *slot, p *prepared, more ...pr
 	if err != nil {
 		return "", svc, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
-	props = slices.Concat(props, more, files)
+	running := unit
+	if h := s.running(); h != nil {
+		running = h.unit
+	}
+	binds, err := bindProps(unit, running, p.spec)
+	if err != nil {
+		return "", svc, err
+	}
+	props = slices.Concat(props, more, files, binds)
 	kept := newKeptUnit(d.bus, unit)
 	kept.started = func() { launched(pauses.Part{Group: unit}) } // see findGroups
 	if result, svc, err = kept.run(ctx, props); err != nil {

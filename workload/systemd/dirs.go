@@ -307,6 +307,7 @@ func (d dirs) writeEnv(unit string, env []string) error {
 
 // forget removes the files of a unit that has ended.
 func (d dirs) forget(unit string) {
+	unpin(unit)
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.Recycle(path)
 	}

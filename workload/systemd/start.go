@@ -110,6 +110,11 @@ func (d *Driver) start(ctx context.Context, s *slot, n int) (*handle, error) {
 // startUnit launches a unit that is recorded.
 func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workload.Spec, n int, props []property) (*handle, error) {
 	p := s.prep
+	binds, err := bindProps(unit, unit, spec)
+	if err != nil {
+		d.dirs.forget(unit)
+		return nil, err
+	}
 	streams, closeStreams, err := s.openOutput(d, unit)
 	if err != nil {
 		d.dirs.forget(unit)
@@ -118,7 +123,7 @@ func (d *Driver) startUnit(ctx context.Context, s *slot, unit string, spec workl
 	defer closeStreams()
 	h := d.newHandle(unit, spec, n)
 	d.bus.watch(unit, h)
-	result, err := d.bus.launch(ctx, unit, append(props, streams...), h.started)
+	result, err := d.bus.launch(ctx, unit, slices.Concat(props, binds, streams), h.started)
 	fault := p.fault(unit)
 	if err == nil && fault == nil && (result == "done" || h.service().ran()) {
 		if err = h.begin(ctx); err == nil {

@@ -78,6 +78,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
 	spec.Command, spec.Env, spec.Volumes = slices.Clone(spec.Command), maps.Clone(spec.Env), slices.Clone(spec.Volumes)
+	spec.Binds = slices.Clone(spec.Binds)
 	p, err := d.prepareCommand(ctx, spec, spec.Command)
 	if err != nil {
 		return nil, err
@@ -89,6 +90,8 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		}
 	} else if err := d.dirs.prepareState(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
+	} else if err := program.OpenBindsToAll(spec); err != nil {
+		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))
 	if !spec.Once { // a job that loses a process must not count as a success

@@ -54,6 +54,7 @@ func Image(t testing.TB, programs ...string) string {
 	put("srv/seed/first", []byte("from the image"), 0o644)
 	errs = append(errs, os.Chown(filepath.Join(root, "srv/seed"), imageUID, 50), os.Chmod(filepath.Join(root, "srv/seed"), 0o750),
 		os.Symlink("usr/bin", filepath.Join(root, "bin")), os.Symlink("/srv/seed", filepath.Join(root, "seed")),
+		os.Symlink("/srv/seed/first", filepath.Join(root, "etc/localtime")),
 		os.Symlink("/run/nowhere/resolv.conf", filepath.Join(root, "etc/resolv.conf")))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatalf("make an image: %v", err)

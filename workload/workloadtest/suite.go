@@ -83,6 +83,7 @@ func Run(t *testing.T, h Harness) {
 	}
 	if h.VolumePath != nil {
 		t.Run("Volumes", func(t *testing.T) { testVolumes(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
+		t.Run("Binds", func(t *testing.T) { runBinds(t, h) })
 	}
 	if h.Image != "" {
 		t.Run("Image", func(t *testing.T) { runImage(t, h) })

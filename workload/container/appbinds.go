@@ -1,0 +1,215 @@
+//go:build linux
+
+package container
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// addAppBinds adds the binds of a spec.
+func (p *Plan) addAppBinds(spec workload.Spec) error {
+	for _, b := range spec.Binds {
+		if !filepath.IsAbs(b.Path) || filepath.Clean(b.Path) != b.Path || b.Path == "/" || strings.HasPrefix(b.Path+"/", "/proc/") {
+			return fmt.Errorf("mount %s: the path must be absolute and clean, not /, and outside of /proc", b.Path)
+		}
+	}
+	p.AppBinds = spec.Binds
+	return nil
+}
+
+// inSecrets reports whether a path is the directory runSecrets or lies in it.
+func inSecrets(path string) bool {
+	return strings.HasPrefix(strings.TrimPrefix(path, "/var")+"/", runSecrets+"/")
+}
+
+// addOpenSecrets shows the copy's secrets in runSecrets. Binds in there need a directory that can
+// hold their mount points, so the secrets then appear as links to their files in dir.
+func (p *Plan) addOpenSecrets(spec workload.Spec, open, dir string) {
+	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return inSecrets(b.Path) }); {
+	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return inSecrets(v.Path) }):
+	case i < 0:
+		p.Binds = append(p.Binds, Bind{open, runSecrets, bindHost})
+	default:
+		for _, s := range spec.Secrets {
+			p.SecretLinks = append(p.SecretLinks, filepath.Join(dir, s.Name))
+		}
+	}
+}
+
+// linkSecrets runs inside the copy's root, before the binds cover links of the same name.
+func (p *Plan) linkSecrets() error {
+	for _, file := range p.SecretLinks {
+		if err := os.MkdirAll(runSecrets, 0o755); err != nil {
+			return err
+		}
+		if err := os.Symlink(file, filepath.Join(runSecrets, filepath.Base(file))); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeAppBinds takes the binds of the app. It moves the mounts that lie in one of them from others
+// to m. So all of m can be attached last, and the files that a start writes land in no bind.
+func (m *mounts) takeAppBinds(p *Plan, others *mounts) error {
+	for _, b := range p.AppBinds {
+		bind, err := program.TakeBind(b, !p.Rights.Privileged)
+		if err != nil {
+			return err
+		}
+		*m = append(*m, detached{fd: -1, path: b.Path, bind: bind})
+	}
+	*others = slices.DeleteFunc(*others, func(d detached) bool {
+		inner := !strings.HasPrefix(d.path, namesInside) && slices.ContainsFunc(p.AppBinds, func(b workload.Bind) bool { return b.Covers(d.path) && b.Path != d.path })
+		if inner {
+			*m = append(*m, d)
+		}
+		return inner
+	})
+	slices.SortStableFunc(*m, func(a, b detached) int { return strings.Compare(a.path, b.path) })
+	return nil
+}
+
+// seal restricts the binds, once all mount points in them exist.
+func (m *mounts) seal() error {
+	for _, d := range *m {
+		if d.bind != nil {
+			if err := d.bind.Seal(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Sources returns the present files of the app's binds; nil for one that is missing. A namespace
+// shows those of the time when it was mounted.
+func (p *Plan) Sources() (files []fs.FileInfo) {
+	for _, b := range p.AppBinds {
+		info, _ := os.Stat(b.OnHost()) // the mount reports the error
+		files = append(files, info)
+	}
+	return files
+}
+
+// fillBinds fills the empty directories among the app's binds.
+func (h *Host) fillBinds(p *Plan) error {
+	for _, b := range p.AppBinds {
+		if !b.Fill {
+			continue
+		}
+		h.filling.Lock()
+		err := p.fillBind(b)
+		h.filling.Unlock()
+		if err != nil {
+			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
+		}
+	}
+	return nil
+}
+
+// fillBind gives an empty directory the content, owner and mode of the image's. If the image has no
+// content, only a directory that no copy has taken gets an owner, so that copies with different
+// users do not take it from each other.
+//
+// Other copies may have mounted the directory. So the files are copied to a stage in Source, which
+// those copies cannot reach, and then moved. The next start completes a move that was interrupted.
+func (p *Plan) fillBind(b workload.Bind) error {
+	dir, unowned, err := program.OpenToFill(b)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	key := sha256.Sum256([]byte(b.Below))
+	stage := filepath.Join(b.Source, fmt.Sprintf(".fill-%x", key[:6]))
+	if _, err := os.Lstat(stage); err == nil {
+		if err := inStage(stage, func(_, whole string) error { return moveInto(dir, whole) }); err != nil {
+			return err
+		}
+	}
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	source, err := resolveIn(p.Tree, b.Path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if !unowned || b.ReadOnly {
+			return nil
+		}
+		return dir.Chown(int(p.User.UID), int(p.User.GID))
+	}
+	if err != nil {
+		return err
+	}
+	if content, err := os.ReadDir(source); err != nil || len(content) == 0 && !unowned {
+		return err
+	}
+	return inStage(stage, func(half, whole string) error {
+		if err := copyTree(source, half, true); err != nil {
+			return err
+		}
+		if err := errors.Join(os.Rename(half, whole), durable.SyncDir(filepath.Dir(whole))); err != nil {
+			return err
+		}
+		return moveInto(dir, whole)
+	})
+}
+
+// inStage calls do with the paths of an incomplete and a complete copy in the directory stage, and
+// then removes it. The paths pass through a descriptor, because a plain program may own the parent.
+func inStage(stage string, do func(half, whole string) error) error {
+	if err := os.Mkdir(stage, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	dir, err := os.OpenFile(stage, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if info, err := dir.Stat(); err != nil || info.Sys().(*syscall.Stat_t).Uid != 0 {
+		return errors.Join(err, fmt.Errorf("%s does not belong to root; remove it", stage))
+	}
+	at := "/proc/self/fd/" + strconv.Itoa(int(dir.Fd()))
+	if err := errors.Join(do(at+"/half", at+"/whole"), os.RemoveAll(at+"/half")); err != nil {
+		return err
+	}
+	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
+}
+
+// moveInto gives dir the entries, owner and mode of the directory from, if that exists. It replaces no entry.
+func moveInto(dir *os.File, from string) error {
+	info, err := os.Lstat(from)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	entries, unread := os.ReadDir(from)
+	if err := errors.Join(err, unread); err != nil {
+		return err
+	}
+	for _, e := range entries {
+		err := unix.Renameat2(unix.AT_FDCWD, filepath.Join(from, e.Name()), int(dir.Fd()), e.Name(), unix.RENAME_NOREPLACE)
+		if errors.Is(err, unix.EINVAL) { // the file system lacks the flag
+			err = unix.Renameat(unix.AT_FDCWD, filepath.Join(from, e.Name()), int(dir.Fd()), e.Name())
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return &fs.PathError{Op: "move in", Path: filepath.Join(dir.Name(), e.Name()), Err: err}
+		}
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	return errors.Join(dir.Chown(int(owner.Uid), int(owner.Gid)), dir.Chmod(info.Mode()), dir.Sync())
+}
