@@ -2,6 +2,8 @@ package intent
 
 import (
 	"encoding/json"
+	"fmt"
+	"math"
 	"net/netip"
 	"regexp"
 	"strconv"
@@ -31,6 +33,12 @@ const DefaultNetwork = "default"
 // HostGateway stands in Run.ExtraHosts for the address at which a copy reaches its host.
 const HostGateway = "host-gateway"
 
+// Limits of the ports of an app with NetworkOwn.
+const (
+	MaxOwnPorts  = 128     // in place of MaxPorts, which voters of earlier releases enforce
+	MaxPortCount = 1 << 15 // numbers in all its ranges
+)
+
 // OwnNetwork reports whether each copy has an address of its own.
 func (r Run) OwnNetwork() bool { return r.Network == NetworkOwn }
 
@@ -49,6 +57,25 @@ func (p Port) Published() netip.AddrPort {
 	}
 	at, _ := netip.ParseAddrPort(text)
 	return at
+}
+
+// Numbers returns how many consecutive numbers the port has.
+func (p Port) Numbers() int { return max(p.Count, 1) }
+
+// PublishedText returns Publish, with the last number of a range: "10000-10100".
+func (p Port) PublishedText() string {
+	if at := p.Published(); at.IsValid() && p.Count > 1 {
+		return fmt.Sprintf("%s-%d", p.Publish, int(at.Port())+p.Count-1)
+	}
+	return string(p.Publish)
+}
+
+// EffectivePorts returns the ports as the hosts provide them: an Internal app has no published one.
+func (a App) EffectivePorts() map[string]Port {
+	if !Internal(a.Networks) {
+		return a.Ports
+	}
+	return mapPorts(a.Ports, func(_ string, p *Port) { p.Publish, p.Count = "", 0 })
 }
 
 // HostPort is a port of the hosts: "8080" on all their IPv4 addresses, or "127.0.0.1:8080" on one.
@@ -77,7 +104,8 @@ func HostPortOf(at netip.AddrPort) HostPort {
 // PublishedWith reports whether both ports are published, and a packet could be meant for either.
 func (p Port) PublishedWith(o Port) bool {
 	a, b := p.Published(), o.Published()
-	return a.IsValid() && b.IsValid() && a.Port() == b.Port() && p.SharesProtocol(o) &&
+	overlap := int(a.Port()) < int(b.Port())+o.Numbers() && int(b.Port()) < int(a.Port())+p.Numbers()
+	return a.IsValid() && b.IsValid() && overlap && p.SharesProtocol(o) &&
 		(a.Addr() == b.Addr() || a.Addr().IsUnspecified() || b.Addr().IsUnspecified())
 }
 
@@ -89,15 +117,19 @@ var (
 
 // checkNetwork validates the ports of an app against its network.
 func (a App) checkNetwork(f field) {
-	if len(a.Ports) > MaxPorts {
+	if len(a.Ports) > a.Run.maxPorts() {
 		return // checkPorts refuses them
 	}
-	names := sortedKeys(a.Ports)
+	names, inRanges := sortedKeys(a.Ports), 0
 	for i, name := range names {
 		p, at := a.Ports[name], f.key(name).at("publish")
 		switch {
 		case a.Run.Network == NetworkNone:
 			f.key(name).fail("nothing reaches a copy with network = %q; remove the port, or write network = %q", NetworkNone, NetworkOwn)
+		case a.Run.NetworkApp() != "":
+			f.key(name).needsOwnNetwork(a.Run, "the port")
+		case p.Publish == "" && p.Count != 0:
+			f.key(name).at("count").fail("count is for a published range; add publish, or remove count")
 		case p.Publish == "":
 		case a.Run.Image == "":
 			at.fail("publish is for an image with network = %q; this program listens on the host's network, so write static", NetworkOwn)
@@ -105,12 +137,29 @@ func (a App) checkNetwork(f field) {
 			at.fail("a copy on the host's network listens on the host's ports itself; add network = %q to run, or remove publish", NetworkOwn)
 		default:
 			checkPublish(at, p)
+			checkCount(f.key(name).at("count"), p, MaxPortCount-inRanges)
+			inRanges += min(max(p.Count, 0), MaxPortCount)
 			for _, other := range names[:i] {
 				if p.PublishedWith(a.Ports[other]) {
-					at.fail("port %s is published at %s already", quote(other), a.Ports[other].Publish)
+					at.fail("port %s is published at %s already", quote(other), a.Ports[other].PublishedText())
 				}
 			}
 		}
+	}
+}
+
+// checkCount validates a range, of which the app may have room more numbers.
+func checkCount(f field, p Port, room int) {
+	switch first := max(p.Static, int(p.Published().Port())); {
+	case p.Count == 0:
+	case p.Count < 0:
+		f.fail("%d is not a number of ports", p.Count)
+	case p.Count > room:
+		f.fail("the ranges of an app may have %d ports in all; publish fewer, or use network = %q", MaxPortCount, NetworkHost)
+	case p.Static == 0:
+		f.fail("a range needs static, the first number that the copy listens on")
+	case first+p.Count-1 > math.MaxUint16:
+		f.fail("%d ports from %d on would end above 65535", p.Count, first)
 	}
 }
 
@@ -122,7 +171,7 @@ func checkPublish(f field, p Port) {
 	case strings.ContainsAny(text, "[]") || strings.Contains(text, "::"):
 		f.fail("%s has an IPv6 address, and ports are published over IPv4 only; write \"8080\" or \"127.0.0.1:8080\", or use network = %q", quote(text), NetworkHost)
 	case dockerRange.MatchString(text):
-		f.fail("%s is a range; declare a port for each number, or use network = %q", quote(text), NetworkHost)
+		f.fail("%s is a range; write its first number, and the number of ports beside it, as in count = 100", quote(text))
 	case strings.Contains(text, "/"):
 		f.fail("%s names a protocol; write the number alone, and protocol = %q beside it", quote(text), ProtocolUDP)
 	case !at.IsValid() || at.Port() == 0:

@@ -22,6 +22,12 @@ func TestContainerFields(t *testing.T) {
 	tmpfs := func(list ...Tmpfs) App { return container(Run{Tmpfs: list}, nil) }
 	everywhere, covered := published("80"), tmpfs(Tmpfs{Path: "/data"})
 	everywhere.PerHost, everywhere.Update.Strategy = true, StrategyBlueGreen
+	ports := func(run Run, a, b Port) App { return container(run, map[string]Port{"a": a, "b": b}) }
+	joined := func(run Run, name string, aliases ...string) App {
+		a := container(run, nil)
+		a.Service, a.Networks = "My_web.1", map[string]Network{name: {Aliases: aliases}}
+		return a
+	}
 	covered.Volumes = map[string]Volume{"data": {Path: "/data"}}
 	for _, c := range []struct {
 		want string
@@ -43,6 +49,25 @@ func TestContainerFields(t *testing.T) {
 		{"nothing reaches a copy", container(Run{Network: NetworkNone}, map[string]Port{"http": {}})},
 		{`port "a" is published at 80 already`, container(own, map[string]Port{"a": {Publish: "80"}, "b": {Publish: "127.0.0.1:80"}})},
 		{"", container(own, map[string]Port{"a": {Publish: "10.0.0.1:80"}, "b": {Publish: "127.0.0.1:80"}, "c": {Publish: "80", Protocol: ProtocolUDP}})},
+		{"", ports(own, Port{Static: 80, Publish: "80"}, Port{Static: 80, Publish: "8080"})},
+		{`80 is the port "a" already`, ports(Run{}, Port{Static: 80}, Port{Static: 80})},
+		{"", ports(own, Port{Static: 49152, Publish: "49152", Count: 16384}, Port{Publish: "49151"})},
+		{"published at 100-109 already", ports(own, Port{Static: 1, Publish: "100", Count: 10}, Port{Publish: "109"})},
+		{"would end above 65535", ports(own, Port{Static: 65535, Publish: "1", Count: 2}, Port{})},
+		{"32768 ports in all", ports(own, Port{Static: 1, Publish: "1", Count: 20000}, Port{Static: 1, Publish: "30000", Count: 20000})},
+		{"a range needs static", ports(own, Port{Publish: "1", Count: 2}, Port{})},
+		{"add publish", ports(own, Port{Static: 1, Count: 2}, Port{})},
+		{`network of app "vpn"; declare the port there`, ports(Run{Network: "app:vpn"}, Port{}, Port{})},
+		{"", joined(own, "Back_end.1", "db.example.org", "A_b")},
+		{"is not a name", joined(own, "a b")},
+		{"is not a name", joined(own, "a", "db\n10.0.0.1 other")},
+		{`for an image with network = "own"`, joined(Run{}, "a")},
+		{"", container(Run{ExtraHosts: map[string]string{"host.docker.internal": HostGateway, "six": "::1"}}, nil)},
+		{"is not an IP address", container(Run{ExtraHosts: map[string]string{"a": "fe80::1%\nx"}}, nil)},
+		{"", container(Run{Network: NetworkOwn, DNS: []string{"127.0.0.1", "2001:db8::53"}}, nil)},
+		{"without a port", container(Run{Network: NetworkOwn, DNS: []string{"10.0.0.1:53"}}, nil)},
+		{"own resolver", container(Run{Network: NetworkOwn, DNS: []string{"127.0.0.11"}}, nil)},
+		{"declare run.dns there", container(Run{Network: "app:vpn", DNS: []string{"10.0.0.1"}}, nil)},
 		{`bridge is network = "own"`, container(Run{Network: "bridge"}, nil)},
 		{"want default or unconfined", container(Run{Seccomp: "./profile.json"}, nil)},
 		{"", container(Run{Hostname: "db-${copy.n}.example.org"}, nil)},
@@ -109,6 +134,8 @@ func TestPublishInJSON(t *testing.T) {
 func TestPublishInARollback(t *testing.T) {
 	onHost := container(Run{}, map[string]Port{"http": {Static: 80}})
 	two := container(Run{Network: NetworkOwn}, map[string]Port{"admin": {Publish: "81"}, "http": {Publish: "80"}})
+	ranged := published("81")
+	ranged.Ports["http"], ranged.Networks = Port{Static: 80, Publish: "81", Count: 9}, map[string]Network{"back": {}}
 	for _, c := range []struct {
 		now, made App
 		want      HostPort
@@ -117,6 +144,8 @@ func TestPublishInARollback(t *testing.T) {
 		{published("81"), onHost, ""},
 		{onHost, published("80"), "80"},
 		{published("81"), two, ""},
+		{ranged, two, ""},
+		{ranged, onHost, ""},
 	} {
 		back := c.now.WithPortsOf(c.made)
 		if back.Run = c.made.Run; back.Ports["http"].Publish != c.want || back.Validate() != nil {
@@ -128,7 +157,10 @@ func TestPublishInARollback(t *testing.T) {
 func TestWarningsOfNetworks(t *testing.T) {
 	announces := published("80")
 	announces.Run.Args = []string{"${host.addr}:80"}
+	internal := published("80")
+	internal.Networks = map[string]Network{"back": {Internal: true}}
 	for want, app := range map[string]App{
+		"is not published":  internal,
 		"":                  announces,
 		"use 0.0.0.0":       container(Run{Network: NetworkOwn, Args: []string{"${host.addr}:80"}}, nil),
 		"cannot be reached": container(Run{Network: NetworkNone, Args: []string{"${app.db.pg}"}}, nil),

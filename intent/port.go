@@ -49,19 +49,22 @@ func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[stri
 func normalPorts(ports map[string]Port) map[string]Port {
 	return mapPorts(ports, func(_ string, p *Port) {
 		unless(&p.Protocol, ProtocolTCP)
+		unless(&p.Count, 1)
 		p.Publish = cmp.Or(HostPortOf(p.Published()), p.Publish)
 	})
 }
 
 // WithPortsOf returns a with the ports of the version made. Service numbers, scrape paths and
 // published ports belong to no version, so they stay as a has them. If either has no network of
-// its own, the published ports are those of made.
+// its own, the published ports and the networks are those of made.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
 			p.Service, p.Scrape = now.Service, now.Scrape
 			if a.Run.OwnNetwork() && made.Run.OwnNetwork() {
-				p.Publish = now.Publish
+				if p.Publish, p.Count = now.Publish, now.Count; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
+					p.Count = 0
+				}
 			}
 		}
 		if !p.TCP() { // it was TCP in a, and UDP in made
@@ -71,6 +74,9 @@ func (a App) WithPortsOf(made App) App {
 	if made.Run.OwnNetwork() {
 		publishOnce(a.Ports)
 	}
+	if !a.Run.OwnNetwork() || !made.Run.OwnNetwork() {
+		a.Networks = made.Networks
+	}
 	return a
 }
 
@@ -79,7 +85,7 @@ func publishOnce(ports map[string]Port) {
 	names := sortedKeys(ports)
 	for i, name := range names {
 		if p := ports[name]; slices.ContainsFunc(names[:i], func(other string) bool { return p.PublishedWith(ports[other]) }) {
-			p.Publish = ""
+			p.Publish, p.Count = "", 0
 			ports[name] = p
 		}
 	}
@@ -94,9 +100,17 @@ func (a App) StopDelay() Duration {
 	return a.Stop.Delay
 }
 
-func checkPorts(f field, ports map[string]Port) {
-	if len(ports) > MaxPorts {
-		f.fail("%d ports; at most %d are allowed", len(ports), MaxPorts)
+// maxPorts returns how many ports an app may declare.
+func (r Run) maxPorts() int {
+	if r.OwnNetwork() {
+		return MaxOwnPorts
+	}
+	return MaxPorts
+}
+
+func checkPorts(f field, ports map[string]Port, r Run) {
+	if len(ports) > r.maxPorts() {
+		f.fail("%d ports; at most %d are allowed", len(ports), r.maxPorts())
 		return
 	}
 	names := sortedKeys(ports)
@@ -114,9 +128,9 @@ func checkPorts(f field, ports map[string]Port) {
 		checkScrape(at.at("scrape"), p)
 		for _, other := range names[:i] {
 			switch o := ports[other]; {
-			case p.Static > 0 && p.Static == o.Static && !p.SharesProtocol(o):
+			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork() && !p.SharesProtocol(o):
 				at.at("static").fail("%d is the port %s already; declare one port with protocol = %q", p.Static, quote(other), ProtocolBoth)
-			case p.Static > 0 && p.Static == o.Static:
+			case p.Static > 0 && p.Static == o.Static && !r.OwnNetwork(): // else it may be published twice
 				at.at("static").fail("%d is the port %s already", p.Static, quote(other))
 			case p.Service > 0 && p.Service == o.Service && p.SharesProtocol(o):
 				at.at("service").fail("%d is the service number of port %s already", p.Service, quote(other))

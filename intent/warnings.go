@@ -30,6 +30,11 @@ func warnOfNetwork(f field, a App) {
 	if a.Run.HostNetwork() {
 		return
 	}
+	for _, name := range sortedKeys(a.Ports) {
+		if a.Ports[name].Publish != "" && Internal(a.Networks) {
+			f.at("ports").key(name).at("publish").fail("the port is not published, because all networks of the app are internal; add network %q {}", DefaultNetwork)
+		}
+	}
 	if a.Run.Network == NetworkNone {
 		a.eachReference(func(at field, ref Reference) {
 			at.fail("%v cannot be reached with network = %q; write network = %q", ref, NetworkNone, NetworkOwn)

@@ -29,6 +29,10 @@ type Container struct {
 	ReadOnly bool              `json:"read_only,omitempty"`
 	// Net is set unless the copy uses the host's network.
 	Net Net `json:"net,omitzero"`
+	// NetOf is set if Net belongs to a copy of another app.
+	NetOf NetOwner `json:"net_of,omitzero"`
+	// ExtraHosts is as in intent.Run.
+	ExtraHosts map[string]string `json:"extra_hosts,omitempty"`
 
 	// Since is the generation whose scratch files the copy keeps, because only reloads have
 	// followed it. 0: the copy's own generation.
@@ -51,9 +55,18 @@ type Net struct {
 	Addr      netip.Addr `json:"addr,omitzero"` // not valid with intent.NetworkNone
 }
 
+// NetOwner is the version of a copy for which a Net was made.
+type NetOwner struct {
+	ID      CopyID `json:"id"`
+	Version string `json:"version"`
+}
+
 func (c *Container) equal(o *Container) bool {
 	if c == nil || o == nil {
 		return c == o
+	}
+	if c.NetOf != o.NetOf || !maps.Equal(c.ExtraHosts, o.ExtraHosts) {
+		return false
 	}
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
 		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since &&

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -25,8 +26,9 @@ type agentPort struct {
 func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	var used []agentPort
 	for _, app := range in.Apps {
-		for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
-			p := app.Ports[name]
+		ports := app.EffectivePorts()
+		for _, name := range slices.Sorted(maps.Keys(ports)) {
+			p := ports[name]
 			if p.Publish == "" {
 				continue
 			}
@@ -34,7 +36,11 @@ func CheckPublished(state *topology.State, members func() []gossip.Member, in in
 				used = agentPorts(state, members())
 			}
 			if i := slices.IndexFunc(used, func(u agentPort) bool { return p.PublishedWith(u.port) }); i >= 0 {
-				return api.Invalidf("app.%s.ports.%s.publish: %s is ganglion's %s; publish another port", app.Name, name, p.Publish, used[i].what)
+				at := string(p.Publish)
+				if p.Count > 1 {
+					at = fmt.Sprintf("%d, in %s,", used[i].port.Published().Port(), p.PublishedText())
+				}
+				return api.Invalidf("app.%s.ports.%s.publish: %s is ganglion's %s; publish another port", app.Name, name, at, used[i].what)
 			}
 		}
 	}

@@ -84,6 +84,11 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 				return denied(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
 			}
 		}
+		for name, n := range app.Networks { // apps of any set may be in it
+			if n.External && !stored.Spec.Networks[name].External {
+				return denied(op, "add app "+app.Name+" to the external network "+name)
+			}
+		}
 		// A target sends its credentials to further hosts, and they open the backups of all apps.
 		had, _ := stored.Spec.Backup()
 		if b, ok := app.Backup(); ok && b.To != had.To {

@@ -185,7 +185,7 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
 	{Level: RetentionLevel, Name: "the service name of an app", Fields: []string{"intent.App.Service"}},
 	{Level: RetentionLevel, Name: "a network of an app", Fields: []string{"intent.App.Networks"}},
-	{Level: RetentionLevel, Name: "the count of a port", Fields: []string{"intent.Port.Count"}},
+	{Level: RetentionLevel, Name: "the count of a port", Fields: []string{"intent.Port.Count", "topology.ServicePort.Count"}},
 	{
 		Level: RetentionLevel, Name: "run.extra_hosts or run.dns", Fields: []string{"intent.Run.ExtraHosts", "intent.Run.DNS"},
 		usedBy: func(a intent.App) bool { return len(a.Run.ExtraHosts)+len(a.Run.DNS) > 0 },

@@ -1,8 +1,8 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -18,7 +18,9 @@ func (s *State) PublishedPorts() (ports map[int]bool) {
 			if ports == nil {
 				ports = map[int]bool{}
 			}
-			ports[int(p.Publish.Port())] = true
+			for i := range max(p.Count, 1) {
+				ports[int(p.Publish.Port())+i] = true
+			}
 		}
 	}
 	return ports
@@ -26,20 +28,25 @@ func (s *State) PublishedPorts() (ports map[int]bool) {
 
 // portClaim is a port of the hosts that an app needs.
 type portClaim struct {
-	app, name string
-	port      intent.Port // Publish holds the claimed port
-	published bool        // else a copy on the host's network listens there
-	copy      *Placement  // set if only this copy has the port
+	app, set, name string
+	port           intent.Port // Publish holds the claimed port
+	first          int         // its number
+	published      bool        // else a copy on the host's network listens there
+	copy           *Placement  // set if only this copy has the port
 }
 
 func (c portClaim) String() string {
+	set := ""
+	if c.set != "" {
+		set = fmt.Sprintf(" of set %q", Clip(c.set))
+	}
 	switch {
 	case c.published:
-		return fmt.Sprintf("app %s publishes its port %s at %s", c.app, c.name, c.port.Publish)
+		return fmt.Sprintf("app %s%s publishes its port %s at %s", c.app, set, c.name, c.port.PublishedText())
 	case c.copy != nil:
-		return fmt.Sprintf("copy %s listens on port %s of host %s", c.copy.Key(), c.port.Publish, c.copy.Host)
+		return fmt.Sprintf("copy %s%s listens on port %d of host %s", c.copy.Key(), set, c.first, c.copy.Host)
 	}
-	return fmt.Sprintf("app %s has the static port %s on the host's network", c.app, c.port.Publish)
+	return fmt.Sprintf("app %s%s has the static port %d on the host's network", c.app, set, c.first)
 }
 
 // declaredClaims returns the claims of an app's declaration, and of the version to which a failed
@@ -50,12 +57,13 @@ func declaredClaims(a *App) (claims []portClaim) {
 		specs = append(specs, a.assigned(a.Stable))
 	}
 	for _, spec := range specs {
-		for _, name := range sortedKeys(spec.Ports) {
-			switch p := spec.Ports[name]; {
+		ports := spec.EffectivePorts()
+		for _, name := range sortedKeys(ports) {
+			switch p := ports[name]; {
 			case p.Publish != "":
-				claims = append(claims, portClaim{app: spec.Name, name: name, port: p, published: true})
+				claims = append(claims, portClaim{app: spec.Name, set: a.Set, name: name, port: p, first: int(p.Published().Port()), published: true})
 			case p.Static != 0 && spec.Run.HostNetwork():
-				claims = append(claims, portClaim{app: spec.Name, name: name, port: listening(p, p.Static)})
+				claims = append(claims, listening(a, p, p.Static, nil))
 			}
 		}
 	}
@@ -63,41 +71,41 @@ func declaredClaims(a *App) (claims []portClaim) {
 }
 
 // listening returns the claim of a port that listens at a number on all addresses.
-func listening(p intent.Port, number int) intent.Port {
+func listening(a *App, p intent.Port, number int, only *Placement) portClaim {
 	p.Publish = intent.HostPort(fmt.Sprint(number))
-	return p
+	return portClaim{app: a.Spec.Name, set: a.Set, port: p, first: number, copy: only}
 }
 
-// portClaims returns the claims on the numbers that some app publishes, by number. The published
-// ones come first.
-func portClaims(s *State) map[uint16][]portClaim {
-	claims := map[uint16][]portClaim{}
+// portClaims returns the claims on the numbers that some app publishes, ordered by their first
+// number. At one number, the published ones come first.
+func portClaims(s *State) (claims []portClaim) {
 	var listeners []portClaim
+	published := map[int]bool{}
 	for e := range values(s.apps) {
 		for _, c := range declaredClaims(&e.App) {
-			if n := c.port.Published().Port(); c.published {
-				claims[n] = append(claims[n], c)
-			} else {
+			if !c.published {
 				listeners = append(listeners, c)
+				continue
+			}
+			claims = append(claims, c)
+			for i := range c.port.Numbers() {
+				published[c.first+i] = true
 			}
 		}
 	}
 	if len(claims) == 0 {
 		return nil
 	}
+	claims = append(claims, slices.DeleteFunc(listeners, func(c portClaim) bool { return !published[c.first] })...)
 	for p := range values(s.copies) {
 		e, _ := s.apps.Get([]byte(p.App))
 		for _, name := range sortedKeys(e.HostPorts(*p)) {
-			if len(claims[uint16(p.Ports[name])]) > 0 {
-				listeners = append(listeners, portClaim{app: p.App, name: name, port: listening(e.Versions[p.Version].Ports[name], p.Ports[name]), copy: p})
+			if published[p.Ports[name]] {
+				claims = append(claims, listening(&e.App, e.Versions[p.Version].Ports[name], p.Ports[name], p))
 			}
 		}
 	}
-	for _, c := range listeners {
-		if n := c.port.Published().Port(); len(claims[n]) > 0 {
-			claims[n] = append(claims[n], c)
-		}
-	}
+	slices.SortStableFunc(claims, func(a, b portClaim) int { return cmp.Compare(a.first, b.first) })
 	return claims
 }
 
@@ -110,12 +118,13 @@ func checkPublished(t *txn, before *State, c Command) *Rejected {
 	}
 	changed := func(c portClaim) bool { return t.state.ModifiedOf(c.app) != before.ModifiedOf(c.app) }
 	claims := portClaims(t.state)
-	for _, number := range slices.Sorted(maps.Keys(claims)) {
-		for i, first := range claims[number] {
-			for _, second := range claims[number][i+1:] {
-				if first.published && first.app != second.app && first.port.PublishedWith(second.port) && (changed(first) || changed(second)) {
-					return reject(RejectConflict, "%v, and %v; a published port belongs to one app on every host, so change one of them; nothing was changed", first, second)
-				}
+	for i, first := range claims {
+		for _, second := range claims[i+1:] {
+			if !first.published || second.first >= first.first+first.port.Numbers() {
+				break
+			}
+			if first.app != second.app && first.port.PublishedWith(second.port) && (changed(first) || changed(second)) {
+				return reject(RejectConflict, "%v, and %v; a published port belongs to one app on every host, so change one of them; nothing was changed", first, second)
 			}
 		}
 	}

@@ -79,3 +79,26 @@ func TestAPublishedPortHasOneApp(t *testing.T) {
 	w.Put(publishing("other", intent.Port{Publish: "5432"}))
 	refused(Command{Rollback: &Rollback{App: "db", To: old.Version}}, "app other publishes", "app db has the static port 5432")
 }
+
+func TestPublishedRanges(t *testing.T) {
+	w := serviceWorld(t)
+	rtp := putApps(publishing("rtp", intent.Port{Static: 10000, Publish: "10000", Count: 101}), onHostPort("db", 5432))
+	rtp.PutIntents.Set = "phone"
+	w.Must(rtp)
+	refused := func(c Command, parts ...string) { t.Helper(); mustSay(t, w.Refuse(RejectConflict, c), parts...) }
+	refused(putApps(publishing("new", intent.Port{Publish: "10100"})), `app rtp of set "phone" publishes its port main at 10000-10100`)
+	refused(putApps(publishing("new", intent.Port{Static: 1, Publish: "9000", Count: 1001})), "at 9000-10000")
+	refused(putApps(publishing("new", intent.Port{Static: 1, Publish: "5000", Count: 1000})), `app db of set "phone" has the static port 5432`)
+	refused(putApps(onHostPort("new", 10050)), "app rtp")
+
+	internal := publishing("internal", intent.Port{Publish: "10000"})
+	internal.Networks = map[string]intent.Network{"back": {Internal: true}}
+	twice := NewApp("twice", 1, OwnNetwork, Declaring(map[string]intent.Port{"a": {Static: 80, Publish: "9999"}, "b": {Static: 80, Publish: "10101"}}))
+	w.Put(internal, twice)
+	if got := w.State.PublishedPorts(); len(got) != 103 || !got[10100] {
+		t.Errorf("%d published ports, want 103", len(got))
+	}
+	if got := fmt.Sprint(w.service("twice").Ports, w.service("internal").Published); got != "map[a:80 b:80] map[]" {
+		t.Errorf("numbers of twice, and published ports of internal: %s", got)
+	}
+}

@@ -36,11 +36,12 @@ type ServicePort struct {
 	Former   bool   `json:"former,omitempty"`   // the app no longer declares this name at this number
 
 	Publish netip.AddrPort `json:"publish,omitzero"` // see intent.Port.Published
+	Count   int            `json:"count,omitempty"`  // with Publish; as in intent.Port
 }
 
 // Port returns the declaration that p stands for.
 func (p ServicePort) Port() intent.Port {
-	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish)}
+	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish), Count: p.Count}
 }
 
 func (p ServicePort) collides(o ServicePort) bool {
@@ -102,7 +103,7 @@ func (ed *serviceEditor) unpublish(app string) {
 	}
 	x.Ports = slices.Clone(x.Ports)
 	for i := range x.Ports {
-		x.Ports[i].Publish = netip.AddrPort{}
+		x.Ports[i].Publish, x.Ports[i].Count = netip.AddrPort{}, 0
 	}
 	ed.state.services = insert(ed.state.services, app, &x)
 }
@@ -203,10 +204,14 @@ var wellKnownPorts = map[string]int{"http": 80, "https": 443}
 // that copy 0 gets on a host with the default range.
 func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	var out []ServicePort
-	placed := map[string]bool{}
+	placed, declared := map[string]bool{}, spec.EffectivePorts()
 	try := func(name string, number int) {
-		p := ServicePort{Name: name, Number: number, Protocol: spec.Ports[name].Protocol, Publish: spec.Ports[name].Published()}
-		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, p.collides) {
+		d := declared[name]
+		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count}
+		taken := func(o ServicePort) bool { // two ports with one static number lead to the same socket
+			return p.collides(o) && (number != d.Static || number != declared[o.Name].Static)
+		}
+		if !placed[name] && number > 0 && number <= 65535 && !slices.ContainsFunc(out, taken) {
 			out, placed[name] = append(out, p), true
 		}
 	}
@@ -229,7 +234,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	}
 	slices.SortFunc(out, func(a, b ServicePort) int { return cmp.Compare(a.Name, b.Name) })
 	for _, p := range previous {
-		if p.Former, p.Publish = true, (netip.AddrPort{}); len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
+		if p.Former, p.Publish, p.Count = true, (netip.AddrPort{}), 0; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
 			out = append(out, p)
 		}
 	}
@@ -276,11 +281,17 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 		return nil
 	}
 	st := &ServiceStatus{
-		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{},
+		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{}, Service: spec.Service, Networks: spec.Networks,
 		Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
 	}
-	for name, p := range spec.Ports {
+	for name, p := range spec.EffectivePorts() {
 		st.Ports[name] = numberOf(x.Ports, name)
+		if p.Count > 1 {
+			if st.Counts == nil {
+				st.Counts = map[string]int{}
+			}
+			st.Counts[name] = p.Count
+		}
 		if at := p.Published(); at.IsValid() {
 			if st.Published == nil {
 				st.Published = map[string]netip.AddrPort{}

@@ -122,6 +122,10 @@ type ServiceStatus struct {
 	Ports map[string]int `json:"ports"`
 	// Published has the address at which every host publishes a port; 0.0.0.0 stands for all of its own.
 	Published map[string]netip.AddrPort `json:"published,omitempty"`
+	Counts    map[string]int            `json:"counts,omitempty"` // of the ports that are ranges
+
+	Service  string                    `json:"service,omitempty"` // these two are as in intent.App
+	Networks map[string]intent.Network `json:"networks,omitempty"`
 }
 
 // CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and

@@ -29,7 +29,7 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	if app.Once || app.Schedule != "" {
 		return app, nil, nil
 	}
-	if app.Run.NoExpose || app.Run.Network == intent.NetworkNone {
+	if app.Run.NoExpose || app.Run.Network == intent.NetworkNone || app.Run.NetworkApp() != "" {
 		c.ExposedPorts = nil
 	}
 	if err := checkMoved(app, c); err != nil {

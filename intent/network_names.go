@@ -1,0 +1,118 @@
+package intent
+
+import (
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+)
+
+// Limits of the networks and names of an app.
+const (
+	MaxNetworks   = 32
+	MaxAliases    = 64 // in one network
+	MaxExtraHosts = 256
+	MaxDNS        = 8
+
+	maxNetworkName = 253 // as of a name in DNS
+)
+
+// networkNameForm is the form of Compose's names of services and networks.
+var networkNameForm = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
+
+// Internal reports whether an app with these networks cannot connect outside of them.
+func Internal(networks map[string]Network) bool {
+	return len(networks) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(networks)), func(n Network) bool { return !n.Internal })
+}
+
+// networkName validates the name of a service, a network or a host.
+func (f field) networkName(name string) {
+	switch {
+	case len(name) > maxNetworkName:
+		f.fail("the name %s has %d characters; at most %d are allowed", quote(name), len(name), maxNetworkName)
+	case !networkNameForm.MatchString(name):
+		f.fail("%s is not a name; use letters, digits, '-', '_' and '.'", quote(name))
+	}
+}
+
+// needsOwnNetwork refuses a setting of an app without a network of its own.
+func (f field) needsOwnNetwork(r Run, what string) {
+	switch other := r.NetworkApp(); {
+	case r.OwnNetwork():
+	case other != "":
+		f.fail("the copies use the network of app %s; declare %s there", quote(other), what)
+	default:
+		f.fail("%s is for an image with network = %q; add that to run, or remove this", what, NetworkOwn)
+	}
+}
+
+// checkNames validates the names by which an app finds others, and is found.
+func (a App) checkNames(f field) {
+	if a.Service != "" {
+		f.at("service").networkName(a.Service)
+	}
+	a.checkNetworks(f.at("networks"))
+	a.Run.checkExtraHosts(f.at("run.extra_hosts"))
+	a.Run.checkDNS(f.at("run.dns"))
+}
+
+func (a App) checkNetworks(f field) {
+	if len(a.Networks) > MaxNetworks {
+		f.fail("%d networks; at most %d are allowed", len(a.Networks), MaxNetworks)
+		return
+	}
+	for _, name := range sortedKeys(a.Networks) {
+		at, aliases := f.key(name), a.Networks[name].Aliases
+		at.networkName(name)
+		at.needsOwnNetwork(a.Run, "a network block")
+		if len(aliases) > MaxAliases {
+			at.at("aliases").fail("%d aliases; at most %d are allowed", len(aliases), MaxAliases)
+			continue
+		}
+		for i, alias := range aliases {
+			at.at("aliases").item(i).networkName(alias)
+		}
+	}
+}
+
+func (r Run) checkExtraHosts(f field) {
+	switch n := len(r.ExtraHosts); {
+	case n > MaxExtraHosts:
+		f.fail("%d names; at most %d are allowed", n, MaxExtraHosts)
+		return
+	case n > 0 && r.Image == "":
+		f.fail("run.extra_hosts is for an app with run.image; this program reads the host's /etc/hosts")
+	}
+	for _, name := range sortedKeys(r.ExtraHosts) {
+		f.key(name).networkName(name)
+		if to := r.ExtraHosts[name]; to != HostGateway && !plainAddr(to).IsValid() {
+			f.key(name).fail("%s is not an IP address; write one as in \"10.0.0.5\", or %q for the copy's host", quote(to), HostGateway)
+		}
+	}
+}
+
+func (r Run) checkDNS(f field) {
+	if len(r.DNS) > MaxDNS {
+		f.fail("%d servers; at most %d are allowed", len(r.DNS), MaxDNS)
+		return
+	}
+	if len(r.DNS) > 0 {
+		f.needsOwnNetwork(r, "run.dns")
+	}
+	for i, server := range r.DNS {
+		switch addr := plainAddr(server).Unmap(); {
+		case !addr.IsValid() || addr.IsMulticast():
+			f.item(i).fail("%s is not the IP address of a server; write one without a port, as in \"10.0.0.53\"", quote(server))
+		case addr == netip.AddrFrom4([4]byte{127, 0, 0, 11}):
+			f.item(i).fail("%s is the copy's own resolver, which asks these servers; remove it", addr)
+		}
+	}
+}
+
+// plainAddr parses an IP address without a zone. The result is not valid for any other text.
+func plainAddr(text string) netip.Addr {
+	if addr, _ := netip.ParseAddr(text); addr.Zone() == "" {
+		return addr
+	}
+	return netip.Addr{}
+}
