@@ -6,10 +6,13 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -66,7 +69,13 @@ func (s section) entry(kind, name string, fill func(section)) {
 
 // labelled appends a block with a label, even if the block is empty.
 func (s section) labelled(kind, label string, fill func(section)) {
-	fill(section{s.body.AppendNewBlock(kind, []string{label}).Body()})
+	b := s.body.AppendNewBlock(kind, []string{label})
+	for _, token := range b.BuildTokens(nil) {
+		if token.Type == hclsyntax.TokenQuotedLit {
+			token.Bytes = literal(label)
+		}
+	}
+	fill(section{b.Body()})
 }
 
 // block appends a block, unless nothing is in it.
@@ -150,7 +159,7 @@ func (s section) object(name string, entries map[string]string) {
 
 // key is a key of an object. HCL takes "for" as the beginning of a loop.
 func key(k string) hclwrite.Tokens {
-	if hclsyntax.ValidIdentifier(k) && k != "for" {
+	if hclsyntax.ValidIdentifier(k) && k != "for" && norm.NFC.IsNormalString(k) {
 		return hclwrite.TokensForIdentifier(k)
 	}
 	return quoted(k)
@@ -182,10 +191,22 @@ func quoted(s string) hclwrite.Tokens {
 	return hclwrite.Tokens{mark(hclsyntax.TokenOQuote, `"`), mark(hclsyntax.TokenQuotedLit, string(text)), mark(hclsyntax.TokenCQuote, `"`)}
 }
 
-// literal is text as it stands between quotes.
+// literal is text as it stands between quotes. HCL composes accents, so a text with a decomposed
+// one is spelled with escapes, which the parser keeps.
 func literal(s string) []byte {
-	quoted := hclwrite.TokensForValue(cty.StringVal(s)).Bytes()
-	return quoted[1 : len(quoted)-1]
+	if norm.NFC.IsNormalString(s) {
+		quoted := hclwrite.TokensForValue(cty.StringVal(s)).Bytes()
+		return quoted[1 : len(quoted)-1]
+	}
+	var out []byte
+	start := 0
+	for i, r := range s {
+		if r >= utf8.RuneSelf && r != utf8.RuneError {
+			out = append(append(out, literal(s[start:i])...), strings.Trim(strconv.QuoteRuneToASCII(r), "'")...)
+			start = i + utf8.RuneLen(r)
+		}
+	}
+	return append(out, literal(s[start:])...)
 }
 
 // call is an action as a reflex has it: signal("web", "SIGHUP").

@@ -440,12 +440,21 @@ func TestPrintAnyText(t *testing.T) {
 	})
 }
 
-// TestPrintSaysWhatItCannot: HCL composes Unicode characters, which changes the text.
-func TestPrintSaysWhatItCannot(t *testing.T) {
-	in := intent.Intents{Apps: []intent.App{{Name: "a", Run: intent.Run{Command: []string{"/a", "e\u0301"}}}}}
-	const want = "a file cannot hold run.command of app a as it is; JSON can"
-	if text, err := Print(in); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v, want %s\n%s", err, want, text)
+// TestPrintKeepsDecomposedAccents: HCL composes Unicode characters, which would change the text.
+func TestPrintKeepsDecomposedAccents(t *testing.T) {
+	const text = "Cafe\u0301 \u212b \U0002f800 \"\\u0301\" ${host.name}\u0301"
+	in := intent.Intents{Apps: []intent.App{{
+		Name:  "a",
+		Run:   intent.Run{Image: "a", Command: []string{"/a", text}, Env: map[string]string{"TITLE": text}},
+		Files: map[string]intent.File{"/Cafe\u0301": {Content: text}},
+	}}}
+	printed, err := Print(in)
+	if err != nil {
+		t.Fatal(err)
+	}
+	back, err := Parse("f.hcl", printed)
+	if err != nil || back.Apps[0].Run.Env["TITLE"] != text || back.Apps[0].Files["/Cafe\u0301"].Content != text {
+		t.Errorf("%+v, %v\n%s", back, err, printed)
 	}
 }
 

@@ -27,7 +27,7 @@ func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
 				f.addf(part.Range(), "unexpected ${%s}; write the value itself, or $${ for a literal ${", f.written(part.Range()))
 				return "", false
 			}
-			text.WriteString(part.Val.AsString())
+			text.WriteString(f.spelled(part))
 		case *hclsyntax.ScopeTraversalExpr:
 			name := f.traversalText(part.Traversal)
 			if err := check(name); err != nil {
@@ -42,6 +42,18 @@ func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
 		}
 	}
 	return out.String() + escape(text.String()), true
+}
+
+// spelled returns the text of a string literal. HCL composes accents; a literal with \u escapes
+// keeps the characters that it spells.
+func (f *faults) spelled(e *hclsyntax.LiteralValueExpr) string {
+	if src := f.written(e.Range()); strings.Contains(src, `\u`) || strings.Contains(src, `\U`) {
+		text, _ := hclsyntax.ParseStringLiteralToken(hclsyntax.Token{Type: hclsyntax.TokenQuotedLit, Bytes: []byte(src)})
+		if cty.NormalizeString(text) == e.Val.AsString() {
+			return text
+		}
+	}
+	return e.Val.AsString()
 }
 
 // opening matches "${", and the name and brace after it if there are any.
