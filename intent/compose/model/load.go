@@ -59,7 +59,10 @@ func (l *loader) environment(name string) ([]Part, bool) {
 		return nil, false
 	}
 	text, ok := l.in.LookupEnv(name)
-	return []Part{{Text: text, Variable: name}}, ok
+	if !ok {
+		return nil, false
+	}
+	return []Part{{Text: text, Variable: name}}, true
 }
 
 // variables adds the env files of the project in dir to outer.

@@ -24,9 +24,9 @@ import (
 var projectsDir = flag.String("projects", "", "a directory of Compose projects to compare with compose-go")
 
 func TestReadsADirectoryOfProjectsAsComposeGoDoes(t *testing.T) {
-	dirs, _ := filepath.Glob(filepath.Join(cmp.Or(*projectsDir, "testdata"), "*"))
+	dirs, _ := filepath.Glob(filepath.Join(cmp.Or(*projectsDir, "../../../integration/projects/testdata"), "*"))
 	for _, dir := range dirs {
-		if info, err := os.Stat(dir); err != nil || !info.IsDir() || filepath.Base(dir) == "fuzz" {
+		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			continue
 		}
 		t.Run(filepath.Base(dir), func(t *testing.T) {

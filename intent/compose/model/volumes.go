@@ -9,8 +9,9 @@ import (
 var (
 	windowsPath = pattern(`^(\pL:|\\\\)`)
 	remotePath  = pattern(`://|^(service:|github\.com/|git@)`)
-	// shortVolume matches [SOURCE:]TARGET[:OPTIONS]. A single letter before a colon is a Windows drive.
-	shortVolume = pattern(`^(?:(\pL:[^:]*|[^:]+):)??(\pL:[^:]*|[^:]+)$|^(\pL:[^:]*|[^:]+):(\pL:[^:]*|[^:]+):([^:]+)$`)
+	// shortVolume matches [SOURCE:]TARGET[:OPTIONS]. Compose takes each single letter before a colon
+	// for a Windows drive. Here that needs a target after it, so that v:/data is a volume.
+	shortVolume = pattern(`^(?:(\pL:[^:]*):(/[^:]*)|([^:]+):([^:]+))(?::([^:]+))?$|^([^:]+)$`)
 )
 
 // within returns the path p of a file in dir as a path of the project.
@@ -46,9 +47,11 @@ func (d *document) shortVolume(n *Node) {
 	}
 	text := n.detach()
 	group := func(i int) *Node { return text.slice(m[2*i], m[2*i+1]) }
-	source, target := group(1), group(2)
-	if m[6] >= 0 {
-		source, target = group(3), group(4)
+	source, target := group(3), group(4)
+	if m[2] >= 0 {
+		source, target = group(1), group(2)
+	} else if m[12] >= 0 {
+		target = group(6)
 	}
 	if source.Text != "" && strings.ContainsAny(source.Text[:1], "./~") || windowsPath().MatchString(source.Text) {
 		n.assume("type", "bind")
