@@ -28,7 +28,7 @@ const (
 // and run compilers.
 var purePackages = []string{
 	"integration/virtual", "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
-	"intent", "intent/compose", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
+	"intent", "intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
 	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
 }
 
