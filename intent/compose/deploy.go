@@ -8,118 +8,106 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-func readDeploy(s *service, n *node) {
-	below := func(prefix string, known readers) func(*service, *node) {
-		return func(s *service, n *node) { s.read(n, prefix, known) }
-	}
+func readDeploy(s *service, n *model.Node) {
 	s.read(n, "deploy.", readers{
 		"mode": readMode, "replicas": readReplicas,
 		"resources": below("deploy.resources.", readers{
-			"limits": below("deploy.resources.limits.", readers{"cpus": readCPUs, "memory": readMemory}),
+			"limits":       below("deploy.resources.limits.", readers{"cpus": readCPUs, "memory": readMemory}),
+			"reservations": below("deploy.resources.reservations.", nil),
 		}),
 		"placement":      below("deploy.placement.", readers{"constraints": readConstraints, "preferences": readPreferences}),
 		"restart_policy": below("deploy.restart_policy.", readers{"condition": nil}), // finishLife
 		"update_config": below("deploy.update_config.", readers{
-			"parallelism": readParallelism, "monitor": readMonitor, "failure_action": readFailureAction, "order": readOrder,
+			"parallelism": readParallelism, "monitor": readMonitor, "failure_action": readFailureAction,
 		}),
 	})
 }
 
-func readMode(s *service, n *node) {
-	switch mode, ok := s.text(n, n.key); {
-	case !ok || mode == "replicated":
-	case mode == "global":
-		s.try(n.line, n.key, func(a *intent.App) { a.PerHost = true })
-	case mode == "replicated-job":
+func readMode(s *service, n *model.Node) {
+	switch n.Text {
+	case "replicated":
+	case "global":
+		s.try(n.Pos, "deploy.mode", func(a *intent.App) { a.PerHost = true })
+	case "replicated-job":
 		s.awaited = true
 	default:
-		s.note(n.line, "mode %s is left out: write per_host = true for a copy on each host, or once = true for one run in the mesh", quote(mode))
+		s.differ(n.Pos, "deploy.mode", "mode %s cannot be honoured: write global for a copy on each host, or replicated-job for one run in the mesh", quote(n.Text))
 	}
 }
 
-func readReplicas(s *service, n *node) {
+func readReplicas(s *service, n *model.Node) {
 	if count, ok := s.number(n); ok && count != 1 {
-		s.try(n.line, n.key, func(a *intent.App) { a.Count = &count })
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Count = &count })
 	}
 }
 
-func readCPUs(s *service, n *node) {
-	text, ok := s.text(n, n.key)
-	cores, err := strconv.ParseFloat(text, 64)
+// readCPUs and readMemory declare limits. Earlier releases also reserved that much.
+func readCPUs(s *service, n *model.Node) {
+	cores, err := strconv.ParseFloat(n.Text, 64)
 	switch {
-	case !ok:
 	case err != nil:
-		s.note(n.line, "%s is left out: %s is not a number of cores such as 0.5", n.key, quote(text))
-	case s.try(n.line, n.key, func(a *intent.App) { a.Resources.CPU = cores }) && cores > 0:
-		s.note(n.line, "%s is also a reservation: a copy runs only on a host that has so much free", n.key)
+		s.differ(n.Pos, n.Key, "%s: %s is not a number of cores such as 0.5", n.Key, quote(n.Text))
+	case s.project.Earlier:
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
+	default:
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
 	}
 }
 
-var sizeForm = pattern(`^([0-9.]+) ?(?:([kmgt])i?)?b?$`)
-
-// readMemory converts a size of Compose, whose units are all powers of 1024.
-func readMemory(s *service, n *node) {
-	text, ok := s.text(n, n.key)
-	if !ok {
-		return
-	}
-	var size intent.Bytes
-	m := sizeForm().FindStringSubmatch(strings.ToLower(text))
-	if m != nil && m[2] != "" {
-		m[1] += strings.ToUpper(m[2]) + "iB"
-	}
-	switch {
-	case m == nil || size.UnmarshalText([]byte(m[1])) != nil:
-		s.note(n.line, "%s is left out: %s is not a size such as 512m or 2g", n.key, quote(text))
-	case s.try(n.line, n.key, func(a *intent.App) { a.Resources.Memory = size }) && size > 0:
-		s.note(n.line, "%s is also a reservation: a copy runs only on a host that has so much free", n.key)
+func readMemory(s *service, n *model.Node) {
+	switch size, ok := s.size(n.Pos, n.Key, n.Text); {
+	case !ok:
+	case s.project.Earlier:
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
+	default:
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
 	}
 }
 
-var labelConstraint = pattern(`^\s*node\.labels\.([A-Za-z_]\w*)\s*(==|!=)\s*([\w./:-]+)\s*$`)
+var constraintForm = pattern(`^\s*([\w.-]+)\s*(==|!=)\s*([\w./:-]+)\s*$`)
 
-func readConstraints(s *service, list *node) {
-	for _, n := range list.list() {
-		text, ok := s.text(n, "a constraint")
-		if !ok || s.full() {
-			continue
-		}
-		if m := labelConstraint().FindStringSubmatch(text); m != nil {
-			rule := fmt.Sprintf("%s %s '%s'", m[1], m[2], m[3])
-			if p, err := expr.CompilePlacement(rule); err == nil && slices.Equal(p.Labels(), m[1:2]) {
-				s.try(n.line, "a constraint", func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
-				continue
-			}
-		}
-		s.note(n.line, `constraint %s is left out: give the hosts a label in agent.hcl, and write place { require = ["LABEL == 'VALUE'"] }`, quote(text))
-	}
-}
-
-func readPreferences(s *service, list *node) {
-	for _, n := range list.list() {
-		text, ok := s.text(cmp.Or(n.get("spread"), n), "a preference")
-		switch label, isLabel := strings.CutPrefix(text, "node.labels."); {
-		case !ok:
-		case !isLabel || s.app.Place.Spread != "":
-			s.note(n.line, "preference %s is left out: copies spread over one label", quote(text))
+func readConstraints(s *service, list *model.Node) {
+	const key = "deploy.placement.constraints"
+	for _, n := range list.All() {
+		m := append(constraintForm().FindStringSubmatch(n.Text), "", "", "", "")
+		label, isLabel := strings.CutPrefix(m[1], "node.labels.")
+		rule := fmt.Sprintf("%s %s '%s'", label, m[2], m[3])
+		compiled, err := expr.CompilePlacement(rule)
+		switch {
+		case isLabel && err == nil && slices.Equal(compiled.Labels(), []string{label}):
+			s.try(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
+		case m[1] == "node.role", m[1] == "node.platform.os":
+			s.ignore(m[1])
+		case m[1] == "node.hostname" && m[2] == "==" && !s.project.Earlier:
+			s.try(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
 		default:
-			s.try(n.line, "a preference", func(a *intent.App) { a.Place.Spread = label })
+			s.differ(n.Pos, key, "constraint %s cannot be honoured: give the hosts a label in agent.hcl, and write node.labels.NAME == VALUE", quote(n.Text))
 		}
 	}
 }
 
-func readParallelism(s *service, n *node) {
-	if count, ok := s.number(n); ok {
-		s.try(n.line, n.key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
+func readPreferences(s *service, list *model.Node) {
+	for _, n := range list.All() {
+		label, isLabel := strings.CutPrefix(cmp.Or(n.Get("spread"), n).Text, "node.labels.")
+		if !isLabel || s.app.Place.Spread != "" || s.change(func(a *intent.App) { a.Place.Spread = label }) != nil {
+			s.ignore("deploy.placement.preferences")
+		}
 	}
 }
 
-func readMonitor(s *service, n *node) {
+func readParallelism(s *service, n *model.Node) {
+	if count, ok := s.number(n); ok {
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
+	}
+}
+
+func readMonitor(s *service, n *model.Node) {
 	if d, ok := s.span(n); ok {
-		s.try(n.line, n.key, func(a *intent.App) {
+		s.try(n.Pos, n.Key, func(a *intent.App) {
 			if a.Update.HealthyFor = d; d > intent.Minute {
 				a.Update.Deadline = d + 2*intent.Minute
 			}
@@ -127,18 +115,12 @@ func readMonitor(s *service, n *node) {
 	}
 }
 
-func readFailureAction(s *service, n *node) {
-	switch action, ok := s.text(n, n.key); {
-	case !ok || action == "rollback":
-	case action == "pause":
+func readFailureAction(s *service, n *model.Node) {
+	switch n.Text {
+	case "rollback":
+	case "pause":
 		s.app.Update.OnFailure = intent.OnFailureHold
 	default:
-		s.note(n.line, `failure_action %s is left out: a failed update is rolled back; on_failure = "forward" goes on when the failed copy is well`, quote(action))
-	}
-}
-
-func readOrder(s *service, n *node) {
-	if order, ok := s.text(n, n.key); ok && order != "start-first" {
-		s.note(n.line, "order %s is left out: a new copy starts before the old one stops, unless the app has a volume or singleton = true", quote(order))
+		s.note(n.Pos, "failure_action %s is left out: a failed update is rolled back", quote(n.Text))
 	}
 }

@@ -7,20 +7,50 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
 // gateTimeout is how long a copy waits for a condition of depends_on. Compose waits without a
 // limit, and the default is too short for a first start of a database followed by a migration.
 const gateTimeout = 5 * intent.Minute
 
+// readDependencies converts depends_on to after. The reader has added the dependencies that links,
+// volumes_from and network_mode imply.
+func readDependencies(s *service) {
+	for _, n := range s.source.Get("depends_on").All() {
+		switch other := s.project.named[n.Key]; {
+		case other == nil && n.Get("required").String() == "false":
+		case other == nil:
+			s.differ(n.Pos, "depends_on", "the dependency on %s cannot be honoured: the project has no such service", quote(n.Key))
+		case other == s, s.needed && other.follows(s, map[*service]bool{}):
+			s.differ(n.Pos, "depends_on", "the dependency on %s cannot be honoured: the services would wait for each other", quote(n.Key))
+		case s.try(n.Pos, "depends_on", func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
+			s.after, other.needed = append(s.after, other), true
+			switch n.Get("condition").String() {
+			case "service_completed_successfully":
+				s.gated, other.awaited = true, true
+			case "service_healthy":
+				s.gated, other.reached = true, true
+			}
+			if n.Get("restart").True() && s.source.Get("links").Empty() && s.app.Run.NetworkApp() == "" {
+				s.ignore("depends_on.restart")
+			}
+		}
+	}
+}
+
+// follows reports whether s is first, or starts after it.
+func (s *service) follows(first *service, seen map[*service]bool) bool {
+	if seen[s] {
+		return false
+	}
+	seen[s] = true
+	return s == first || slices.ContainsFunc(s.after, func(o *service) bool { return o.follows(first, seen) })
+}
+
 // finishLife decides how the app runs and ends, now that all other keys are read.
 func finishLife(s *service) {
-	if n := s.source.get("profiles"); !n.empty() {
-		s.app.Count, s.app.PerHost = new(0), false
-		s.note(n.line, "the service runs only in a profile, so the app has count = 0; raise it to run the app")
-	} else {
-		readRestart(s)
-	}
+	readRestart(s)
 	// A slow start that the healthcheck tolerates must not fail the update.
 	full := s.app.WithDefaults()
 	for _, c := range full.Checks {
@@ -35,13 +65,8 @@ func finishLife(s *service) {
 }
 
 // restartNode returns the restart policy of a service, or nil.
-func restartNode(s *service) *node {
-	for _, n := range []*node{s.source.get("deploy").get("restart_policy").get("condition"), s.source.get("restart")} {
-		if !n.empty() {
-			return n
-		}
-	}
-	return nil
+func restartNode(s *service) *model.Node {
+	return cmp.Or(s.source.Get("deploy", "restart_policy", "condition"), s.source.Get("restart"))
 }
 
 var (
@@ -49,40 +74,31 @@ var (
 	alwaysPolicies = []string{"always", "unless-stopped", "any"}
 )
 
-// readRestart chooses between a service and a job.
+// readRestart chooses between a service and a job. A copy that fails is restarted under any policy.
 func readRestart(s *service) {
-	text, line := "", s.source.line
-	if n := restartNode(s); n != nil {
-		given, ok := s.text(n, n.key)
-		if line = n.line; ok {
-			text = given
-		}
-	}
-	policy, retries, _ := strings.Cut(text, ":")
-	guessed := !s.awaited && looksLikeJob(s, policy)
-	if s.awaited || guessed {
-		s.try(line, "once = true", func(a *intent.App) { a.Once = true })
+	n := restartNode(s)
+	at := cmp.Or(n, s.source).Pos
+	policy, retries, _ := strings.Cut(n.String(), ":")
+	if s.awaited || s.project.Earlier && looksLikeJob(s, policy) {
+		s.try(at, "restart", func(a *intent.App) { a.Once = true })
 	}
 	switch limit, _ := strconv.Atoi(retries); {
-	case !s.app.Once && (policy == "" || slices.Contains(alwaysPolicies, policy)):
+	case slices.Contains(alwaysPolicies, policy):
+	case policy != "" && policy != "on-failure" && !slices.Contains(neverPolicies, policy):
+		s.differ(at, "restart", "restart %s is not a policy; write always, unless-stopped, on-failure or no", quote(n.Text))
+	case !s.app.Once && !s.project.Earlier:
+		s.try(at, "restart", func(a *intent.App) { a.Restart.On = intent.RestartOnFailure })
 	case !s.app.Once:
-		s.note(line, "restart %s is left out: a copy that exits is always restarted. For a program that runs to its end, write deploy: {mode: replicated-job}", quote(text))
 	case slices.Contains(neverPolicies, policy):
 		s.app.Restart.Never = true
-	case policy == "on-failure" && limit > 0:
-		s.try(line, "restart", func(a *intent.App) { a.Restart.Limit = limit })
-	case policy != "" && policy != "on-failure":
-		s.note(line, "restart %s is left out: a job is tried again after a failure, restart.limit (5) times, and not after a success", quote(text))
-	}
-	if guessed && s.app.Once {
-		s.note(line, "the service seems to run to its end, so it becomes a job. If it keeps running, write restart: always")
+	case limit > 0:
+		s.try(at, "restart", func(a *intent.App) { a.Restart.Limit = limit })
 	}
 }
 
 var jobName = pattern(`(^|-)(init|setup|bootstrap|seed|migrate|migrations?)(-|$)`)
 
-// looksLikeJob reports whether a service is meant to exit. The policy alone does not show that:
-// "no" is the default of Compose, and many servers have on-failure.
+// looksLikeJob reports whether earlier releases made a job of a service.
 func looksLikeJob(s *service, policy string) bool {
 	checked := slices.ContainsFunc(s.app.Checks, func(c intent.Check) bool { return c.Type == intent.CheckExec })
 	switch {
@@ -95,7 +111,6 @@ func looksLikeJob(s *service, policy string) bool {
 	}
 	// An explicit "no" is a decision about this service if others are restarted.
 	return slices.ContainsFunc(s.project.services, func(o *service) bool {
-		n := restartNode(o)
-		return n != nil && slices.Contains(alwaysPolicies, n.text)
+		return slices.Contains(alwaysPolicies, restartNode(o).String())
 	})
 }

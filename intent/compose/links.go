@@ -7,81 +7,11 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// addHost records a name by which other containers reach a service.
-func (p *project) addHost(name string, s *service) {
-	if s != nil && name != "localhost" && !slices.Contains(p.hosts[name], s) {
-		p.hosts[name] = append(p.hosts[name], s)
-	}
-}
-
-// readHostName reads container_name and hostname, which matter only as names of the service.
-func readHostName(s *service, n *node) {
-	if name, ok := s.text(n, n.key); ok {
-		s.project.addHost(name, s)
-		s.leaveOut(n, "")
-	}
-}
-
-func readNetworks(s *service, n *node) {
-	for _, network := range n.entries {
-		for _, alias := range network.get("aliases").list() {
-			s.project.addHost(alias.text, s)
-		}
-	}
-	s.leaveOut(n, "")
-}
-
-// readLinks reads the aliases of links. readDependencies reads the start order that they imply.
-func readLinks(s *service, list *node) {
-	for _, n := range list.list() {
-		if name, alias, ok := strings.Cut(n.text, ":"); ok {
-			s.project.addHost(alias, s.project.named[name])
-		}
-	}
-}
-
-// readDependencies converts depends_on and links to after.
-func readDependencies(s *service) {
-	list := s.source.get("depends_on").list()
-	if len(list) == 1 && len(list[0].entries) > 0 {
-		list = list[0].entries
-	}
-	for _, n := range slices.Concat(list, s.source.get("links").list()) {
-		name, _, _ := strings.Cut(cmp.Or(n.text, n.key), ":")
-		what, other := "the dependency on "+quote(name), s.project.named[name]
-		switch {
-		case s.full():
-			return
-		case other == nil:
-			s.note(n.line, "%s is left out: the file has no such service", what)
-		case slices.Contains(s.app.After, other.app.Name):
-		case other == s, s.needed && other.follows(s, map[*service]bool{}):
-			s.note(n.line, "%s is left out: the services would wait for each other", what)
-		case s.try(n.line, what, func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
-			s.after, other.needed = append(s.after, other), true
-			switch cmp.Or(n.get("condition"), &node{}).text {
-			case "service_completed_successfully":
-				s.gated, other.awaited = true, true
-			case "service_healthy":
-				s.gated, other.reached = true, true
-			}
-			if r := n.get("restart"); r != nil && r.text != "false" {
-				s.note(r.line, "restart is left out: an update of app %s restarts no other app", other.app.Name)
-			}
-		}
-	}
-}
-
-// follows reports whether s is first, or starts after it.
-func (s *service) follows(first *service, seen map[*service]bool) bool {
-	if seen[s] {
-		return false
-	}
-	seen[s] = true
-	return s == first || slices.ContainsFunc(s.after, func(o *service) bool { return o.follows(first, seen) })
-}
+// A copy on the network of its host cannot resolve the names of services. This file replaces them by
+// references, for Options.HostNetwork.
 
 // address is the name of a service in a text.
 type address struct {
@@ -103,7 +33,7 @@ var hostOption = pattern(`(?i)(?:(?:^|\s)(?:-h|--[a-z-]*host)\s+|host=)$`)
 // the previous word of a command.
 func addresses(p *project, before, text string) (found []address) {
 	if p.searched += len(text); p.searched > intent.MaxSpec {
-		return nil // Convert refuses the file
+		return nil // Apps refuses the project
 	}
 	for _, m := range candidate().FindAllStringSubmatchIndex(text, -1) {
 		a := address{from: m[6], to: m[1], host: text[m[6]:m[7]], url: m[2] >= 0}
@@ -153,35 +83,35 @@ func meshName(s *service) string { return s.app.Name + ".main.internal" }
 // linkText replaces the addresses of other services in a text by references. It reports the
 // names that it cannot replace with certainty. The argument field names the key or the variable that
 // holds the text. In a command, before is the word that precedes the text.
-func linkText(s *service, line int, field, before, text string) string {
+func linkText(s *service, at model.Pos, field, before, text string) string {
 	var out strings.Builder
 	done := 0
 	for _, a := range addresses(s.project, before, text) {
 		other := s.project.hosts[a.host][0]
-		switch link := linkAddress(s, line, field, a); {
+		switch link := linkAddress(s, at, field, a); {
 		case link != "":
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
 		case other == s && (a.url || a.option || a.port > 0 || hostVariable().MatchString(field)):
-			s.note(line, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(field), quote(a.host), meshName(s))
+			s.note(at, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(field), quote(a.host), meshName(s))
 		case other != s && (a.url || a.port > 0 || !otherVariable().MatchString(field) && !secretName().MatchString(field)):
-			s.note(line, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(field), quote(a.host), meshName(other))
+			s.note(at, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(field), quote(a.host), meshName(other))
 		}
 	}
 	return out.String() + text[done:]
 }
 
 // linkAddress returns the replacement for an address, or "" if it is not certain.
-func linkAddress(s *service, line int, what string, a address) string {
+func linkAddress(s *service, at model.Pos, what string, a address) string {
 	owners := s.project.hosts[a.host]
 	other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
 	switch {
 	case len(owners) > 1 || other == s || slices.Contains(tlsSchemes, a.scheme): // a certificate is valid for a name only
 	case number == 0 && (a.url || a.option):
-		return useHost(s, other, line, what)
+		return useHost(s, other, at, what)
 	case number == 0:
 	case a.url || a.option || portNamed(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(what): // "redis:7" may be an image
-		if port := usePort(s, other, line, number); port != "" {
+		if port := usePort(s, other, at, number); port != "" {
 			return intent.AppRef(other.app.Name).Addr(port)
 		}
 	}
@@ -190,45 +120,79 @@ func linkAddress(s *service, line int, what string, a address) string {
 
 // useHost returns the host at which s reaches other, for a program that chooses the port itself.
 // All ports of an app share its service address, and keep their static numbers there.
-func useHost(s, other *service, line int, what string) string {
+func useHost(s, other *service, at model.Pos, what string) string {
 	other.needed, other.reached = true, true
 	if number := imagePort(other); number > 0 && len(other.app.Ports) == 0 {
-		usePort(s, other, line, number)
+		usePort(s, other, at, number)
 	}
 	if len(other.app.Ports) == 0 {
-		s.note(line, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip(what), meshName(other), other.app.Name)
+		s.note(at, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip(what), meshName(other), other.app.Name)
 		return meshName(other)
 	}
 	ref, port := intent.AppRef(other.app.Name), slices.Min(slices.Collect(maps.Keys(other.app.Ports)))
-	s.note(line, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip(what), other.app.Name)
+	s.note(at, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip(what), other.app.Name)
 	return ref.Host(port)
 }
 
 // usePort returns the name of the port at which s reaches other, or "". Containers reach ports that
 // the file does not list, so usePort declares a missing one.
-func usePort(s, other *service, line, number int) string {
+func usePort(s, other *service, at model.Pos, number int) string {
 	other.needed, other.reached = true, true
 	if name := portNamed(other, number); name != "" {
 		return name
 	}
-	name := addPort(other, line, intent.Port{Static: number}, "")
+	name := addHostPort(other, at, intent.Port{Static: number}, "")
 	if name != "" && number != imagePort(other) {
-		other.note(line, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
+		other.note(at, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
 	}
 	return name
 }
 
+// linkCommand replaces the addresses of other services in the words of a command.
+func linkCommand(s *service, n *model.Node, argv []string) {
+	for i, word := range argv {
+		if i > 0 {
+			argv[i] = linkText(s, n.Pos, n.Key, argv[i-1], word)
+		} else if strings.ContainsAny(word, ":= ") { // a plain first word is a program or a subcommand
+			argv[i] = linkText(s, n.Pos, n.Key, "", word)
+		}
+	}
+}
+
+// linkCheck replaces the service's own name in its check by localhost. A service address leads only
+// to ready copies, so a check that asked its own app there would never pass.
+func linkCheck(s *service) {
+	for _, check := range s.app.Checks {
+		for i := 1; i < len(check.Command); i++ {
+			var out strings.Builder
+			word, done := check.Command[i], 0
+			for _, a := range addresses(s.project, check.Command[i-1], word) {
+				switch owners := s.project.hosts[a.host]; {
+				case !a.url && !a.option && a.port == 0:
+				case slices.Contains(owners, s):
+					out.WriteString(word[done:a.from] + "localhost")
+					done = a.from + len(a.host)
+				default:
+					s.note(s.source.Get("healthcheck").Pos, "healthcheck has the name %s, which does not resolve: write %s", quote(a.host), meshName(owners[0]))
+				}
+			}
+			check.Command[i] = out.String() + word[done:]
+		}
+	}
+}
+
 // linkEnvironment replaces the addresses of other services in env.
-func linkEnvironment(s *service, env map[string]string, source map[string]variable) {
+func linkEnvironment(s *service, env map[string]string, places map[string]model.Pos) {
+	written := maps.Clone(env)
 	for _, name := range slices.Sorted(maps.Keys(env)) {
-		if line := source[name].line; env[name] == source[name].text && !linkHost(s, line, name, env) {
-			env[name] = linkText(s, line, name, "", env[name])
+		if at := places[name]; env[name] == written[name] && !linkHost(s, at, name, env) {
+			env[name] = linkText(s, at, name, "", env[name])
 		}
 	}
 }
 
 // linkHost converts DB_HOST=db together with DB_PORT, and reports whether it did.
-func linkHost(s *service, line int, name string, env map[string]string) bool {
+func linkHost(s *service, at model.Pos, name string, env map[string]string) bool {
 	m, owners := hostVariable().FindStringSubmatch(name), s.project.hosts[env[name]]
 	if m == nil || len(owners) != 1 || owners[0] == s {
 		return false
@@ -237,12 +201,12 @@ func linkHost(s *service, line int, name string, env map[string]string) bool {
 	ref := intent.AppRef(other.app.Name)
 	// PORT without a prefix is usually the port of the program itself.
 	if number := portNumber(env[portVariable]); number > 0 && m[1] != "" {
-		port := usePort(s, other, line, number)
+		port := usePort(s, other, at, number)
 		if port != "" {
 			env[name], env[portVariable] = ref.Host(port), ref.Port(port)
 		}
 		return port != ""
 	}
-	env[name] = useHost(s, other, line, name)
+	env[name] = useHost(s, other, at, name)
 	return true
 }

@@ -4,68 +4,180 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
-// notes collects the notes of a file or of a service.
-type notes struct {
-	list   []Note
-	total  *int         // of the conversion
-	secret map[int]bool // the lines with a value that looks like a secret
-	gap    *Note        // the first note about a value that the app cannot do without
+// maxNotes bounds the work on a project that consists of mistakes, and maxCauses the lines of a refusal.
+const (
+	maxNotes  = 3000
+	maxCauses = 20
+)
+
+// Note reports a part of the project that was left out or needs the user's attention.
+type Note struct {
+	model.Pos
+	App  string // empty for a note about the whole project
+	Text string // one line of printable text
 }
 
-func newNotes(total *int) notes { return notes{total: total, secret: map[int]bool{}} }
+// String returns the note as FILE:LINE: APP: TEXT, without the parts that it lacks.
+func (n Note) String() string {
+	if n.App != "" {
+		n.Text = n.App + ": " + n.Text
+	}
+	return textfile.Escaped((&model.Problem{Pos: n.Pos, Text: n.Text}).Error())
+}
 
-func (l *notes) full() bool { return *l.total > maxNotes }
+// Error lists the causes for which a project is refused.
+type Error struct {
+	Causes []Note
+	// Keys would remove all causes as Options.Accept. It is empty if a cause cannot be accepted.
+	Keys []string
+}
+
+func (e *Error) Error() string {
+	var lines []string
+	for _, n := range e.Causes[:min(len(e.Causes), maxCauses)] {
+		lines = append(lines, n.String())
+	}
+	if more := len(e.Causes) - maxCauses; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more", more))
+	}
+	if len(e.Keys) > 0 {
+		keys := strings.Join(e.Keys, ",")
+		if !plainKeys().MatchString(keys) {
+			keys = AcceptAll
+		}
+		lines = append(lines, "to run the project with these differences, add --accept "+keys)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// plainKeys matches a list that a shell passes on as it is.
+var plainKeys = pattern(`^[\w./][\w./,-]{0,200}$`)
+
+func refuse(at model.Pos, format string, args ...any) error {
+	return &Error{Causes: []Note{{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}}}
+}
+
+// finding is a note with its consequence.
+type finding struct {
+	Note
+	key   string // the behaviour differs, so the user has to accept this key
+	fatal bool   // the app cannot run
+}
+
+// report collects the findings of a conversion.
+type report struct {
+	findings []finding
+	harmless map[string]bool    // the keys that are left out without a consequence
+	secret   map[model.Pos]bool // the lines with a value that looks like a secret
+}
+
+func (r *report) full() bool { return len(r.findings) > maxNotes }
 
 var quoted = pattern(`"(?:[^"\\]|\\.)*"`)
 
-// note adds a note. Callers quote the user's values, so that note can hide those of a line that
+// add records a finding. Callers quote the user's values, so that add can hide those of a line that
 // has a secret.
-func (l *notes) note(line int, format string, args ...any) {
-	if *l.total++; l.full() {
-		return
-	}
+func (r *report) add(f finding, format string, args ...any) {
 	for i, arg := range args {
-		if text, ok := arg.(string); ok && l.secret[line] {
+		if text, ok := arg.(string); ok && r.secret[f.Pos] {
 			args[i] = quoted().ReplaceAllString(text, `"…"`)
 		}
 	}
-	l.list = append(l.list, Note{Line: line, Text: textfile.Escaped(fmt.Sprintf(format, args...))})
-}
-
-// lack adds a note about a value that the app cannot do without.
-func (l *notes) lack(line int, format string, args ...any) {
-	l.note(line, format, args...)
-	l.blame()
-}
-
-// blame makes the latest note the gap, unless there is one.
-func (l *notes) blame() {
-	if l.gap == nil && !l.full() {
-		l.gap = new(l.list[len(l.list)-1])
+	if f.Text = textfile.Escaped(fmt.Sprintf(format, args...)); !r.full() {
+		r.findings = append(r.findings, f)
 	}
 }
 
-// use records that a line has the value v, and returns the function that reports its absence.
-func (l *notes) use(line int, v value) (report func(line int, format string, args ...any)) {
-	if v.secret {
-		l.secret[line] = true
-	}
-	if v.required {
-		return l.lack
-	}
-	return l.note
+// note reports something that needs no decision.
+func (s *service) note(at model.Pos, format string, args ...any) {
+	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}}, format, args...)
 }
 
-// leaveOut reports an entry of a mapping that has no equivalent. prefix is the path of the mapping.
-func (l *notes) leaveOut(n *node, prefix string) {
-	l.note(n.line, "%s is left out: %s", clip(prefix+n.key), cmp.Or(advice[prefix+n.key], "ganglion has no equivalent"))
+// differ reports a key that changes the behaviour and cannot be honoured.
+func (s *service) differ(at model.Pos, key, format string, args ...any) {
+	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}, key: key}, format, args...)
+}
+
+// lack reports a value that the app cannot do without.
+func (s *service) lack(at model.Pos, format string, args ...any) {
+	s.project.add(finding{Note: Note{Pos: at, App: s.app.Name}, fatal: true}, format, args...)
+}
+
+// ignore records a key that is left out without a consequence.
+func (s *service) ignore(key string) { put(&s.project.harmless, key, true) }
+
+// refusal returns the findings that refuse apps which nobody edits, or nil.
+func (p *project) refusal() error {
+	var e Error
+	fatal := false
+	for _, f := range p.sorted() {
+		if p.Direct && (f.fatal || f.key != "" && !p.accepts(f.key)) {
+			if p.secret[f.Pos] {
+				f.key = AcceptAll // the key may be a path with the password
+			}
+			e.Causes, e.Keys, fatal = append(e.Causes, f.Note), append(e.Keys, f.key), fatal || f.fatal
+		}
+	}
+	if len(e.Causes) == 0 {
+		return nil
+	}
+	slices.Sort(e.Keys)
+	if e.Keys = slices.Compact(e.Keys); fatal {
+		e.Keys = nil
+	}
+	return &e
+}
+
+// invalid returns the problems between the apps, each at the line of its service.
+func (p *project) invalid(err error) error {
+	problems, ok := errors.AsType[*intent.ValidationError](err)
+	if !ok {
+		return refuse(model.Pos{}, "%v", err)
+	}
+	var e Error
+	for _, problem := range problems.Problems {
+		n := Note{Text: textfile.Escaped(problem.String())}
+		for _, s := range p.services {
+			if rest, ok := strings.CutPrefix(n.Text, "app."+s.app.Name+"."); ok {
+				n = Note{s.source.Pos, s.app.Name, rest}
+			}
+		}
+		e.Causes = append(e.Causes, n)
+	}
+	return &e
+}
+
+// sorted returns the findings of the project, then those of each app; by line, and each once.
+func (p *project) sorted() []finding {
+	rank := map[string]int{}
+	for i, s := range p.services {
+		rank[s.app.Name] = i + 1
+	}
+	slices.SortStableFunc(p.findings, func(a, b finding) int {
+		return cmp.Or(rank[a.App]-rank[b.App], cmp.Compare(a.File, b.File), a.Line-b.Line)
+	})
+	p.findings = slices.Compact(p.findings)
+	return p.findings
+}
+
+func (p *project) notes() (list []Note) {
+	if len(p.harmless) > 0 {
+		list = append(list, Note{Text: "these keys have no effect: " + strings.Join(slices.Sorted(maps.Keys(p.harmless)), ", ")})
+	}
+	for _, f := range p.sorted() {
+		list = append(list, f.Note)
+	}
+	return list
 }
 
 // reason returns the first problem in a validation error.

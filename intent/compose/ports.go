@@ -3,74 +3,162 @@ package compose
 import (
 	"cmp"
 	"fmt"
-	"maps"
+	"hash/crc32"
 	"math"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// mapping is an entry of ports or expose.
-type mapping struct{ hostIP, published, target, protocol, name string }
+// mapping is an entry of ports or expose, or a range of them.
+type mapping struct {
+	at                       model.Pos
+	hostIP, published, label string
+	protocol                 string // empty for TCP
+	target, count            int
+}
 
-var shortPort = pattern(`^(?:(?:(.*):)?([0-9-]*):)?([0-9-]+)(?:/(\w+))?$`)
+// continuedBy reports whether next is the following port of the same entry.
+func (m mapping) continuedBy(next mapping) bool {
+	first := portNumber(m.published)
+	return m.at == next.at && m.hostIP == next.hostIP && m.protocol == next.protocol && next.target == m.target+m.count &&
+		(m.published == "" && next.published == "" || first > 0 && portNumber(next.published) == first+m.count)
+}
 
-func readPorts(s *service, list *node) {
-	for _, n := range list.list() {
-		var m mapping
-		if n.scalar {
-			text, ok := s.text(n, "a port")
-			parts := shortPort().FindStringSubmatch(text)
-			if ok && parts == nil {
-				s.note(n.line, `port %s is left out: want a form such as "80", "8080:80" or "53:53/udp"`, quote(text))
-			}
-			if !ok || parts == nil {
-				continue
-			}
-			m = mapping{hostIP: parts[1], published: parts[2], target: parts[3], protocol: parts[4]}
-		} else {
-			s.read(n, "ports.", readers{
-				"host_ip": into(&m.hostIP), "published": into(&m.published), "target": into(&m.target),
-				"protocol": into(&m.protocol), "name": into(&m.name), "mode": nil, "app_protocol": nil,
-			})
+func protocolOf(text string) string {
+	if text = strings.ToLower(text); text == intent.ProtocolTCP {
+		return ""
+	}
+	return text
+}
+
+// readPorts joins the ranges that the reader has expanded, and declares the ports.
+func readPorts(s *service, list *model.Node) {
+	var all []mapping
+	for _, n := range list.All() {
+		m := mapping{
+			at: n.Pos, hostIP: n.Get("host_ip").String(), published: n.Get("published").String(), label: n.Get("name").String(),
+			protocol: protocolOf(n.Get("protocol").String()), target: portNumber(n.Get("target").String()), count: 1,
 		}
-		declarePorts(s, n.line, m)
+		if last := len(all) - 1; last >= 0 && all[last].continuedBy(m) {
+			all[last].count++
+		} else {
+			all = append(all, m)
+		}
+	}
+	for _, m := range all {
+		switch {
+		case m.target == 0:
+			s.differ(m.at, list.Key, "a port cannot be used: want a number from 1 to 65535")
+		case s.app.Run.HostNetwork():
+			declareHostPorts(s, m)
+		case s.app.Run.Network == intent.NetworkNone:
+			s.ignore(list.Key)
+		default:
+			publish(s, m)
+		}
 	}
 }
 
-// into returns a reader that stores a scalar.
-func into(text *string) func(*service, *node) {
-	return func(s *service, n *node) { *text, _ = s.text(n, n.key) }
+// readExpose declares the ports that a service names for other services. With a network of its own,
+// they reach all its ports, so a port that cannot be declared is not missed.
+func readExpose(s *service, list *model.Node) {
+	for _, n := range list.All() {
+		numbers, protocol, _ := strings.Cut(n.Text, "/")
+		first, last, _ := strings.Cut(numbers, "-")
+		m := mapping{at: n.Pos, protocol: protocolOf(protocol), target: portNumber(first)}
+		m.count = portNumber(cmp.Or(last, first)) - m.target + 1
+		published := slices.ContainsFunc(s.source.Get("ports").All(), func(p *model.Node) bool { return p.Get("target").String() == first })
+		switch {
+		case m.target == 0 || m.count < 1:
+			s.ignore(list.Key)
+		case s.app.Run.HostNetwork():
+			declareHostPorts(s, m)
+		case published || portNamed(s, m.target) != "":
+		case m.count > 1 || s.change(func(a *intent.App) {
+			put(&a.Ports, portName(s, m), intent.Port{Static: m.target, Protocol: m.protocol})
+		}) != nil:
+			s.ignore(list.Key)
+		}
+	}
 }
 
-// declarePorts declares the ports of the container, because the program listens on those.
-func declarePorts(s *service, line int, m mapping) {
-	from, to, isRange := strings.Cut(m.target, "-")
-	first, last := portNumber(from), portNumber(to)
-	if !isRange {
-		last = first
-	}
-	if first == 0 || last < first || last-first >= intent.MaxPorts {
-		s.note(line, "port %s is left out: want a number from 1 to 65535, or a range of at most %d", quote(m.target), intent.MaxPorts)
-		return
-	}
-	for number := first; number <= last; number++ {
-		if addPort(s, line, intent.Port{Static: number, Protocol: strings.ToLower(m.protocol)}, m.name) == "" {
+// publish declares a port of a copy with its own network.
+func publish(s *service, m mapping) {
+	addr := netip.IPv4Unspecified()
+	if m.hostIP != "" {
+		var err error
+		if addr, err = netip.ParseAddr(strings.Trim(m.hostIP, "[]")); err != nil {
+			s.differ(m.at, "ports", "%s is not an IP address", quote(m.hostIP))
 			return
 		}
 	}
-	switch {
-	case m.published == "" || m.published == m.target:
-	case portNumber(m.published) == 0:
-		s.note(line, "the host ports %s are left out: no port is translated, so clients use %s", quote(m.published), m.target)
-	default:
-		s.note(line, "host port %s is left out: no port is translated, so clients use %d. To keep it, make the program listen there", m.published, first)
+	if addr.Is6() {
+		s.differ(m.at, "ports.ipv6", "the address %s cannot be honoured: ports are published over IPv4 only", quote(m.hostIP))
+		return
 	}
-	if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, m.hostIP) {
-		s.note(line, "the host address %s is left out: make the program listen only there, or the port is open on all addresses", quote(m.hostIP))
+	first, _, _ := strings.Cut(m.published, "-") // Docker takes a free port of the range
+	name, number := portName(s, m), portNumber(first)
+	port := intent.Port{Static: m.target, Protocol: m.protocol}
+	if m.count > 1 {
+		port.Count = m.count
 	}
+	if number == 0 {
+		number = anyHostPort(s, name, port)
+	}
+	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
+	for other, had := range s.app.Ports {
+		if shared := had.SharesProtocol(port); had.Static == port.Static && had.Publish == port.Publish && had.Count == port.Count {
+			if name, port.Protocol = other, had.Protocol; !shared {
+				port.Protocol = intent.ProtocolBoth
+			}
+		}
+	}
+	s.try(m.at, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
+}
+
+// The range of anyHostPort. It ends below the ports that Linux gives to clients.
+const (
+	firstFreePort = 20000
+	freePorts     = 10000
+)
+
+// anyHostPort chooses the port of the hosts for an entry that names none. The choice lasts.
+func anyHostPort(s *service, name string, port intent.Port) int {
+	if had := s.present.Ports[name].Published(); had.IsValid() {
+		return int(had.Port())
+	}
+	var others []intent.Port
+	for _, d := range s.project.Apps {
+		for _, p := range d.Spec.Ports {
+			others = append(others, p)
+		}
+	}
+	for _, o := range s.project.services {
+		for _, p := range o.app.Ports {
+			others = append(others, p)
+		}
+	}
+	hash := int(crc32.ChecksumIEEE([]byte(s.app.Name+"/"+name)) % freePorts)
+	for i := range freePorts {
+		number := firstFreePort + (hash+i)%freePorts
+		if !slices.ContainsFunc(others, func(p intent.Port) bool {
+			at := int(p.Published().Port())
+			return at < number+max(port.Count, 1) && number < at+max(p.Count, 1)
+		}) {
+			return number
+		}
+	}
+	return firstFreePort // apply names the conflict
+}
+
+// portName returns a name for a new port of the app.
+func portName(s *service, m mapping) string {
+	return freeName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { return s.app.Ports[name].Static != 0 })
 }
 
 // portNumber returns 0 for anything but a port.
@@ -89,45 +177,4 @@ func portNamed(s *service, number int) string {
 		}
 	}
 	return ""
-}
-
-// addPort declares a port, or adds a protocol to it. It returns the name, or "" if the port is
-// left out.
-func addPort(s *service, line int, port intent.Port, label string) string {
-	name := portNamed(s, port.Static)
-	if had, ok := s.app.Ports[name]; ok {
-		if had.SharesProtocol(port) {
-			return name
-		}
-		port.Protocol = intent.ProtocolBoth
-	} else {
-		name = freeName(label, fmt.Sprintf("port-%d", port.Static), func(name string) bool { return s.app.Ports[name].Static != 0 })
-	}
-	declared := s.try(line, fmt.Sprintf("port %d", port.Static), func(a *intent.App) {
-		if a.Ports == nil {
-			a.Ports = map[string]intent.Port{}
-		}
-		a.Ports[name] = port
-	})
-	if !declared {
-		return ""
-	}
-	s.portLines[name] = cmp.Or(s.portLines[name], line)
-	return name
-}
-
-// noteSharing reports the ports and volumes that containers had apart or in common, and copies do not.
-func noteSharing(s *service) {
-	for _, name := range slices.Sorted(maps.Keys(s.portLines)) {
-		number, line := s.app.Ports[name].Static, s.portLines[name]
-		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.idle() && portNamed(o, number) != "" })
-		switch remedy := fmt.Sprintf("To share a host, make the program listen on ${port.%s}, and replace static by service in the HCL", name); {
-		case s.idle():
-		case s.app.Copies() > 1:
-			s.note(line, "each copy needs a host of its own for port %d. %s", number, remedy)
-		case rival >= 0:
-			s.note(line, "app %s has port %d too, so the two need different hosts. %s", s.project.services[rival].app.Name, number, remedy)
-		}
-	}
-	noteSharedVolumes(s)
 }

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -9,156 +10,146 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// mount is an entry of volumes.
-type mount struct {
-	line                 int
-	kind, source, target string
-	readOnly             bool
-}
-
-// key identifies the source among all services.
-func (m mount) key() string {
-	if m.kind == "bind" {
-		return "./" + m.source
+// baseName returns the name from which the mount's volume gets its own.
+func (m *mount) baseName() string {
+	if m.kind == kindBind {
+		return path.Base(strings.ReplaceAll(m.source, `\`, "/"))
 	}
-	return m.source
+	return cmp.Or(m.source, path.Base(m.target))
 }
 
-func readVolumes(s *service, list *node) {
-	for _, n := range list.list() {
-		m, complete := mount{line: n.line}, true
-		// Without a part of the mount, the program would write its data to a place that is not kept.
-		part := func(text *string) func(*service, *node) {
-			return func(s *service, n *node) {
-				var ok bool
-				if *text, ok = s.text(n, "a volume"); !ok {
-					complete = false
-					s.blame()
-				}
+// volumeName returns a name for a new volume of an app.
+func volumeName(s *service, base string) string {
+	return freeName(base, "data", func(name string) bool { _, ok := s.app.Volumes[name]; return ok })
+}
+
+// presentVolume returns the volume that the mesh has for this mount, or "". That is the one with its
+// name, and among several such the one at its path.
+func (m *mount) presentVolume() string {
+	base, volumes := freeName(m.baseName(), "data", func(string) bool { return false }), m.service.present.Volumes
+	for name, v := range volumes {
+		if rest, named := strings.CutPrefix(name, base); named && v.Path == m.target && numbered().MatchString(rest) {
+			return name
+		}
+	}
+	rival := func(o *mount) bool { return o != m && (o.target == volumes[base].Path || o.baseName() == m.baseName()) }
+	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, rival) {
+		return ""
+	}
+	return base // at another path now
+}
+
+var numbered = pattern(`^(-[0-9]+)?$`)
+
+// hasData reports whether the app has files of its own for this mount in the mesh.
+func (m *mount) hasData() bool {
+	name := m.presentVolume()
+	return name != "" && m.service.present.Volumes[name].From == ""
+}
+
+// dataName matches the names that people give to directories of data.
+var dataName = pattern(`(?i)(data|(^|[-_.])(db|database|storage|uploads?|media|backups?|logs?|cache|letsencrypt))($|[-_.0-9])`)
+
+// travels reports whether the source is a local directory with files of the project, such as a site
+// or a configuration, and not with data.
+func (m *mount) travels() bool {
+	data := m.local.Data || m.local.Large || dataName().MatchString(path.Base(m.source)) ||
+		dataName().MatchString(path.Base(m.target)) || strings.HasPrefix(m.target, "/var/lib/")
+	return m.local.Dir && m.local.Files > 0 && !data
+}
+
+// declareVolumes declares one volume for each store. A mount of a subdirectory shares the volume of
+// the outermost directory, unless only one of the two travels, or it has a volume in the mesh already.
+func (p *project) declareVolumes(mounts []*mount) {
+	names := nameVolumes(mounts)
+	travels, apart := map[string]bool{}, map[string]bool{}
+	for _, m := range mounts {
+		was, seen := travels[m.store]
+		travels[m.store], apart[m.store] = m.travels() && (was || !seen), apart[m.store] || m.hasData()
+	}
+	users := map[string][]*mount{}
+	for _, m := range mounts {
+		root := m.store
+		for _, outer := range mounts {
+			if !apart[m.store] && within(root, outer.store) && travels[outer.store] == travels[m.store] {
+				root = outer.store
 			}
 		}
-		if n.scalar {
-			var text string
-			part(&text)(s, n)
-			m = shortMount(n.line, text)
+		users[root] = append(users[root], m)
+	}
+	for _, root := range slices.Sorted(maps.Keys(users)) {
+		p.declareStore(root, users[root], travels[root], names)
+	}
+}
+
+// nameVolumes returns the name of each mount's volume. Those of the mesh keep their names, so that a
+// new order of the mounts exchanges no data.
+func nameVolumes(mounts []*mount) map[*mount]string {
+	type volume struct {
+		service *service
+		name    string
+	}
+	names, taken := map[*mount]string{}, map[volume]bool{}
+	for _, m := range mounts {
+		names[m] = m.presentVolume()
+		taken[volume{m.service, names[m]}] = true
+	}
+	for _, m := range mounts {
+		if names[m] == "" {
+			names[m] = freeName(m.baseName(), "data", func(name string) bool { return taken[volume{m.service, name}] })
+			taken[volume{m.service, names[m]}] = true
+		}
+	}
+	return names
+}
+
+// lenderOf chooses the mount whose app has the files of a store: the one that has them already, else
+// the first that writes and keeps running.
+func lenderOf(root string, users []*mount) *mount {
+	rank := func(m *mount) (n int) {
+		shared := m.service.present.Volumes[m.presentVolume()].Shared
+		for _, better := range []bool{m.store == root, shared, m.hasData(), !m.service.app.Once, !m.readOnly, !m.service.idle(), m.service.app.Restart.On == ""} {
+			if n *= 2; better {
+				n++
+			}
+		}
+		return n
+	}
+	return slices.MaxFunc(users, func(a, b *mount) int { return rank(a) - rank(b) })
+}
+
+// declareStore declares the volume of the lender, and those of the mounts that share it.
+func (p *project) declareStore(root string, users []*mount, travels bool, names map[*mount]string) {
+	lender := lenderOf(root, users)
+	from, present := lender.service.app.Name+":"+names[lender], lender.service.present.Volumes[lender.presentVolume()]
+	if app, volume, borrows := present.Lender(names[lender]); borrows && !slices.ContainsFunc(p.services, func(s *service) bool { return s.app.Name == app }) {
+		lender.service.note(lender.at, "the files of %s stay with app %s, whose service the project no longer has", quote(lender.source), app)
+		from, lender = app+":"+volume, nil
+	}
+	for _, m := range users {
+		v := intent.Volume{Path: m.target, ReadOnly: m.readOnly}
+		if m == lender {
+			v.Shared = present.Shared || len(users) > 1 || m.source != "" && m.service.app.Copies() > 1
+			if source := p.localPath(m.source); travels {
+				v.Source = source
+			} else if m.local.Files > 0 {
+				p.bringData(m, Data{m.service.app.Name, names[m], source})
+			}
 		} else {
-			s.read(n, "volumes.", readers{
-				"type": part(&m.kind), "source": part(&m.source), "target": part(&m.target), "bind": nil,
-				"read_only": func(s *service, n *node) { m.readOnly = s.flag(n) },
-			})
+			v.From, v.Subdir = strings.TrimSuffix(from, ":"+names[m]), strings.TrimPrefix(m.store[len(root):], "/")
 		}
-		if complete {
-			declareVolume(s, m)
+		if err := m.service.change(func(a *intent.App) { put(&a.Volumes, names[m], v) }); err != nil {
+			m.service.lack(m.at, "the volume at %s cannot be used: %s", quote(m.target), reason(err))
 		}
 	}
 }
 
-// shortMount reads [SOURCE:]TARGET[:OPTIONS].
-func shortMount(line int, text string) mount {
-	parts := strings.Split(text, ":")
-	if len(parts) > 2 && len(parts[0]) == 1 && strings.HasPrefix(parts[2], "/") { // a drive of Windows
-		parts = append([]string{parts[0] + ":" + parts[1]}, parts[2:]...)
-	}
-	if len(parts) == 1 {
-		return mount{line: line, target: text}
-	}
-	m := mount{line: line, source: parts[0], target: parts[1]}
-	m.readOnly = len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
-	if strings.ContainsAny(m.source, `/\`) || strings.HasPrefix(m.source, ".") || strings.HasPrefix(m.source, "~") {
-		m.kind = "bind"
-	}
-	return m
-}
-
-// declareVolume declares a named or anonymous volume, or a volume in place of a bind mount of data.
-func declareVolume(s *service, m mount) {
-	what, target, name := "volume "+quote(cmp.Or(m.source, m.target)), path.Clean(m.target), m.source
-	if m.kind == "bind" {
-		what, name = "the bind mount of "+quote(m.source), path.Base(strings.ReplaceAll(m.source, `\`, "/"))
-		m.source = path.Clean(m.source)
-		if why := unbindable(s, m); why != "" {
-			s.note(m.line, "%s is left out: %s", what, why)
-			return
-		}
-	}
+// bringData handles the files of a local data directory that becomes a volume.
+func (p *project) bringData(m *mount, d Data) {
 	switch {
-	case m.kind == "tmpfs":
-		s.note(m.line, "the tmpfs at %s is left out: %s", quote(m.target), advice["tmpfs"])
-	case m.kind != "" && m.kind != "volume" && m.kind != "bind":
-		s.note(m.line, "the mount of type %s at %s is left out: ganglion has only volumes", quote(m.kind), quote(m.target))
-	case m.readOnly:
-		s.note(m.line, "%s is left out: it is read-only, and apps cannot share a volume. Serve the files over a port, or copy them into the image", what)
-		s.project.mounts[m.key()] = append(s.project.mounts[m.key()], s)
-	case strings.ContainsAny(target, ` :%\"'`):
-		s.lack(m.line, "%s is left out: hosts refuse a volume at %s; choose another path", what, quote(m.target))
-	case !addVolume(s, m.line, what, cmp.Or(name, path.Base(target)), target):
-	case m.source != "":
-		s.volumes, s.project.mounts[m.key()] = append(s.volumes, m), append(s.project.mounts[m.key()], s)
-		if m.kind == "bind" {
-			s.note(m.line, "%s becomes a volume that starts empty, or with the image's files at %s; the files of the directory are not copied", what, quote(target))
-		}
-	}
-}
-
-func addVolume(s *service, line int, what, name, target string) bool {
-	name = freeName(name, "data", func(name string) bool { return s.app.Volumes[name].Path != "" })
-	return s.try(line, what, func(a *intent.App) {
-		if a.Volumes == nil {
-			a.Volumes = map[string]intent.Volume{}
-		}
-		a.Volumes[name] = intent.Volume{Path: target}
-	})
-}
-
-var (
-	// hostPath matches the directories in which a host has its own state and no data of a program.
-	hostPath = pattern(`^/(?:$|(?:proc|sys|run|var/run|lib/modules|var/lib/docker/(?:containers|volumes))(?:/|$)|(?:etc|usr|var/log|var/lib/docker)$)`)
-	// fileName matches names such as nginx.conf and Caddyfile, and not conf.d or .n8n.
-	fileName = pattern(`[^/.]\.[A-Za-z][A-Za-z0-9]{1,9}$|/[A-Z]\w*file$|/\.env$`)
-)
-
-// unbindable returns why no volume can stand for a bind mount, or "".
-func unbindable(s *service, m mount) string {
-	build := s.source.get("build")
-	switch source := m.source; {
-	case strings.HasSuffix(source, "docker.sock"):
-		return "no Docker engine runs the copies, so the program would not find them there; configure it without Docker"
-	case strings.HasSuffix(source, ".sock") || strings.HasSuffix(source, ".socket"):
-		return "a copy cannot reach a socket file of its host; connect over a port"
-	case source == "/etc/localtime" || source == "/etc/timezone":
-		return "set the variable TZ, such as TZ=Europe/Berlin"
-	case source == "/dev" || strings.HasPrefix(source, "/dev/"):
-		return "list each device in devices"
-	case hostPath().MatchString(source):
-		return "a copy of an image does not see the files of its host; run such a program without an image"
-	case m.readOnly || strings.HasSuffix(path.Clean(m.target), "initdb.d"):
-		return noFiles
-	case !build.empty() && source == path.Clean(cmp.Or(build.get("context"), build).text):
-		return "it is the source of the image, and a volume would hide the files of each later build; mount only the directories with data"
-	case !isDirectory(s, m):
-		return "it is a file. For data, mount its directory; otherwise " + noFiles
-	}
-	return ""
-}
-
-// isDirectory reports whether the source of a bind mount is a directory. The names decide for a
-// source that is not on this machine.
-func isDirectory(s *service, m mount) bool {
-	if isDir := s.project.vars.in.IsDir; isDir != nil && !s.full() {
-		if dir, err := isDir(m.source); err == nil {
-			return dir
-		}
-	}
-	return !fileName().MatchString("/"+m.source) || !fileName().MatchString(m.target)
-}
-
-func noteSharedVolumes(s *service) {
-	for _, m := range s.volumes {
-		users := s.project.mounts[m.key()]
-		if i := slices.IndexFunc(users, func(o *service) bool { return o != s }); i >= 0 {
-			s.note(m.line, "volume %s cannot be shared with app %s: each copy has its own, and does not see the files of the other", quote(m.source), users[i].app.Name)
-		} else if s.app.Copies() > 1 || len(users) > 1 {
-			s.note(m.line, "volume %s is not shared: each copy and each path has its own", quote(m.source))
-		}
+	case p.CopyData:
+		p.data = append(p.data, d)
+	case !m.hasData():
+		m.service.differ(m.at, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
 	}
 }

@@ -13,122 +13,120 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
-// Compose writes a Compose file to out as HCL. path may be its directory, or - for standard
-// input. Values that look like secrets are left out, unless secrets is set.
+// stdinName stands for standard input among the files of a project.
+const stdinName = "standard input"
+
+// maxLocalFile is the most that is read of one file of a project. Each reader has a lower limit.
+const maxLocalFile = 1 << 20
+
+// Compose writes a Compose project to out as HCL. path is a file, its directory, or - for standard
+// input. Passwords become secrets of the mesh, unless secrets is set.
 func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
-	if path != "-" && IsDir(path) {
-		file := ComposeFileIn(path)
-		if file == "" {
-			return api.Invalidf("compose: no compose.yaml or docker-compose.yml in the directory %s; name the file: ganglion compose FILE", textfile.AsTyped(path))
+	var stdin []byte
+	var err error
+	if path == "-" {
+		if stdin, err = io.ReadAll(io.LimitReader(l.Stdin, maxLocalFile)); err != nil {
+			return fmt.Errorf("compose: read standard input: %w", err)
 		}
-		path = file
 	}
-	src, err := l.readCompose(path)
+	result, err := l.convert(path, stdin, compose.Options{Secrets: secrets})
 	if err != nil {
-		return api.Invalidf("compose %s: %w", sourceName(path), withoutPath(err))
-	}
-	in := l.composeInput(path, src)
-	in.Secrets = secrets
-	result, err := compose.Convert(in)
-	if err != nil {
-		return api.Invalidf("compose %s: %w", sourceName(path), err)
+		return api.Invalidf("compose %s: %w", textfile.AsTyped(path), err)
 	}
 	if _, err := out.Write(result.HCL); err != nil {
-		return fmt.Errorf("compose %s: %w", sourceName(path), err)
+		return fmt.Errorf("compose %s: %w", textfile.AsTyped(path), err)
 	}
-	l.composeNotes(path, result.Notes, "compose")
 	return nil
 }
 
-// composeIntents returns the apps of a Compose file for apply, plan and validate.
-func (l Loader) composeIntents(path string, src []byte) (intent.Intents, error) {
-	in := l.composeInput(path, src)
-	in.Direct = true
-	result, err := compose.Convert(in)
-	if refused, ok := errors.AsType[*compose.Error](err); ok {
-		return intent.Intents{}, api.Invalidf("%s: %s", placeIn(path, refused.Line), refused.Text)
-	} else if err != nil {
-		return intent.Intents{}, err
-	}
-	l.composeNotes(path, result.Notes, "apply")
-	return result.Intents, nil
+// composeIntents returns the apps of a Compose project for apply, plan and validate.
+func (l Loader) composeIntents(path string, stdin []byte) (intent.Intents, error) {
+	result, err := l.convert(path, stdin, compose.Options{Direct: true})
+	return result.Intents, api.Invalid(err)
 }
 
-// composeInput returns a Compose file with its surroundings. Those of standard input are in the
-// current directory.
-func (l Loader) composeInput(path string, src []byte) compose.Input {
-	dir := filepath.Dir(path)
-	abs, _ := filepath.Abs(dir) // without it, the project gets a default name
-	return compose.Input{
-		Source: src, Dir: filepath.Base(abs), LookupEnv: l.LookupEnv,
-		ReadFile: func(file string) ([]byte, error) { return readEnvFile(dir, file) },
-		IsDir: func(file string) (bool, error) {
-			if !filepath.IsAbs(file) {
-				file = filepath.Join(dir, file)
-			}
-			info, err := os.Stat(file)
-			return err == nil && info.IsDir(), err
-		},
+// convert loads and converts a project, and passes on the notes.
+func (l Loader) convert(path string, stdin []byte, o compose.Options) (compose.Result, error) {
+	dir, in := projectDir(filepath.Dir(path)), model.Input{Files: []string{filepath.Base(path)}, LookupEnv: l.LookupEnv}
+	switch override := overrideOf(path); {
+	case path == "-":
+		in.Files = []string{stdinName}
+	case IsDir(path):
+		dir, in.Files = projectDir(path), nil
+	case override != "":
+		in.Files = append(in.Files, filepath.Base(override))
 	}
-}
-
-// composeNotes passes on the notes, and reports an override file. command is the one to run with
-// the merged files.
-func (l Loader) composeNotes(path string, notes []compose.Note, command string) {
-	for _, n := range notes {
-		place := placeIn(path, n.Line)
-		if n.App != "" {
-			place += ": " + n.App
+	in.Dir, _ = filepath.Abs(string(dir)) // without it, the project gets a default name
+	in.ReadFile = func(name string) ([]byte, error) {
+		if name == stdinName {
+			return stdin, nil
 		}
-		l.Note(place + ": " + n.Text)
+		return dir.read(name)
 	}
-	if override := overrideOf(path); override != "" {
-		l.Note(fmt.Sprintf("%s: the file is not read; to include it, run: docker compose config | ganglion %s -", textfile.AsTyped(override), command))
+	project, err := model.Load(in)
+	if problem, ok := errors.AsType[*model.Problem](err); ok {
+		problem.Pos = dir.shown(problem.Pos)
+		return compose.Result{}, problem
 	}
+	o.Dir, o.ReadFile, o.Examine = in.Dir, dir.read, dir.examine
+	o.Home, _ = os.UserHomeDir() // without it, a path that begins with ~ is not found
+	result, err := compose.Apps(project, o)
+	if refused, ok := errors.AsType[*compose.Error](err); ok {
+		for i, n := range refused.Causes {
+			refused.Causes[i].Pos = dir.shown(n.Pos)
+		}
+		return compose.Result{}, refused
+	}
+	for _, n := range result.Notes {
+		n.Pos = dir.shown(n.Pos)
+		l.Note(n.String())
+	}
+	return result, nil
 }
 
-func sourceName(path string) string {
-	if path == "-" {
-		return "standard input"
+// projectDir is the directory of a Compose project, as the user has named it.
+type projectDir string
+
+func (d projectDir) path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
 	}
-	return textfile.AsTyped(path)
+	return filepath.Join(string(d), name)
 }
 
-// placeIn returns FILE:LINE, or FILE for line 0.
-func placeIn(path string, line int) string {
-	if line == 0 {
-		return sourceName(path)
+// shown returns a place with a path that is relative to the working directory.
+func (d projectDir) shown(at model.Pos) model.Pos {
+	if at.File != "" && at.File != stdinName {
+		at.File = d.path(at.File)
 	}
-	return fmt.Sprintf("%s:%d", sourceName(path), line)
+	return at
 }
 
-// readCompose reads up to just over the size limit.
-func (l Loader) readCompose(path string) ([]byte, error) {
-	if path == "-" {
-		return io.ReadAll(io.LimitReader(l.Stdin, compose.MaxFile+1))
-	}
-	return readSome(path)
-}
-
-// readEnvFile reads only regular files, because opening a pipe would block.
-func readEnvFile(dir, path string) ([]byte, error) {
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(dir, path)
-	}
-	info, err := os.Stat(path)
-	switch {
-	case err != nil:
-		return nil, withoutPath(err)
-	case info.IsDir(): // .env is also a common name of a Python environment
-		return nil, fs.ErrNotExist
-	case !info.Mode().IsRegular():
+// read refuses pipes and devices, because opening them could block.
+func (d projectDir) read(name string) ([]byte, error) {
+	if info, err := os.Stat(d.path(name)); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		return nil, errors.New("it is not a regular file")
 	}
-	src, err := readSome(path)
+	f, err := os.Open(d.path(name))
+	if err != nil {
+		return nil, withoutPath(err)
+	}
+	defer f.Close()
+	src, err := io.ReadAll(io.LimitReader(f, maxLocalFile))
 	return src, withoutPath(err)
+}
+
+func (d projectDir) examine(name string) (compose.Entry, error) {
+	abs, err := filepath.Abs(d.path(name))
+	if err != nil {
+		return compose.Entry{}, err
+	}
+	entry, err := compose.Examine(os.DirFS(filepath.Dir(abs)), filepath.Base(abs))
+	return entry, withoutPath(err)
 }
 
 // withoutPath strips the operation and the path from the error of a file that the message names.
@@ -150,7 +148,7 @@ func overrideOf(path string) string {
 	if name := filepath.Base(stem); name == "compose" || name == "docker-compose" {
 		return firstFile(filepath.Join(dir, "compose.override"), filepath.Join(dir, "docker-compose.override"))
 	}
-	return firstFile(stem + ".override")
+	return ""
 }
 
 // firstFile returns the first YAML file that exists with one of the stems, or "".
@@ -167,7 +165,7 @@ func firstFile(stems ...string) string {
 
 var (
 	composeName = regexp.MustCompile(`compose[^/]*\.ya?ml$`)
-	servicesKey = regexp.MustCompile(`(?m)^["']?services["']? *:`)
+	servicesKey = regexp.MustCompile(`(?m)^["']?(services|include)["']? *:`)
 )
 
 // isCompose reports whether src looks like a Compose file.

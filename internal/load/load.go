@@ -64,7 +64,7 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 // readYAML reads a Compose file or the one in a directory, and explains other YAML.
 func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if IsDir(path) {
-		path = ComposeFileIn(path)
+		return l.composeIntents(path, nil)
 	}
 	src, err := readSome(path)
 	if err != nil {

@@ -1,0 +1,59 @@
+package compose
+
+import (
+	"errors"
+	"io/fs"
+	"path"
+)
+
+// Entry describes a local file or directory.
+type Entry struct {
+	Dir   bool
+	Files int  // not counting markers such as .gitkeep; a lower bound if Large or Data is set
+	Large bool // it is too large to be sent with each version of an app
+	Data  bool // it is or has a file of a database, or a directory that the user cannot read
+}
+
+// The most that travels with an app.
+const (
+	maxTravelFiles = 50_000
+	maxTravelBytes = 256 << 20
+)
+
+var (
+	dataFile   = pattern(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|acme\.json|.+\.(db|sqlite3?|rdb|aof|mdb|kdbx))$`)
+	markerFile = pattern(`^\.(gitkeep|keep|gitignore|DS_Store)$`)
+)
+
+// Examine describes a file or directory of a file system, for Options.Examine.
+func Examine(files fs.FS, name string) (e Entry, err error) {
+	info, err := fs.Stat(files, name)
+	switch {
+	case err != nil:
+		return Entry{}, err
+	case info.Mode().IsRegular():
+		return Entry{Files: 1, Large: info.Size() > maxTravelBytes, Data: dataFile().MatchString(path.Base(name))}, nil
+	case !info.IsDir():
+		return Entry{}, errors.New("it is neither a regular file nor a directory")
+	}
+	var size int64
+	e.Dir = true
+	err = fs.WalkDir(files, name, func(_ string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			e.Files, e.Data = e.Files+1, true
+			return nil
+		case d.IsDir() || markerFile().MatchString(d.Name()):
+			return nil
+		}
+		if info, err := d.Info(); err == nil {
+			size += info.Size()
+		}
+		e.Files, e.Data = e.Files+1, e.Data || dataFile().MatchString(d.Name()) && d.Name() != "Thumbs.db"
+		if e.Large = e.Files > maxTravelFiles || size > maxTravelBytes; e.Large {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return e, err
+}

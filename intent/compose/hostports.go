@@ -1,0 +1,109 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+)
+
+// maxHostRange is the longest range of ports that an app on the host's network declares.
+const maxHostRange = 32
+
+// declareHostPorts declares the ports of a copy on the host's network. Those are the ports of the
+// container, because the program listens on them.
+func declareHostPorts(s *service, m mapping) {
+	if m.count > maxHostRange {
+		s.note(m.at, "the ports from %d on are open, but not reserved: a range has at most %d ports", m.target, maxHostRange)
+		return
+	}
+	for number := m.target; number < m.target+m.count; number++ {
+		addHostPort(s, m.at, intent.Port{Static: number, Protocol: m.protocol}, m.label)
+	}
+	if !s.project.HostNetwork { // Docker translates no port with network_mode: host either
+		return
+	}
+	if m.published != "" && portNumber(m.published) != m.target {
+		s.note(m.at, "host port %s is left out: no port is translated, so clients use %d", quote(m.published), m.target)
+	}
+	if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, m.hostIP) {
+		s.differ(m.at, "ports.host_ip", "the address %s cannot be honoured on the host's network: the port is open on all addresses", quote(m.hostIP))
+	}
+}
+
+// addHostPort declares a port, or adds a protocol to it. It returns the name, or "" if the port is
+// left out.
+func addHostPort(s *service, at model.Pos, port intent.Port, label string) string {
+	name := portNamed(s, port.Static)
+	if had, ok := s.app.Ports[name]; !ok {
+		name = portName(s, mapping{label: label, target: port.Static})
+	} else if had.SharesProtocol(port) {
+		return name
+	} else {
+		port.Protocol = intent.ProtocolBoth
+	}
+	if !s.try(at, "ports", func(a *intent.App) { put(&a.Ports, name, port) }) {
+		return ""
+	}
+	s.ports[name] = cmp.Or(s.ports[name], at)
+	return name
+}
+
+// noteSharedPorts reports the ports that containers had apart, and copies on the host's network do not.
+func noteSharedPorts(s *service) {
+	for _, name := range slices.Sorted(maps.Keys(s.ports)) {
+		number := s.app.Ports[name].Static
+		rival := slices.IndexFunc(s.project.services, func(o *service) bool { return o != s && !o.idle() && portNamed(o, number) != "" })
+		switch {
+		case s.idle():
+		case s.app.Copies() > 1:
+			s.note(s.ports[name], "each copy needs a host of its own for port %d", number)
+		case rival >= 0:
+			s.note(s.ports[name], "app %s has port %d too, so the two need different hosts", s.project.services[rival].app.Name, number)
+		}
+	}
+}
+
+// imagePorts are the ports of well-known images, by the last part of their names. Compose files
+// seldom list them, and a reference needs a port.
+var imagePorts = map[string]int{
+	"postgres": 5432, "postgresql": 5432, "postgis": 5432, "pgvector": 5432, "timescaledb": 5432,
+	"mysql": 3306, "mariadb": 3306, "mongo": 27017, "mongodb": 27017,
+	"redis": 6379, "valkey": 6379, "memcached": 11211, "rabbitmq": 5672, "nats": 4222,
+}
+
+// imagePort returns the port that the image of s listens on by default, or 0 if it is not known.
+func imagePort(s *service) int {
+	name, _, _ := strings.Cut(path.Base(s.app.Run.Image), ":")
+	return imagePorts[strings.TrimSuffix(name, "@sha256")]
+}
+
+// ownCommand reports whether the service replaces the command of its image.
+func (s *service) ownCommand() bool { return len(s.app.Run.Command)+len(s.app.Run.Args) > 0 }
+
+// avoidImagePorts keeps a worker from taking the ports of the server whose image it shares. An app
+// without ports gets those of its image, and the two could then never share a host.
+func avoidImagePorts(s *service) {
+	if len(s.app.Ports) > 0 || s.app.Once || s.idle() || s.app.Run.Image == blankImage {
+		return
+	}
+	var twin *service
+	for _, o := range s.project.services {
+		if o == s || o.app.Run.Image != s.app.Run.Image || o.app.Once || o.idle() {
+			continue
+		}
+		twin = o
+		if s.ownCommand() && !s.reached && (len(o.ports) > 0 || !o.ownCommand()) {
+			s.app.Run.NoExpose = true
+			s.note(s.source.Pos, "expose = false keeps the image's ports free for app %s. If this service listens too, list its port in expose", o.app.Name)
+			return
+		}
+	}
+	if twin != nil {
+		s.note(s.source.Pos, "app %s has the same image. If the image exposes a port, the two need different hosts; list the port of each in expose", twin.app.Name)
+	}
+}

@@ -1,0 +1,61 @@
+package compose
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+const header = `# Converted from a Compose project. The comments above an app say what is left to do.
+# Keep this file in the project's directory, and apply it with --set %s.
+`
+
+// print returns the apps as HCL, each below its notes.
+func (p *project) print(notes []Note) ([]byte, error) {
+	out := bytes.NewBufferString(fmt.Sprintf(header, textfile.Escaped(p.Set)))
+	comment := func(app string) {
+		for len(notes) > 0 && notes[0].App == app {
+			writeComment(out, notes[0])
+			notes = notes[1:]
+		}
+	}
+	comment("")
+	for _, s := range p.services {
+		text, err := hcl.Print(intent.Intents{Apps: []intent.App{s.app}})
+		if err != nil {
+			return nil, refuse(s.source.Pos, "service %s: %v", quote(s.source.Key), err)
+		}
+		out.WriteByte('\n')
+		comment(s.app.Name)
+		if out.Write(text); out.Len() > intent.MaxSpec {
+			return nil, tooLarge()
+		}
+	}
+	return out.Bytes(), nil
+}
+
+func tooLarge() error {
+	return refuse(model.Pos{}, "the apps would have more than %d KiB; split the project", intent.MaxSpec>>10)
+}
+
+// writeComment writes a note, wrapped at 100 columns.
+func writeComment(out *bytes.Buffer, n Note) {
+	line := "#"
+	if n.Line > 0 {
+		line = fmt.Sprintf("# %s:%d:", textfile.Escaped(path.Base(n.File)), n.Line)
+	}
+	for word := range strings.FieldsSeq(n.Text) {
+		if len(line)+1+len(word) > 100 {
+			out.WriteString(line + "\n")
+			line = "#  "
+		}
+		line += " " + word
+	}
+	out.WriteString(line + "\n")
+}

@@ -1,0 +1,195 @@
+package compose
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+)
+
+var (
+	secretName  = pattern(`(?i)PASS|SECRET|TOKEN|CREDENTIAL|PRIVATE|SALT|WEBHOOK|_PWD|(KEYS?|AUTH|PW|DSN)(_|$)`)
+	secretValue = pattern(`(?i)://[^/@\s]*:[^@\s]+@|(password|pwd|token|secret|key)=|PRIVATE KEY`)
+	// Variables such as DISABLE_PASSWORD_LOGIN=true and NEXTAUTH_URL hold no password.
+	switchValue = pattern(`(?i)^(|true|false|yes|no|on|off|[01])$`)
+	settingName = pattern(`(?i)_(FILE|PATH|DIR|HOST|PORT|TYPE|EXPIRY|TIMEOUT|LENGTH|DOMAIN)$|AUTH_UR[IL]$`)
+	// passwordAt matches the end of a text after which a password follows.
+	passwordAt = pattern(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
+)
+
+// looksSecret guesses whether the value of a variable is a password.
+func looksSecret(name, value string) bool {
+	return secretName().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
+}
+
+// findPasswords collects the values from outside of the Compose files that are a password in any
+// place. before is the preceding word of a command.
+func (p *project) findPasswords(n *model.Node, before string) {
+	for _, part := range n.Parts {
+		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
+			(looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || passwordAt().MatchString(before[max(0, len(before)-200):])) {
+			put(&p.passwords, part, true)
+		}
+		before += part.Text
+	}
+	before = ""
+	for _, child := range n.All() {
+		p.findPasswords(child, before)
+		if before = ""; strings.HasPrefix(child.Text, "-") && child.Key == "" {
+			before = child.Text + " "
+		}
+	}
+}
+
+func (p *project) hasPassword(n *model.Node) bool {
+	return slices.ContainsFunc(n.Parts, func(part model.Part) bool { return p.passwords[part] })
+}
+
+// markPasswords marks the lines with a password, and those of the keys above them within their service.
+func (p *project) markPasswords(n *model.Node, depth int) (found bool) {
+	found = p.hasPassword(n) || secretValue().MatchString(n.Text)
+	for _, child := range n.All() {
+		found = p.markPasswords(child, depth+1) || found
+	}
+	if found && depth > 2 {
+		put(&p.secret, n.Pos, true)
+	}
+	return found
+}
+
+// inlines reports whether passwords stand in the apps, in place of secrets of the mesh.
+func (p *project) inlines() bool { return p.Earlier && p.Direct || p.Secrets && !p.Direct }
+
+// value returns a text for a command, a variable or a file. Each password in it becomes a secret.
+func (s *service) value(n *model.Node) string {
+	if len(n.Parts) == 0 || s.project.inlines() {
+		return intent.Literal(n.Text)
+	}
+	var out, text strings.Builder // text holds the pieces since the last secret
+	for _, part := range n.Parts {
+		if !s.project.passwords[part] {
+			text.WriteString(part.Text)
+			continue
+		}
+		out.WriteString(intent.Literal(text.String()) + s.ownSecret(n.Pos, part.Variable, []byte(part.Text)))
+		text.Reset()
+	}
+	return out.String() + intent.Literal(text.String())
+}
+
+// ownSecret gives the app a secret of the project, and returns the placeholder of its value.
+func (s *service) ownSecret(at model.Pos, label string, value []byte) string {
+	p := s.project
+	differs := func(name string) bool {
+		had, ok := p.secrets[name]
+		return ok && !bytes.Equal(had, value)
+	}
+	taken := func(name string) bool {
+		set, exists := p.SecretSets[name]
+		return exists && set != p.Set || differs(name)
+	}
+	name := p.meshWide(label, taken)
+	if differs(plainName(p.Set + "-" + label)) { // the env files of two services may have the same variable
+		name = p.meshWide(s.source.Key+"-"+label, taken)
+	}
+	p.secrets[name] = value
+	return s.useSecret(at, name)
+}
+
+// useSecret declares a secret of the mesh, and returns the placeholder of its value.
+func (s *service) useSecret(at model.Pos, name string) string {
+	if _, has := s.app.Secrets[name]; !has {
+		if err := s.change(func(a *intent.App) { put(&a.Secrets, name, intent.Secret{}) }); err != nil {
+			s.lack(at, "secret %s: %s", name, reason(err))
+			return Blank
+		}
+	}
+	return intent.SecretValue(name)
+}
+
+// noteOpenSecrets reports the passwords that readers of the apps see, and the secrets that the
+// user of the HCL has to set.
+func (p *project) noteOpenSecrets() {
+	switch {
+	case !p.Direct && len(p.secrets) > 0:
+		p.add(finding{}, "before apply, set these secrets with ganglion secret set NAME: %s", strings.Join(slices.Sorted(maps.Keys(p.secrets)), ", "))
+	case !p.inlines() || len(p.passwords) == 0:
+	case p.Direct:
+		p.add(finding{}, "passwords are part of the apps, so plan and apply may print them; apply --convert makes them secrets")
+	default:
+		p.add(finding{}, "the HCL holds passwords; remove them before you share it")
+	}
+}
+
+// readSecrets converts each secret of a service to a file with the value of a secret of the mesh.
+func readSecrets(s *service, list *model.Node) {
+	for _, n := range list.All() {
+		name := n.Get("source").String()
+		if content, ok := secretContent(s, n.Pos, name); ok {
+			addFile(s, n, "secrets", "/run/secrets", intent.File{Content: content})
+		}
+	}
+}
+
+func secretContent(s *service, at model.Pos, name string) (string, bool) {
+	p, declared := s.project, s.project.model.Root.Get("secrets", name)
+	value := []byte(declared.Get("content").String())
+	switch file := declared.Get("file").String(); {
+	case declared.Get("external").True():
+		name = plainName(cmp.Or(declared.Get("name").String(), name))
+		if _, exists := p.SecretSets[name]; !exists && p.SecretSets != nil {
+			s.lack(at, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
+		}
+		return s.useSecret(at, name), true
+	case file != "":
+		var err error
+		if value, err = p.ReadFile(p.localPath(file)); err != nil {
+			s.lack(at, "read the file %s of secret %s: %v", quote(file), quote(name), err)
+			return "", false
+		}
+	case declared.Get("content") == nil:
+		s.lack(at, "secret %s has no value; give it a file, or set the variable of its environment", quote(name))
+		return "", false
+	}
+	if len(value) == 0 {
+		return "", true
+	}
+	return s.ownSecret(at, name, value), true
+}
+
+// readConfigs converts each config of a service to a file.
+func readConfigs(s *service, list *model.Node) {
+	for _, n := range list.All() {
+		name := n.Get("source").String()
+		switch declared := s.project.model.Root.Get("configs", name); {
+		case declared.Get("file") != nil:
+			source := s.project.localPath(declared.Get("file").Text)
+			if _, err := s.project.Examine(source); err != nil {
+				s.lack(n.Pos, "read the file %s of config %s: %v", quote(source), quote(name), err)
+			}
+			addFile(s, n, "configs", "/", intent.File{Source: source})
+		case declared.Get("content") != nil:
+			addFile(s, n, "configs", "/", intent.File{Content: s.value(declared.Get("content"))})
+		default:
+			s.differ(n.Pos, "configs", "config %s cannot be honoured: the mesh has no external configs; give it a file or a content", quote(name))
+		}
+	}
+}
+
+// addFile declares the file of a secret or a config. dir is the directory of a relative target.
+func addFile(s *service, n *model.Node, key, dir string, f intent.File) {
+	target := cmp.Or(n.Get("target").String(), n.Get("source").String())
+	if !path.IsAbs(target) {
+		target = path.Join(dir, target)
+	}
+	f.Mode, f.Owner = fileMode(n.Get("mode").String()), n.Get("uid").String()
+	if gid := n.Get("gid").String(); gid != "" {
+		f.Owner = cmp.Or(f.Owner, "0") + ":" + gid
+	}
+	s.try(n.Pos, key, func(a *intent.App) { put(&a.Files, path.Clean(target), f) })
+}
