@@ -29,7 +29,7 @@ var house = map[string]room{
 	"intent":         {pure: false, why: "the vocabulary: everyone imports it, it imports nobody; Main does the only input and output"},
 	"intent/hcl":     {may: []string{"intent", "intent/expr", "internal/textfile"}, why: "a way to write intents, ignorant of what runs them"},
 	"intent/expr":    {may: []string{"intent"}, pure: true, why: "expressions, within the bounds of the vocabulary: topology and reflexes share them"},
-	"intent/compose": {may: []string{"intent", "intent/expr", "intent/hcl", "internal/textfile"}, pure: true, why: "converts text to text; the caller reads the files"},
+	"intent/compose": {may: []string{"intent", "intent/compose/model", "intent/expr", "intent/hcl", "internal/textfile"}, pure: true, why: "converts text to text; the caller reads the files"},
 	"intent/cron":    {pure: true, why: "times of schedules alone; the zones it reads are data of the system"},
 
 	"intent/compose/model": {may: []string{"intent", "internal/textfile"}, pure: true, why: "reads Compose files as Compose does, ignorant of apps; the caller reads the files"},

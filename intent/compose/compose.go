@@ -195,9 +195,9 @@ func pattern(expr string) func() *regexp.Regexp {
 }
 
 // put sets a key of a map, and makes the map if it is nil.
-func put[V any](m *map[string]V, key string, v V) {
+func put[K comparable, V any](m *map[K]V, key K, v V) {
 	if *m == nil {
-		*m = map[string]V{}
+		*m = map[K]V{}
 	}
 	(*m)[key] = v
 }

@@ -27,7 +27,7 @@ func stores(r Result) string {
 			list = append(list, fmt.Sprint(a.Name, " with ", a.Place.With))
 		}
 	}
-	return strings.ReplaceAll(strings.Join(list, ", "), "p-", "")
+	return strings.NewReplacer("up-", "up-", "p-", "").Replace(strings.Join(list, ", "))
 }
 
 func volumeProject(services string) string {
@@ -47,7 +47,7 @@ func TestSharedVolumes(t *testing.T) {
 		`a: ["up:/a"], deploy: {mode: replicated-job}}, b: ["up:/b"]}`:                      "a:up@/a from b, b:up@/b shared",
 		`a: ["/srv/m:/a"]}, b: ["/srv/m/x:/b:ro"]}, c: ["/srv/n:/c:ro"]}`:                   "a:state@, b with [a]",
 		"a: [\"/a\"]}, b: {image: x, volumes_from:\n[a]}":                                   "a:a@/a shared, b:a@/a from a",
-		`a: ["up:/a"]}, b: [{type: volume, source: up, target: /b, volume: {subpath: s}}]}`: "a:up@/a shared, b:us@/b from a:up/s",
+		`a: ["up:/a"]}, b: [{type: volume, source: up, target: /b, volume: {subpath: s}}]}`: "a:up@/a shared, b:up-s@/b from a:up/s",
 	} {
 		if got := stores(must(t, volumeProject(services), Options{Direct: true})); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", services, got, want)
