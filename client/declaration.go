@@ -53,7 +53,7 @@ func (d Declaration) checkDeclares(verb string) error {
 }
 
 // Validate checks a declaration as Apply does before it asks the mesh, local packages and image
-// archives included. It asks no agent and no registry. Likely mistakes become warnings.
+// archives included. It asks no agent and no registry, and builds nothing. Likely mistakes become warnings.
 func (c *Client) Validate(ctx context.Context, d Declaration) error {
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
@@ -63,6 +63,11 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 	in := &dep.decl.Intents
 	if err := dep.images.resolve(ctx, in, func(r intent.Run) bool { return intent.IsImagePath(r.Image) && r.Digest == "" }); err != nil {
 		return err
+	}
+	for _, job := range buildJobs(in, d.Path) {
+		if err := job.checkContext(); err != nil { // the image may have been pushed
+			c.notifyf(NoticeWarning, "%v", err)
+		}
 	}
 	if err := api.CheckDeclared(*in); err != nil {
 		return err

@@ -33,8 +33,8 @@ type Deployment struct {
 	pushed   bool
 }
 
-// Prepare packs the local packages of a declaration and resolves its images. It changes nothing in
-// the mesh. The caller must close the Deployment.
+// Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
+// nothing in the mesh. The caller must close the Deployment.
 func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error) {
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {

@@ -55,13 +55,14 @@ type imageSet struct {
 	mesh   api.Images
 	online bool // an agent can be asked for the images that the mesh has
 	images []*resolvedImage
+	built  []builtImage
 
 	requireRegistry bool
 }
 
 // hasImages reports whether any app runs an image.
 func hasImages(in intent.Intents) bool {
-	return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.Image != "" })
+	return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.Image != "" || a.Run.Build != nil })
 }
 
 // resolveOnline resolves the images of in for the agent's mesh. It sends nothing.
@@ -72,7 +73,15 @@ func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) error 
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
-	return s.resolve(ctx, in, anyImage)
+	return s.resolveAll(ctx, in)
+}
+
+// resolveAll runs the builds of in, and resolves all its images.
+func (s *imageSet) resolveAll(ctx context.Context, in *intent.Intents) error {
+	if err := s.build(ctx, in); err != nil {
+		return err
+	}
+	return s.resolve(ctx, in, func(intent.Run) bool { return true })
 }
 
 // connect reads the images and the architectures of the agent's mesh, once.
@@ -89,8 +98,6 @@ func (s *imageSet) connect(ctx context.Context) (err error) {
 	s.online = true
 	return nil
 }
-
-func anyImage(intent.Run) bool { return true }
 
 var errNoImageHosts = errors.New("no host of the mesh can run images: that needs an agent of this release that runs as root, on amd64 or arm64")
 
@@ -144,7 +151,9 @@ func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage,
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
 		return im.name == run.Image && im.pinned == run.Digest && (im.kept == nil || im.digest == before.Digest)
 	})
-	if i >= 0 {
+	if built := s.builtFor(app); built != nil {
+		im = built
+	} else if i >= 0 {
 		im = s.images[i]
 	} else if im, err = s.load(ctx, app); err != nil {
 		return nil, err

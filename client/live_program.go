@@ -212,6 +212,8 @@ func (p *LiveProgram) image(digest string) *resolvedImage {
 func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
+	case app.Run.Build != nil: // live.Pinned refuses it
+		return nil
 	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
 		return nil
 	case len(p.pins) == intent.MaxPins:

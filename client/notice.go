@@ -16,6 +16,7 @@ type NoticeKind string
 const (
 	NoticeProgress NoticeKind = "progress" // replaces the last progress; an empty text ends it. Indented lines are details
 	NoticeLayer    NoticeKind = "layer"    // a layer of an image was sent, or the mesh has it already
+	NoticeBuild    NoticeKind = "build"    // a line of the output of docker, podman or buildah
 	NoticePushed   NoticeKind = "pushed"   // a package or an image, with its digest
 	NoticeWarning  NoticeKind = "warning"  // the call goes on, but the result may surprise
 	NoticeNote     NoticeKind = "note"     // input that is left out, or a rollback that has begun

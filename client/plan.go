@@ -65,7 +65,7 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	}
 	defer dep.Close()
 	dep.images.mesh = api.ImagesOf(b.State, b.Seen)
-	if err := dep.images.resolve(ctx, &dep.decl.Intents, anyImage); err != nil {
+	if err := dep.images.resolveAll(ctx, &dep.decl.Intents); err != nil {
 		return Preview{}, err
 	}
 	if err := dep.beginPlan(); err != nil {

@@ -19,7 +19,9 @@ func (in Intents) LocalArtifacts() []Problem {
 			out = append(out, Problem{appPath(i, a) + ".run.artifact", quote(a.Run.Artifact) +
 				" is a path, and hosts know packages by their digest alone: ganglion apply pushes it; or push it with ganglion artifact push and name the sha256:… that it prints"})
 		}
-		if a.Run.UnresolvedImage() {
+		if a.Run.Build != nil {
+			out = append(out, Problem{appPath(i, a) + ".run.build", "hosts build no images: declare the app with ganglion apply, which builds and pushes the image"})
+		} else if a.Run.UnresolvedImage() {
 			out = append(out, Problem{appPath(i, a) + ".run.image", quote(a.Run.Image) +
 				" is not resolved, and hosts ask no registry: declare the app with ganglion apply, which sets run.digest and run.layers"})
 		}

@@ -1,12 +1,76 @@
 package intent
 
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
 // Build makes the image of an app on the client, with docker, podman or buildah. Run.Image is the
-// name of the result. apply removes Build, so the mesh never stores it.
+// name of the result; its default is the name of the app. apply removes Build, so the mesh never
+// stores it.
+//
+// Its texts hold no placeholders. Both "${" and LiteralOpen reach the builder as "${".
 type Build struct {
-	Context    string            `json:"context"`              // a local directory, or what else the builder takes
+	Context    string            `json:"context"`              // a local directory, or the URL of a repository or a tar; default "."
 	Dockerfile string            `json:"dockerfile,omitempty"` // relative to Context; default: the builder's
 	Inline     string            `json:"inline,omitempty"`     // the text of a Dockerfile
 	Target     string            `json:"target,omitempty"`     // a stage
 	Args       map[string]string `json:"args,omitempty"`
 	Options    []string          `json:"options,omitempty"` // more words for the builder: --no-cache
+}
+
+// maxInline is the size limit of Build.Inline.
+const maxInline = 256 << 10
+
+// checkBuild validates the build of a Run whose defaults are filled.
+func (r Run) checkBuild(run field) {
+	b, f := r.Build, run.at("build")
+	switch {
+	case b == nil:
+		return
+	case r.Artifact != "":
+		f.fail("an app runs an image or a package; keep one of build and artifact")
+	case r.Digest != "" || len(r.Layers) > 0:
+		f.fail("run.digest pins an image, and build makes a new one; keep one of them")
+	case IsImagePath(r.Image) || strings.HasPrefix(r.Image, "sha256:") || strings.Contains(r.Image, "@"):
+		run.at("image").fail("with build, it names the result; write a name such as shop:1.2, or leave it out")
+	case b.Inline != "" && b.Dockerfile != "":
+		f.at("inline").fail("inline and dockerfile exclude each other; keep one of them")
+	}
+	f.at("context").text(b.Context, MaxText)
+	f.at("dockerfile").text(b.Dockerfile, MaxText)
+	f.at("target").text(b.Target, MaxText)
+	f.at("inline").buildText(b.Inline, maxInline)
+	if len(b.Args) > MaxEnv || len(b.Options) > MaxArgv {
+		f.fail("at most %d args and %d options are allowed", MaxEnv, MaxArgv)
+		return
+	}
+	for _, name := range sortedKeys(b.Args) {
+		at := f.at("args").key(name)
+		if name == "" || len(name) > MaxText || strings.ContainsFunc(name, func(c rune) bool { return c == '=' || c == ' ' || !unicode.IsPrint(c) }) {
+			at.fail("%s is not the name of an ARG", quote(name))
+		}
+		at.buildText(b.Args[name], MaxWord)
+	}
+	for i, word := range b.Options {
+		at := f.at("options").item(i)
+		if at.buildText(word, MaxWord); word == "--" || i == 0 && !strings.HasPrefix(word, "-") {
+			at.fail("%s is not an option; write one such as --no-cache", quote(word))
+		}
+	}
+}
+
+// buildText validates a text for the builder. It may hold the variables of a Dockerfile, but no
+// placeholder: the client cannot fill one in.
+func (f field) buildText(s string, most int) {
+	if len(s) > most {
+		f.fail("%d bytes; at most %d are allowed", len(s), most)
+		return
+	}
+	if !utf8.ValidString(s) || strings.ContainsRune(s, 0) {
+		f.fail("%s is not UTF-8 without NUL", quote(s))
+	} else if names, err := Placeholders(s); err == nil && len(names) > 0 {
+		f.fail("${%s} has no value during a build; pass it to the copy in run.env", names[0])
+	}
 }

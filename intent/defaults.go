@@ -69,6 +69,9 @@ func (a App) WithDefaults() App {
 		one := 1
 		a.Count = &one
 	}
+	if a.Run.Build != nil {
+		orElse(&a.Run.Image, a.Name)
+	}
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
 		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.Ports))

@@ -58,7 +58,9 @@ func IsImagePath(s string) bool {
 
 // UnresolvedImage reports whether apply has yet to resolve the image. The mesh never receives
 // such an app.
-func (r Run) UnresolvedImage() bool { return r.Image != "" && (r.Digest == "" || len(r.Layers) == 0) }
+func (r Run) UnresolvedImage() bool {
+	return r.Build != nil || r.Image != "" && (r.Digest == "" || len(r.Layers) == 0)
+}
 
 // IsRootUser reports whether a user of an image, as in Run.User, names root.
 func IsRootUser(user string) bool {

@@ -54,7 +54,7 @@ func (a App) withoutDefaults() App {
 	unless(&a.Update.OnFailure, plain.Update.OnFailure)
 	unless(&a.Disconnect.Policy, plain.Disconnect.Policy)
 	unless(&a.Disconnect.Grace, plain.Disconnect.Grace)
-	if a.Run.Layers = nil; a.Run.Image == "" { // the default of an image is not known here
+	if a.Run.Layers = nil; a.Run.Image == "" && a.Run.Build == nil { // the default of an image is not known here
 		unless(&a.Stop.Signal, plain.Stop.Signal)
 	}
 	unless(&a.Stop.Grace, plain.Stop.Grace)

@@ -21,6 +21,7 @@ func (a App) check(f field) {
 	a.checkKind(f)
 	a = a.WithDefaults()
 	a.Run.check(f.at("run"), a.Ports)
+	a.Run.checkBuild(f.at("run"))
 	checkSettings(f.at("run"), a)
 	a.checkContainer(f.at("run"))
 	a.checkNames(f)

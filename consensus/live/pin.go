@@ -18,6 +18,9 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 	}
 	in = sorted(in)
 	for i, app := range in.Apps {
+		if app.Run.Build != nil {
+			return in, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
+		}
 		if app.Run.Image == "" && !app.Run.LocalArtifact() {
 			continue
 		}

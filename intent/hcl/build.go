@@ -1,6 +1,8 @@
 package hcl
 
 import (
+	"cmp"
+
 	"github.com/hashicorp/hcl/v2"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -25,7 +27,7 @@ func (s section) build(b *intent.Build) {
 		return
 	}
 	s.block("build", func(s section) {
-		s.text("context", b.Context)
+		s.text("context", cmp.Or(b.Context, ".")) // an empty block would be left out
 		s.text("dockerfile", b.Dockerfile)
 		s.text("inline", b.Inline)
 		s.text("target", b.Target)

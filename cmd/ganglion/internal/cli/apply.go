@@ -51,7 +51,8 @@ pushed first. The committed app names it by the digest of its content. Signature
 beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
 
 A run.image is resolved here, with the logins of docker, and its layers are pushed
-like packages. Hosts never ask a registry.
+like packages. Hosts never ask a registry. An image with run.build is built here
+first, by docker, podman or buildah.
 
 With --live, PATH is a Go program that calls intent.Live, or a static executable. The
 mesh stores it, and the leader applies its output whenever what it reads changes.`,

@@ -27,7 +27,8 @@ func planCommand(c *cli) *cobra.Command {
 		Long: `Shows the changes of apply PATH as a diff. With --lose and --drain it shows the
 effect of losing or draining hosts: the copies that would move, find no place or
 be down, and the capacity left on each host. PATH and these flags can be
-combined. Nothing is changed.
+combined. Nothing in the mesh is changed. An image with run.build is built on this
+machine, to see whether it differs.
 
 With --lose it also says how much each copy with volumes would lose, and how it
 would start again from its mirror or its backup.

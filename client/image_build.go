@@ -1,0 +1,225 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/workload/image/source"
+)
+
+// buildJob is one run of the builder, for all apps with an equal build.
+type buildJob struct {
+	context string   // an absolute path, or a URL
+	words   []string // the options, other than the tags and the platform
+	inline  string
+	apps    []*intent.App
+}
+
+// buildJobs returns the distinct builds of in, in the order of their first apps.
+func buildJobs(in *intent.Intents, path string) (jobs []*buildJob) {
+	for i := range in.Apps {
+		if in.Apps[i].Run.Build == nil {
+			continue
+		}
+		job := newBuildJob(*in.Apps[i].Run.Build, path)
+		if at := slices.IndexFunc(jobs, func(j *buildJob) bool { return j.tag() == job.tag() }); at >= 0 {
+			job = jobs[at]
+		} else {
+			jobs = append(jobs, job)
+		}
+		job.apps = append(job.apps, &in.Apps[i])
+	}
+	return jobs
+}
+
+// newBuildJob joins each value to its option by "=", so that no value can be taken for an option.
+func newBuildJob(b intent.Build, path string) *buildJob {
+	plain := func(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
+	job := &buildJob{context: b.Context, inline: plain(b.Inline)}
+	if !job.remote() {
+		job.context, _ = filepath.Abs(resolveFrom(path, b.Context)) // without a working directory, checkContext fails
+		if b.Dockerfile != "" && !filepath.IsAbs(b.Dockerfile) {
+			b.Dockerfile = filepath.Join(job.context, b.Dockerfile) // docker would look in the working directory
+		}
+	}
+	for _, word := range b.Options {
+		job.words = append(job.words, plain(word))
+	}
+	switch {
+	case b.Inline != "":
+		job.words = append(job.words, "--file=-")
+	case b.Dockerfile != "":
+		job.words = append(job.words, "--file="+b.Dockerfile)
+	}
+	if b.Target != "" {
+		job.words = append(job.words, "--target="+b.Target)
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.Args)) {
+		job.words = append(job.words, "--build-arg="+name+"="+plain(b.Args[name]))
+	}
+	return job
+}
+
+func (j *buildJob) remote() bool {
+	return slices.ContainsFunc([]string{"https://", "http://", "git://", "ssh://", "git@"}, func(p string) bool { return strings.HasPrefix(j.context, p) })
+}
+
+// tag names the result in the builder's store. Each build has its own, so that two applies at once
+// cannot take each other's result, and so that an app named nginx does not replace its base image.
+func (j *buildJob) tag() string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", j.context, j.words, j.inline))
+	return fmt.Sprintf("localhost/ganglion-build:%x", sum[:8])
+}
+
+func (j *buildJob) checkContext() error {
+	if j.remote() || load.IsDir(j.context) {
+		return nil
+	}
+	return api.Invalidf("app.%s.run.build.context: %s is not a directory", j.apps[0].Name, textfile.AsTyped(j.context))
+}
+
+// imageOf returns the name of an app's image.
+func imageOf(app *intent.App) string { return cmp.Or(app.Run.Image, app.Name) }
+
+// build runs the builds of in, and replaces each by the name of its result. Without a builder, the
+// name must be that of a pushed image.
+func (s *imageSet) build(ctx context.Context, in *intent.Intents) error {
+	jobs := buildJobs(in, s.path)
+	if len(jobs) == 0 {
+		return nil
+	}
+	b, lacking := s.client.findBuilder(ctx)
+	for _, job := range jobs {
+		var err error
+		if errors.Is(lacking, errNoBuilder) {
+			err = s.checkPushed(job, lacking)
+		} else {
+			err = cmp.Or(lacking, job.checkContext())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, job := range jobs {
+		if lacking == nil {
+			im, err := s.runBuild(ctx, b, job)
+			if err != nil {
+				return fmt.Errorf("app.%s.run.build: %w; nothing was changed", job.apps[0].Name, err)
+			}
+			s.images = append(s.images, im)
+			for _, app := range job.apps {
+				s.built = append(s.built, builtImage{app.Name, imageOf(app), im})
+			}
+		}
+		for _, app := range job.apps {
+			app.Run.Image, app.Run.Build = imageOf(app), nil
+		}
+	}
+	return nil
+}
+
+// checkPushed refuses a build without a builder, unless its images were pushed.
+func (s *imageSet) checkPushed(job *buildJob, cause error) error {
+	for _, app := range job.apps {
+		name := imageOf(app)
+		if s.pushed(name) == "" {
+			return fmt.Errorf("app.%s.run.build: %w; install docker, podman or buildah, or build %s elsewhere and push it: docker save %[3]s | ganglion image push %[3]s", app.Name, cause, name)
+		}
+		s.client.notifyf(NoticeNote, "app %s is not built, because %v; it runs the image that was pushed as %s", app.Name, cause, name)
+	}
+	return nil
+}
+
+// runBuild builds for one architecture of the hosts: that of this machine, if a host has it.
+func (s *imageSet) runBuild(ctx context.Context, b builder, job *buildJob) (*resolvedImage, error) {
+	name := imageOf(job.apps[0])
+	archs, args := s.archsFor(name), append([]string{"build"}, job.words...)
+	chosen := slices.ContainsFunc(job.words, func(w string) bool { return strings.HasPrefix(w, "--platform") })
+	if !chosen && !slices.Contains(archs, runtime.GOARCH) {
+		args = append(args, "--platform=linux/"+archs[0])
+	}
+	args = append(args, "--tag="+job.tag())
+	for _, app := range job.apps {
+		if tag := "--tag=" + app.Run.Image; app.Run.Image != "" && !slices.Contains(args, tag) { // a later build may begin FROM it
+			args = append(args, tag)
+		}
+	}
+	s.client.notifyf(NoticeNote, "building %s with %s", name, b.name)
+	cmd := b.command(ctx, append(args, "--", job.context)...)
+	cmd.Stdin = strings.NewReader(job.inline)
+	if !job.remote() {
+		cmd.Dir = job.context // for relative paths in the options
+	}
+	if err := b.run(ctx, cmd, func(line string) { s.client.notifyf(NoticeBuild, "  %s", line) }); err != nil {
+		return nil, err
+	}
+	src, err := s.readBuilt(ctx, b, job.tag(), archs)
+	if err != nil {
+		return nil, err
+	}
+	if s.online {
+		s.client.warnOfArchs(name, src)
+	}
+	for i := range src.Image.Platforms {
+		src.Image.Platforms[i].ID = "" // it covers the time of the build, which is no change
+	}
+	im, err := newResolvedImage(name, src.Image, src)
+	if err != nil {
+		src.Close()
+	}
+	return im, err
+}
+
+func (s *imageSet) readBuilt(ctx context.Context, b builder, tag string, archs []string) (*source.Source, error) {
+	defer s.client.progress("")
+	s.client.progress("reading the image from " + b.name)
+	dir, err := os.MkdirTemp("", "ganglion-build-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir) // the source keeps the file open
+	file := filepath.Join(dir, "image.tar")
+	if err := b.save(ctx, tag, file); err != nil {
+		return nil, err
+	}
+	src, err := source.File(ctx, file, archs)
+	if err != nil {
+		return nil, fmt.Errorf("read the image from %s: %w", b.name, escapedError{err})
+	}
+	return src, nil
+}
+
+// builtImage is the result of an app's build.
+type builtImage struct {
+	app, name string
+	image     *resolvedImage
+}
+
+// builtFor returns the result of an app's build, or else that of the first build of the image that
+// the app names. It returns nil if there is none.
+func (s *imageSet) builtFor(app intent.App) *resolvedImage {
+	i := slices.IndexFunc(s.built, func(b builtImage) bool { return b.app == app.Name })
+	if want, err := source.Name(app.Run.Image); i < 0 && err == nil && app.Run.Digest == "" {
+		i = slices.IndexFunc(s.built, func(b builtImage) bool {
+			name, _ := source.Name(b.name)
+			return name == want
+		})
+	}
+	if i < 0 {
+		return nil
+	}
+	return s.built[i].image
+}
