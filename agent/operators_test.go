@@ -143,7 +143,7 @@ func readAll(ctx context.Context, c *api.Client, target string) (string, error) 
 
 func checkSeesOnlyWeb(t *testing.T, h *host, ann *api.Client) {
 	for path, showsWeb := range map[string]bool{
-		"/v1/status": true, "/v1/local/status": true, "/v1/intents": true, "/v1/intents?set=all": true, "/v1/reflexes": true,
+		"/v1/status": true, "/v1/local/status": true, "/v1/intents": true, "/v1/intents?set=all": true, "/v1/sets": true, "/v1/reflexes": true,
 		"/v1/local/reflexes": true, "/v1/usage": true, "/v1/local/usage": true, "/v1/events": true, "/v1/local/events": true,
 		"/v1/local/freeze": false, "/v1/mesh": false,
 	} {

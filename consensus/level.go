@@ -57,24 +57,32 @@ func (n *Node) CheckLevel(ctx context.Context, cmd topology.Command) error {
 	if !errors.As(err, &above) || above.Needs > n.machine.release.Level {
 		return err
 	}
+	all := n.UsableLevel(ctx)
+	if all < above.Needs {
+		return err
+	}
+	return n.raiseLevel(ctx, all)
+}
+
+// UsableLevel returns the highest level that a command may have: that of the mesh, or at the
+// leader the one that every server understands.
+func (n *Node) UsableLevel(ctx context.Context) uint {
+	have := n.State().Level()
 	wait, cancel := context.WithTimeout(ctx, levelWait)
 	defer cancel()
 	tick := time.NewTicker(levelTick)
 	defer tick.Stop()
 	for {
 		r := n.raft.Load()
-		if r == nil || r.State() != raft.Leader {
-			return err
+		if have >= n.machine.release.Level || r == nil || r.State() != raft.Leader {
+			return have
 		}
 		if all, known := n.levels.in(r.CurrentTerm()); known {
-			if all < above.Needs {
-				return err
-			}
-			return n.raiseLevel(ctx, all)
+			return max(have, all)
 		}
 		select {
 		case <-wait.Done():
-			return err
+			return have
 		case <-tick.C:
 		}
 	}

@@ -76,6 +76,6 @@ func (r ApplyRequest) WhatIf(in intent.Intents, voters []string) (topology.WhatI
 		return what, nil
 	}
 	far, err := Far(in)
-	what.Put = &topology.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Far: far}
+	what.Put = &topology.PutIntents{Intents: in, Set: r.Set, Prune: r.Prune, Keep: r.Keep, Far: far}
 	return what, err
 }

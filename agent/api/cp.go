@@ -13,12 +13,16 @@ type CpStart struct {
 	// Path is VOLUME or VOLUME/PATH, or the absolute path at which the copy sees a file of a volume.
 	Path string `json:"path"`
 	Into bool   `json:"into,omitempty"` // the client sends the files
+	// Fill, with Into and in place of Path, names a volume that gets the files as its first content,
+	// with their owners. The volume appears in one step, and only if it does not exist yet.
+	Fill string `json:"fill,omitempty"`
 }
 
 // CpEnd is the last frame of the answer. Without Error, all files were sent, or are on disk.
 type CpEnd struct {
 	Error   string `json:"error,omitempty"`
 	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
+	Exists  bool   `json:"exists,omitempty"`  // Error says that the volume of Fill exists
 }
 
 // Cp is like Exec for files of copy n, or of the only copy if n is "". The first frame of in is a

@@ -192,6 +192,9 @@ type ApplyRequest struct {
 	Set         string         `json:"set,omitempty"`
 	Prune       bool           `json:"prune,omitempty"`
 	PartVolumes bool           `json:"part_volumes,omitempty"` // consent to Preview.Parted
+	Take        bool           `json:"take,omitempty"`         // consent to take intents from other sets
+	Keep        []string       `json:"keep,omitempty"`         // apps that Prune leaves
+	AwaitData   []string       `json:"await_data,omitempty"`   // apps that are placed, and stay stopped until they are started
 	Lose        []string       `json:"lose,omitempty"`         // plan only
 	Drain       []string       `json:"drain,omitempty"`        // plan only
 }

@@ -16,10 +16,12 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
@@ -117,6 +119,31 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 
 // WriteFiles puts the stream r at the path p of a copy, as filecopy.Unpack does.
 func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, clearDir ClearFunc) error {
+	return k.write(ctx, id, p, r, clearDir, false)
+}
+
+// assignmentWait bounds how long FillVolume waits for the assignment of its copy.
+const assignmentWait = 30 * time.Second
+
+// ErrVolumeExists is the error of FillVolume for a volume that has a directory.
+var ErrVolumeExists = errors.New("the volume exists already")
+
+// FillVolume makes a volume of a copy from the stream r of a directory. The files of an image's
+// copy keep their owners.
+func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader, clearDir ClearFunc) error {
+	if err := intent.CheckName(volume); err != nil {
+		return err
+	}
+	arrival, cancel := context.WithTimeout(ctx, assignmentWait)
+	defer cancel()
+	for { // the leader has just placed the copy
+		if _, _, err := k.assignedHere(id); err == nil || !pause.For(arrival, 50*time.Millisecond) {
+			return k.write(ctx, id, volume, r, clearDir, true)
+		}
+	}
+}
+
+func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, clearDir ClearFunc, first bool) error {
 	a, moving, err := k.assignedHere(id)
 	if err != nil {
 		return err
@@ -133,10 +160,13 @@ func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r
 	}
 	unpack := func(volume *os.Root) error {
 		defer volume.Close()
-		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: true})
+		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: !first || a.Spec.Run.Image == "", Whole: first})
 	}
 	volume, err := k.openVolume(id, dir)
-	if err == nil {
+	if err == nil && first {
+		volume.Close()
+		err = ErrVolumeExists
+	} else if err == nil {
 		err = unpack(volume)
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = k.makeVolume(a, dir, unpack)

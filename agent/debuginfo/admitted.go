@@ -29,7 +29,7 @@ var admitted = map[string]string{
 	"intent.Volume":       "OnLoss",
 
 	"topology.App":             "Version Set Stable",
-	"topology.AppStatus":       "App Kind Version State FailedCopy WhyCopy AwaitedJob Needs OneHost",
+	"topology.AppStatus":       "App Kind Version State FailedCopy WhyCopy AwaitedJob Needs OneHost Set ServiceName",
 	"topology.Applied":         "Version By Outcome",
 	"topology.CopyData":        "Copy Host OlderHost",
 	"topology.CopyKey":         "App",

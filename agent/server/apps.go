@@ -69,7 +69,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkDeclaration(r, state, req, in), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
+	if err := cmp.Or(checkDeclaration(r, state, req, in), checkTaking(state, req), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
 	warnings, err := api.Warnings(in, state.Declared(""))
@@ -81,6 +81,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 		return nil, err
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
+	put.Keep, put.AwaitData = req.Keep, req.AwaitData
 	if why := topology.CheckDependencies(state, put); why != nil {
 		return nil, mesh.Rejection(why)
 	}
@@ -249,7 +250,7 @@ func checkPlan(r *http.Request, state *topology.State, req api.ApplyRequest, in 
 			return api.Errorf(api.CodeNotFound, "plan: no host %q in mesh %s (ganglion hosts)", host, state.MeshName())
 		}
 	}
-	return checkOwner(r, state, "apply", req.Set, topology.KeysOf(in)...)
+	return cmp.Or(checkOwner(r, state, "apply", req.Set, topology.KeysOf(in)...), checkTaking(state, req))
 }
 
 // postSecretRollout declares the apps as they are, with the current values of some secrets.

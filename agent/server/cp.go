@@ -2,8 +2,10 @@ package server
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 
@@ -55,7 +57,7 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "copy files of %s: the request names no path", id))
 		return
 	}
-	told := events.AppFilesCopied{Path: commandText([]string{start.Path}), Direction: "out of", By: requester(r)}
+	told := events.AppFilesCopied{Path: commandText([]string{cmp.Or(start.Fill, start.Path)}), Direction: "out of", By: requester(r)}
 	if start.Into {
 		told.Direction = "into"
 	}
@@ -64,7 +66,10 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // seen at the next write
 	var end api.CpEnd
-	if start.Into {
+	if start.Into && start.Fill != "" {
+		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body}, s.clear)
+		end.Exists = errors.Is(err, data.ErrVolumeExists)
+	} else if start.Into {
 		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body}, s.clear)
 	} else {
 		out := bufio.NewWriterSize(api.FrameWriter{W: whileActive{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)

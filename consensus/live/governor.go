@@ -97,7 +97,7 @@ func wholeHold(in Input) (topology.Hold, bool) {
 		case set == "":
 			return topology.Hold{Kind: topology.HoldFailed, Why: key + " was declared outside of the program; apply the program again to hand it over"}, true
 		default:
-			return topology.Hold{Kind: topology.HoldFailed, Why: fmt.Sprintf("%s belongs to the set %s; choose another name, or move it to this set with ganglion apply --set %s", key, set, in.Program.Set)}, true
+			return topology.Hold{Kind: topology.HoldFailed, Why: fmt.Sprintf("%s belongs to the set %s; choose another name, or move it to this set with ganglion apply --set %s --take", key, set, in.Program.Set)}, true
 		}
 	}
 	return topology.Hold{}, false

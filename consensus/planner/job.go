@@ -96,6 +96,14 @@ func (p *jobPlanner) finishRunMove(a *appPlan, c *copyPlan) {
 
 // nextRun begins a run that is due or requested, and places or moves the current run.
 func (p *jobPlanner) nextRun(a *appPlan) {
+	if a.AwaitsData && !a.has(0) && !p.draft.full() { // the stopped copy receives the files
+		n := a.need(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
+		if target, why := p.placements.target(n); target != nil {
+			p.draft.add(a, n.placeOn(target, a.Version))
+		} else {
+			p.draft.unplaced(n.key, why)
+		}
+	}
 	if a.Stopped {
 		return
 	}

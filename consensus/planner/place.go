@@ -119,10 +119,10 @@ func (c *copyPlan) refits(version string) bool {
 
 // fill places the copies that have no host.
 func (p *placementPlanner) fill(a *appPlan) {
-	if a.Stopped {
+	if a.Stopped && !a.AwaitsData {
 		return
 	}
-	if a.awaited != nil && a.Stable == "" { // there is no other version to place
+	if a.awaited != nil && a.Stable == "" && !a.AwaitsData { // there is no other version to place
 		if !a.Spec.PerHost {
 			p.allUnplaced(a, a.vacancies(), a.awaitedWhy())
 		}

@@ -29,6 +29,15 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
 		}
 		st := &list[len(list)-1]
+		st.Set, st.ServiceName = a.Set, a.Spec.Service
+		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
+			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
+			if list := reasons[st.App]; len(list) > 0 {
+				st.Copies = append(st.Copies, topology.CopyStatus{
+					ID: list[0].Copy.String(), Version: a.Version, State: topology.CopyPending, Ports: map[string]int{}, Why: list[0].Reason,
+				})
+			}
+		}
 		a.markAwaited(st)
 		sb.addData(a, st)
 		st.OneHost = view.crowdedHost(a)

@@ -102,7 +102,7 @@ func (ed *appEditor) store(c PutIntents) *Rejected {
 	}
 	if c.Prune {
 		for e := range values(ed.state.apps) {
-			if e.Set == c.Set && !named[e.Spec.Name] {
+			if c.Prunes(e.Set, e.Spec.Name) && !named[e.Spec.Name] {
 				ed.drop(e.Spec.Name)
 			}
 		}
@@ -110,6 +110,7 @@ func (ed *appEditor) store(c PutIntents) *Rejected {
 	if ed.state.apps.Len() > MaxApps {
 		return reject(RejectLimit, "apply: the mesh would have %d apps, the limit is %d", ed.state.apps.Len(), MaxApps)
 	}
+	ed.awaitData(c.AwaitData)
 	return nil
 }
 
@@ -141,6 +142,11 @@ func checkPut(c PutIntents) *Rejected {
 			return reject(RejectInvalid, "apply app %s: count %d is not within 0 and %d", spec.Name, *n, intent.MaxCopies)
 		}
 		seen[spec.Name] = true
+	}
+	for _, name := range c.AwaitData {
+		if !seen[name] {
+			return reject(RejectInvalid, "apply: await_data names the app %q, which is not declared with it", Clip(name))
+		}
 	}
 	return nil
 }
@@ -230,6 +236,10 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
 		next.haltJob()
+		if e.AwaitsData && !c.Stopped {
+			next.AwaitsData = false
+			ed.endAwaitData(next)
+		}
 	} else {
 		key := CopyKey{c.App, *c.N}
 		if *c.N < 0 || *c.N >= intent.MaxCopies || !ed.tx.placed(key) {

@@ -95,6 +95,9 @@ type PutIntents struct {
 	Set     string            `json:"set,omitempty"`
 	Prune   bool              `json:"prune,omitempty"`
 	At      int64             `json:"at,omitempty"` // Unix seconds by the proposer's clock, for the history alone
+	// Keep lists the apps that Prune leaves. AwaitData lists those that get App.AwaitsData.
+	Keep      []string `json:"keep,omitempty"`
+	AwaitData []string `json:"await_data,omitempty"`
 	// Far lists, by RuleKey, the reflexes in Intents that have mesh-wide actions. They are
 	// staged when they are new or changed.
 	Far     []string `json:"far,omitempty"`

@@ -184,6 +184,8 @@ var features = []Feature{
 	},
 	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
 	{Level: RetentionLevel, Name: "the service name of an app", Fields: []string{"intent.App.Service"}},
+	{Level: RetentionLevel, Name: "--prune beside services of an inactive profile", Fields: []string{"topology.PutIntents.Keep"}},
+	{Level: RetentionLevel, Name: "--copy-data", Fields: []string{"topology.PutIntents.AwaitData", "topology.App.AwaitsData"}},
 	{Level: RetentionLevel, Name: "a network of an app", Fields: []string{"intent.App.Networks"}},
 	{Level: RetentionLevel, Name: "the count of a port", Fields: []string{"intent.Port.Count", "topology.ServicePort.Count"}},
 	{

@@ -69,6 +69,10 @@ type App struct {
 	Rollout       Rollout `json:"rollout,omitzero"`
 	Job           Job     `json:"job,omitzero"` // of kinds once and schedule
 
+	// AwaitsData is set with Stopped while a client copies the first files into volumes. The copies
+	// are placed, so that they have homes. A start of the app clears it.
+	AwaitsData bool `json:"awaits_data,omitempty"`
+
 	// History is the last versions that users asked for, oldest first, the
 	// present one last: at most MaxHistory of them.
 	History []Applied `json:"history,omitempty"`

@@ -186,7 +186,7 @@ func Changes(s *State, put PutIntents) []intent.Change {
 		named[a.Name] = true
 	}
 	for _, a := range s.Apps() {
-		if named[a.Spec.Name] || put.Prune && put.Set != "" && a.Set == put.Set {
+		if named[a.Spec.Name] || put.Prunes(a.Set, a.Spec.Name) {
 			old.Apps = append(old.Apps, a.Spec)
 		}
 	}

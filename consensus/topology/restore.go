@@ -215,6 +215,7 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 	now, _ := ed.state.apps.Get([]byte(name))
 	next := now.App
 	next.Set, next.Stopped, next.StoppedCopies = saved.Set, saved.Stopped, saved.StoppedCopies
+	next.AwaitsData = next.AwaitsData && next.Stopped
 	if next.Set == now.Set && next.Stopped == now.Stopped && slices.Equal(next.StoppedCopies, now.StoppedCopies) {
 		return nil
 	}

@@ -9,14 +9,17 @@ import (
 )
 
 // CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
-// would not be declared. The proposer calls it; Apply does not.
+// would not be declared, or repeat a service name. The proposer calls it; Apply does not.
 func CheckDependencies(s *State, put PutIntents) *Rejected {
+	if r := checkServices(s, put); r != nil {
+		return r
+	}
 	if !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {
 		return nil
 	}
 	declared := map[string]intent.App{}
 	for e := range values(s.apps) {
-		if !put.Prune || e.Set != put.Set {
+		if !put.Prunes(e.Set, e.Spec.Name) {
 			declared[e.Spec.Name] = e.Spec
 		}
 	}

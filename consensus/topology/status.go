@@ -34,6 +34,13 @@ type AppStatus struct {
 	Rollout Rollout      `json:"rollout,omitzero"` // under way, or how the last one ended
 	Frozen  bool         `json:"frozen,omitempty"`
 
+	// Set is the set of the app, such as a Compose project. ServiceName is its name there, if it
+	// declares one.
+	Set         string `json:"set,omitempty"`
+	ServiceName string `json:"service_name,omitempty"`
+	// AwaitsData is set while the app is stopped until apply --copy-data has copied its files.
+	AwaitsData bool `json:"awaits_data,omitempty"`
+
 	// FailedCopy is the copy whose failure is Rollout.Reason. WhyCopy is the copy whose present
 	// reason Why repeats. Each is empty if there is no such copy.
 	FailedCopy string `json:"failed_copy,omitempty"`

@@ -69,6 +69,9 @@ func (p *packer) entry(in *os.Root, name, as string, info fs.FileInfo) error {
 
 func (p *packer) header(h *tar.Header, info fs.FileInfo) error {
 	h.Mode, h.ModTime, h.Format = int64(info.Mode().Perm()), info.ModTime(), tar.FormatPAX
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		h.Uid, h.Gid, h.Mode = int(st.Uid), int(st.Gid), int64(st.Mode&0o7777)
+	}
 	return p.out.WriteHeader(h)
 }
 

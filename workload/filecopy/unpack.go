@@ -26,6 +26,10 @@ type Options struct {
 	Name string
 	// Inherit makes a process of root give each entry the owner of the directory that it is put into.
 	Inherit bool
+	// Whole makes the destination a replica of the directory "." of the stream. The destination gets
+	// its mode, and directories keep their setgid and sticky bits. Without Inherit, a process of root
+	// keeps the numeric owners too.
+	Whole bool
 }
 
 // Unpack puts the file or directory of a stream into dest if that is a directory of root, and
@@ -34,6 +38,9 @@ type Options struct {
 // Each file and each new directory gets its name only when it is complete and flushed.
 func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), inherit: opt.Inherit && os.Geteuid() == 0}
+	if u.whole = opt.Whole; u.whole {
+		opt.Name, u.owners = ".", !opt.Inherit && os.Geteuid() == 0
+	}
 	defer u.abort()
 	h, err := u.next()
 	if err != nil {
@@ -44,6 +51,9 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	}
 	if err := u.first(root, dest, h); err != nil {
 		return err
+	}
+	if u.whole {
+		u.last().made, u.last().name = h, "."
 	}
 	for {
 		h, err := u.next()
@@ -63,6 +73,8 @@ type unpacker struct {
 	in      *tar.Reader
 	buf     []byte
 	inherit bool
+	whole   bool
+	owners  bool         // entries keep their owners
 	open    []*directory // the one that takes the first entry, then those down to the last entry
 }
 
@@ -144,8 +156,9 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	case tar.TypeReg:
 		err = u.write(temp, h)
 	case tar.TypeSymlink:
-		if err = in.Symlink(h.Linkname, temp); err == nil && u.inherit {
-			err = in.Lchown(temp, in.uid, in.gid)
+		err = in.Symlink(h.Linkname, temp)
+		if uid, gid, ok := u.owner(in, h); ok && err == nil {
+			err = in.Lchown(temp, uid, gid)
 		}
 	default:
 		err = errors.New("only files, directories and symbolic links are copied")
@@ -171,14 +184,26 @@ func (u *unpacker) write(name string, h *tar.Header) error {
 	return cmp.Or(err, f.Close())
 }
 
+// owner returns the owner that a new entry of in gets, if it is not the user of the process.
+func (u *unpacker) owner(in *directory, h *tar.Header) (uid, gid int, ok bool) {
+	if u.owners {
+		return h.Uid, h.Gid, true
+	}
+	return in.uid, in.gid, u.inherit
+}
+
 // describe gives the new entry name of in its owner, mode and time, and flushes it.
 func (u *unpacker) describe(f *os.File, in *directory, name string, h *tar.Header) error {
-	if u.inherit {
-		if err := f.Chown(in.uid, in.gid); err != nil {
+	if uid, gid, ok := u.owner(in, h); ok {
+		if err := f.Chown(uid, gid); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(f.Chmod(fs.FileMode(h.Mode).Perm()), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
+	kept := fs.ModePerm
+	if u.whole && h.Typeflag == tar.TypeDir {
+		kept |= fs.ModeSetgid | fs.ModeSticky
+	}
+	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
 }
 
 // mkdir makes a directory. One inside a new directory needs no temporary name of its own.

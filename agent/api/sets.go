@@ -1,0 +1,28 @@
+package api
+
+import "github.com/ganglion-mesh/ganglion/consensus/topology"
+
+// Sets is the answer of GET /v1/sets.
+type Sets struct {
+	Apps []SetApp `json:"apps"` // by name
+
+	// These say how a Compose project can run. Only a leader sets them, and only for ?able=true.
+	Level       uint `json:"level,omitempty"`        // the highest level that all voters understand
+	OwnNetworks bool `json:"own_networks,omitempty"` // false: no host can give a copy its own network
+}
+
+// SetApp is an app with its names within its set.
+type SetApp struct {
+	App     string `json:"app"`
+	Set     string `json:"set,omitempty"`
+	Service string `json:"service,omitempty"`
+}
+
+// SetsIn lists the apps of a state with their sets.
+func SetsIn(state *topology.State) Sets {
+	sets := Sets{Apps: []SetApp{}}
+	for _, a := range state.Apps() {
+		sets.Apps = append(sets.Apps, SetApp{App: a.Spec.Name, Set: a.Set, Service: a.Spec.Service})
+	}
+	return sets
+}

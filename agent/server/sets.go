@@ -1,0 +1,60 @@
+package server
+
+import (
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// getSets lists the apps with their sets. With ?able=true it adds what the mesh can run.
+func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
+	if r.URL.Query().Get("able") != "true" {
+		state, err := s.raft.Settled(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		return visibleSets(r, state), nil
+	}
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	sets := visibleSets(r, state)
+	sets.Level, sets.OwnNetworks = state.Level(), mayRunOwnNetworks(obs)
+	if node := s.raft.Node(); node != nil {
+		sets.Level = node.UsableLevel(r.Context())
+	}
+	return sets, nil
+}
+
+// mayRunOwnNetworks reports false only if hosts have reported, and none of them can.
+func mayRunOwnNetworks(obs topology.Observations) bool {
+	reported := false
+	for _, h := range obs.Hosts {
+		if h.Reported && h.NoNetwork == "" {
+			return true
+		}
+		reported = reported || h.Reported
+	}
+	return !reported
+}
+
+func (s *leaderlessAPI) getSets(r *http.Request, state *topology.State) (any, error) {
+	return visibleSets(r, state), nil
+}
+
+func visibleSets(r *http.Request, state *topology.State) api.Sets {
+	sets := api.SetsIn(state)
+	sets.Apps = visible(r, sets.Apps, func(a api.SetApp) string { return a.App })
+	return sets
+}
+
+// checkTaking refuses a request that takes intents from another set without the consent to that.
+func checkTaking(state *topology.State, req api.ApplyRequest) error {
+	if why := state.CheckTaking(req.Set, req.Intents); why != nil && !req.Take {
+		return mesh.Rejection(why)
+	}
+	return nil
+}

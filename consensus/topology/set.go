@@ -1,0 +1,83 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Prunes reports whether the command removes an app of a set unless it declares that app.
+func (c PutIntents) Prunes(set, app string) bool {
+	return c.Prune && c.Set != "" && set == c.Set && !slices.Contains(c.Keep, app)
+}
+
+// CheckTaking refuses an apply of a set that declares intents of another set. The proposer calls
+// it. Apply does not, because logs of earlier releases have such commands.
+func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
+	for _, key := range KeysOf(in) {
+		if owner, _ := s.SetOf(key); set != "" && owner != "" && owner != set {
+			return Taking(set, owner, key)
+		}
+	}
+	return nil
+}
+
+// Taking is the refusal of an apply of set that declares the intent key of the set owner.
+func Taking(set, owner, key string) *Rejected {
+	what := "app " + key
+	if kind, name, ok := strings.Cut(key, "/"); ok {
+		what = kind + " " + name
+	}
+	return reject(RejectConflict, "apply set %s: %s belongs to the set %s; give it another name, or say --take to replace it and move it to %[1]s", Clip(set), what, owner)
+}
+
+// checkServices refuses an apply after which two apps of a set would have the same service name.
+func checkServices(s *State, put PutIntents) *Rejected {
+	type name struct{ set, service string }
+	declared := map[string]bool{}
+	for _, spec := range put.Intents.Apps {
+		declared[spec.Name] = true
+	}
+	apps := map[name]string{}
+	for e := range values(s.apps) {
+		if !declared[e.Spec.Name] && !put.Prunes(e.Set, e.Spec.Name) {
+			apps[name{e.Set, cmp.Or(e.Spec.Service, e.Spec.Name)}] = e.Spec.Name
+		}
+	}
+	for _, spec := range put.Intents.Apps {
+		set, _ := s.SetOf(spec.Name)
+		key := name{cmp.Or(put.Set, set), cmp.Or(spec.Service, spec.Name)}
+		if other, taken := apps[key]; taken {
+			return reject(RejectInvalid, "apply app %s: app %s of the same set has the service name %q too; change one of the names, or apply the app with another --set", spec.Name, other, key.service)
+		}
+		apps[key] = spec.Name
+	}
+	return nil
+}
+
+// awaitData stops the apps that wait for their first files, except those that a user has stopped.
+func (ed *appEditor) awaitData(apps []string) {
+	for _, name := range apps {
+		e, _ := ed.state.apps.Get([]byte(name))
+		if e.Stopped {
+			continue
+		}
+		next := e.App
+		next.Stopped, next.AwaitsData, next.Modified = true, true, ed.tx.index
+		next.haltJob()
+		ed.tx.setApp(next)
+		ed.tx.syncStopped(next)
+	}
+}
+
+// endAwaitData removes the placements that an app got only to receive its files. Their homes stay.
+// The planner then places the copies by the usual rules: a job when it is due, and an app after its job.
+func (ed *appEditor) endAwaitData(a App) {
+	for _, p := range collect(prefixed(ed.state.copies, a.Spec.Name)) {
+		if a.IsJob() && a.Job.Run.Index == 0 || !a.IsJob() && a.Stable == "" {
+			ed.tx.unplace(p.Key())
+		}
+	}
+}
