@@ -115,6 +115,9 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 	}
 	for _, a := range sl.Assignments {
 		add(a.Spec.Run, true)
+		for _, source := range a.Spec.Sources() {
+			add(topology.Package{Artifact: source}.Run(), true)
+		}
 	}
 	for _, p := range sl.Packages {
 		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || k.runsImages))

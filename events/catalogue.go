@@ -72,7 +72,7 @@ func Catalogue() []Kind {
 		kindOf[AppPlaced](app), kindOf[AppUnplaced](app), kindOf[AppStarted](app),
 		kindOf[AppReady](app), kindOf[AppUnhealthy](app), kindOf[AppExited](app),
 		kindOf[AppRestarted](app), kindOf[AppStopped](app), kindOf[AppMoved](app),
-		kindOf[AppFenced](app), kindOf[AppNeedsHuman](app), kindOf[AppAfterTimeout](app), kindOf[AppReloaded](app), kindOf[AppDataRemoved](app),
+		kindOf[AppFenced](app), kindOf[AppNeedsHuman](app), kindOf[AppAfterTimeout](app), kindOf[AppFilesKept](app), kindOf[AppReloaded](app), kindOf[AppDataRemoved](app),
 		kindOf[AppExec](app),
 		kindOf[AppFilesCopied](app),
 

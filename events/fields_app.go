@@ -88,11 +88,18 @@ type AppAfterTimeout struct {
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
-// AppReloaded: the running copy has got new values of its secrets, without a restart.
+// AppFilesKept: the source of a volume has changed in files that the app had changed too. The app's files stay.
+type AppFilesKept struct {
+	Volume string   `json:"volume"`         // its name
+	Files  []string `json:"files"`          // the first of them, as paths in the volume
+	More   int      `json:"more,omitempty"` // how many others there are
+}
+
+// AppReloaded: the running copy has got new values of its secrets, or new files, without a restart.
 type AppReloaded struct {
 	Pid     int    `json:"pid"`              // of the copy's first process
 	Version string `json:"version"`          // that the copy has now
-	Signal  string `json:"signal,omitempty"` // SIGHUP, if a changed secret has on_change = "signal"
+	Signal  string `json:"signal,omitempty"` // SIGHUP, if a changed secret or file has on_change = "signal"
 }
 
 // AppDataRemoved: the copy is gone for good, and its host has set its data aside.

@@ -35,6 +35,7 @@ func (AppStopped) EventType() string      { return "app.stopped" }
 func (AppMoved) EventType() string        { return "app.moved" }
 func (AppFenced) EventType() string       { return "app.fenced" }
 func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
+func (AppFilesKept) EventType() string    { return "app.files_kept" }
 func (AppReloaded) EventType() string     { return "app.reloaded" }
 func (AppNeedsHuman) EventType() string   { return "app.needs_human" }
 func (AppDataRemoved) EventType() string  { return "app.data_removed" }

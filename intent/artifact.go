@@ -19,6 +19,11 @@ func (in Intents) LocalArtifacts() []Problem {
 			out = append(out, Problem{appPath(i, a) + ".run.artifact", quote(a.Run.Artifact) +
 				" is a path, and hosts know packages by their digest alone: ganglion apply pushes it; or push it with ganglion artifact push and name the sha256:… that it prints"})
 		}
+		a.eachSource(func(field, source string) {
+			if LocalSource(source) {
+				out = append(out, Problem{appPath(i, a) + "." + field, quote(source) + " is a path, and hosts know files by their digest alone: declare the app with ganglion apply, which pushes them"})
+			}
+		})
 		if a.Run.Build != nil {
 			out = append(out, Problem{appPath(i, a) + ".run.build", "hosts build no images: declare the app with ganglion apply, which builds and pushes the image"})
 		} else if a.Run.UnresolvedImage() {

@@ -81,6 +81,7 @@ func (a App) WithDefaults() App {
 	if a.Restart.On == RestartOnExit || a.Restart.On == RestartOnFailure && (a.Once || a.Schedule != "") {
 		a.Restart.On = "" // the default of its kind, which must not change the version
 	}
+	a.Files = normalFiles(a.Files)
 	orElse(&a.Restart.Limit, 5)
 	orElse(&a.Restart.Window, 10*Minute)
 	orElse(&a.Restart.BackoffMax, 60*Second)

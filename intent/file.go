@@ -1,7 +1,18 @@
 package intent
 
+import (
+	"fmt"
+	"maps"
+	"math"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
 // File is a file or a directory that travels with an app. Its key in App.Files is the path at which
-// the copy sees it. It has a Source or a Content.
+// the copy sees it: absolute, or relative to ${files.dir}. It has a Source or a Content; with
+// neither it is an empty file.
 type File struct {
 	// Source is a local file or directory. apply packs it, and replaces it by sha256:….
 	Source string `json:"source,omitempty"`
@@ -9,10 +20,198 @@ type File struct {
 	Content string `json:"content,omitempty"`
 	Mode    string `json:"mode,omitempty"`  // octal; default: that of Source, or 0444
 	Owner   string `json:"owner,omitempty"` // UID or UID:GID
-	// Writable lets the copy change the file. The changes last until its next version or its next host.
+	// Writable lets the copy change the file. The changes last until the file's declaration changes,
+	// or the copy leaves its host.
 	Writable bool   `json:"writable,omitempty"`
 	OnChange string `json:"on_change,omitempty"` // as of a Secret; default restart
 }
 
 // MaxFiles is how many files and directories an app may declare.
 const MaxFiles = 64
+
+// MaxContent is the size limit of File.Content, in bytes.
+const MaxContent = 128 << 10
+
+// PlaceholderFilesDir is the directory of the files whose key is relative.
+const PlaceholderFilesDir = "files.dir"
+
+// Permissions returns Mode as a number. ok is false if Mode is empty or invalid.
+func (f File) Permissions() (mode uint32, ok bool) {
+	n, err := strconv.ParseUint(f.Mode, 8, 32)
+	return uint32(n), err == nil && n <= 0o777
+}
+
+// IDs returns Owner as numbers; gid is -1 if Owner has none. ok is false if Owner is empty or invalid.
+func (f File) IDs() (uid, gid int, ok bool) {
+	id := func(s string) (int, bool) {
+		n, err := strconv.ParseUint(s, 10, 32)
+		return int(n), err == nil && n <= math.MaxInt32
+	}
+	user, group, both := strings.Cut(f.Owner, ":")
+	if uid, ok = id(user); !ok || !both {
+		return uid, -1, ok
+	}
+	gid, ok = id(group)
+	return uid, gid, ok
+}
+
+// Secrets returns the secrets whose values stand in Content.
+func (f File) Secrets() (names []string) {
+	all, _ := Placeholders(f.Content) // Validate reports the error
+	for _, placeholder := range all {
+		if name, ok := ParseSecretValue(placeholder); ok {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// LocalSource reports whether the Source of a File or a Volume is a path that apply has yet to pack.
+func LocalSource(source string) bool { return source != "" && !strings.HasPrefix(source, "sha256:") }
+
+// SourcePin returns the name of a live program's pin for the Source of a File or a Volume.
+func SourcePin(source string) string { return "source " + source }
+
+// Sources returns the sources of the files and volumes of a, sorted and without duplicates.
+func (a App) Sources() (list []string) {
+	a.eachSource(func(_, source string) { list = append(list, source) })
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+func (a App) eachSource(found func(field, source string)) {
+	for _, key := range sortedKeys(a.Files) {
+		if source := a.Files[key].Source; source != "" {
+			found("files."+FieldKey(key)+".source", source)
+		}
+	}
+	for _, name := range sortedKeys(a.Volumes) {
+		if source := a.Volumes[name].Source; source != "" {
+			found("volumes."+FieldKey(name)+".source", source)
+		}
+	}
+}
+
+// WithSources returns a with each local source replaced by the result of pack. directory is set
+// for the source of a volume. An error begins with the path of the field. It does not change a.
+func (a App) WithSources(pack func(source string, directory bool) (string, error)) (_ App, err error) {
+	a.Files, a.Volumes = maps.Clone(a.Files), maps.Clone(a.Volumes)
+	for _, key := range sortedKeys(a.Files) {
+		if f := a.Files[key]; LocalSource(f.Source) {
+			if f.Source, err = pack(f.Source, false); err != nil {
+				return a, fmt.Errorf("files.%s.source: %w", FieldKey(key), err)
+			}
+			a.Files[key] = f
+		}
+	}
+	for _, name := range sortedKeys(a.Volumes) {
+		if v := a.Volumes[name]; LocalSource(v.Source) {
+			if v.Source, err = pack(v.Source, true); err != nil {
+				return a, fmt.Errorf("volumes.%s.source: %w", FieldKey(name), err)
+			}
+			a.Volumes[name] = v
+		}
+	}
+	return a, nil
+}
+
+// normalFiles gives equal declarations one spelling.
+func normalFiles(files map[string]File) map[string]File {
+	files = maps.Clone(files)
+	for key, f := range files {
+		if mode, ok := f.Permissions(); ok {
+			f.Mode = fmt.Sprintf("%04o", mode)
+		}
+		unless(&f.OnChange, OnChangeRestart)
+		files[key] = f
+	}
+	return files
+}
+
+func (a App) checkFiles(f field) {
+	for _, name := range sortedKeys(a.Volumes) {
+		v, at := a.Volumes[name], f.at("volumes").key(name).at("source")
+		if at.source(v.Source); v.Source != "" && v.From != "" {
+			at.fail("the files of this volume belong to %s; give the source to that volume", quote(v.From))
+		}
+	}
+	if len(a.Files) > MaxFiles {
+		f.at("files").fail("%d files; at most %d are allowed, and one source may be a whole directory", len(a.Files), MaxFiles)
+		return
+	}
+	relative := false
+	for _, key := range sortedKeys(a.Files) {
+		at := f.at("files").key(key)
+		a.checkFilePath(at, key)
+		a.Files[key].check(at, a)
+		relative = relative || !path.IsAbs(key)
+	}
+	a.eachPlaceholder(PlaceholderFilesDir, f, func(at field, _ string) {
+		if !relative {
+			at.fail(`${%s}: the app has no file with a relative path; add one, as in file "app.conf" { … }`, PlaceholderFilesDir)
+		}
+	})
+}
+
+func (a App) checkFilePath(f field, key string) {
+	before := len(f.scope.problems)
+	f.text(key, MaxText)
+	_, mounted := a.Mounts[key]
+	switch {
+	case len(f.scope.problems) > before:
+		return
+	case key == "/" || path.Clean(key) == "." || !local(key):
+		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", quote(key), PlaceholderFilesDir)
+	case path.Clean(key) != key:
+		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))
+	case slices.ContainsFunc(systemPaths, func(dir string) bool { return within(key, dir) }):
+		f.fail("%s belongs to the kernel; choose another path", quote(key))
+	case mounted:
+		f.fail("a mount has the path %s too; keep one", quote(key))
+	}
+	for _, name := range sortedKeys(a.Volumes) {
+		if key != "" && a.Volumes[name].Path == key {
+			f.fail("volume %s has the path %s too; keep one, or give the volume a source", quote(name), quote(key))
+		}
+	}
+	for _, other := range sortedKeys(a.Files) {
+		if other != key && other != "" && within(key, other) && (a.Files[other].Source == "" || !path.IsAbs(key)) {
+			f.fail("%s lies in the file %s; give them separate paths", quote(key), quote(other))
+		}
+	}
+}
+
+func (file File) check(f field, a App) {
+	f.at("source").source(file.Source)
+	switch content := f.at("content"); {
+	case file.Source != "" && file.Content != "":
+		content.fail("source and content exclude each other; keep one")
+	case len(file.Content) > MaxContent:
+		content.fail("%d bytes; at most %d are allowed; put the text into a file, and name that as source", len(file.Content), MaxContent)
+	default:
+		content.filledUpTo(file.Content, MaxContent, a.Ports)
+	}
+	if _, ok := file.Permissions(); !ok && file.Mode != "" {
+		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, quote(file.Mode))
+	}
+	if _, _, ok := file.IDs(); !ok && file.Owner != "" {
+		f.at("owner").fail(`%s is not UID or UID:GID in numbers, as in "999:999"`, quote(file.Owner))
+	}
+	if onChange := f.at("on_change"); file.OnChange != "" {
+		onChange.word(file.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
+		if a.Once || a.Schedule != "" {
+			onChange.fail("a job reads its files when a run starts; leave on_change out")
+		}
+	}
+}
+
+// source validates the Source of a File or a Volume.
+func (f field) source(s string) {
+	f.text(s, MaxText)
+	switch {
+	case strings.HasPrefix(s, "sha256:") && !digestForm.MatchString(s):
+		f.fail("%s is not sha256: and 64 hex digits", quote(s))
+	case strings.Contains(s, "://"):
+		f.fail("%s is not fetched; download it, and name the local file", quote(s))
+	}
+}

@@ -82,6 +82,13 @@ func (m *Mesh) Pin(run Run) {
 	}
 }
 
+// PinSource is Pin for the Source of a File or a Volume.
+func (m *Mesh) PinSource(source string) {
+	if m.live != nil {
+		m.live.pinSource(source)
+	}
+}
+
 // Limits replaces the default limits of a live program. `apply --live` stores them, so a later
 // run of the program cannot raise them.
 func (m *Mesh) Limits(limits LiveLimits) {
@@ -149,6 +156,9 @@ func (e *evaluation) declare(a App) {
 	switch {
 	case len(e.out.Missing) > 0: // it is left out, and apply must still push what it runs
 		e.pin(a.Run)
+		for _, source := range a.Sources() {
+			e.pinSource(source)
+		}
 	case len(e.reasons) > 0:
 		if e.out.Because == nil {
 			e.out.Because = map[string]string{}
@@ -160,6 +170,12 @@ func (e *evaluation) declare(a App) {
 func (e *evaluation) pin(run Run) {
 	if run.Source() != "" && !slices.ContainsFunc(e.out.Pins, func(p Run) bool { return p.Source() == run.Source() }) {
 		e.out.Pins = append(e.out.Pins, run)
+	}
+}
+
+func (e *evaluation) pinSource(source string) {
+	if LocalSource(source) && !slices.Contains(e.out.Sources, source) {
+		e.out.Sources = append(e.out.Sources, source)
 	}
 }
 

@@ -24,9 +24,10 @@ type Output struct {
 	Missing []Read `json:"missing,omitempty"`
 	// Because gives the reason for each app, as in "jobs_waiting was 912".
 	Because map[string]string `json:"because,omitempty"`
-	// Pins and Limits count only in the run of `apply --live`.
-	Pins   []Run      `json:"pins,omitempty"`
-	Limits LiveLimits `json:"limits,omitzero"`
+	// Pins, Sources and Limits count only in the run of `apply --live`.
+	Pins    []Run      `json:"pins,omitempty"`
+	Sources []string   `json:"sources,omitempty"` // of files and volumes, to be pinned
+	Limits  LiveLimits `json:"limits,omitzero"`
 }
 
 // LiveLimits bound what a live program does by itself. Zero means the default.
@@ -73,8 +74,8 @@ func (o Output) validate() error { return asError(o.ownProblems()) }
 func (o Output) ownProblems() []Problem {
 	var sc scope
 	f := sc.root()
-	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins) > MaxPins {
-		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins), MaxReads, MaxPins)
+	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins)+len(o.Sources) > MaxPins {
+		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins)+len(o.Sources), MaxReads, MaxPins)
 		return sc.problems
 	}
 	for i, r := range o.Reads {
@@ -82,6 +83,9 @@ func (o Output) ownProblems() []Problem {
 	}
 	for i, r := range o.Missing {
 		r.check(f.at("missing").item(i))
+	}
+	for i, source := range o.Sources {
+		f.at("sources").item(i).source(source)
 	}
 	for i, run := range o.Pins {
 		if run.Image != "" {

@@ -80,7 +80,7 @@ func expand(s string, check func(name string) error, value func(name string) (st
 // CheckPlaceholder reports why name cannot stand between ${ and }.
 func CheckPlaceholder(name string) error {
 	switch name {
-	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir:
+	case PlaceholderCopy, PlaceholderHostName, PlaceholderHostAddr, PlaceholderStateDir, PlaceholderFilesDir:
 		return nil
 	}
 	for _, prefix := range []string{PortPlaceholder, SecretPlaceholder} {
@@ -105,7 +105,7 @@ func CheckPlaceholder(name string) error {
 
 // placeholderHelp lists the placeholders. It also shows how to expand other variables,
 // because a command has no shell.
-const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME}, ${copy.n}, ${host.name}, ${host.addr} and ${state.dir}; ` +
+const placeholderHelp = `there are ${port.NAME}, ${app.NAME.PORT}, ${secret.NAME}, ${copy.n}, ${host.name}, ${host.addr}, ${files.dir} and ${state.dir}; ` +
 	`other variables are for a shell to fill in: ["sh", "-c", "exec PROGRAM $NAME"]; a literal ${ is $${ in HCL, ${$}{ in JSON`
 
 // PortEnv is the environment variable that carries the port of that name.

@@ -41,6 +41,7 @@ func (a App) check(f field) {
 		c.check(checks.item(i), a)
 	}
 	a.checkSecrets(f)
+	a.checkFiles(f)
 	a.checkLife(f)
 	a.checkAfter(f)
 	checkJob(f, a)

@@ -97,10 +97,12 @@ func (f field) text(s string, most int) {
 
 // filled validates a string that may hold placeholders. Only a NUL, which no
 // program could receive, is refused in it.
-func (f field) filled(s string, ports map[string]Port) {
+func (f field) filled(s string, ports map[string]Port) { f.filledUpTo(s, MaxWord, ports) }
+
+func (f field) filledUpTo(s string, most int, ports map[string]Port) {
 	switch {
-	case len(s) > MaxWord:
-		f.fail("%d bytes; at most %d are allowed", len(s), MaxWord)
+	case len(s) > most:
+		f.fail("%d bytes; at most %d are allowed", len(s), most)
 		return
 	case !utf8.ValidString(s) || strings.ContainsRune(s, 0):
 		f.fail("%s is not UTF-8 without NUL", quote(s))

@@ -99,6 +99,9 @@ func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
 		if v.Path == "" {
+			if was := made.Volumes[name]; was.Path == "" {
+				v.Source = was.Source
+			}
 			volumes[name] = v
 		}
 	}

@@ -159,6 +159,7 @@ const (
 	NoteReloaded   NoteKind = "reloaded"
 
 	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
+	NoteFilesKept    NoteKind = "files_kept"    // likewise
 )
 
 // Note is an event. Its kind decides which fields are set.

@@ -75,6 +75,14 @@ type SecretsDriver interface {
 	SecretFiles() SecretFiles
 }
 
+// FilesKeeper is an optional interface of SecretFiles, for the files of an app.
+type FilesKeeper interface {
+	// ReserveFiles returns the user of a copy, and a directory in memory for its files that hold
+	// secrets. The caller makes that directory. dir is empty if the host has no such place. Both
+	// last until Remove.
+	ReserveFiles(ctx context.Context, spec Spec) (dir string, uid, gid int, err error)
+}
+
 // SecretFiles keeps the secrets of copies as files in memory. The files outlive the agent, but
 // not the boot. Calls for one copy must not overlap.
 type SecretFiles interface {

@@ -60,6 +60,7 @@ var admitted = map[string]string{
 	"events.AppAfterTimeout":   "Apps",
 	"events.AppExec":           "By",
 	"events.AppExited":         "Signal",
+	"events.AppFilesKept":      "Volume",
 	"events.AppFilesCopied":    "Direction By",
 	"events.AppMoved":          "From To As",
 	"events.AppPlaced":         "Host Version",

@@ -242,7 +242,7 @@ func (w *worker) runOnce(ctx context.Context, p topology.Program, view intent.Vi
 		}
 		w.intents = in
 	}
-	out.Pins, w.decided = nil, 0
+	out.Pins, out.Sources, w.decided = nil, nil, 0
 	w.last = &live.Record{View: live.Restrict(view, out.Reads), Output: out}
 	w.seen = live.Hash(w.last.View)
 	return nil

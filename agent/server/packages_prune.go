@@ -61,10 +61,12 @@ func (s *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) 
 // checkRollback refuses a rollback to an earlier version if no host has one of its packages.
 func (s *packagesAPI) checkRollback(ctx context.Context, app topology.App, version string) error {
 	run := app.Versions[version].Run
-	if version == app.Version || version == app.Stable || strings.HasPrefix(run.Artifact, "https://") {
+	if version == app.Version || version == app.Stable {
 		return nil
 	}
-	missing := slices.DeleteFunc(topology.DigestsOf(run), func(d string) bool { return s.artifacts.Has(artifact.Digest(d)) })
+	missing := slices.DeleteFunc(topology.DigestsOf(app.Versions[version]), func(d string) bool {
+		return s.artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
+	})
 	if len(missing) == 0 {
 		return nil
 	}
@@ -77,7 +79,7 @@ func (s *packagesAPI) checkRollback(ctx context.Context, app topology.App, versi
 		return nil
 	}
 	what := "package " + artifact.Digest(missing[0]).Short()
-	if run.Image != "" {
+	if run.Image != "" && !slices.Contains(app.Versions[version].Sources(), missing[0]) {
 		what = "all of its image " + run.Image
 	}
 	return api.Errorf(api.CodeRejected, "roll back app %s to version %s: no host that answers has %s; earlier versions are removed when a disk is short, and by artifact prune; "+

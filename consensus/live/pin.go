@@ -17,10 +17,22 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 		return in, fmt.Errorf("a live program cannot declare backup target %s; apply it from a file", topology.Clip(in.BackupTargets[0].Name))
 	}
 	in = sorted(in)
+	source := func(source string, _ bool) (string, error) {
+		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == intent.SourcePin(source) })
+		if at < 0 {
+			return "", fmt.Errorf("the program did not name %s when it was applied; name it with m.PinSource, and apply the program again", topology.Clip(source))
+		}
+		return pins[at].Digest, nil
+	}
 	for i, app := range in.Apps {
 		if app.Run.Build != nil {
 			return in, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
 		}
+		app, err := app.WithSources(source)
+		if err != nil {
+			return in, fmt.Errorf("app.%s.%w", app.Name, err)
+		}
+		in.Apps[i] = app
 		if app.Run.Image == "" && !app.Run.LocalArtifact() {
 			continue
 		}

@@ -323,5 +323,5 @@ func (ed *appEditor) admit(spec intent.App) *Rejected {
 	if !ed.state.needsAdmission(spec) {
 		return nil
 	}
-	return mayRun(ed.state, "apply app "+spec.Name, spec.Run)
+	return mayRun(ed.state, "apply app "+spec.Name, spec)
 }

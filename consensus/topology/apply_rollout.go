@@ -120,7 +120,7 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		return r
 	}
 	// Abandoning a trial needs no signature, because the old version still runs.
-	if r := mayRun(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to].Run); r != nil && !(e.OnTrial() && to == e.Stable) {
+	if r := mayRun(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
 		return r
 	}
 	next.Signed = ed.state.keyring.signedVersions(next, to)

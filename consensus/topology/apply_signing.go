@@ -81,7 +81,9 @@ func (ed *signingEditor) forgetSignature() bool {
 	named := map[string]bool{}
 	for e := range values(ed.state.apps) {
 		for _, spec := range e.Versions { // order does not matter
-			named[packageOf(spec.Run)] = true
+			for _, digest := range namedPackages(spec) {
+				named[digest] = true
+			}
 		}
 	}
 	for _, p := range ed.state.StandingPackages() {

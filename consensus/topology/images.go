@@ -93,8 +93,12 @@ func (im Images) Forbidden(run intent.Run) string {
 
 // mayRun rejects a version that the signing policy or the policy on images does not admit. what
 // names the operation in the rejection.
-func mayRun(s *State, what string, run intent.Run) *Rejected {
-	if why := cmp.Or(s.images.Forbidden(run), s.keyring.unsigned(run)); why != "" {
+func mayRun(s *State, what string, spec intent.App) *Rejected {
+	why := s.images.Forbidden(spec.Run)
+	for _, r := range s.keyring.unsigned(spec) {
+		why = cmp.Or(why, r.Reason)
+	}
+	if why != "" {
 		return reject(RejectConflict, "%s: %s; nothing was changed", what, why)
 	}
 	return nil

@@ -38,22 +38,27 @@ func (p Package) Run() intent.Run {
 	return intent.Run{Artifact: p.Artifact, Digest: p.Digest, Command: []string{p.Program}}
 }
 
-// Packages returns the artifacts of all versions of the app that are kept,
+// Packages returns the artifacts and the sources of all versions of the app that are kept,
 // ordered by version.
 func (a App) Packages() []Package {
 	var list []Package
 	for _, version := range sortedKeys(a.Versions) {
 		run := a.Versions[version].Run
 		p := Package{Next: version == a.Version, Key: a.Signed[version]}
+		var all []Package
+		for _, source := range a.Versions[version].Sources() {
+			all = append(all, Package{Artifact: source, Next: p.Next, Key: p.Key})
+		}
 		switch {
 		case run.Image != "":
 			p.Artifact, p.Kind = run.Digest, PackageImage
 		case run.Artifact != "" && len(run.Command) > 0:
 			p.Artifact, p.Digest, p.Program = run.Artifact, run.Digest, run.Command[0]
-		default:
-			continue
 		}
-		for _, p := range append([]Package{p}, layerPackages(run.Layers)...) {
+		if p.Artifact != "" {
+			all = slices.Concat([]Package{p}, layerPackages(run.Layers), all)
+		}
+		for _, p := range all {
 			if !slices.Contains(list, p) {
 				list = append(list, p)
 			}
@@ -87,11 +92,11 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 	var needed []string
 	for _, a := range s.Apps() {
 		for _, version := range append(runnableVersions(s, a), running[a.Spec.Name]...) {
-			needed = append(needed, DigestsOf(a.Versions[version].Run)...)
+			needed = append(needed, DigestsOf(a.Versions[version])...)
 		}
 		previous := a.Earlier()
 		for _, h := range a.History {
-			for _, d := range DigestsOf(a.Versions[h.Version].Run) {
+			for _, d := range DigestsOf(a.Versions[h.Version]) {
 				earlier[d] = EarlierPackage{d, max(earlier[d].Applied, h.Index), earlier[d].Previous || h.Version == previous}
 			}
 		}
@@ -107,12 +112,18 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 	})
 }
 
-// DigestsOf returns the package that run names and, for an image, its layers.
-func DigestsOf(run intent.Run) []string {
-	if packageOf(run) == "" {
-		return nil
+// DigestsOf returns all packages of a version: that of its program, the layers of an image, and
+// its sources.
+func DigestsOf(spec intent.App) []string {
+	return append(namedPackages(spec), intent.ImageLayers(spec.Run.Layers)...)
+}
+
+// namedPackages returns the packages of a version that need a signature. That of an image covers its layers.
+func namedPackages(spec intent.App) []string {
+	if digest := packageOf(spec.Run); digest != "" {
+		return append([]string{digest}, spec.Sources()...)
 	}
-	return append([]string{packageOf(run)}, intent.ImageLayers(run.Layers)...)
+	return spec.Sources()
 }
 
 // runnableVersions returns the versions of an app that can run without a user's rollback.

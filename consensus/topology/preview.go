@@ -51,14 +51,17 @@ type Preview struct {
 // PackageChange lists the files in which the new package of an app differs from the present one.
 type PackageChange struct {
 	App   string       `json:"app"`
-	Files []FileChange `json:"files"`          // by path
-	More  int          `json:"more,omitempty"` // further files that differ
+	Field string       `json:"field,omitempty"` // the source of a file or a volume, as in intent.FieldChange; empty: run.artifact
+	Files []FileChange `json:"files"`           // by path
+	More  int          `json:"more,omitempty"`  // further files that differ
 }
 
 // FileChange is a file or link that differs between two packages.
 type FileChange struct {
-	Op   string `json:"op"` // intent.OpAdd, OpChange or OpRemove
-	Path string `json:"path"`
+	Op    string   `json:"op"`              // intent.OpAdd, OpChange or OpRemove
+	Path  string   `json:"path"`            // "." for a source that is a single file
+	Note  string   `json:"note,omitempty"`  // a new mode, or why there are no lines
+	Lines []string `json:"lines,omitempty"` // of a unified diff, for a source
 }
 
 // PartedVolume is a volume with files that a path would no longer show after a change. The files
@@ -223,8 +226,8 @@ func (s *State) Refusals(put PutIntents) (list []Refusal) {
 	for _, spec := range put.Intents.Apps {
 		if why := s.images.Forbidden(spec.Run); why != "" {
 			list = append(list, Refusal{App: spec.Name, Reason: why})
-		} else if why := s.keyring.unsigned(spec.Run); why != "" && s.needsAdmission(spec) {
-			list = append(list, Refusal{spec.Name, packageOf(spec.Run), why})
+		} else if refused := s.keyring.unsigned(spec); refused != nil && s.needsAdmission(spec) {
+			list = append(list, refused...)
 		}
 	}
 	return list

@@ -55,7 +55,7 @@ func (ed *programEditor) put(c PutProgram) *Rejected {
 		return r
 	}
 	for _, arch := range sortedKeys(spec.Binaries) {
-		if r := mayRun(ed.state, "apply live program "+spec.Set, intent.Run{Artifact: spec.Binaries[arch]}); r != nil {
+		if r := mayRun(ed.state, "apply live program "+spec.Set, intent.App{Run: intent.Run{Artifact: spec.Binaries[arch]}}); r != nil {
 			return r
 		}
 	}

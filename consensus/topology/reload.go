@@ -3,16 +3,17 @@ package topology
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Reload marks a placement whose version differs from the previous one only in secrets that
+// Reload marks a placement whose version differs from the previous one only in secrets and files that
 // need no restart. The host replaces the files of the running process, and reports the process
 // under the new generation. The rollout then judges it like a restarted copy.
 type Reload struct {
 	Since uint64 `json:"since"` // processes of this generation and later ones can continue
-	// Signal is the last generation that changed a secret with on_change = signal. A process of
+	// Signal is the last generation that changed a secret or a file with on_change = signal. A process of
 	// an earlier generation gets SIGHUP.
 	Signal uint64 `json:"signal,omitempty"`
 }
@@ -20,7 +21,7 @@ type Reload struct {
 // reloadOf returns the Reload of next, which replaces old. It is zero if the copy has to restart.
 func reloadOf(a App, old, next Placement) Reload {
 	to := a.Versions[next.Version]
-	if len(to.Secrets) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
+	if len(to.Secrets)+len(to.Files) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
 		old.Host != next.Host || old.Generation < a.RestartAt || !maps.Equal(old.Ports, next.Ports) {
 		return Reload{}
 	}
@@ -30,13 +31,34 @@ func reloadOf(a App, old, next Placement) Reload {
 		switch {
 		case use.Version == version || use.OnChange == intent.OnChangeRestart:
 			return version
-		case use.OnChange == intent.OnChangeSignal:
+		case use.OnChange == intent.OnChangeSignal || signalsFor(to.Files, name):
 			r.Signal = next.Generation
 		}
 		return use.Version
 	})
+	reloaded.Files = maps.Clone(reloaded.Files)
+	for key, was := range reloaded.Files { // order does not matter
+		f := to.Files[key]
+		if f.OnChange != intent.OnChangeSignal && f.OnChange != intent.OnChangeNone || f.Writable != was.Writable {
+			continue
+		}
+		if was.OnChange = f.OnChange; f != was && f.OnChange == intent.OnChangeSignal {
+			r.Signal = next.Generation
+		}
+		reloaded.Files[key] = f
+	}
 	if !sameStored(reloaded, a.assigned(next.Version)) {
 		return Reload{}
 	}
 	return r
+}
+
+// signalsFor reports whether a file with on_change = signal holds the value of a secret.
+func signalsFor(files map[string]intent.File, secret string) bool {
+	for _, f := range files { // order does not matter
+		if f.OnChange == intent.OnChangeSignal && slices.Contains(f.Secrets(), secret) {
+			return true
+		}
+	}
+	return false
 }

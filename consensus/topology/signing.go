@@ -107,14 +107,21 @@ type keyring struct {
 	signatures *iradix.Tree[*Signature] // by signatureKey
 }
 
-// admittingKey returns the first trusted key, by name, that has signed a package, or "".
-func (kr *keyring) admittingKey(digest string) string {
+// admittingKey returns the first trusted key, by name, that has signed all of the packages, or "".
+func (kr *keyring) admittingKey(digests ...string) string {
 	for _, k := range kr.policy.Keys {
-		if _, ok := kr.signatures.Get(signatureKey(digest, k.Key)); ok {
+		if kr.signedAll(k.Key, digests) {
 			return k.Key
 		}
 	}
 	return ""
+}
+
+func (kr *keyring) signedAll(key string, digests []string) bool {
+	return len(digests) > 0 && !slices.ContainsFunc(digests, func(digest string) bool {
+		_, ok := kr.signatures.Get(signatureKey(digest, key))
+		return !ok
+	})
 }
 
 // packageOf is the digest of the package that run names; empty if it names none.
@@ -125,14 +132,23 @@ func packageOf(run intent.Run) string {
 	return run.Artifact
 }
 
-// unsigned returns why the policy does not admit a package, or "".
-func (kr *keyring) unsigned(run intent.Run) string {
-	digest := packageOf(run)
-	if !kr.policy.Required || digest == "" || kr.admittingKey(digest) != "" {
-		return ""
+// unsigned returns a Refusal for each package of a version that the policy does not admit.
+func (kr *keyring) unsigned(spec intent.App) (list []Refusal) {
+	if !kr.policy.Required {
+		return nil
 	}
-	return fmt.Sprintf("package %s is not signed by a key that this mesh trusts (%s), and signatures are required; sign it and say ganglion artifact sign %s --signature FILE",
-		shortDigest(digest), kr.policy.names(), digest)
+	digests := namedPackages(spec)
+	for _, digest := range digests {
+		if kr.admittingKey(digest) == "" {
+			list = append(list, Refusal{spec.Name, digest, fmt.Sprintf(
+				"package %s is not signed by a key that this mesh trusts (%s), and signatures are required; sign it and say ganglion artifact sign %s --signature FILE",
+				shortDigest(digest), kr.policy.names(), digest)})
+		}
+	}
+	if list == nil && len(digests) > 1 && kr.admittingKey(digests...) == "" {
+		return []Refusal{{App: spec.Name, Reason: "its packages are signed by different keys; sign all of these with one key: " + strings.Join(digests, " ")}}
+	}
+	return list
 }
 
 func isDigest(s string) bool { return len(s) == len("sha256:")+64 && strings.HasPrefix(s, "sha256:") }
@@ -149,8 +165,8 @@ func (s *State) needsAdmission(spec intent.App) bool {
 // signedVersions returns a.Signed after a user has declared version under the current policy.
 func (kr *keyring) signedVersions(a App, version string) map[string]string {
 	key := ""
-	if digest := packageOf(a.Versions[version].Run); kr.policy.Required && digest != "" {
-		key = kr.admittingKey(digest)
+	if kr.policy.Required {
+		key = kr.admittingKey(namedPackages(a.Versions[version])...)
 	}
 	if key == "" || a.Signed[version] == key {
 		return a.Signed
@@ -210,7 +226,7 @@ func (s HostAssignments) Admission(digest string) (*Signature, error) {
 func (kr *keyring) known(a App) map[string]string {
 	var signed map[string]string
 	for _, version := range sortedKeys(a.Signed) {
-		if _, ok := kr.signatures.Get(signatureKey(packageOf(a.Versions[version].Run), a.Signed[version])); ok {
+		if kr.signedAll(a.Signed[version], namedPackages(a.Versions[version])) {
 			if signed == nil {
 				signed = map[string]string{}
 			}

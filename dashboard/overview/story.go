@@ -47,7 +47,7 @@ func levelOf(kind string) Level {
 	switch kind {
 	case "host.failed", "host.disk_blocked", "app.needs_human", "rollout.failed", "rollout.held":
 		return Critical
-	case "host.suspect", "host.booted", "host.paused", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout",
+	case "host.suspect", "host.booted", "host.paused", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout", "app.files_kept",
 		"rollout.rolledback", "reflex.suppressed", "reflex.reverted", "freeze.frozen", "mesh.missed":
 		return Warning
 	case "host.joined", "host.recovered", "host.vitals", "host.disk_recovered", "host.certificate_renewed", "app.placed", "app.started",

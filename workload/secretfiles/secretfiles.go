@@ -68,6 +68,21 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 	return nil
 }
 
+// filesSuffix follows the name of a copy's directory in the name of the directory of ReserveFiles.
+const filesSuffix = ".files"
+
+// ReserveFiles implements workload.FilesKeeper.
+func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
+	if own, err := s.Dir(spec.ID); err == nil {
+		if err := s.makeDir(own); err != nil { // as in Write
+			return "", 0, 0, fmt.Errorf("write the files of %s: %w", spec.ID, err)
+		}
+		dir = own + filesSuffix
+	}
+	uid, gid, err = s.users.Reserve(ctx, spec)
+	return dir, uid, gid, err
+}
+
 // openSuffix follows the name of a copy's directory in the name of the parent of OpenDir.
 const openSuffix = ".open"
 
@@ -148,7 +163,7 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 		return nil //nolint:nilerr // without a root nothing was written
 	}
 	unfinished, _ := filepath.Glob(dir + newSuffix + "*")
-	for _, path := range append(unfinished, dir+openSuffix, dir) {
+	for _, path := range append(unfinished, dir+openSuffix, dir+filesSuffix, dir) {
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("remove the secrets of %s: %w", id, err)
 		}

@@ -319,7 +319,7 @@ func printNotSaved(c *cli, apps []topology.App, hasPackages bool) {
 				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
 			}
 		}
-		if run := a.Spec.Run; !hasPackages && (run.Image != "" || strings.HasPrefix(run.Artifact, "sha256:")) { // hosts fetch a URL by themselves
+		if run := a.Spec.Run; !hasPackages && (run.Image != "" || len(a.Spec.Sources()) > 0 || strings.HasPrefix(run.Artifact, "sha256:")) { // hosts fetch a URL by themselves
 			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
 		}
 	}
