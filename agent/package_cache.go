@@ -118,6 +118,9 @@ func (k *packageCache) wantAssigned(w *packages.Wanted, sl topology.HostAssignme
 		for _, source := range a.Spec.Sources() {
 			add(topology.Package{Artifact: source}.Run(), true)
 		}
+		for _, b := range a.Borrowed {
+			add(topology.Package{Artifact: b.Source}.Run(), true)
+		}
 	}
 	for _, p := range sl.Packages {
 		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || k.runsImages))

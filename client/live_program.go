@@ -200,6 +200,15 @@ func (p *LiveProgram) runPinned(ctx context.Context, view *intent.ViewData) (int
 			return out, err
 		}
 	}
+	sources := slices.Clone(out.Sources)
+	for _, app := range out.Apps {
+		sources = append(sources, app.Sources()...)
+	}
+	for _, source := range sources {
+		if err := p.pinSource(ctx, source); err != nil {
+			return out, err
+		}
+	}
 	out.Intents, err = live.Pinned(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.image(digest).image, nil })
 	return out, api.Invalid(err)
 }
@@ -219,6 +228,7 @@ func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 	case len(p.pins) == intent.MaxPins:
 		return p.invalid(fmt.Errorf("it names more than %d images and packages; split it into several sets", intent.MaxPins))
 	case app.Run.Image == "":
+		app.Files, app.Volumes = nil, nil // pinSource packs their sources
 		in := intent.Intents{Apps: []intent.App{app}}
 		set, err := p.client.pack(ctx, &in, p.decl.Path)
 		if err != nil {
@@ -241,6 +251,23 @@ func (p *LiveProgram) pin(ctx context.Context, app intent.App) error {
 	}
 	p.pins = append(p.pins, pin)
 	return nil
+}
+
+// pinSource packs the source of a file or a volume, unless that is done.
+func (p *LiveProgram) pinSource(ctx context.Context, source string) error {
+	name := intent.SourcePin(source)
+	switch {
+	case !intent.LocalSource(source) || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == name }):
+		return nil
+	case len(p.pins) == intent.MaxPins:
+		return p.invalid(fmt.Errorf("it names more than %d images, packages and sources; split it into several sets", intent.MaxPins))
+	}
+	in := intent.Intents{Apps: []intent.App{{Name: p.decl.Set, Files: map[string]intent.File{source: {Source: source}}}}}
+	set, err := p.client.pack(ctx, &in, p.decl.Path)
+	if err == nil {
+		p.packages, p.pins = append(p.packages, set), append(p.pins, topology.Pin{Source: name, Digest: in.Apps[0].Files[source].Source})
+	}
+	return err
 }
 
 // Apply rehearses the program, builds it for the hosts, pushes it with its packages and images, and

@@ -13,7 +13,7 @@ import (
 // mostFileChanges is how many differing files of one package a plan names.
 const mostFileChanges = 20
 
-// compare lists the differing files for each change of run.artifact. It leaves out a package that
+// compare lists the differing files for each change of run.artifact or of a source. It leaves out a package that
 // cannot be listed: the change itself still shows.
 func (b *packageSet) compare(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
 	for _, ch := range changes {
@@ -29,7 +29,7 @@ func (b *packageSet) compare(ctx context.Context, changes []intent.Change) (list
 			list = append(list, compareFiles(ch.Name, was, is))
 		}
 	}
-	return list
+	return append(list, b.compareSources(ctx, changes)...)
 }
 
 // files lists the package that a value of run.artifact names, from this machine or from the mesh.

@@ -13,7 +13,7 @@ import (
 // content, if an app still uses that form. A new digest would be a new version of the app,
 // and would restart it.
 func (b *packageSet) keepLegacy(ctx context.Context, in *intent.Intents) error {
-	if len(b.local) == 0 {
+	if len(b.local) == len(b.sources) {
 		return nil
 	}
 	known, err := b.client.Packages(ctx)

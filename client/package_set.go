@@ -22,21 +22,22 @@ import (
 // packageSet holds the packages that intents name. Local packages must be pushed before the
 // intents are committed.
 type packageSet struct {
-	client *Client
-	local  []*artifact.Local // each once
-	from   map[string]string // the paths of local, by digest
-	remote []string          // digests that were named as such
-	urls   map[string]string // addresses at servers outside of the mesh, by digest
+	client  *Client
+	local   []*artifact.Local // each once
+	from    map[string]string // the paths of local, by digest
+	sources map[string]string // the digests of the sources among local, by path
+	remote  []string          // digests that were named as such
+	urls    map[string]string // addresses at servers outside of the mesh, by digest
 
 	policy *api.Signing // the mesh's signing policy; nil until first read
 	signed []string     // signers, as of the last signature submitted
 	origin *http.Client // fetches signatures from package URLs; nil: httpsOnly
 }
 
-// pack makes packages of the local artifacts in in, which are relative to path,
+// pack makes packages of the local artifacts and sources in in, which are relative to path,
 // and names them by their digests. It sends nothing.
 func (c *Client) pack(ctx context.Context, in *intent.Intents, path string) (_ *packageSet, err error) {
-	b := &packageSet{client: c, from: map[string]string{}, urls: map[string]string{}}
+	b := &packageSet{client: c, from: map[string]string{}, sources: map[string]string{}, urls: map[string]string{}}
 	defer func() {
 		if err != nil {
 			b.close()
@@ -49,6 +50,13 @@ func (c *Client) pack(ctx context.Context, in *intent.Intents, path string) (_ *
 	}
 	made := map[source]*artifact.Local{}
 	for i := range in.Apps {
+		b.remote = append(b.remote, slices.DeleteFunc(in.Apps[i].Sources(), intent.LocalSource)...)
+		in.Apps[i], err = in.Apps[i].WithSources(func(source string, directory bool) (string, error) {
+			return b.packSource(ctx, program.OnDisk(resolveFrom(path, source)), directory)
+		})
+		if err != nil {
+			return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
+		}
 		run := &in.Apps[i].Run
 		switch {
 		case strings.HasPrefix(run.Artifact, "sha256:"):

@@ -17,7 +17,7 @@ import (
 
 // known lists the examples. One that is not here fails the test.
 var known = []string{
-	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "secrets", "own-network", "reflexes",
+	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "secrets", "files", "own-network", "reflexes",
 }
 
 // live lists the live programs. They have no file form, and have tests of their own.

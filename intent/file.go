@@ -166,6 +166,8 @@ func (a App) checkFilePath(f field, key string) {
 		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))
 	case slices.ContainsFunc(systemPaths, func(dir string) bool { return within(key, dir) }):
 		f.fail("%s belongs to the kernel; choose another path", quote(key))
+	case !path.IsAbs(key) && a.Files[key].Writable && a.Files[key].Secrets() != nil:
+		f.fail("a file with the value of a secret is writable only at an absolute path; leave writable out")
 	case mounted:
 		f.fail("a mount has the path %s too; keep one", quote(key))
 	}

@@ -86,6 +86,11 @@ type Spec struct {
 // VolumesDir is the directory of volumes in a copy's own directory.
 const VolumesDir = "volumes"
 
+// SourceRecord follows the name of a volume's directory in the name of the record of its source. The
+// record lies beside the volume, so it moves with the copy's directory, and no server of files shows
+// it. A volume with a record gets no files from an image.
+const SourceRecord = ".source"
+
 // Volume is a directory VolumesDir/Name of a copy, which it sees at Path too.
 type Volume struct {
 	Name string `json:"name"`

@@ -5,11 +5,12 @@ import "strconv"
 // Settings are the attributes of a copy's processes that its app asks for. The zero value is
 // the default of each.
 type Settings struct {
-	Umask      string `json:"umask,omitempty"`       // octal; empty: DefaultUmask
-	OpenFiles  int    `json:"open_files,omitempty"`  // soft and hard limit; 0: the driver's own
-	RuntimeDir string `json:"runtime_dir,omitempty"` // name of the copy's directory in /run; empty: none
-	LowPorts   bool   `json:"low_ports,omitempty"`   // the copy may bind ports below FirstUnprivilegedPort
-	NoCore     bool   `json:"no_core,omitempty"`     // the copy has secrets, and leaves no core dump
+	Umask         string `json:"umask,omitempty"`          // octal; empty: DefaultUmask
+	OpenFiles     int    `json:"open_files,omitempty"`     // soft and hard limit; 0: the driver's own
+	RuntimeDir    string `json:"runtime_dir,omitempty"`    // name of the copy's directory in /run; empty: none
+	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below FirstUnprivilegedPort
+	NoCore        bool   `json:"no_core,omitempty"`        // the copy has secrets, and leaves no core dump
+	WritableFiles string `json:"writable_files,omitempty"` // a directory outside of its own that a plain program writes to
 }
 
 // NoCoreLimit is the RLIMIT_CORE for NoCore. It is too small for a file. Unlike 0, it also stops a

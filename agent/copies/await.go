@@ -27,7 +27,7 @@ func (r *runner) consider(ctx context.Context, o order) time.Time {
 	if o.unfilled != "" {
 		o = o.filled(&r.m.cfg)
 	}
-	st := r.m.cfg.Packages.Get(o.app.Run)
+	st := r.m.cfg.packagesOf(&o)
 	starts, waits := o.target.Stopped == "" && o.fault == nil && !r.runs(o), ""
 	if r.after.expired = nil; starts {
 		// Only a first start waits for other apps: not an update in place, a restart or a finished job.

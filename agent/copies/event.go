@@ -11,7 +11,7 @@ import (
 
 // Event is something that happened to a copy of this host.
 type Event struct {
-	Type  string // "started", "ready", "unhealthy", "exited", "fenced", "restarted", "reloaded", "stopped", "needs_human" or "after_timeout"
+	Type  string // "started", "ready", "unhealthy", "exited", "fenced", "restarted", "reloaded", "stopped", "needs_human", "after_timeout" or "files_kept"
 	Copy  workload.CopyID
 	Cause string // id of the event that led to this one; empty: none
 	Data  events.Payload

@@ -156,6 +156,7 @@ type Manager struct {
 	adopted       chan struct{} // closed when the driver has adopted the running copies
 	wg            sync.WaitGroup
 	pauses        pauseTurns
+	seeding       sync.Mutex // held while a shared volume gets its source
 
 	disk    sync.Mutex // held while a file is written; before mu, which never waits for a disk
 	unsaved bool       // guarded by disk: the saved local stops are out of date
@@ -211,7 +212,7 @@ func New(cfg Config) (*Manager, error) {
 // counts these from the start.
 func Forget(dir string) error {
 	var errs []error
-	for _, name := range []string{localFile, leaseFile, memoryDir} {
+	for _, name := range []string{localFile, leaseFile, memoryDir, filesDir} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)), os.RemoveAll(filepath.Join(dir, name+durable.DamagedSuffix)))
 	}
 	return errors.Join(errs...)
@@ -262,6 +263,7 @@ func (m *Manager) Run(ctx context.Context) error {
 			adopted = nil
 			if !tidied && m.isConfirmed() {
 				tidied = true
+				m.removeStrayFiles()
 				m.wg.Go(func() { m.tidy(ctx) })
 			}
 		}

@@ -29,6 +29,9 @@ type order struct {
 	unfilled string // why a reference or a secret is not filled yet; empty: all are
 	lost     bool   // the mesh cannot provide a secret
 
+	contents map[string]workload.Secret // of its files, by their keys; they may hold secrets
+	seeds    []seed
+
 	data      topology.Data
 	created   uint64 // index at which its app was declared
 	singleton bool   // it runs under a lease or not at all
@@ -43,6 +46,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		app:   app,
 		ports: p.Ports,
 		smoke: a.Smoke,
+		seeds: seedsOf(a),
 
 		data: a.Data, created: a.Created, singleton: app.Singleton,
 	}
@@ -90,6 +94,7 @@ func (o order) filled(cfg *Config) order {
 		}
 	}
 	f.secrets()
+	f.files()
 	for _, c := range workload.Probes(o.app) {
 		c.Path, c.Port, c.Command = f.one(c.Path), f.one(c.Port), f.all(c.Command)
 		if c.Headers != nil {
@@ -178,6 +183,8 @@ func (f *filler) value(name string) (string, error) {
 		return f.cfg.Host, nil
 	case intent.PlaceholderHostAddr:
 		return f.cfg.HostAddr(), nil
+	case intent.PlaceholderFilesDir:
+		return f.cfg.filesPlace(f.o.id).OpenDir(), nil
 	case intent.PlaceholderStateDir:
 		if d, ok := f.cfg.Driver.(workload.StateDirs); ok {
 			return d.StateDir(f.o.id), nil

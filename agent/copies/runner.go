@@ -31,6 +31,7 @@ type runner struct {
 	taken   takenPorts
 	release releaser
 	secrets secretFiles
+	files   writtenFiles
 	net     copyNet
 
 	order    order
@@ -41,6 +42,7 @@ type runner struct {
 	settled  uint64          // ID of the data that the copy's directory is known to hold
 	hasData  bool            // the copy had volumes when the runner was made; its first order may come later
 	flushed  uint64          // the generation whose start has flushed the volumes
+	seeded   uint64          // the generation whose volumes have got their sources
 	prepared bool            // order.spec has its package
 
 	handle workload.Handle // nil: the copy does not run
@@ -146,6 +148,7 @@ func (r *runner) run(ctx context.Context) {
 			continue
 		}
 		r.net.release()
+		r.removeFiles()
 		if r.release.leave(ctx, r.id); r.m.retire(r) {
 			r.releaseEnd()
 			return

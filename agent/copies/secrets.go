@@ -77,17 +77,18 @@ func fitsEnv(value []byte) bool {
 
 // secretFiles keeps the files of one copy's secrets. It belongs to the runner's goroutine.
 type secretFiles struct {
-	cfg     *Config
-	id      workload.CopyID
-	exist   bool              // the copy may have files
-	written []workload.Secret // by this agent process
+	cfg      *Config
+	id       workload.CopyID
+	exist    bool              // the copy may have files
+	reserved bool              // the files of its app need the directory, and the user
+	written  []workload.Secret // by this agent process
 }
 
 // write brings the files in line with spec. A fast restart skips files that are known to be right.
 func (s *secretFiles) write(ctx context.Context, spec workload.Spec, fast bool) error {
 	d, ok := s.cfg.Driver.(workload.SecretsDriver)
 	switch {
-	case !ok || len(spec.Secrets) == 0:
+	case !ok || len(spec.Secrets) == 0 && !s.reserved:
 		s.remove(ctx)
 		return nil
 	case fast && workload.EqualSecrets(s.written, spec.Secrets):
@@ -138,10 +139,13 @@ func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) m
 	return kept
 }
 
-// reload gives the running copy the secrets of its order.
+// reload gives the running copy the secrets and the files of its order.
 func reload(ctx context.Context, r *runner, a workload.Reload) workload.Input {
 	served := r.view.st.Ready || r.view.unchecked // no lock: only this goroutine writes it
 	err := r.order.fault
+	if err == nil {
+		err = r.writeFiles(ctx, true)
+	}
 	if err == nil {
 		err = r.secrets.write(ctx, r.order.spec, false)
 	}

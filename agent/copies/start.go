@@ -34,6 +34,9 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return *fail
 	}
 	binds, err := r.collectBinds(ctx, a.Fast)
+	if err == nil {
+		err = r.seedVolumes(ctx, a.Fast)
+	}
 	if err != nil {
 		return startFailed(err)
 	}
@@ -99,7 +102,7 @@ func (r *runner) prepare() *workload.StartFailed {
 	if o.unfilled != "" {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: o.unfilled}
 	}
-	st := r.m.cfg.Packages.Get(o.app.Run)
+	st := r.m.cfg.packagesOf(o)
 	switch {
 	case st.Failed:
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: st.Why}

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
@@ -181,6 +182,11 @@ func (h *holder) snapshot(ctx context.Context, o topology.MirrorOrder, repo rest
 	if len(volumes) == 0 {
 		return restic.Snapshot{}, errors.New("the copy has no volume yet")
 	}
+	for _, dir := range volumes { // without its record, a restored volume would get removed files of its source again
+		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
+			volumes = append(volumes, dir+workload.SourceRecord)
+		}
+	}
 	return repo.Backup(ctx, restic.Backup{
 		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy),
 		Dir:     tree, Paths: volumes, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(),
@@ -247,5 +253,7 @@ func matchVolumes(tree string, wanted []string) error {
 		return err
 	}
 	defer root.Close()
-	return errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
+	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
+	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // most volumes have none
+	return err
 }

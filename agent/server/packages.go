@@ -141,19 +141,26 @@ func (w frameWriter) ReadFrom(r io.Reader) (int64, error) {
 	return io.CopyBuffer(w.ResponseWriter, r, make([]byte, mesh.BulkFrame))
 }
 
-// getFiles lists the files of a package. Unless ?local=true, it asks a host that has the package
-// if this one lacks it.
+// maxTexts is how many files one request may read from a package.
+const maxTexts = 100
+
+// getFiles lists the files of a package, or returns the texts of those that ?text= names. Unless
+// ?local=true, it asks a host that has the package if this one lacks it.
 func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	d, err := digestIn(r)
 	if err != nil {
 		return nil, err
+	}
+	texts := r.URL.Query()["text"]
+	if len(texts) > maxTexts {
+		return nil, api.Errorf(api.CodeInvalid, "read files of package %s: %d names; at most %d are allowed", d.Short(), len(texts), maxTexts)
 	}
 	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
 		for host, list := range s.localLists(r.Context()) {
 			if slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
 				addr := mesh.ByName(s.pool.Members())[host].Tags[mesh.TagMesh]
-				err := s.links.Client(addr).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}}, &files)
+				err := s.links.Client(addr).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
 			}
 		}
@@ -168,6 +175,10 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 		return nil, artifactError(err)
 	}
 	defer f.Close()
+	if texts != nil {
+		files, err := artifact.Texts(r.Context(), f, texts)
+		return files, artifactError(err)
+	}
 	files, err := artifact.Files(r.Context(), f)
 	return files, artifactError(err)
 }

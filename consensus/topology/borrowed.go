@@ -8,9 +8,10 @@ import (
 // Borrowed is a volume whose files are in the directory of copy 0 of an app, its lender. These are
 // the volumes with From, and the Shared ones of every copy but copy 0.
 type Borrowed struct {
-	Volume string  `json:"volume"` // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
-	Lender CopyKey `json:"lender"` // it need not be assigned: its app may be a job, or have no copies
-	Dir    string  `json:"dir"`    // relative to the lender's directory, as intent.App.VolumeDir
+	Volume string  `json:"volume"`           // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
+	Lender CopyKey `json:"lender"`           // it need not be assigned: its app may be a job, or have no copies
+	Dir    string  `json:"dir"`              // relative to the lender's directory, as intent.App.VolumeDir
+	Source string  `json:"source,omitempty"` // of the lender's volume
 	// Created, Data and Checkpoint are those of an Assignment of the lender. Data.ID is 0 if this host
 	// does not have the lender's data. The copy must not start then.
 	Created    uint64     `json:"created,omitempty"`
@@ -42,6 +43,7 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 		b := Borrowed{Volume: name, Lender: CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
 		if h, ok := lender.Home(0); ok && h.IsOn(host) && spec.Volumes[volume].Shared {
 			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
+			b.Source = spec.Volumes[volume].Source
 		}
 		list = append(list, b)
 	}

@@ -2,6 +2,9 @@ package virtual
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -16,6 +19,7 @@ type lifeDriver struct {
 	workload.Driver
 	program []string                     // as Host.program
 	fault   func(part string, input any) // as Config.Fault
+	memory  string                       // stands for the tmpfs of files with secrets
 	once    sync.Once
 	gone    chan struct{}
 }
@@ -114,7 +118,12 @@ func (s lifeSecrets) Remove(ctx context.Context, id workload.CopyID) error {
 	if err := s.d.alive(ctx); err != nil {
 		return err
 	}
-	return s.SecretFiles.Remove(ctx, id)
+	return errors.Join(os.RemoveAll(filepath.Join(s.d.memory, id.String())), s.SecretFiles.Remove(ctx, id))
+}
+
+// ReserveFiles implements workload.FilesKeeper.
+func (s lifeSecrets) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
+	return filepath.Join(s.d.memory, spec.ID.String()), os.Geteuid(), os.Getegid(), s.d.alive(ctx)
 }
 
 // handle wraps h for this run of the agent. The result is Leased if h is.

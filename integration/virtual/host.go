@@ -107,7 +107,7 @@ func (h *Host) Start() {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
 	l := &life{driver: newLifeDriver(h.kernel), done: make(chan struct{})}
-	l.driver.program, l.driver.fault = h.program, h.mesh.cfg.Fault
+	l.driver.program, l.driver.fault, l.driver.memory = h.program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
 		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port

@@ -1,7 +1,10 @@
 package artifact
 
 import (
+	"archive/tar"
+	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -9,6 +12,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
 )
@@ -38,6 +42,44 @@ func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 
 // Files is the function Files for this package.
 func (l *Local) Files(ctx context.Context) (map[string]string, error) { return Files(ctx, l.file) }
+
+// maxTexts is how many bytes Texts returns in all.
+const maxTexts = 8 << 20
+
+// Texts returns the content of the named files of a tar. It leaves out a file that is not UTF-8
+// without NUL, and one that does not fit into maxTexts.
+func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	plain, done, err := Decompress(bufio.NewReader(io.NewSectionReader(f, 0, info.Size())))
+	if err != nil {
+		return nil, damaged(err)
+	}
+	defer done()
+	texts, left := map[string]string{}, int64(maxTexts)
+	for tr := tar.NewReader(contextReader{ctx, &capped{plain, 4 * maxListed}}); ; {
+		h, err := tr.Next()
+		if errors.Is(err, io.EOF) {
+			return texts, nil
+		}
+		var data []byte
+		if err == nil && h.Size <= left && slices.Contains(names, h.Name) {
+			if data, err = io.ReadAll(tr); utf8.Valid(data) && !slices.Contains(data, 0) {
+				texts[h.Name], left = string(data), left-h.Size
+			}
+		}
+		if err != nil {
+			return nil, damaged(err)
+		}
+	}
+}
+
+// Texts is the function Texts for this package.
+func (l *Local) Texts(ctx context.Context, names []string) (map[string]string, error) {
+	return Texts(ctx, l.file, names)
+}
 
 // CheckProgram returns why no host could execute a path in a package from Prepare, or nil.
 func (l *Local) CheckProgram(name string) error {

@@ -71,6 +71,22 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 	return l, err
 }
 
+// PrepareTar makes a package of the tar that write makes. Close the package when done.
+func PrepareTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*Local, error) {
+	l := &Local{Name: name, write: write}
+	err := l.pack(ctx, newGzipWriter)
+	if l.write = nil; err == nil { // no earlier release has packed it
+		err = l.digest(ctx)
+	}
+	if err == nil {
+		err = Check(ctx, l.file, "", Limits{})
+	}
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
+}
+
 // Verbatim takes a file as it is, for a package that hosts store and never unpack. Close it when done.
 func Verbatim(ctx context.Context, path string) (*Local, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {

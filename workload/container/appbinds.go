@@ -111,7 +111,7 @@ func (p *Plan) Sources() (files []fs.FileInfo) {
 // fillBinds fills the empty directories among the app's binds.
 func (h *Host) fillBinds(p *Plan) error {
 	for _, b := range p.AppBinds {
-		if !b.Fill {
+		if _, err := os.Lstat(b.OnHost() + workload.SourceRecord); !b.Fill || err == nil {
 			continue
 		}
 		h.filling.Lock()

@@ -175,6 +175,9 @@ func (p *Plan) fillVolume(own *os.Root, b Bind) error {
 	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // a copy without an image could have made a link
 		return errors.Join(err, fmt.Errorf("%s is not a directory; remove it", filepath.Join(p.Own, filepath.Dir(b.Source))))
 	}
+	if _, err := own.Lstat(b.Source + workload.SourceRecord); err == nil {
+		return nil
+	}
 	dir, err := own.Open(b.Source)
 	if err != nil {
 		return err

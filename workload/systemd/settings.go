@@ -15,6 +15,9 @@ func settings(s workload.Settings) []property {
 	if s.OpenFiles > 0 {
 		props = append(props, prop("LimitNOFILE", uint64(s.OpenFiles)), prop("LimitNOFILESoft", uint64(s.OpenFiles)))
 	}
+	if s.WritableFiles != "" {
+		props = append(props, prop("ReadWritePaths", []string{s.WritableFiles}))
+	}
 	if s.NoCore {
 		props = append(props, prop("LimitCORE", uint64(workload.NoCoreLimit)), prop("LimitCORESoft", uint64(workload.NoCoreLimit)))
 	}

@@ -98,7 +98,7 @@ func (a *applyCmd) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	if err := a.printCommitted(dep.Intents(), change.Response); err != nil || a.detach || len(change.Response.Versions) == 0 {
+	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
 	defer a.warnOfChosenLink(ctx, change.Response)
@@ -115,7 +115,7 @@ func (a *applyCmd) warnOfChosenLink(ctx context.Context, resp api.ApplyResponse)
 	}
 }
 
-func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) error {
+func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp api.ApplyResponse) error {
 	if a.format.json() {
 		return a.cli.printJSON(resp)
 	}
@@ -128,7 +128,7 @@ func (a *applyCmd) printCommitted(in intent.Intents, resp api.ApplyResponse) err
 	printWarnings(a.cli, resp.UnknownLabels...)
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)
-	printChanges(a.cli, resp.Changes)
+	printChanges(a.cli, resp.Changes, a.cli.mesh().CompareSources(ctx, resp.Changes)...)
 	printData(a.cli.out, resp.Data)
 	printNotes(a.cli, append(publishedNotes(resp.Changes), resp.Dangling...))
 	printStaged(a.cli, resp.Staged, "is", resp.Stage)
@@ -213,16 +213,21 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 		fmt.Fprintf(c.out, "%s %s %s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name))
 		width := 0
 		for _, f := range ch.Fields {
-			if _, ok := secretChange(f); !ok {
+			if _, ok := secretChange(f); !ok && !strings.HasPrefix(f.Path, "files.") {
 				width = max(width, len(f.Path))
 			}
 		}
 		for _, f := range ch.Fields {
+			if heading, p, ok := fileChange(ch.Name, f, packages); ok {
+				printFileChange(c, heading, p)
+				continue
+			}
+			f.Path = textfile.Escaped(f.Path)
 			if line, ok := secretChange(f); ok {
 				fmt.Fprintf(c.out, "    %-*s  %s\n", width, "secret", line)
 				continue
 			}
-			if i := slices.IndexFunc(packages, func(p topology.PackageChange) bool { return p.App == ch.Name }); i >= 0 && f.Path == "run.artifact" {
+			if i := slices.IndexFunc(packages, func(p topology.PackageChange) bool { return p.App == ch.Name && p.Field == "" }); i >= 0 && f.Path == "run.artifact" {
 				fmt.Fprintf(c.out, "    %-*s  %s -> %s\n", width, f.Path, artifact.Digest(fmt.Sprint(f.From)).Short(), artifact.Digest(fmt.Sprint(f.To)).Short())
 				printFiles(c, packages[i])
 				continue
@@ -240,7 +245,8 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 func printFiles(c *cli, p topology.PackageChange) {
 	word := map[string]string{intent.OpAdd: "added", intent.OpChange: "changed", intent.OpRemove: "removed"}
 	for _, f := range p.Files {
-		fmt.Fprintf(c.out, "      %-7s  %s\n", word[f.Op], textfile.AsTyped(f.Path))
+		fmt.Fprintf(c.out, "      %-7s  %s%s\n", word[f.Op], textfile.AsTyped(f.Path), noteText(f.Note))
+		printDiffLines(c, "        ", f.Lines)
 	}
 	switch {
 	case p.More > 0:

@@ -103,7 +103,7 @@ func (b *rollbackCmd) run(ctx context.Context, app string) error {
 		fmt.Fprintf(b.cli.out, "%s goes back to version %s\n", app, version)
 	default:
 		fmt.Fprintf(b.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
-		printChanges(b.cli, resp.Changes)
+		printChanges(b.cli, resp.Changes, b.cli.mesh().CompareSources(ctx, resp.Changes)...)
 	}
 	if b.detach {
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 )
@@ -120,7 +121,7 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 		if f.json() {
 			err = c.printJSON(changes)
 		} else {
-			printDifference(c, changes)
+			printDifference(c, changes, c.mesh().CompareSources(cmd.Context(), changes)...)
 		}
 		if err == nil && len(changes) > 0 {
 			err = &exitError{exitChanges, errChanges}
@@ -130,12 +131,12 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 	return cmd
 }
 
-func printDifference(c *cli, changes []intent.Change) {
+func printDifference(c *cli, changes []intent.Change, packages ...topology.PackageChange) {
 	if len(changes) == 0 {
 		fmt.Fprintln(c.out, "no difference")
 		return
 	}
-	printChanges(c, changes)
+	printChanges(c, changes, packages...)
 }
 
 // diffVersions compares two versions of an app. The second defaults to the present

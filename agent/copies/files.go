@@ -1,0 +1,250 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/appfiles"
+	"github.com/ganglion-mesh/ganglion/workload/image"
+)
+
+// filesDir is the directory in Config.Dir with the files of apps, as <app>.<n>.
+const filesDir = "files"
+
+// maxFilled is the size limit of a file's content with its placeholders filled.
+const maxFilled = 4 << 20
+
+func (c *Config) filesPlace(id workload.CopyID) appfiles.Place {
+	return appfiles.Place(filepath.Join(c.Dir, filesDir, id.App+"."+strconv.Itoa(id.N)))
+}
+
+// source returns the state of the package of a source.
+func (c *Config) source(digest string) packages.State {
+	return c.Packages.Get(topology.Package{Artifact: digest}.Run())
+}
+
+// packagesOf returns the state of the package that an order runs from. That is ready only
+// together with the order's sources.
+func (c *Config) packagesOf(o *order) packages.State {
+	st, sources := c.Packages.Get(o.app.Run), o.app.Sources()
+	for _, s := range o.seeds {
+		sources = append(sources, s.digest)
+	}
+	for _, digest := range sources {
+		if source := c.source(digest); !source.Ready && (st.Ready || source.Failed && !st.Failed) {
+			st.Ready, st.Failed, st.Why = false, source.Failed, source.Why
+		}
+	}
+	return st
+}
+
+// files fills the placeholders in the app's files. It follows secrets.
+func (f *filler) files() {
+	o := f.o
+	o.contents = map[string]workload.Secret{}
+	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
+		file, size := o.app.Files[key], 0
+		text, err := intent.Expand(file.Content, func(name string) (string, error) {
+			secret, ok := intent.ParseSecretValue(name)
+			if !ok {
+				return f.value(name)
+			}
+			value, _ := f.cfg.Secrets.Get(secret, o.app.Secrets[secret].Version) // secrets has noted a missing one
+			if size += len(value); size > maxFilled {
+				return "", fmt.Errorf("the values of secrets exceed %v", intent.Bytes(maxFilled))
+			}
+			return string(value), nil
+		})
+		if err != nil {
+			f.err = cmp.Or(f.err, fmt.Errorf("file %s: %w", key, err))
+		}
+		o.contents[key] = workload.Secret{Name: key, Value: []byte(text)}
+		if file.Writable && !path.IsAbs(key) && o.spec.Container == nil {
+			o.spec.Settings.WritableFiles = f.cfg.filesPlace(o.id).OpenDir()
+		}
+	}
+}
+
+// writtenFiles is the outcome of the last write of a copy's files by this agent process.
+type writtenFiles struct {
+	generation uint64
+	binds      []workload.Bind
+}
+
+// fileBinds writes the files of a copy that does not run, and returns their binds. A fast restart
+// skips files that are known to be right.
+func (r *runner) fileBinds(ctx context.Context, fast bool) ([]workload.Bind, error) {
+	if fast && r.files.generation == r.order.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
+		return r.files.binds, nil
+	}
+	err := r.writeFiles(ctx, false)
+	return r.files.binds, err
+}
+
+// writeFiles brings the copy's files in line with its order. It fails if the copy is running and
+// would need other mounts.
+func (r *runner) writeFiles(ctx context.Context, running bool) error {
+	o, disk := &r.order, r.m.cfg.filesPlace(r.id)
+	if r.files, r.secrets.reserved = (writtenFiles{}), false; len(o.app.Files) == 0 {
+		r.removeFiles()
+		r.files.generation = o.spec.Generation
+		return nil
+	}
+	memory, user, err := r.reserveFiles(ctx)
+	if err != nil {
+		return err
+	}
+	items, binds := map[appfiles.Place][]appfiles.Item{}, []workload.Bind{}
+	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
+		it, err := r.fileItem(key, user)
+		if err != nil {
+			return fmt.Errorf("write file %s: %w", key, err)
+		}
+		place := disk
+		if o.app.Files[key].Secrets() != nil {
+			if place = memory; memory == "" {
+				return &workload.StartError{ID: r.id, Err: fmt.Errorf("write file %s: it holds a secret, and %w", key, errNoSecrets)}
+			}
+		}
+		items[place] = append(items[place], it)
+		if !it.Open {
+			binds = append(binds, workload.Bind{Source: place.Path(it), Path: r.pathOfFile(key), ReadOnly: !it.Writable})
+		} else if place == memory {
+			items[disk] = append(items[disk], appfiles.Item{Key: key, Open: true, Link: memory.Path(it), Owner: user})
+		}
+	}
+	if running && slices.ContainsFunc(binds, func(b workload.Bind) bool { return !slices.ContainsFunc(r.checks.binds, b.Equal) }) {
+		return errors.New("its files need other mounts")
+	}
+	top := filepath.Dir(string(disk))
+	err = errors.Join(os.MkdirAll(top, 0o711), os.Chmod(top, 0o711)) //nolint:gosec // copies pass through
+	if err == nil && memory != "" {
+		err = memory.Write(ctx, items[memory], user, running)
+	}
+	if err == nil {
+		err = disk.Write(ctx, items[disk], user, running)
+	}
+	if err == nil {
+		r.files = writtenFiles{o.spec.Generation, binds}
+	}
+	return r.sourceError(err)
+}
+
+// sourceError marks an error that another start would meet too.
+func (r *runner) sourceError(err error) error {
+	if errors.Is(err, appfiles.ErrNoSource) {
+		return &workload.StartError{ID: r.id, Err: err}
+	}
+	return err
+}
+
+// reserveFiles returns the place for files with secrets, and the copy's user.
+func (r *runner) reserveFiles(ctx context.Context) (appfiles.Place, appfiles.Owner, error) {
+	if d, ok := r.m.cfg.Driver.(workload.SecretsDriver); ok {
+		if keeper, ok := d.SecretFiles().(workload.FilesKeeper); ok {
+			r.secrets.exist = true
+			dir, uid, gid, err := keeper.ReserveFiles(ctx, r.order.spec)
+			r.secrets.reserved = dir != ""
+			return appfiles.Place(dir), appfiles.Owner{UID: uid, GID: gid}, err
+		}
+	}
+	return "", appfiles.Owner{UID: os.Geteuid(), GID: os.Getegid()}, nil
+}
+
+// pathOfFile returns the path at which the copy sees a file.
+func (r *runner) pathOfFile(key string) string {
+	if path.IsAbs(key) {
+		return key
+	}
+	return path.Join(r.m.cfg.filesPlace(r.id).OpenDir(), key)
+}
+
+func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error) {
+	o := &r.order
+	file := o.app.Files[key]
+	it := appfiles.Item{
+		Key: key, Open: !path.IsAbs(key) && o.spec.Container == nil, Content: o.contents[key].Value,
+		Owner: user, Writable: file.Writable, Epoch: strconv.FormatUint(o.created, 10),
+	}
+	if file.Source != "" {
+		st := r.m.cfg.source(file.Source)
+		if it.Source = st.Dir; !st.Ready {
+			return it, errors.New(st.Why)
+		}
+	}
+	if file.Writable {
+		it.Owner = r.writerOf(r.pathOfFile(key), user)
+	} else { // such a file is not flushed, so each boot checks it
+		boot, _ := r.m.cfg.BootClock()
+		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // root may become any user
+	}
+	if mode, ok := file.Permissions(); ok {
+		it.Mode = new(fs.FileMode(mode))
+	}
+	if uid, gid, ok := file.IDs(); ok && gid < 0 {
+		it.Owner.UID = uid
+	} else if ok {
+		it.Owner = appfiles.Owner{UID: uid, GID: gid}
+	}
+	inside := append(slices.Collect(maps.Keys(o.app.Files)), o.app.Run.Dir)
+	for _, v := range o.app.Volumes {
+		inside = append(inside, v.Path)
+	}
+	for _, t := range o.app.Run.Tmpfs {
+		inside = append(inside, t.Path)
+	}
+	for _, p := range slices.AppendSeq(inside, maps.Keys(o.app.Mounts)) {
+		if below, ok := strings.CutPrefix(path.Clean(p), key+"/"); ok {
+			it.Covered = append(it.Covered, below)
+		}
+	}
+	return it, nil
+}
+
+// writerOf returns the user who is to write at a path of the copy. An image that starts as root
+// often continues as the user who owns that path in the image.
+func (r *runner) writerOf(at string, user appfiles.Owner) appfiles.Owner {
+	if spec := r.order.spec; spec.Container != nil && user.UID == 0 {
+		if owner, err := appfiles.OwnerIn(filepath.Join(spec.Package, image.RootDir), at); err == nil {
+			return owner
+		}
+	}
+	return user
+}
+
+// removeFiles removes the files that the copy has on the disk.
+func (r *runner) removeFiles() {
+	r.files = writtenFiles{}
+	r.m.removeFiles(r.id)
+}
+
+func (m *Manager) removeFiles(id workload.CopyID) {
+	if err := os.RemoveAll(string(m.cfg.filesPlace(id))); err != nil {
+		m.log.Warn("remove the files of a copy", "copy", id.String(), "error", err)
+	}
+}
+
+// removeStrayFiles removes the files of copies that left this host while no agent ran. Only the
+// goroutine that launches runners may call it.
+func (m *Manager) removeStrayFiles() {
+	entries, _ := os.ReadDir(filepath.Join(m.cfg.Dir, filesDir)) // there may be none
+	for _, e := range entries {
+		if id, err := workload.ParseCopyID(strings.Replace(e.Name(), ".", "/", 1)); err == nil && !m.has(id) {
+			m.removeFiles(id)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/appfiles"
+)
+
+// seed is a volume of an order that has a source.
+type seed struct {
+	volume string
+	digest string          // of the source
+	keeper workload.CopyID // the copy whose directory has the volume
+	dir    string          // in that directory
+}
+
+// seedsOf returns the volumes of an assignment that have a source, the borrowed ones included.
+func seedsOf(a topology.Assignment) (list []seed) {
+	for _, name := range slices.Sorted(maps.Keys(a.Spec.Volumes)) {
+		s := seed{name, a.Spec.Volumes[name].Source, workload.CopyID(a.Placement.Key()), a.Spec.VolumeDir(name)}
+		if i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+			s = seed{name, a.Borrowed[i].Source, workload.CopyID(a.Borrowed[i].Lender), a.Borrowed[i].Dir}
+		}
+		if s.digest != "" {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// mostKept is how many files an event app.files_kept names.
+const mostKept = 20
+
+// seedVolumes applies the sources of the volumes of a copy that does not run. The data of borrowed
+// volumes must be in place.
+func (r *runner) seedVolumes(ctx context.Context, fast bool) error {
+	if fast && r.seeded == r.order.spec.Generation {
+		return nil
+	}
+	for _, s := range r.order.seeds {
+		kept, err := r.seedVolume(ctx, s)
+		if err != nil {
+			return r.sourceError(fmt.Errorf("apply the source of volume %s: %w", s.volume, err))
+		}
+		if n := min(len(kept), mostKept); n > 0 {
+			r.outbox.record(workload.Note{Kind: workload.NoteFilesKept}, events.AppFilesKept{Volume: s.volume, Files: kept[:n], More: len(kept) - n})
+		}
+	}
+	r.seeded = r.order.spec.Generation
+	return nil
+}
+
+func (r *runner) seedVolume(ctx context.Context, s seed) (kept []string, err error) {
+	st, declared := r.m.cfg.source(s.digest), r.order.app.Volumes[s.volume]
+	if !st.Ready {
+		return nil, errors.New(st.Why)
+	}
+	v := appfiles.Volume{Own: filepath.Join(r.m.cfg.Dir, "apps", s.keeper.String()), Dir: s.dir, Digest: s.digest, Source: st.Dir, Borrowed: s.keeper != r.id}
+	if dirs, ok := r.m.cfg.Driver.(workload.Dirs); ok {
+		v.Own = dirs.CopyDir(s.keeper)
+	}
+	shared := declared.Shared || v.Borrowed
+	if r.order.spec.Container == nil {
+		v.ForAll = shared // each app has a user of its own
+	} else if _, user, err := r.reserveFiles(ctx); err != nil {
+		return nil, err
+	} else {
+		v.Owner = new(r.writerOf(declared.Path, user))
+	}
+	if shared {
+		r.m.seeding.Lock()
+		defer r.m.seeding.Unlock()
+	}
+	return v.Update(ctx)
+}

@@ -1,0 +1,175 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/linediff"
+	"github.com/ganglion-mesh/ganglion/workload/appfiles"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
+)
+
+// packSource makes a package of the source of a file or a volume, once, and returns its digest.
+func (b *packageSet) packSource(ctx context.Context, file string, directory bool) (string, error) {
+	info, err := os.Stat(file)
+	if err != nil {
+		return "", err
+	}
+	if directory && !info.IsDir() {
+		return "", errors.New(file + " is not a directory; a single file takes a file block with writable = true")
+	}
+	if digest, ok := b.sources[file]; ok {
+		return digest, nil
+	}
+	b.client.progress("packing " + file)
+	abs, _ := filepath.Abs(file) // only for the name
+	l, err := artifact.PrepareTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
+	if err != nil {
+		return "", fmt.Errorf("pack %s: %w", file, err)
+	}
+	b.local = append(b.local, l)
+	b.sources[file], b.from[string(l.Digest)] = string(l.Digest), file
+	return string(l.Digest), nil
+}
+
+// CompareSources lists the files and lines that differ for each change of the source of a file or a
+// volume. It leaves out a source that it cannot read from the mesh.
+func (c *Client) CompareSources(ctx context.Context, changes []intent.Change) []topology.PackageChange {
+	return (&packageSet{client: c}).compareSources(ctx, changes)
+}
+
+func (b *packageSet) compareSources(ctx context.Context, changes []intent.Change) (list []topology.PackageChange) {
+	for _, ch := range changes {
+		for _, f := range ch.Fields {
+			before, _ := f.From.(string)
+			after, _ := f.To.(string)
+			of, _, _ := strings.Cut(f.Path, ".")
+			if ch.Kind != intent.ChangeApp || of != "files" && of != "volumes" || !strings.HasSuffix(f.Path, ".source") || after == "" {
+				continue
+			}
+			if p, err := b.compareSource(ctx, before, after); err == nil {
+				p.App, p.Field = ch.Name, f.Path
+				list = append(list, p)
+			}
+		}
+	}
+	return list
+}
+
+// maxDiffed is the size of the largest file whose lines are compared.
+const maxDiffed = 256 << 10
+
+// compareSource compares two sources by their digests. before is empty for a new source.
+func (b *packageSet) compareSource(ctx context.Context, before, after string) (topology.PackageChange, error) {
+	was, errWas := b.entries(ctx, before)
+	is, errIs := b.entries(ctx, after)
+	if err := errors.Join(errWas, errIs); err != nil {
+		return topology.PackageChange{}, err
+	}
+	out := compareFiles("", summaries(was, is), summaries(is, was))
+	var names []string
+	for i, f := range out.Files {
+		old, now := was[f.Path], is[f.Path]
+		if out.Files[i].Note = noteOf(old, now); now.Kind != appfiles.File || old.Sum == now.Sum || before == "" && f.Path != "." {
+			continue
+		}
+		if why := cmp.Or(withoutLines(old), withoutLines(now)); why != "" {
+			out.Files[i].Note = why
+		} else {
+			names = append(names, now.Data())
+		}
+	}
+	oldTexts, errWas := b.texts(ctx, before, names...)
+	newTexts, errIs := b.texts(ctx, after, names...)
+	for i, f := range out.Files {
+		name := is[f.Path].Data()
+		old, oldText := oldTexts[name]
+		now, nowText := newTexts[name]
+		switch {
+		case is[f.Path].Kind != appfiles.File || !slices.Contains(names, name):
+		case !nowText || !oldText && was[f.Path].Kind == appfiles.File:
+			out.Files[i].Note = "binary"
+		case strings.Contains(old, "PRIVATE KEY") || strings.Contains(now, "PRIVATE KEY"):
+			out.Files[i].Note = notePrivate
+		default:
+			out.Files[i].Lines = linediff.Lines(old, now)
+		}
+	}
+	return out, errors.Join(errWas, errIs)
+}
+
+// summaries maps the paths of a source to texts that differ if the entries do. A directory that
+// other lacks is left out if its content shows that too.
+func summaries(entries, other map[string]appfiles.Entry) map[string]string {
+	out := map[string]string{}
+	for name, e := range entries {
+		out[name] = fmt.Sprint(e)
+	}
+	for name := range entries {
+		if dir := path.Dir(name); name != "." && other[dir].Kind == "" {
+			delete(out, dir)
+		}
+	}
+	return out
+}
+
+func noteOf(old, now appfiles.Entry) string {
+	switch {
+	case now.Kind == appfiles.Link:
+		return "link to " + now.Target
+	case old.Kind == now.Kind && old.Mode != now.Mode:
+		return fmt.Sprintf("mode %04o -> %04o", uint32(old.Mode), uint32(now.Mode))
+	case now.Kind == appfiles.Dir:
+		return "directory"
+	}
+	return ""
+}
+
+const notePrivate = "private"
+
+// withoutLines returns why the lines of a file are not shown, or "".
+func withoutLines(e appfiles.Entry) string {
+	switch {
+	case e.Kind != appfiles.File:
+	case e.Private:
+		return notePrivate
+	case e.Size > maxDiffed:
+		return artifact.Bytes(e.Size).String()
+	}
+	return ""
+}
+
+// entries lists a source. An empty digest has no entries.
+func (b *packageSet) entries(ctx context.Context, digest string) (map[string]appfiles.Entry, error) {
+	texts, err := b.texts(ctx, digest, appfiles.ListName)
+	if err != nil || digest == "" {
+		return nil, err
+	}
+	list, err := appfiles.ParseList([]byte(texts[appfiles.ListName]))
+	return list.ByPath(), err
+}
+
+// texts reads text files of a package, on this machine or in the mesh.
+func (b *packageSet) texts(ctx context.Context, digest string, names ...string) (map[string]string, error) {
+	if digest == "" || len(names) == 0 {
+		return nil, nil
+	}
+	if _, err := artifact.ParseDigest(digest); err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(b.local, func(l *artifact.Local) bool { return string(l.Digest) == digest }); i >= 0 {
+		return b.local[i].Texts(ctx, names)
+	}
+	return get[map[string]string](ctx, b.client, "/v1/artifacts/"+digest+"/files", url.Values{"text": names})
+}

@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/linediff"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// fileChange returns the files and lines that stand for a change of a content or a source, and a
+// heading for them. ok is false for any other field.
+func fileChange(app string, f intent.FieldChange, packages []topology.PackageChange) (heading string, p topology.PackageChange, ok bool) {
+	if key, isFile := strings.CutPrefix(f.Path, "files."); isFile {
+		if key, ok := strings.CutSuffix(key, ".content"); ok {
+			lines := linediff.Lines(contentText(f.From), contentText(f.To))
+			return "file " + key, topology.PackageChange{Files: []topology.FileChange{{Path: ".", Lines: lines}}}, true
+		}
+	}
+	kind, key, _ := strings.Cut(strings.TrimSuffix(f.Path, ".source"), "s.")
+	if kind == "file" && strings.HasSuffix(f.Path, ".source") && f.To == nil {
+		return "file " + key, topology.PackageChange{Files: []topology.FileChange{{Path: ".", Note: "source removed"}}}, true
+	}
+	if i := slices.IndexFunc(packages, func(p topology.PackageChange) bool { return p.App == app && p.Field == f.Path }); i >= 0 {
+		return kind + " " + key, packages[i], true
+	}
+	return "", p, false
+}
+
+// contentText returns a value of a file's content as HCL has it.
+func contentText(v any) string {
+	text, _ := v.(string)
+	return strings.ReplaceAll(text, intent.LiteralOpen, "$${")
+}
+
+// printFileChange prints the result of fileChange.
+func printFileChange(c *cli, heading string, p topology.PackageChange) {
+	if len(p.Files) != 1 || p.Files[0].Path != "." {
+		fmt.Fprintf(c.out, "    %s\n", textfile.Escaped(heading))
+		printFiles(c, p)
+		return
+	}
+	fmt.Fprintf(c.out, "    %s%s\n", textfile.Escaped(heading), noteText(p.Files[0].Note))
+	printDiffLines(c, "      ", p.Files[0].Lines)
+}
+
+func noteText(note string) string {
+	if note == "" {
+		return ""
+	}
+	return " (" + textfile.Escaped(note) + ")"
+}
+
+func printDiffLines(c *cli, indent string, lines []string) {
+	for _, line := range lines {
+		line = textfile.Escaped(strings.ReplaceAll(line, "\t", "    "))
+		if strings.HasPrefix(line, "+") {
+			line = c.colour(c.outTerm, green, line)
+		} else if strings.HasPrefix(line, "-") {
+			line = c.colour(c.outTerm, red, line)
+		}
+		fmt.Fprintln(c.out, indent+line)
+	}
+}

@@ -1,0 +1,93 @@
+// Package appfiles packs the sources of an app's files and volumes, and writes them out on a host.
+//
+// The package of a source holds the content of its files below DataName, and their List in
+// ListName. The list carries what the store of packages does not keep: modes, links to any
+// target, and whether the source is a single file.
+package appfiles
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+)
+
+// The names in the package of a source.
+const (
+	ListName = "files.json"
+	DataName = "data"
+)
+
+// Kind is the type of an Entry. The zero Kind is a path that does not exist.
+type Kind string
+
+// The kinds of entries.
+const (
+	File Kind = "file"
+	Dir  Kind = "dir"
+	Link Kind = "link"
+
+	other Kind = "other" // on a disk: a socket, a pipe or a device
+)
+
+// Entry is one file, directory or symbolic link of a source.
+type Entry struct {
+	Path   string      `json:"path"` // "." is the source itself
+	Kind   Kind        `json:"kind,omitempty"`
+	Mode   fs.FileMode `json:"mode,omitempty"` // permissions only
+	Size   int64       `json:"size,omitempty"`
+	Sum    string      `json:"sum,omitempty"`    // SHA-256 of a file, in hex
+	Target string      `json:"target,omitempty"` // of a link
+	// Private marks a file whose lines no plan shows: an env file, or one that not everybody may read.
+	Private bool `json:"private,omitempty"`
+}
+
+// Data returns the name of a file's content in its package.
+func (e Entry) Data() string { return path.Join(DataName, e.Path) }
+
+// List has the entries of a source. The first is the source itself, and a directory comes before
+// its content.
+type List []Entry
+
+// ErrNoSource is the error for a package that was not made of a source.
+var ErrNoSource = errors.New("the package was not made of the source of a file or a volume; name the local path as source, and apply again")
+
+// maxList is the size limit of a list, in bytes.
+const maxList = 64 << 20
+
+// ParseList reads the content of ListName. Every path in the result is local, and lies in a
+// directory of the list.
+func ParseList(data []byte) (List, error) {
+	var list List
+	if json.Unmarshal(data, &list) != nil || len(list) == 0 || list[0].Path != "." || list[0].Kind == Link {
+		return nil, ErrNoSource
+	}
+	kinds := map[string]Kind{}
+	for i, e := range list {
+		known := e.Kind == File || e.Kind == Dir || e.Kind == Link
+		if !known || !validPath(e.Path) || e.Mode != e.Mode.Perm() || kinds[e.Path] != "" || i > 0 && kinds[path.Dir(e.Path)] != Dir {
+			return nil, fmt.Errorf("entry %d of its list is invalid: %w", i, ErrNoSource)
+		}
+		kinds[e.Path] = e.Kind
+	}
+	return list, nil
+}
+
+// staging is the directory in which new files wait for their rename. No source has that name.
+const staging = ".ganglion-new"
+
+func validPath(p string) bool {
+	top, _, _ := strings.Cut(p, "/")
+	return fs.ValidPath(p) && top != staging && !strings.ContainsRune(p, 0)
+}
+
+// ByPath returns the entries by their paths.
+func (l List) ByPath() map[string]Entry {
+	out := make(map[string]Entry, len(l))
+	for _, e := range l {
+		out[e.Path] = e
+	}
+	return out
+}

@@ -1,0 +1,193 @@
+package appfiles
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// record says which files of a volume came from its source.
+type record struct {
+	Digest string `json:"digest"` // of the source that was last applied in full
+	Files  List   `json:"files"`
+	// Begun has the entries that unfinished updates may have written or removed since.
+	Begun List `json:"begun,omitempty"`
+}
+
+// Volume is a volume with a source.
+type Volume struct {
+	Own    string // the directory of the copy
+	Dir    string // of the volume, in Own
+	Digest string // of the source
+	Source string // the directory of its unpacked package
+
+	Owner  *Owner // of a volume that is new or empty; nil: that of Own
+	ForAll bool   // every user may write to the top of such a volume
+	// Borrowed lets Update give the volume only its first files. Later ones are its lender's work.
+	Borrowed bool
+}
+
+// Update applies the difference between the source that the volume last got and its present one.
+// It leaves each file that the app has changed or removed meanwhile, and returns their paths. A
+// file keeps its owner, and a new one gets the owner of its directory. After a crash, the next call
+// finishes or reverts the work.
+func (v Volume) Update(ctx context.Context) (kept []string, err error) {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(v.Own), 0o711), os.MkdirAll(v.Own, 0o700)); err != nil {
+		return nil, err
+	}
+	own, err := os.OpenRoot(v.Own)
+	if err != nil {
+		return nil, err
+	}
+	defer own.Close()
+	rec := v.readRecord(own)
+	if rec.Digest == v.Digest && rec.Begun == nil || v.Borrowed && rec.Digest != "" {
+		return nil, nil
+	}
+	src, err := openSource(v.Source)
+	if err != nil {
+		return nil, err
+	}
+	defer src.root.Close()
+	if src.list[0].Kind != Dir {
+		return nil, fmt.Errorf("a volume needs a directory: %w", ErrNoSource)
+	}
+	root, err := v.open(own, &rec, ownerMayWrite(src.list[0]))
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	next := slices.Clone(src.list[1:])
+	for i, e := range next {
+		next[i].Mode = ownerMayWrite(e)
+	}
+	todo, untouched := rec.difference(next)
+	rec.Begun = append(rec.Begun, slices.DeleteFunc(slices.Clone(todo), func(e Entry) bool { return slices.Contains(untouched[e.Path], e) })...)
+	if err := v.writeRecord(own, rec); err != nil {
+		return nil, err
+	}
+	t := &tree{root: root, write: src.copyTo, flush: true}
+	kept, err = t.change(ctx, todo, func(e Entry, now fs.FileInfo) (Owner, bool) {
+		owner, _ := t.parent(e.Path)
+		if now != nil {
+			owner = ownerOf(now)
+		}
+		return owner, t.holds(now, e) || slices.ContainsFunc(untouched[e.Path], func(was Entry) bool { return t.holds(now, was) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	return kept, v.writeRecord(own, record{Digest: v.Digest, Files: next})
+}
+
+// open opens the volume, and makes it if it is missing. A new volume has no record, and an empty one
+// without a record gets its owner and mode.
+func (v Volume) open(own *os.Root, rec *record, mode fs.FileMode) (*os.Root, error) {
+	t := &tree{root: own}
+	owner, _ := t.parent(".")
+	for _, dir := range []string{path.Dir(v.Dir), v.Dir} {
+		info, err := t.look(dir)
+		if err == nil && info == nil {
+			*rec, err = record{}, errors.Join(own.Mkdir(dir, 0o700), setDir(own, dir, 0o700, owner))
+		} else if err == nil && !info.IsDir() {
+			err = fmt.Errorf("%s is not a directory; remove it", filepath.Join(v.Own, dir))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	dir, err := own.OpenFile(v.Dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	if _, err := dir.Readdirnames(1); errors.Is(err, io.EOF) && rec.Digest == "" {
+		if v.Owner != nil {
+			owner = *v.Owner
+		}
+		if v.ForAll {
+			mode = 0o777
+		}
+		if err := errors.Join(owner.give(dir.Chown), dir.Chmod(mode)); err != nil {
+			return nil, err
+		}
+	}
+	return own.OpenRoot(v.Dir)
+}
+
+// ownerMayWrite returns the mode of an entry that its owner is to change.
+func ownerMayWrite(e Entry) fs.FileMode {
+	switch e.Kind {
+	case Dir:
+		return e.Mode | 0o700
+	case File:
+		return e.Mode | 0o600
+	}
+	return 0
+}
+
+// difference returns the entries that lead from the record to next. untouched has, for each of
+// their paths, the states in which the app has not changed it.
+func (r record) difference(next List) (todo List, untouched map[string]List) {
+	was, is := r.Files.ByPath(), next.ByPath()
+	untouched = map[string]List{}
+	note := func(name string) {
+		if untouched[name] == nil {
+			before, after := was[name], is[name]
+			before.Path, after.Path = name, name
+			todo, untouched[name] = append(todo, after), List{before}
+		}
+	}
+	for _, e := range slices.Concat(r.Files, next) {
+		if was[e.Path] != is[e.Path] {
+			note(e.Path)
+		}
+	}
+	for _, e := range r.Begun {
+		note(e.Path)
+		untouched[e.Path] = append(untouched[e.Path], e)
+		if before := was[e.Path]; before.Kind != "" && before.Kind != e.Kind { // replaced in two steps
+			untouched[e.Path] = append(untouched[e.Path], Entry{Path: e.Path})
+		}
+	}
+	return todo, untouched
+}
+
+// readRecord returns the empty record if there is none, or if the copy has spoilt it. Files that
+// differ from the source then count as the app's.
+func (v Volume) readRecord(own *os.Root) (r record) {
+	data, err := readPlain(own, v.Dir+workload.SourceRecord, 4*maxList)
+	invalid := func(e Entry) bool { return e.Path == "." || !validPath(e.Path) }
+	if err != nil || json.Unmarshal(data, &r) != nil || slices.ContainsFunc(r.Files, invalid) || slices.ContainsFunc(r.Begun, invalid) {
+		return record{}
+	}
+	return r
+}
+
+func (v Volume) writeRecord(own *os.Root, r record) error {
+	data, _ := json.Marshal(r) // plain values
+	name := v.Dir + workload.SourceRecord
+	if err := own.RemoveAll(name + ".new"); err != nil {
+		return err
+	}
+	f, err := own.OpenFile(name+".new", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return own.Rename(name+".new", name) // the first flush of an update covers the rename
+}
