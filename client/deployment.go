@@ -75,6 +75,9 @@ func (dep *Deployment) Push(ctx context.Context) error {
 	if err := dep.decl.checkDeclares("apply"); err != nil || dep.pushed {
 		return err
 	}
+	if err := dep.checkPublished(ctx); err != nil {
+		return err
+	}
 	err := dep.packages.push(ctx)
 	if err == nil {
 		dep.images.reportMoved()

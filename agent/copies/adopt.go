@@ -70,7 +70,11 @@ func (m *Manager) takeOver(ctx context.Context, adopted []workload.Handle) {
 		}
 	}
 	for id, h := range main {
-		m.launch(ctx, m.newRunner(id, h, duplicates[id]))
+		r := m.newRunner(id, h, duplicates[id])
+		if r.net.Namespace != "" {
+			m.claims[id] = r.net.netClaim
+		}
+		m.launch(ctx, r)
 	}
 }
 

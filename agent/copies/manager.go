@@ -158,6 +158,8 @@ type Manager struct {
 	pauses        pauseTurns
 	seeding       sync.Mutex // held while a shared volume gets its source
 
+	making sync.Mutex // held while a network is found or made; before mu
+
 	disk    sync.Mutex // held while a file is written; before mu, which never waits for a disk
 	unsaved bool       // guarded by disk: the saved local stops are out of date
 
@@ -171,6 +173,7 @@ type Manager struct {
 	displaced map[workload.CopyID]displacedCopy // found at adoption
 	secrets   map[workload.CopyID]bool          // adopted copies that have files of secrets
 	nets      map[workload.Handle]workload.Net  // of the adopted copies; read-only
+	claims    map[workload.CopyID]netClaim      // the networks that copies hold
 	orders    map[workload.CopyID]order         // of the current assignments
 	restarts  map[workload.CopyID]bool          // asked for, not yet handed on
 	local     localStops
@@ -202,6 +205,7 @@ func New(cfg Config) (*Manager, error) {
 		freezeChanged: make(chan struct{}, 1),
 		adopted:       make(chan struct{}),
 		orders:        map[workload.CopyID]order{},
+		claims:        map[workload.CopyID]netClaim{},
 		restarts:      map[workload.CopyID]bool{},
 		runners:       map[workload.CopyID]*runner{},
 		changed:       make(chan struct{}),

@@ -3,6 +3,7 @@ package copies
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -12,43 +13,58 @@ import (
 // copyNet is the network of one copy. It lasts over the restarts of a version, and belongs to the
 // runner's goroutine.
 type copyNet struct {
-	cfg *Config
-	id  workload.CopyID
+	m  *Manager
+	id workload.CopyID
 
-	workload.Net                 // zero: none is held
-	version      string          // that it was made for
-	place        netns.Place     // that it was last held against
-	changed      <-chan struct{} // closed when the place may have changed; nil without an address
+	netClaim                 // zero: none is held
+	version  string          // of the copy when it took the network
+	place    netns.Place     // that it was last held against
+	changed  <-chan struct{} // closed when the place or the owner's network may have changed; nil: neither matters
 }
 
-// hold makes n the copy's network.
-func (c *copyNet) hold(n workload.Net, version string) {
-	c.Net, c.version, c.place, c.changed = n, version, netns.Place{}, nil
-	if n.Addr.IsValid() { // the place may have changed already
+// hold makes a claimed network the copy's.
+func (c *copyNet) hold(claim netClaim, version string) {
+	c.netClaim, c.version, c.place, c.changed = claim, version, netns.Place{}, nil
+	if claim.Addr.IsValid() || c.isGuest() { // it may have changed already
 		now := make(chan struct{})
 		close(now)
 		c.changed = now
 	}
 }
 
+// isGuest reports whether the held network belongs to another app.
+func (c *copyNet) isGuest() bool { return c.Namespace != "" && c.owner.ID.App != c.id.App }
+
 // release gives up the network of a copy that does not run.
 func (c *copyNet) release() {
-	c.cfg.Networks.Release(c.Net)
-	c.hold(workload.Net{}, "")
+	c.m.releaseNet(c.id, c.Net)
+	c.hold(netClaim{}, "")
 }
 
-// serves reports whether the held network was made for the version of o.
+// serves reports whether the held network was taken for the version of o.
 func (c *copyNet) serves(o *order) bool {
 	return c.Namespace != "" && c.version == o.target.Version && !o.app.Run.HostNetwork()
 }
 
+// wish returns the network that o needs, and its place. The wish says if o has to wait for either.
+func (c *copyNet) wish(o *order) (w netWish, at netns.Place) {
+	w = netWish{owner: workload.NetOwner{ID: o.id, Version: o.target.Version}, addr: o.app.Run.OwnNetwork()}
+	if app := o.app.Run.NetworkApp(); app != "" {
+		w = c.m.wishOfGuest(o.id, app)
+	}
+	if w.addr {
+		at, w.waits = c.m.cfg.Services.Place(w.owner.ID.App, o.app.References()...)
+	}
+	return w, at
+}
+
 // waits returns why this host cannot give o a network yet, or "".
 func (c *copyNet) waits(o *order) string {
-	if !o.app.Run.OwnNetwork() || c.serves(o) {
+	if c.serves(o) {
 		return ""
 	}
-	_, why := c.cfg.Services.Place(o.id.App, o.app.References()...)
-	return why
+	w, _ := c.wish(o)
+	return w.waits
 }
 
 // provide makes the network that the next start of o needs. A restart keeps the network, even
@@ -58,25 +74,22 @@ func (c *copyNet) provide(o *order, fast bool) *workload.StartFailed {
 		c.release()
 		return nil
 	}
-	if c.serves(o) && c.cfg.Networks.Usable(c.Net) && c.follow(!fast) == nil {
+	if c.serves(o) && c.m.cfg.Networks.Usable(c.Net) && c.follow(!fast) == nil {
 		return nil
 	}
 	c.release()
-	var at netns.Place
-	if o.app.Run.OwnNetwork() {
-		var why string
-		if at, why = c.cfg.Services.Place(o.id.App, o.app.References()...); why != "" {
-			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
-		}
+	w, at := c.wish(o)
+	if w.waits != "" {
+		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: w.waits}
 	}
-	n, err := c.cfg.Networks.Make(o.id, o.target.Version, at)
+	n, err := c.m.claimNet(o.id, w, at)
 	if _, full := errors.AsType[*netns.FullError](err); full {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: "waits for an address: " + err.Error()}
 	}
 	if err != nil {
 		return new(startFailed(err))
 	}
-	c.hold(n, o.target.Version)
+	c.hold(netClaim{n, w.owner}, o.target.Version)
 	c.place = at
 	return nil
 }
@@ -86,10 +99,16 @@ var errOtherBlock = errors.New("its host has another block of addresses")
 // follow brings the held network in line with the app's place, if that has changed, or with force.
 // It returns an error if the copy needs a new network.
 func (c *copyNet) follow(force bool) error {
+	if c.isGuest() {
+		w := c.m.wishOfGuest(c.id, c.owner.ID.App)
+		if w.waits == "" && (w.owner != c.owner || w.held.Namespace != "" && w.held != c.Net) {
+			return fmt.Errorf("app %s has another one", c.owner.ID.App)
+		}
+	}
 	if !c.Addr.IsValid() {
 		return nil
 	}
-	at, why := c.cfg.Services.Place(c.id.App)
+	at, why := c.m.cfg.Services.Place(c.owner.ID.App)
 	switch {
 	case why != "":
 		return nil
@@ -98,11 +117,11 @@ func (c *copyNet) follow(force bool) error {
 	case at == c.place && !force:
 		return nil
 	}
-	switch err := c.cfg.Networks.Regroup(c.Net, at.Group); {
+	switch err := c.m.cfg.Networks.Regroup(c.Net, at.Group); {
 	case errors.Is(err, netns.ErrNoLink):
 		return err
 	case err != nil:
-		c.cfg.Logger.Warn("set the device group of a copy's link", "copy", c.id.String(), "error", err)
+		c.m.log.Warn("set the device group of a copy's link", "copy", c.id.String(), "error", err)
 	default:
 		c.place = at
 	}
@@ -113,16 +132,21 @@ func (c *copyNet) follow(force bool) error {
 func (c *copyNet) into(spec workload.Spec) workload.Spec {
 	if spec.Container != nil && spec.Container.Net != c.Net {
 		spec.Container = new(*spec.Container) // the order shares it
-		spec.Container.Net = c.Net
+		if spec.Container.Net = c.Net; c.isGuest() {
+			spec.Container.NetOf = c.owner
+		}
 	}
 	return spec
 }
 
-// followPlace restarts a running copy whose network no longer fits its place. wake is the time of
-// the next step so far.
+// followPlace restarts a running copy whose network no longer fits its place or its owner. A
+// job is not run again for its owner. wake is the time of the next step so far.
 func (r *runner) followPlace(ctx context.Context, wake time.Time) time.Time {
-	r.net.changed = r.m.cfg.Services.Changed()
-	if err := r.net.follow(false); err != nil && r.handle != nil {
+	guest := r.net.isGuest()
+	if r.net.changed = r.m.cfg.Services.Changed(); guest {
+		r.net.changed = r.m.Changed()
+	}
+	if err := r.net.follow(false); err != nil && r.handle != nil && (!guest || !r.handle.Instance().Spec.Once) {
 		return r.step(ctx, workload.RestartAsked{Why: "it needs a new network: " + err.Error()})
 	}
 	return wake

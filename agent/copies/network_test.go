@@ -116,3 +116,47 @@ func TestACopyGivesItsAddressBack(t *testing.T) {
 		})
 	}
 }
+
+func TestAGuestSharesTheNetworkOfItsOwner(t *testing.T) {
+	withOtherApps(t, func(r *rig, others *otherApps) {
+		vpn, side := copyOf("vpn", 0), copyOf("side", 0)
+		own, guest := network(intent.NetworkOwn), assign("side", 0, 5, network("app:vpn"))
+		stopped := func(a *topology.Assignment) { a.Placement.Stopped = true }
+		others.setBlock("10.198.1.0/30") // one address: a second network would have to wait for the first to go
+		r.set(guest)
+		if pass(time.Minute); !strings.Contains(r.report(side).Why, "waits for a copy of app vpn on this host") {
+			r.t.Fatalf("without its owner: %+v", r.report(side))
+		}
+		r.set(guest, assign("vpn", 0, 5, own, stopped))
+		pass(time.Minute)
+		first, owner := r.netOf(side), assign("vpn", 0, 6, own)
+		for _, step := range []struct {
+			when string
+			do   func()
+		}{
+			{"a new agent while the owner is down", func() { r.kill(); r.boot(); r.set(guest, owner) }},
+			{"a crash of the owner", func() { r.host.Kill(vpn, 9) }},
+			{"a stop and a start of the owner", func() { r.set(guest, assign("vpn", 0, 6, own, stopped)); pass(time.Minute); r.set(guest, owner) }},
+			{"a new agent", func() { r.kill(); r.boot(); r.set(guest, owner) }},
+		} {
+			step.do()
+			if pass(time.Minute); r.netOf(vpn) != first || r.netOf(side) != first || r.startsOf(side) != 1 || r.report(side).NetApp != "vpn" {
+				r.t.Fatalf("after %s: %+v and %+v, want both in %+v", step.when, r.report(vpn), r.report(side), first)
+			}
+		}
+		owner = assign("vpn", 0, 7, own, version("v2"))
+		r.set(guest, owner)
+		pass(time.Minute)
+		second := r.netOf(vpn)
+		if second == first || r.netOf(side) != second || r.startsOf(side) != 2 {
+			r.t.Fatalf("after an update of the owner: %+v and %+v", r.report(vpn), r.report(side))
+		}
+		r.set(owner, assign("db", 0, 8, own))
+		if pass(time.Minute); r.netOf(vpn) != second || !strings.Contains(r.report(copyOf("db", 0)).Why, "are in use") {
+			r.t.Errorf("the network went with the guest: %+v", r.report(copyOf("db", 0)))
+		}
+		r.set(assign("db", 0, 8, own))
+		pass(time.Minute)
+		r.netOf(copyOf("db", 0))
+	})
+}

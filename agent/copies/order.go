@@ -72,7 +72,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 	if run := app.Run; run.Image != "" {
 		o.spec.Container = &workload.Container{
 			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since,
-			Network: run.Network, Init: run.Init, Seccomp: run.Seccomp, Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
+			Network: run.Network, ExtraHosts: run.ExtraHosts, Init: run.Init, Seccomp: run.Seccomp, Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
 		}
 	}
 	return o.filled(cfg)

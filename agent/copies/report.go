@@ -25,6 +25,7 @@ type CopyReport struct {
 	ID        workload.CopyID
 	Token     uint64                 // of the lease that the process runs under
 	Net       workload.Net           // zero for a copy on the host's network
+	NetApp    string                 // the app that owns Net
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
@@ -40,7 +41,7 @@ type view struct {
 	held    map[string]int // ports of the running instance
 	ports   map[string]int // ports to show
 	taken   []int
-	net     workload.Net
+	net     netClaim
 
 	declared  map[string]intent.Port
 	unchecked bool
@@ -117,7 +118,7 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 			BestReady: v.best, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
 			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr,
 		},
-		ID: id, Net: v.net, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
 	if rep.Failed || workload.Ended(rep.Why) {
@@ -176,7 +177,7 @@ func portsOf(spec workload.Spec) map[string]int {
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
 	st := r.sup.Status()
-	v := view{version: r.order.target.Version, st: st, net: r.net.Net, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
+	v := view{version: r.order.target.Version, st: st, net: r.net.netClaim, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied

@@ -71,7 +71,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		taken:   takenPorts{},
 		release: releaser{cfg: &m.cfg},
 		secrets: secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
-		net:     copyNet{cfg: &m.cfg, id: id},
+		net:     copyNet{m: m, id: id},
 	}
 	r.checks.net = &r.net
 	if leased != nil { // before Leases or Ended can see this runner
@@ -80,8 +80,8 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	if main != nil {
 		inst := main.Instance()
 		r.release.image, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
-		r.net.hold(m.nets[main], inst.Spec.Version)
-		r.view = view{version: inst.Spec.Version, net: r.net.Net, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
+		r.net.hold(claimOf(inst.Spec, m.nets[main]), inst.Spec.Version)
+		r.view = view{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
 }

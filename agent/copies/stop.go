@@ -88,7 +88,7 @@ func (r *runner) stopDuplicates(ctx context.Context) bool {
 	released := []workload.Net{r.net.Net} // instances may share a network
 	for _, h := range r.duplicates {
 		if n := r.m.nets[h]; !slices.Contains(released, n) {
-			r.m.cfg.Networks.Release(n)
+			r.m.releaseNet(r.id, n)
 			released = append(released, n)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // Table is the names table of a mesh. The zero Table is empty.
@@ -31,13 +30,10 @@ type App struct {
 	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 
-	// The fields below are set only in a table with a Network.
-	Set    string   `json:"set,omitempty"`
-	Own    bool     `json:"own,omitempty"`    // a version of it has a network of its own
-	Refers []string `json:"refers,omitempty"` // with Own: the apps that it refers to or starts after; sorted
+	Reach
 }
 
-// Copy is a placed copy. Only a ready copy has Addr and Listening.
+// Copy is a placed copy. Only a ready copy has Addr, and only a ready or an Unready one has Listening.
 type Copy struct {
 	N     int        `json:"n"`
 	Host  string     `json:"host"`
@@ -58,6 +54,9 @@ type Listening struct {
 	// Assumed is set if the copy was ready before its agent or the leader changed, and has not
 	// been checked since. It gets requests, but no app starts after it.
 	Assumed bool `json:"assumed,omitempty"`
+	// Unready marks a copy that runs and is not ready. It gets requests while its app has no ready
+	// copy, as a container of Docker would. Only apps with Own and a Service have such copies.
+	Unready bool `json:"unready,omitempty"`
 }
 
 // Ready is a ready copy as its host reports it.
@@ -70,13 +69,12 @@ type Ready struct {
 func (r Ready) Equal(o Ready) bool { return r.Copy == o.Copy && r.equal(o.Listening) }
 
 func (l Listening) equal(o Listening) bool {
-	return l.Assumed == o.Assumed && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
+	return l.Assumed == o.Assumed && l.Unready == o.Unready && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
 }
 
 func (a App) equal(o App) bool {
 	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
-		a.Set == o.Set && a.Own == o.Own && slices.Equal(a.Refers, o.Refers) &&
-		slices.EqualFunc(a.Copies, o.Copies, Copy.same)
+		a.Reach.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 
 func (c Copy) same(o Copy) bool {
@@ -119,7 +117,10 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		}
 	}
 	t := Table{Range: state.Services().Range(), Range6: state.Services().Range6(), Apps: map[string]App{}}
-	t.Network = buildNetwork(state, reports, previous.Network)
+	var reach map[string]Reach
+	if t.Network = buildNetwork(state, reports, previous.Network); t.Network != nil {
+		reach = buildReach(state, apps)
+	}
 	for _, a := range apps {
 		name := a.Spec.Name
 		service, served := state.Services().Of(name)
@@ -128,43 +129,17 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		}
 		// The planner places no new version before its jobs have succeeded. So a placed copy, also
 		// of a rollback, has no job to wait for.
-		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once}
+		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape = scrapePaths(a)
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
 				entry.Copies = append(entry.Copies, placed(p, reports, previous))
 			}
 		}
-		if t.Network != nil {
-			entry.Set = a.Set
-			entry.Own, entry.Refers = ownNetwork(a, state.PlacementsOf(name))
-		}
 		t.Apps[name] = entry
 	}
 	addReserved(t, state, apps)
 	return t
-}
-
-// ownNetwork reports whether a version in use has a network of its own, and returns the apps that
-// such versions refer to or start after.
-func ownNetwork(a topology.App, placed []topology.Placement) (own bool, refers []string) {
-	versions := map[string]intent.App{a.Version: a.Spec}
-	for _, p := range placed {
-		if p.Version != a.Version {
-			versions[p.Version] = a.Versions[p.Version]
-		}
-	}
-	for _, spec := range versions {
-		if !spec.Run.OwnNetwork() {
-			continue
-		}
-		own, refers = true, append(refers, a.Spec.After...)
-		for _, ref := range spec.References() {
-			refers = append(refers, ref.App)
-		}
-	}
-	slices.Sort(refers)
-	return own, slices.Compact(refers)
 }
 
 func scrapePaths(a topology.App) (paths map[string]string) {
@@ -183,13 +158,13 @@ func scrapePaths(a topology.App) (paths map[string]string) {
 func placed(p topology.Placement, reports map[string]Reported, previous Table) Copy {
 	r, reported := reports[p.Host]
 	if l, ok := r.Ready[p.Key()]; ok {
-		c := Copy{N: p.N, Host: p.Host, Ready: true, Listening: l}
+		c := Copy{N: p.N, Host: p.Host, Ready: !l.Unready, Listening: l}
 		if !l.Own.IsValid() {
 			c.Addr = r.Addr
 		}
 		return c
 	}
-	if c, ok := previous.Copy(p.Key(), p.Host); ok && c.Ready && !reported {
+	if c, ok := previous.Copy(p.Key(), p.Host); ok && (c.Ready || c.Unready) && !reported {
 		c.Assumed = true
 		return c
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // MaxBackends bounds the copies over which one host balances a port: they must fit into one
@@ -41,12 +42,15 @@ type Service struct {
 	Ports []Port     `json:"ports"`
 
 	// The fields below are set only in a View with a Network.
-	Set string `json:"set,omitempty"`
+	Set      string      `json:"set,omitempty"`
+	Networks []NetworkID `json:"networks,omitempty"`
+	Internal bool        `json:"internal,omitempty"` // its copies reach only these networks, and Refers
+	Unready  bool        `json:"unready,omitempty"`  // no copy is ready, and the backends are Listening.Unready
 	// Sender is the device group of the app's links, or 0 if no copy has a network of its own.
 	Sender int `json:"-"`
-	// Refers has the service addresses that the app may reach outside of its set.
+	// Refers has the service addresses that the app may reach outside of its networks.
 	Refers []netip.Addr `json:"-"`
-	// Own has the addresses of all ready copies that have their own.
+	// Own has the addresses of all ready and Unready copies that have their own.
 	Own []netip.Addr `json:"-"`
 	// Others get the connections to ports that are not declared. Their port number is 0.
 	Others []Backend `json:"others,omitempty"`
@@ -56,7 +60,12 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
+	// Busy lists the ports of a published range that programs of this host use. They are left to those.
+	Busy []int `json:"busy,omitempty"`
 }
+
+// IsRange reports whether p is published as a range of ports.
+func (p Port) IsRange() bool { return p.Publish.IsValid() && p.Count > 1 }
 
 // Backend is the port of one copy.
 type Backend struct {
@@ -81,15 +90,19 @@ func (t Table) View(o Observer) View {
 			continue
 		}
 		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
-		ready := slices.DeleteFunc(o.ready(name, a), func(c Copy) bool { return c.Own.IsValid() && !v.routes(c) })
+		running := slices.DeleteFunc(o.running(name, a), func(c Copy) bool { return c.Own.IsValid() && !v.routes(c) })
+		ready := running
+		if s.Unready = len(running) > 0 && !slices.ContainsFunc(running, func(c Copy) bool { return c.Ready }); !s.Unready && a.Service != "" {
+			ready = slices.DeleteFunc(slices.Clone(running), func(c Copy) bool { return !c.Ready })
+		}
 		for _, p := range a.Ports {
 			if v.Network == nil {
 				p.Publish = netip.AddrPort{}
 			}
-			s.Ports = append(s.Ports, Port{p, o.backends(ready, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })})
+			s.Ports = append(s.Ports, Port{ServicePort: p, Backends: o.backends(ready, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })})
 		}
 		if v.Network != nil {
-			t.addNetwork(&s, o, ready)
+			t.addNetwork(&s, o, running, ready)
 		}
 		if i := slices.IndexFunc(ready, func(c Copy) bool { return !c.Own.IsValid() && c.Addr.Is4() != o.Addr.Is4() }); i >= 0 {
 			v.Foreign = ready[i].Host
@@ -106,18 +119,18 @@ func (v View) routes(c Copy) bool {
 }
 
 // addNetwork sets the fields of a service that only a view with a Network has.
-func (t Table) addNetwork(s *Service, o Observer, ready []Copy) {
+func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 	a := t.Apps[s.App]
-	if s.Set = a.Set; !a.Own {
+	if s.Set, s.Networks = a.Set, a.Joined(); !a.Own {
 		return
 	}
-	s.Sender = a.Slot
+	s.Sender, s.Internal = a.Slot, intent.Internal(a.Networks)
 	for _, name := range a.Refers {
 		if slot := t.Apps[name].Slot; slot != 0 {
 			s.Refers = append(s.Refers, topology.ServiceAddr(t.Range, slot))
 		}
 	}
-	for _, c := range ready {
+	for _, c := range running {
 		if c.Own.IsValid() {
 			s.Own = append(s.Own, c.Own)
 		}
@@ -125,16 +138,17 @@ func (t Table) addNetwork(s *Service, o Observer, ready []Copy) {
 	s.Others = o.backends(ready, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
 }
 
-// ready returns the ready copies of an app. An own copy must be in the table too, because only
+// running returns the ready and the Unready copies of an app. An own copy must be in the table too, because only
 // the leader knows whether it is a standby.
-func (o Observer) ready(name string, a App) []Copy {
+func (o Observer) running(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
 		if c.Host == o.Name {
 			c.Addr = o.Addr
 			c.Listening, c.Ready = o.Ready[topology.CopyKey{App: name, N: c.N}]
+			c.Ready = c.Ready && !c.Unready
 		}
-		if c.Ready {
+		if c.Ready || c.Unready && a.Service != "" {
 			out = append(out, c)
 		}
 	}
@@ -185,8 +199,8 @@ func (o Observer) backends(ready []Copy, address func(Copy) netip.AddrPort) []Ba
 // only the observer's own copies count then.
 func (t Table) Up(app string, o Observer, current bool) bool {
 	a := t.Apps[app]
-	return a.Done || slices.ContainsFunc(o.ready(app, a), func(c Copy) bool {
-		return !c.Assumed && (c.Host == o.Name || current && !o.Down(c.Host))
+	return a.Done || slices.ContainsFunc(o.running(app, a), func(c Copy) bool {
+		return c.Ready && !c.Assumed && (c.Host == o.Name || current && !o.Down(c.Host))
 	})
 }
 
@@ -222,7 +236,7 @@ func (s Service) Port(name string) (Port, bool) {
 
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
-	return s.App == o.App && s.Addr == o.Addr && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
+	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
 		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends)
 	})
 }

@@ -22,3 +22,19 @@ func TestAvoidNeedsRightsOnBothApps(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnOperatorOfAllAppsAddsAnExternalNetwork(t *testing.T) {
+	web := func(network string, external bool) intent.App {
+		return topologytest.NewApp("web", 1, topologytest.OwnNetwork, func(a *intent.App) { a.Networks = map[string]intent.Network{network: {External: external}} })
+	}
+	w := topologytest.NewWorld(t)
+	w.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	w.Put(web("old", true))
+	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}}}
+	if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {
+		t.Error(err)
+	}
+	if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web("new", true)}}); api.CodeOf(err) != api.CodeDenied {
+		t.Errorf("a new external network: %v", err)
+	}
+}

@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
+	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -79,7 +81,7 @@ func (c *copyDNS) follow(ctx context.Context, s *snapshot) (err error) {
 	if c.server == nil {
 		c.self, c.renewed = s.view.Self, time.Time{}
 		c.server, err = resolver.ListenForCopies(ctx, resolver.CopyConfig{
-			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, Upstream: c.k.provider.upstream,
+			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.k.provider.upstream,
 		}, zone, s.sets)
 		if err != nil {
 			return err
@@ -118,15 +120,31 @@ type sources struct {
 	copies *copies.Manager
 
 	mu    sync.Mutex
-	apps  map[netip.Addr]string
+	apps  map[netip.Addr]source
 	stale <-chan struct{} // closed when apps is out of date
+}
+
+// source is the network of a copy, with the app that owns it.
+type source struct {
+	app string
+	net workload.Net
+}
+
+// dialFrom connects as a copy does. So the servers of run.dns are those that the copy itself may reach.
+func (s *sources) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
+	apps, _ := s.current()
+	err = netns.Inside(apps[from].net, func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, network, to)
+		return err
+	})
+	return conn, err
 }
 
 func (s *sources) appAt(ctx context.Context, addr netip.Addr) (string, bool) {
 	for giveUp := time.After(reportWait); ; {
 		apps, stale := s.current()
-		if app, ok := apps[addr]; ok {
-			return app, true
+		if found, ok := apps[addr]; ok {
+			return found.app, true
 		}
 		select {
 		case <-stale:
@@ -138,14 +156,14 @@ func (s *sources) appAt(ctx context.Context, addr netip.Addr) (string, bool) {
 	}
 }
 
-func (s *sources) current() (map[netip.Addr]string, <-chan struct{}) {
+func (s *sources) current() (map[netip.Addr]source, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if changed := s.copies.Changed(); changed != s.stale {
-		s.apps, s.stale = map[netip.Addr]string{}, changed
+		s.apps, s.stale = map[netip.Addr]source{}, changed
 		for _, c := range s.copies.Reports() {
 			if c.Addr.IsValid() {
-				s.apps[c.Addr] = c.ID.App
+				s.apps[c.Addr] = source{c.NetApp, c.Net}
 			}
 		}
 	}

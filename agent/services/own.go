@@ -49,11 +49,12 @@ type inspection struct {
 // upgrade of an agent would take its copies out of the table.
 func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []names.Ready) {
 	table := o.replica.Table()
-	assume := func(key topology.CopyKey) {
-		if c, ok := table.Copy(key, o.self.Name); ok && c.Ready {
-			c.Assumed = true
+	assume := func(key topology.CopyKey) bool {
+		c, _ := table.Copy(key, o.self.Name)
+		if c.Assumed = c.Ready || c.Unready; c.Assumed {
 			out = append(out, names.Ready{Copy: key, Listening: c.Listening})
 		}
+		return c.Assumed
 	}
 	if index == 0 { // the copies are not adopted yet
 		for _, app := range slices.Sorted(maps.Keys(table.Apps)) {
@@ -67,12 +68,19 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 	defer o.mu.Unlock()
 	before, sockets := o.seen, listeners{}
 	o.seen = map[topology.CopyKey]inspection{}
+	inhabited := map[netip.Addr]bool{} // a copy of another app may serve while the owner of the address is down
 	for _, c := range running {
-		key := topology.CopyKey(c.ID)
-		if c.Unchecked {
-			assume(key)
-		} else if c.Ready {
+		if c.Addr.IsValid() && c.Pid > 0 {
+			inhabited[c.Addr] = true
+		}
+	}
+	for _, c := range running {
+		switch key := topology.CopyKey(c.ID); {
+		case c.Unchecked && assume(key):
+		case c.Ready && !c.Unchecked:
 			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
+		case inhabited[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "":
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Unready: true}})
 		}
 	}
 	return out
@@ -109,7 +117,7 @@ func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners
 func inspectPorts(c copies.CopyReport, self netip.Addr, sockets listeners) inspection {
 	found := inspection{pid: c.Pid}
 	for _, name := range slices.Sorted(maps.Keys(c.Ports)) {
-		addrs := sockets.at(c.Ports[name], c.Declared[name].TCP())
+		addrs := sockets.all(c.Declared[name].TCP())[c.Ports[name]]
 		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.IsUnspecified() || a == self }) {
 			found.open = append(found.open, name)
 			continue
@@ -136,11 +144,11 @@ func (o *ownCopies) listens(key topology.CopyKey, port string) bool {
 // listeners caches the results of kernel.Listeners, by its argument.
 type listeners map[bool]map[int][]netip.Addr
 
-// at returns the addresses that listen at a port. If the kernel cannot list its sockets, no port
+// all returns the addresses that listen, by port. If the kernel cannot list its sockets, no port
 // is known to listen, and all count as reachable.
-func (l listeners) at(port int, tcp bool) []netip.Addr {
+func (l listeners) all(tcp bool) map[int][]netip.Addr {
 	if _, ok := l[tcp]; !ok {
 		l[tcp], _ = kernel.Listeners(tcp)
 	}
-	return l[tcp][port]
+	return l[tcp]
 }

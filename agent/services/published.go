@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -37,24 +38,57 @@ func (h heldPorts) hold(view names.View) (note string) {
 			delete(h, port)
 		}
 	}
+	sockets := listeners{}
 	for _, s := range view.Services {
 		for i, p := range s.Ports {
-			err := h.bind(hostPortsOf(p))
-			if err == nil {
-				continue
+			at, err := p.Publish, h.bind(hostPortsOf(p))
+			if busy := busyPorts(p, sockets); len(busy) > maxBusy {
+				s.Ports[i].Publish, err = netip.AddrPort{}, fmt.Errorf("other programs have %d ports of the range; stop them, or publish another range", len(busy))
+			} else if len(busy) > 0 {
+				s.Ports[i].Busy, at, err = busy, netip.AddrPortFrom(at.Addr(), uint16(busy[0])), unix.EADDRINUSE //nolint:gosec // a port
+			} else if err != nil {
+				s.Ports[i].Publish = netip.AddrPort{}
 			}
-			if s.Ports[i].Publish = (netip.AddrPort{}); errors.Is(err, unix.EADDRINUSE) {
+			if errors.Is(err, unix.EADDRINUSE) {
 				err = errors.New("another program has that port; stop it, or publish another port")
 			}
-			if note == "" {
-				note = fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, p.Publish, err)
+			if err != nil && note == "" {
+				note = fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, at, err)
 			}
 		}
 	}
 	return note
 }
 
+// maxBusy bounds the ports that a published range leaves to programs of the host. Each costs a rule.
+const maxBusy = 64
+
+// busyPorts returns the ports of a published range at which programs of the host listen, sorted. A
+// range is not bound, which would take thousands of sockets.
+func busyPorts(p names.Port, sockets listeners) (busy []int) {
+	if !p.IsRange() {
+		return nil
+	}
+	first, at := int(p.Publish.Port()), p.Publish.Addr()
+	overlaps := func(a netip.Addr) bool { return a.IsUnspecified() || a == at || a.Is4() && at.IsUnspecified() }
+	for tcp, used := range map[bool]bool{true: p.Port().TCP(), false: p.Port().UDP()} {
+		if !used {
+			continue
+		}
+		for port, addrs := range sockets.all(tcp) {
+			if port >= first && port < first+p.Count && slices.ContainsFunc(addrs, overlaps) {
+				busy = append(busy, port)
+			}
+		}
+	}
+	slices.Sort(busy)
+	return slices.Compact(busy)
+}
+
 func hostPortsOf(p names.Port) (ports []hostPort) {
+	if p.IsRange() {
+		return nil
+	}
 	if p.Publish.IsValid() && p.Port().TCP() {
 		ports = append(ports, hostPort{p.Publish, unix.SOCK_STREAM})
 	}

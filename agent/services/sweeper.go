@@ -106,7 +106,7 @@ func needsSweep(before, now *snapshot) bool {
 			}
 			old, _ := before.view.Service(s.App)
 			port, _ := old.Port(p.Name)
-			return port.ServicePort != p.ServicePort
+			return port.ServicePort != p.ServicePort || !slices.Equal(port.Busy, p.Busy)
 		})
 	})
 }

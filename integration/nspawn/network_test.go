@@ -35,7 +35,7 @@ func TestOwnNetworks(t *testing.T) {
 	h1.must("ganglion", "init")
 	hosts[1].must("ganglion", "join", lan[0].Addr, "--token", h1.must("ganglion", "token", "create"))
 	h1.CopyIn(t, image, "/root/static.tar", 0o644)
-	n := paths.Deploy(t, paths.Mesh{
+	mesh := paths.Mesh{
 		H1: machines[0], H2: machines[1], LAN: machines[2], Image: "/root/static.tar",
 		Ganglion: func(args ...string) string { return h1.must(append([]string{"ganglion"}, args...)...) },
 		File: func(name, content string) string {
@@ -44,10 +44,14 @@ func TestOwnNetworks(t *testing.T) {
 			}
 			return "/root/" + name
 		},
-	})
+	}
+	n := paths.Deploy(t, mesh)
 	if err := errors.Join(n.Open(), n.Closed()); err != nil {
 		t.Fatalf("with agents:\n%v", err)
 	}
+	projects := paths.DeployProjects(t, mesh)
+	h1.must("systemctl", "restart", "ganglion.service")
+	projects.Update()
 	for _, a := range hosts {
 		a.must("systemctl", "stop", "ganglion.service")
 	}

@@ -4,6 +4,7 @@
 package paths
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -84,8 +85,13 @@ func Deploy(t testing.TB, m Mesh) *Net {
 	}
 	for name, p := range map[string]*Place{"web": &n.Web, "cache": &n.Cache, "db": &n.DB, "blog": &n.Blog, "blogdb": &n.BlogDB} {
 		service, _ := services.Service(name)
-		*p = Place{Name: name, Netns: netnsOf(t, mark+name), Service: service.Addr.String()}
-		p.Addr = ownAddr(t, *p)
+		dir, err := processOf(mark + name)
+		if *p = (Place{Name: name, Netns: dir + "/ns/net", Service: service.Addr.String()}); err == nil {
+			p.Addr, err = addrOf(t.Context(), *p)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 		for _, at := range []string{":80", ":5432", ":9999"} {
 			serve(t, *p, at)
 		}
@@ -100,25 +106,25 @@ func Deploy(t testing.TB, m Mesh) *Net {
 	return n
 }
 
-// netnsOf returns the network namespace of the process that has an argument.
-func netnsOf(t testing.TB, arg string) string {
+// processOf returns the directory in /proc of the process that has a last argument.
+func processOf(arg string) (string, error) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range files {
 		if args, _ := os.ReadFile(file); strings.HasSuffix(string(args), "\x00"+arg+"\x00") {
-			return filepath.Dir(file) + "/ns/net"
+			return filepath.Dir(file), nil
 		}
 	}
-	t.Fatalf("no process has the argument %s", arg)
-	return ""
+	return "", fmt.Errorf("no process has the argument %s", arg)
 }
 
-func ownAddr(t testing.TB, p Place) string {
-	conn, err := rig.DialIn(t.Context(), p.Netns, "udp", "192.0.2.1:9") // sends nothing
+// addrOf returns the address of a copy.
+func addrOf(ctx context.Context, p Place) (string, error) {
+	conn, err := rig.DialIn(ctx, p.Netns, "udp", "192.0.2.1:9") // sends nothing
 	if err != nil {
-		t.Fatal(err)
+		return "", err
 	}
 	defer conn.Close()
-	return netip.MustParseAddrPort(conn.LocalAddr().String()).Addr().String()
+	return netip.MustParseAddrPort(conn.LocalAddr().String()).Addr().String(), nil
 }
 
 // gateway returns the address that the host of a copy has in its block.

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -192,5 +193,19 @@ func TestHostsFileReusesItsLines(t *testing.T) {
 	text, err := os.ReadFile(path)
 	if want := "192.0.2.1 unended\n" + marked("198.19.0.1 db", lineUnit) + marked("198.19.0.2 app49", lineUnit); string(text) != want {
 		t.Errorf("%v:\n%s", err, text)
+	}
+}
+
+func TestExtraHostsHideOtherNames(t *testing.T) {
+	extra, of := map[string]string{"DB": intent.HostGateway}, neighbours("db", "cache")
+	own := ownNames
+	own.Extra = extra
+	for want, got := range map[string][]string{
+		"10.198.1.1 DB,10.198.1.2 web,198.19.0.2 cache": own.entries(nil, &of)[len(ownEntries):],
+		"192.0.2.1 nas,127.0.0.1 DB":                    Names{Extra: extra}.entries([]string{"192.0.2.1 db nas", "192.0.2.2 db"}, &of),
+	} {
+		if strings.Join(got, ",") != want {
+			t.Errorf("%q, want %s", got, want)
+		}
 	}
 }

@@ -34,21 +34,22 @@ const (
 
 // Names determines the name files of a copy.
 type Names struct {
-	App      string     `json:"app"`
+	App      string     `json:"app"`                // that owns its network
 	Own      bool       `json:"own,omitempty"`      // it does not use the host's network
 	Addr     netip.Addr `json:"addr,omitzero"`      // not valid without a network
 	Hostname string     `json:"hostname,omitempty"` // empty: the host's
 	ReadOnly bool       `json:"read_only,omitempty"`
+
+	Extra map[string]string `json:"extra,omitempty"` // as intent.Run.ExtraHosts
 }
 
 func namesOf(spec workload.Spec) Names {
 	c := spec.Container
-	own := c.Network == intent.NetworkOwn || c.Network == intent.NetworkNone
-	return Names{App: spec.ID.App, Own: own, Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly}
+	return Names{App: cmp.Or(c.NetOf.ID.App, spec.ID.App), Own: c.OwnNetwork(), Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly, Extra: c.ExtraHosts}
 }
 
 // Neighbours returns the names that the copies of an app with a network of its own find in their
-// hosts file. It must be safe for concurrent use.
+// hosts file. The zero Addr stands for the copy's own address. It must be safe for concurrent use.
 type Neighbours = func(app string) map[string]netip.Addr
 
 // SetNeighbours sets the names for later starts, and makes FollowNames update the running copies.
@@ -73,22 +74,59 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 		aliases = slices.Compact([]string{n.Hostname, short})
 		self = []string{cmp.Or(n.Addr, netip.AddrFrom4([4]byte{127, 0, 1, 1})).String() + " " + strings.Join(aliases, " ")}
 	}
+	extra, declared := n.extraEntries()
 	if !n.Own {
+		ofHost = withoutNames(ofHost, declared)
 		if slices.ContainsFunc(ofHost, func(entry string) bool { return slices.Contains(strings.Fields(entry), n.Hostname) }) {
-			return ofHost
+			self = nil
 		}
-		return slices.Concat(ofHost, self)
+		return slices.Concat(ofHost, extra, self)
 	}
-	entries := slices.Concat(ownEntries, self)
+	entries := slices.Concat(ownEntries, extra, self)
 	if n.Addr.IsValid() && of != nil {
+		for _, name := range aliases {
+			declared[strings.ToLower(name)] = true
+		}
 		addrs := (*of)(n.App)
 		for _, name := range slices.Sorted(maps.Keys(addrs)) {
-			if !slices.Contains(aliases, name) {
-				entries = append(entries, addrs[name].String()+" "+name)
+			if !declared[strings.ToLower(name)] {
+				entries = append(entries, cmp.Or(addrs[name], n.Addr).String()+" "+name)
 			}
 		}
 	}
 	return entries
+}
+
+// extraEntries returns the lines of the extra hosts, and their names in lower case. They hide the
+// same names of the host and of apps.
+func (n Names) extraEntries() (entries []string, names map[string]bool) {
+	gateway := netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	if n.Addr.IsValid() {
+		gateway = netip.PrefixFrom(n.Addr, 24).Masked().Addr().Next() // the first address of the host's block
+	}
+	names = map[string]bool{}
+	for _, name := range slices.Sorted(maps.Keys(n.Extra)) {
+		to := n.Extra[name]
+		if to == intent.HostGateway {
+			to = gateway.String()
+		}
+		entries, names[strings.ToLower(name)] = append(entries, to+" "+name), true
+	}
+	return entries, names
+}
+
+// withoutNames returns the entries of a hosts file without some names, which are in lower case.
+func withoutNames(entries []string, names map[string]bool) (kept []string) {
+	if len(names) == 0 {
+		return entries
+	}
+	for _, entry := range entries {
+		fields := slices.DeleteFunc(strings.Fields(entry), func(name string) bool { return names[strings.ToLower(name)] })
+		if entry = strings.Join(fields, " "); len(fields) > 1 && !slices.Contains(kept, entry) {
+			kept = append(kept, entry)
+		}
+	}
+	return kept
 }
 
 // ownResolvConf returns the resolv.conf of a copy with a network of its own, given the host's.
@@ -111,7 +149,7 @@ func (h *Host) prepareNames(p *Plan) error {
 	}
 	dir := filepath.Join(p.Scratch, dirNames)
 	if _, err := os.Lstat(dir); err != nil {
-		if err = h.createNames(dir, p.Names); err != nil && (p.Names.Own || durable.Refusal(err) == "") {
+		if err = h.createNames(dir, p.Names); err != nil && (p.Names.Own || len(p.Names.Extra) > 0 || durable.Refusal(err) == "") {
 			return fmt.Errorf("make the name files: %w", err)
 		}
 		return nil // on a full disk, a copy on the host's network gets the shared files

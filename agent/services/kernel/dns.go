@@ -69,6 +69,7 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 			continue
 		}
 		rules = append(rules,
+			slices.Concat(query, fromInternal(), to(gateway, netns.DNSPort)),
 			slices.Concat(query, element, one(&expr.Lookup{SourceRegister: reg, SetName: alive.Name, SetID: alive.ID}), to(gateway, netns.DNSPort)),
 			slices.Concat(query, to(fallback.AsSlice(), 53)))
 	}

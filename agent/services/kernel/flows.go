@@ -18,14 +18,14 @@ import (
 // connects. An established TCP connection is ended only if its copy's host is in dead.
 // EndFlows returns the addresses of the hosts whose established connections it has left.
 func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
-	s := &sweep{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead}
+	s := &sweep{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead, ranges: rangesOf(view)}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
 		for _, p := range published(service) {
 			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
 		}
 	}
-	if len(s.published) > 0 {
+	if len(s.published)+len(s.ranges) > 0 {
 		addrs, _ := netlink.AddrList(nil, unix.AF_INET) // without them, older flows end by their timeout
 		for _, a := range addrs {
 			s.local = append(s.local, rtnl.Addr(a.IP))
@@ -43,6 +43,7 @@ type sweep struct {
 	view      names.View
 	services  map[netip.Addr]names.Service
 	published map[netip.AddrPort][]names.Backend
+	ranges    []portRange
 	local     []netip.Addr
 	dead      []netip.Addr
 	left      []netip.Addr
@@ -53,7 +54,7 @@ func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	service := netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort)
 	backend := netip.AddrPortFrom(rtnl.Addr(f.Reverse.SrcIP), f.Reverse.SrcPort)
 	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-	if !s.stale(service, backend, ok) {
+	if !s.stale(service, backend, f.Forward.Protocol) {
 		return false
 	}
 	switch host := s.hostOf(backend.Addr()); {
@@ -73,7 +74,7 @@ func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 }
 
 // stale reports whether a flow is one of the table's, which would not send it to backend now.
-func (s *sweep) stale(to, backend netip.AddrPort, tcp bool) bool {
+func (s *sweep) stale(to, backend netip.AddrPort, proto byte) bool {
 	has := func(backends []names.Backend, at netip.AddrPort) bool {
 		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
 	}
@@ -89,8 +90,13 @@ func (s *sweep) stale(to, backend netip.AddrPort, tcp bool) bool {
 	if !published {
 		backends, published = s.published[netip.AddrPortFrom(netip.IPv4Unspecified(), to.Port())]
 	}
+	for _, r := range s.ranges {
+		if at, ok := r.leads(to, proto); ok {
+			backends, published = []names.Backend{{Addr: at}}, true
+		}
+	}
 	if to == backend { // a flow that is older than its published port would never arrive
-		return published && !tcp && slices.Contains(s.local, to.Addr())
+		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.local, to.Addr())
 	}
 	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)
 }

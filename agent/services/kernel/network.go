@@ -59,7 +59,7 @@ func (r *ruleset) addNetwork() {
 	if !r.network.copies.IsValid() {
 		return
 	}
-	for _, name := range []string{setSenders, setHosts, setRefers, setPublished, setBound} {
+	for _, name := range []string{setSenders, setInternal, setHosts, setRefers, setPublished, setBound} {
 		r.err = cmp.Or(r.err, r.conn.AddSet(r.set(name), nil))
 	}
 	var same []nftables.SetElement
@@ -76,9 +76,11 @@ func (r *ruleset) addNetwork() {
 	r.addIsolation()
 	r.addAdmission()
 	r.addForward()
+	r.regular(chainRanges)
 	r.regular("published",
 		slices.Concat(one(loadAddr(firstWord, daddrOffset)), loadProtoPort(firstWord+1), verdictOf(setBound)),
-		slices.Concat(loadProtoPort(firstWord), verdictOf(setPublished)))
+		slices.Concat(loadProtoPort(firstWord), verdictOf(setPublished)),
+		goTo(chainRanges))
 	toGateway := []expr.Any{
 		&expr.Immediate{Register: reg, Data: r.network.gateway().AsSlice()},
 		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(r.family.table), RegAddrMin: reg},
@@ -110,9 +112,11 @@ func (r *ruleset) addLinkGuard() {
 	}
 }
 
-// addIsolation refuses the connections of this host's copies to apps of other sets.
+// addIsolation refuses the connections of this host's copies to apps of other networks, and those of
+// internal apps to anything else.
 func (r *ruleset) addIsolation() {
 	r.regular("isolate",
+		slices.Concat(r.daddr(), equals(r.network.gateway().AsSlice()), fromInternal(), goTo(chainRefuse)),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, netip.PrefixFrom(r.network.block.Addr(), 31)), accept()), // resolver and gateway
 		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)}, memberOf(setRefers), accept()),
 		slices.Concat(one(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), verdictOf(setSenders)),
@@ -124,7 +128,13 @@ func (r *ruleset) addIsolation() {
 		slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
 		slices.Concat(toPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not write into the link
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.prefix), goTo("isolate")),
-		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), goTo("isolate")))
+		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), goTo("isolate")),
+		slices.Concat(fromInternal(), goTo(chainRefuse)))
+}
+
+// fromInternal matches the packets of copies whose networks are all internal.
+func fromInternal() []expr.Any {
+	return append(one(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), memberOf(setInternal)...)
 }
 
 // addAdmission sets passMark; see guards.

@@ -15,10 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The sets and maps for copies with a network of their own. Besides, each set of apps with such
-// copies has a chain and a set of the addresses that they may reach; see setOfApps.
+// The sets and maps for copies with a network of their own. Besides, each network of apps with such
+// copies has a set of its addresses (setOfNetwork), and each such app has a chain (reachChain).
 const (
-	setSenders   = "senders"   // from the device group of an app's links to the chain of its set
+	setSenders   = "senders"   // from the device group of an app's links to its reachChain
+	setInternal  = "internal"  // the device groups of the apps that have only internal networks
 	setRefers    = "refers"    // a device group, and a service address that the app refers to
 	setPublished = "published" // from a protocol and port to the chain that publishes it
 	setBound     = "bound"     // the same, for a port at one address
@@ -26,20 +27,23 @@ const (
 	setHosts     = "hosts"     // the addresses of the hosts of the link
 )
 
-// setOfApps returns a name that nft can read back. That of a set of apps is any text.
-func setOfApps(name string) string {
-	if intent.CheckName(name) == nil {
-		return "set-" + name
+// setOfNetwork returns a name that nft can read back. That of a set of apps is any text.
+func setOfNetwork(id names.NetworkID) string {
+	if id.Name == intent.DefaultNetwork && intent.CheckName(id.Set) == nil {
+		return "set-" + id.Set
 	}
-	return fmt.Sprintf("set_%.16x", sha256.Sum256([]byte(name)))
+	return fmt.Sprintf("set_%.16x", sha256.Sum256(fmt.Append(nil, id.External, " "+id.Name+" "+id.Set)))
 }
+
+// reachChain returns the chain that admits the connections of an app's copies.
+func reachChain(s names.Service) string { return "reach-" + s.App }
 
 func (r *ruleset) set(name string) *nftables.Set {
 	key := []nftables.SetDatatype{nftables.TypeIPAddr}
 	s := &nftables.Set{Table: r.table, Name: name}
 	switch name {
-	case setSenders:
-		key, s.IsMap, s.KeyByteOrder = []nftables.SetDatatype{nftables.TypeDevGroup}, true, binaryutil.NativeEndian
+	case setSenders, setInternal:
+		key, s.IsMap, s.KeyByteOrder = []nftables.SetDatatype{nftables.TypeDevGroup}, name == setSenders, binaryutil.NativeEndian
 	case setRefers:
 		key = []nftables.SetDatatype{nftables.TypeDevGroup, nftables.TypeIPAddr}
 	case setPublished:
@@ -60,7 +64,7 @@ func (r *ruleset) set(name string) *nftables.Set {
 
 // elements are the contents of the sets that follow the apps.
 type elements struct {
-	sets   map[string]bool    // of apps
+	sets   map[string]bool    // of networks
 	chains map[element]string // the verdict of each element; empty in a plain set
 }
 
@@ -81,16 +85,22 @@ func elementsOf(view names.View) elements {
 		if s.Sender == 0 {
 			continue
 		}
-		e.sets[setOfApps(s.Set)] = true
-		add(setSenders, setOfApps(s.Set), word(uint32(s.Sender)))
+		for _, id := range s.Networks {
+			e.sets[setOfNetwork(id)] = true
+		}
+		if add(setSenders, reachChain(s), word(uint32(s.Sender))); s.Internal {
+			add(setInternal, "", word(uint32(s.Sender)))
+		}
 		for _, addr := range s.Refers {
 			add(setRefers, "", word(uint32(s.Sender)), addr.AsSlice())
 		}
 	}
 	for _, s := range view.Services {
-		if set := setOfApps(s.Set); e.sets[set] {
-			for _, addr := range append([]netip.Addr{s.Addr}, s.Own...) {
-				add(set, "", addr.AsSlice())
+		for _, id := range s.Networks {
+			if set := setOfNetwork(id); e.sets[set] {
+				for _, addr := range append([]netip.Addr{s.Addr}, s.Own...) {
+					add(set, "", addr.AsSlice())
+				}
 			}
 		}
 		for _, p := range published(s) {
@@ -106,9 +116,10 @@ func elementsOf(view names.View) elements {
 	return e
 }
 
+// published returns the published ports of a service, without its ranges.
 func published(s names.Service) (ports []names.Port) {
 	for _, p := range s.Ports {
-		if p.Publish.IsValid() {
+		if p.Publish.IsValid() && !p.IsRange() {
 			ports = append(ports, p)
 		}
 	}
@@ -117,25 +128,25 @@ func published(s names.Service) (ports []names.Port) {
 
 func publishChain(s names.Service) string { return "publish-" + s.App }
 
-// changeNetwork takes the sets of apps and the published ports from one view to the next. An
+// changeNetwork takes the networks of apps and the published ports from one view to the next. An
 // element must go before its chain, and come after it.
 func (r *ruleset) changeNetwork(before, next names.View, had, want elements) {
 	if next.Network == nil {
 		return
 	}
 	r.changeElements(had, want, r.conn.SetDeleteElements)
-	for name := range had.sets {
-		if !want.sets[name] {
-			r.deleteChain(name)
-			r.conn.DelSet(r.set(name))
-		}
-	}
 	for name := range want.sets {
 		if !had.sets[name] {
 			r.err = cmp.Or(r.err, r.conn.AddSet(r.set(name), nil))
-			r.regular(name, slices.Concat(one(loadAddr(firstWord, daddrOffset)), memberOf(name), accept()), goTo(chainRefuse))
 		}
 	}
+	r.changeReach(before, next)
+	for name := range had.sets {
+		if !want.sets[name] {
+			r.conn.DelSet(r.set(name))
+		}
+	}
+	r.changeRanges(rangesOf(before), rangesOf(next))
 	for _, old := range before.Services {
 		if s, _ := next.Service(old.App); len(published(old)) > 0 && len(published(s)) == 0 {
 			r.deleteChain(publishChain(old))
@@ -147,6 +158,27 @@ func (r *ruleset) changeNetwork(before, next names.View, had, want elements) {
 		}
 	}
 	r.changeElements(want, had, r.conn.SetAddElements)
+}
+
+// changeReach writes the reachChain of each app whose networks have changed. The chain stays, and
+// so do the sets of the networks that the app keeps, so no connection to those is refused meanwhile.
+func (r *ruleset) changeReach(before, next names.View) {
+	for _, old := range before.Services {
+		if s, _ := next.Service(old.App); old.Sender != 0 && s.Sender == 0 {
+			r.deleteChain(reachChain(old))
+		}
+	}
+	for _, s := range next.Services {
+		if old, _ := before.Service(s.App); s.Sender == 0 || old.Sender != 0 && slices.Equal(old.Networks, s.Networks) {
+			continue
+		}
+		chain := r.conn.AddChain(&nftables.Chain{Name: reachChain(s), Table: r.table})
+		r.conn.FlushChain(chain)
+		for _, id := range s.Networks {
+			r.fill(chain, slices.Concat(one(loadAddr(firstWord, daddrOffset)), memberOf(setOfNetwork(id)), accept()))
+		}
+		r.fill(chain, goTo(chainRefuse))
+	}
 }
 
 // changeElements passes the elements that only the first argument has to change.
@@ -175,15 +207,19 @@ func (r *ruleset) publish(view names.View, s names.Service) {
 	r.conn.FlushChain(chain)
 	r.fill(chain, markPacket()) // the first packet from 127.0.0.1 is routed again right after this chain
 	for _, p := range published(s) {
-		var at []expr.Any
-		if addr := p.Publish.Addr(); !addr.IsUnspecified() {
-			at = append(r.daddr(), equals(addr.AsSlice())...)
-		}
 		for _, proto := range protocols(p) {
-			r.balance(chain, slices.Concat(at, toPort(proto, p.Publish.Port())), view.Published(p))
+			r.balance(chain, slices.Concat(r.publishedAt(p.Publish), toPort(proto, p.Publish.Port())), view.Published(p))
 		}
 	}
 	r.fill(chain, goTo(chainRefuse))
+}
+
+// publishedAt matches the address of a published port.
+func (r *ruleset) publishedAt(at netip.AddrPort) []expr.Any {
+	if at.Addr().IsUnspecified() {
+		return nil
+	}
+	return append(r.daddr(), equals(at.Addr().AsSlice())...)
 }
 
 func (r *ruleset) deleteChain(name string) {

@@ -32,13 +32,25 @@ func (h *host) randomView(r *rand.Rand) names.View {
 	observer := names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil), Down: func(string) bool { return false }}
 	for i, slot := range r.Perm(5)[:1+r.IntN(4)] {
 		name := fmt.Sprint("a", i)
-		a := names.App{Slot: slot + 1, Own: r.IntN(4) > 0, Set: []string{"", "shop", `my "blog"; {`}[r.IntN(3)], Refers: []string{fmt.Sprint("a", r.IntN(4))}}
+		a := names.App{Slot: slot + 1, Reach: names.Reach{
+			Own: r.IntN(4) > 0, Set: []string{"", "shop", `my "blog"; {`}[r.IntN(3)], Refers: []string{fmt.Sprint("a", r.IntN(4))},
+			Service: name, Networks: map[string]intent.Network{},
+		}}
+		for range r.IntN(3) {
+			a.Networks[[]string{intent.DefaultNetwork, "Back.end"}[r.IntN(2)]] = intent.Network{Internal: r.IntN(2) == 0, External: r.IntN(2) == 0}
+		}
 		publish := []string{"", fmt.Sprint(8080 + slot), fmt.Sprint("127.0.0.1:", 8080+slot)}[r.IntN(3)]
 		a.Ports = []topology.ServicePort{{Name: "http", Number: 80, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(publish)}.Published()}}
+		if r.IntN(2) == 0 {
+			at := []string{"", "127.0.0.1:"}[r.IntN(2)] + fmt.Sprint(10000+10*slot)
+			a.Ports = append(a.Ports, topology.ServicePort{Name: "rtp", Number: 10000, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(at)}.Published(), Count: 2 + r.IntN(2)})
+		}
 		for n := range r.IntN(3) {
 			at := byte(1 + r.IntN(2))
 			c := names.Copy{N: n, Host: fmt.Sprint("h", at), Ready: true}
-			c.Ports, c.Own = map[string]int{"http": 80}, netip.AddrFrom4([4]byte{10, 198, at, byte(2 + r.IntN(3))})
+			c.Ports, c.Own = map[string]int{"http": 80, "rtp": 10000}, netip.AddrFrom4([4]byte{10, 198, at, byte(2 + r.IntN(3))})
+			c.Unready = r.IntN(3) == 0
+			c.Ready = !c.Unready
 			a.Copies, observer.Ready[topology.CopyKey{App: name, N: n}] = append(a.Copies, c), c.Listening
 		}
 		table.Apps[name] = a

@@ -193,6 +193,9 @@ func (r *ruleset) change(before, next names.View) {
 		default:
 			r.conn.FlushChain(chain)
 		}
+		if s.Unready { // its copies need not listen yet
+			r.fill(chain, markFinal())
+		}
 		for _, p := range s.Ports {
 			for _, proto := range protocols(p) {
 				r.balance(chain, toPort(proto, uint16(p.Number)), p.Backends)

@@ -1,6 +1,7 @@
 package resolver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 const (
@@ -30,7 +33,9 @@ type CopyConfig struct {
 	Addr  netip.AddrPort // the host need not have it yet
 	Block netip.Prefix   // holds the addresses of this host's copies
 	// AppAt returns the app of the copy that has an address. It may wait until ctx ends.
-	AppAt    func(ctx context.Context, addr netip.Addr) (app string, ok bool)
+	AppAt func(ctx context.Context, addr netip.Addr) (app string, ok bool)
+	// DialFrom connects to an address from within the network of the copy that has the address from.
+	DialFrom func(ctx context.Context, from netip.Addr, network, to string) (net.Conn, error)
 	Upstream *Upstream
 }
 
@@ -100,9 +105,10 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
-	m := s.names.Load().answerCopy(app, query)
+	known := s.names.Load()
+	m := known.answerCopy(app, from, query)
 	if m.Rcode == dns.RcodeRefused { // a name of another zone
-		if m = s.cfg.Upstream.ask(ctx, w.RemoteAddr().Network(), query); m == nil {
+		if m = s.passOn(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
 			m = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 		}
 	}
@@ -110,11 +116,25 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 	reply(w, query, m)
 }
 
-// answerCopy is Zone.Answer with the bare names of an app's set, and the reverse names of copies.
-func (n *copyNames) answerCopy(app string, query *dns.Msg) *dns.Msg {
+// passOn asks the name servers of a copy. The result is nil if none has answered.
+func (s *CopyServer) passOn(ctx context.Context, asker member, from netip.Addr, network string, query *dns.Msg) *dns.Msg {
+	if servers := asker.servers(); len(servers) > 0 {
+		return ask(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) { return s.cfg.DialFrom(ctx, from, network, to) })
+	}
+	if intent.Internal(asker.Networks) { // after a failure, musl would not try the name without its search domain
+		return new(dns.Msg).SetRcode(query, dns.RcodeNameError)
+	}
+	servers, _ := s.cfg.Upstream.current()
+	return ask(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, to)
+	})
+}
+
+// answerCopy is Zone.Answer with the bare names of an app's networks, and the reverse names of copies.
+func (n *copyNames) answerCopy(app string, from netip.Addr, query *dns.Msg) *dns.Msg {
 	return n.answer(query, func(name string) (apex string, records []dns.RR, exists bool) {
-		if addr, ok := n.sets.find(app, strings.TrimSuffix(name, ".")); ok && name != "localhost." {
-			return name, []dns.RR{address(addr, ttlBare)}, true
+		if b, ok := n.sets.find(app, strings.TrimSuffix(name, ".")); ok {
+			return name, []dns.RR{address(cmp.Or(n.sets.addrOf(app, b), from), ttlBare)}, true
 		}
 		if addr := reversed(name); n.ofCopy(addr) { // databases look up their clients, and no other server knows these
 			records = n.reverseOfCopy(addr)

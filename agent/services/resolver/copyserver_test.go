@@ -23,7 +23,9 @@ func testSets() (Zone, Sets) {
 	z.View.Network = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16")}
 	http := &z.View.Services[1].Ports[0]
 	http.Backends = append(http.Backends, names.Backend{N: 3, Host: "h1", Addr: netip.MustParseAddrPort("10.198.1.2:80")})
-	return z, NewSets(z.Name, names.Table{Apps: map[string]names.App{"web": {Set: "shop"}, "job": {Set: "shop", Refers: []string{"dns"}}, "dns": {}}}, z.View)
+	return z, NewSets(z.Name, names.Table{Apps: map[string]names.App{
+		"web": {Reach: names.Reach{Set: "shop"}}, "job": {Reach: names.Reach{Set: "shop", Refers: []string{"dns"}}}, "dns": {},
+	}}, z.View)
 }
 
 func TestAnswersForCopies(t *testing.T) {
@@ -46,7 +48,7 @@ func TestAnswersForCopies(t *testing.T) {
 		"job PTR 3.1.199.10.in-addr.arpa.":      "REFUSED",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, sets}).answerCopy(q[0], new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, sets}).answerCopy(q[0], netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want || len(m.Answer) > 0 && dns.CountLabel(q[2]) == 1 && m.Answer[0].Header().Ttl != 600 {
 			t.Errorf("%s: got %s, want %s\n%v", question, got, want, m)
 		}

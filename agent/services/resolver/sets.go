@@ -1,41 +1,61 @@
 package resolver
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// Sets holds the names by which the apps of each set find each other. It is not modified once it is
-// made. The zero Sets is empty.
+// Sets holds the names by which the apps of each network find each other. It is not modified once it
+// is made. The zero Sets is empty.
 type Sets struct {
-	zone string
-	apps map[string]member
-	bare map[string]map[string]string // by set and bare name: the app
+	zone    string
+	gateway netip.Addr
+	apps    map[string]member
+	bare    map[names.NetworkID]map[string][]bearer // by the name in lower case
 }
 
 type member struct {
-	set    string
-	addr   netip.Addr // not valid: the app has no service address
-	refers []string
+	names.Reach
+	addr netip.Addr // not valid: the app has no service address
 }
 
-// bareName returns the name of an app within its set.
-func bareName(app string, _ names.App) string { return app }
+// bearer is an app that has a bare name.
+type bearer struct {
+	app, name string // name is spelled as it was declared
+	rank      int    // of the kind of name; the lowest wins
+}
 
-// NewSets returns the sets of a table, with the addresses of its view.
+// bareNames returns the names of an app in one of its networks, the strongest first.
+func bareNames(app string, r names.Reach, network string) []bearer {
+	list := []bearer{{app, cmp.Or(r.Service, app), 0}, {app, app, 1}}
+	for _, alias := range r.Networks[network].Aliases {
+		list = append(list, bearer{app, alias, 2})
+	}
+	return list
+}
+
+// NewSets returns the names of a table, with the addresses of its view.
 func NewSets(zone string, t names.Table, v names.View) Sets {
-	s := Sets{zone: zone, apps: make(map[string]member, len(t.Apps)), bare: map[string]map[string]string{}}
+	s := Sets{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]member, len(t.Apps)), bare: map[names.NetworkID]map[string][]bearer{}}
 	for app, a := range t.Apps {
 		service, served := v.Service(app)
-		s.apps[app] = member{a.Set, service.Addr, a.Refers}
-		if s.bare[a.Set] == nil {
-			s.bare[a.Set] = map[string]string{}
+		if s.apps[app] = (member{a.Reach, service.Addr}); !served {
+			continue
 		}
-		if served {
-			s.bare[a.Set][bareName(app, a)] = app
+		for _, id := range a.Joined() {
+			if s.bare[id] == nil {
+				s.bare[id] = map[string][]bearer{}
+			}
+			for _, b := range bareNames(app, a.Reach, id.Name) {
+				if name := strings.ToLower(b.name); name != "localhost" && !strings.HasSuffix("."+name, "."+zone) {
+					s.bare[id][name] = append(s.bare[id][name], b)
+				}
+			}
 		}
 	}
 	return s
@@ -43,34 +63,81 @@ func NewSets(zone string, t names.Table, v names.View) Sets {
 
 // Equal reports whether s and o give the same names.
 func (s Sets) Equal(o Sets) bool {
-	return maps.EqualFunc(s.bare, o.bare, maps.Equal) && maps.EqualFunc(s.apps, o.apps, func(a, b member) bool {
-		return a.set == b.set && a.addr == b.addr && slices.Equal(a.refers, b.refers)
-	})
+	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b member) bool { return a.addr == b.addr && a.Equal(b.Reach) })
 }
 
-// find returns the service address that a bare name has for the copies of an app.
-func (s Sets) find(app, name string) (netip.Addr, bool) {
+// find returns the app that a bare name in lower case stands for in the copies of an app. Among
+// several, an app of the asker's set wins, then the stronger kind of name, and then the asker.
+func (s Sets) find(app, name string) (bearer, bool) {
 	asker, known := s.apps[app]
-	found, ok := s.bare[asker.set][name]
-	return s.apps[found].addr, known && ok
+	var found []bearer
+	for _, id := range asker.Joined() {
+		found = append(found, s.bare[id][name]...)
+	}
+	if !known || len(found) == 0 {
+		return bearer{}, false
+	}
+	rank := func(b bearer) int {
+		n := 2 * b.rank
+		if b.app != app {
+			n++
+		}
+		if s.apps[b.app].Set != asker.Set {
+			n += 8
+		}
+		return n
+	}
+	return slices.MinFunc(found, func(a, b bearer) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.app, b.app)) }), true
+}
+
+// addrOf returns the address of a bare name in the copies of an app. It is the zero Addr for the
+// copy's own address: as under Docker, a service may bind to its name, and reach it before it is ready.
+func (s Sets) addrOf(app string, b bearer) netip.Addr {
+	if b.app == app && s.apps[app].Service != "" {
+		return netip.Addr{}
+	}
+	return s.apps[b.app].addr
 }
 
 // Neighbours returns the names for the hosts file of an app's copies: the bare and full names of
-// its set, and the full names of the apps that it refers to.
+// the apps in its networks, and the full names of the apps that it refers to. The zero Addr stands
+// for the copy's own address.
 func (s Sets) Neighbours(app string) map[string]netip.Addr {
 	asker, known := s.apps[app]
 	if !known {
 		return nil
 	}
 	addrs := map[string]netip.Addr{}
-	for name, other := range s.bare[asker.set] {
-		addrs[name], addrs[other+"."+s.zone] = s.apps[other].addr, s.apps[other].addr
+	for _, id := range asker.Joined() {
+		for name, bearers := range s.bare[id] {
+			b, _ := s.find(app, name)
+			addrs[b.name] = s.addrOf(app, b)
+			for _, other := range bearers {
+				addrs[other.app+"."+s.zone] = s.apps[other.app].addr
+			}
+		}
 	}
-	for _, other := range asker.refers {
+	for _, other := range asker.Refers {
 		if addr := s.apps[other].addr; addr.IsValid() {
 			addrs[other+"."+s.zone] = addr
 		}
 	}
-	delete(addrs, "localhost") // an app may have that name
+	for name, to := range asker.Hosts {
+		if b, ok := s.find(app, strings.ToLower(name)); ok {
+			delete(addrs, b.name)
+		}
+		addr, _ := netip.ParseAddr(to) // fails for intent.HostGateway alone
+		addrs[name] = cmp.Or(addr, s.gateway)
+	}
 	return addrs
+}
+
+// servers returns the name servers that an app has declared.
+func (m member) servers() (list []netip.AddrPort) {
+	for _, text := range m.DNS {
+		if addr, err := netip.ParseAddr(text); err == nil {
+			list = append(list, netip.AddrPortFrom(addr.Unmap(), 53))
+		}
+	}
+	return list
 }

@@ -2,6 +2,7 @@ package resolver
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -85,10 +86,12 @@ func nameServers(path string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// ask returns the first useful answer of the host's name servers, or else their last one. It asks
+// dialer connects to a name server.
+type dialer func(ctx context.Context, server string) (net.Conn, error)
+
+// ask returns the first useful answer of some name servers, or else their last one. It asks
 // the next server when one fails or is slow. The result is nil if none has answered.
-func (u *Upstream) ask(ctx context.Context, network string, query *dns.Msg) (last *dns.Msg) {
-	servers, _ := u.current()
+func ask(ctx context.Context, servers []netip.AddrPort, query *dns.Msg, dial dialer) (last *dns.Msg) {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
@@ -99,7 +102,7 @@ func (u *Upstream) ask(ctx context.Context, network string, query *dns.Msg) (las
 		if asked < len(servers) {
 			server, own := servers[asked], query.Copy()
 			asking.Go(func() {
-				m, _ := exchange(ctx, network, server, own)
+				m, _ := exchange(ctx, dial, server, own)
 				answers <- m
 			})
 			asked, slow = asked+1, time.After(nextServerAfter)
@@ -119,9 +122,8 @@ func (u *Upstream) ask(ctx context.Context, network string, query *dns.Msg) (las
 }
 
 // exchange asks one server, from a new port and with an id that the copy does not know.
-func exchange(ctx context.Context, network string, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
-	client := &dns.Client{Net: network, Timeout: serverTimeout}
-	conn, err := client.DialContext(ctx, server.String())
+func exchange(ctx context.Context, dial dialer, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
+	conn, err := dial(ctx, server.String())
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +131,7 @@ func exchange(ctx context.Context, network string, server netip.AddrPort, query 
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	id := query.Id
 	query.Id = dns.Id()
-	m, _, err := client.ExchangeWithConnContext(ctx, query, conn)
+	m, _, err := (&dns.Client{Timeout: serverTimeout}).ExchangeWithConnContext(ctx, query, &dns.Conn{Conn: conn})
 	if m == nil || err != nil && !m.Truncated {
 		return nil, err
 	}

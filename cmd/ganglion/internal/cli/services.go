@@ -3,6 +3,8 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -60,31 +62,73 @@ func servicesTable(have api.Services, wide bool) *table {
 	published := slices.ContainsFunc(have.Services, func(s nametable.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p nametable.Port) bool { return p.Publish.IsValid() })
 	})
+	joined := slices.ContainsFunc(have.Services, func(s nametable.Service) bool { return networksOf(s) != intent.DefaultNetwork })
 	cells := func(all ...string) []string {
+		if !joined {
+			all = slices.Delete(all, 5, 6)
+		}
 		if !published {
 			return slices.Delete(all, 4, 5)
 		}
 		return all
 	}
-	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "COPIES")...)
+	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "NETWORKS", "COPIES")...)
 	t.whole = wide
 	for _, s := range have.Services {
-		declared := false
+		declared, unready := false, ""
+		if s.Unready {
+			unready = " (not ready)"
+		}
 		for _, p := range s.Ports {
 			if declared = declared || !p.Former; p.Former && !wide {
 				continue
 			}
 			at := "-"
 			if p.Publish.IsValid() {
-				at = p.Publish.String()
+				at = rangeText(p.Publish, p.Count)
 			}
-			t.row(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, backendText(p.Backends, wide))...)
+			t.row(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, networksOf(s), backendText(p.Backends, wide)+unready)...)
 		}
 		if len(s.Others) > 0 && (wide || !declared) || len(s.Ports) == 0 {
-			t.row(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", backendText(s.Others, wide))...)
+			t.row(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", networksOf(s), backendText(s.Others, wide)+unready)...)
 		}
 	}
 	return t
+}
+
+// networksOf lists the networks of a service.
+func networksOf(s nametable.Service) string {
+	var list []string
+	for _, id := range s.Networks {
+		list = append(list, networkText(id.Name, intent.Network{External: id.External, Internal: s.Internal}))
+	}
+	return cmp.Or(strings.Join(list, ", "), intent.DefaultNetwork)
+}
+
+// networkText returns the name of a network with its kind, and the app's aliases in it.
+func networkText(name string, n intent.Network) string {
+	var notes []string
+	if n.External {
+		notes = append(notes, "external")
+	}
+	if n.Internal {
+		notes = append(notes, "internal")
+	}
+	if len(n.Aliases) > 0 {
+		notes = append(notes, "as "+strings.Join(n.Aliases, " "))
+	}
+	if len(notes) > 0 {
+		name += " (" + strings.Join(notes, ", ") + ")"
+	}
+	return textfile.OneLine(name)
+}
+
+// rangeText returns the address of a published port, with the last number if it is a range.
+func rangeText(at netip.AddrPort, count int) string {
+	if count > 1 {
+		return fmt.Sprintf("%s-%d", at, int(at.Port())+count-1)
+	}
+	return at.String()
 }
 
 // backendText lists the addresses of copies.
@@ -131,17 +175,40 @@ func serviceLine(st topology.AppStatus) string {
 	}
 	var published []string
 	for _, name := range sortedKeys(st.Service.Published) {
-		published = append(published, name+"="+st.Service.Published[name].String())
+		published = append(published, name+"="+rangeText(st.Service.Published[name], st.Service.Counts[name]))
 	}
 	if len(published) > 0 {
 		line += "\nPublished on every host: " + strings.Join(published, ",")
 	}
+	var networks []string
+	for _, name := range sortedKeys(st.Service.Networks) {
+		networks = append(networks, networkText(name, st.Service.Networks[name]))
+	}
+	if len(networks) > 0 {
+		line += "\nNetworks: " + strings.Join(networks, ", ")
+	}
 	return line
+}
+
+// joinsInternalOnly reports whether a change adds an app whose networks are all internal.
+func joinsInternalOnly(ch intent.Change) bool {
+	internal := map[string]bool{}
+	for _, f := range ch.Fields {
+		if rest, ok := strings.CutPrefix(f.Path, "networks."); ok && ch.Op == intent.OpAdd {
+			name, is := strings.CutSuffix(rest, ".internal")
+			name = strings.TrimSuffix(strings.TrimSuffix(name, ".aliases"), ".external")
+			internal[name] = internal[name] || is
+		}
+	}
+	return len(internal) > 0 && !slices.Contains(slices.Collect(maps.Values(internal)), false)
 }
 
 // publishedNotes says who reaches the ports that changes publish.
 func publishedNotes(changes []intent.Change) (notes []string) {
 	for _, ch := range changes {
+		if joinsInternalOnly(ch) {
+			continue
+		}
 		for _, f := range ch.Fields {
 			to, _ := f.To.(string)
 			at := intent.Port{Publish: intent.HostPort(to)}.Published()

@@ -1,0 +1,105 @@
+package names
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Reach determines whom the copies of an app reach and find by name, and who reaches them. It is
+// zero in a table without a Network.
+type Reach struct {
+	Set     string `json:"set,omitempty"`
+	Service string `json:"service,omitempty"` // as in intent.App
+	Own     bool   `json:"own,omitempty"`     // a version of it has a network of its own
+
+	// The fields below are set only with Own. A guest is an app that runs in this app's network.
+	Refers   []string                  `json:"refers,omitempty"` // the apps that it or a guest refers to or starts after; sorted
+	Networks map[string]intent.Network `json:"networks,omitempty"`
+	DNS      []string                  `json:"dns,omitempty"`
+	Hosts    map[string]string         `json:"hosts,omitempty"` // its extra hosts, if it has guests
+}
+
+// Equal reports whether r and o are the same.
+func (r Reach) Equal(o Reach) bool {
+	return r.Set == o.Set && r.Service == o.Service && r.Own == o.Own && slices.Equal(r.Refers, o.Refers) &&
+		slices.Equal(r.DNS, o.DNS) && maps.Equal(r.Hosts, o.Hosts) &&
+		maps.EqualFunc(r.Networks, o.Networks, func(a, b intent.Network) bool {
+			return a.Internal == b.Internal && a.External == b.External && slices.Equal(a.Aliases, b.Aliases)
+		})
+}
+
+// NetworkID identifies a network of apps within the mesh.
+type NetworkID struct {
+	Name     string `json:"name"`
+	Set      string `json:"set,omitempty"` // empty with External
+	External bool   `json:"external,omitempty"`
+}
+
+// Joined returns the networks that the app is in, by name. There is at least one.
+func (r Reach) Joined() []NetworkID {
+	if len(r.Networks) == 0 {
+		return []NetworkID{{Name: intent.DefaultNetwork, Set: r.Set}}
+	}
+	var ids []NetworkID
+	for _, name := range slices.Sorted(maps.Keys(r.Networks)) {
+		if r.Networks[name].External {
+			ids = append(ids, NetworkID{Name: name, External: true})
+		} else {
+			ids = append(ids, NetworkID{Name: name, Set: r.Set})
+		}
+	}
+	return ids
+}
+
+// versionsInUse returns the declaration of an app, followed by the other versions that its copies have.
+func versionsInUse(state *topology.State, a topology.App) []intent.App {
+	specs, seen := []intent.App{a.Spec}, []string{a.Version}
+	for p := range state.EachPlacementOf(a.Spec.Name) {
+		if !slices.Contains(seen, p.Version) {
+			specs, seen = append(specs, a.Versions[p.Version]), append(seen, p.Version)
+		}
+	}
+	return specs
+}
+
+// buildReach returns the Reach of all apps.
+func buildReach(state *topology.State, apps []topology.App) map[string]Reach {
+	all := make(map[string]Reach, len(apps))
+	refers, hasGuests := map[string][]string{}, map[string]bool{}
+	for _, a := range apps {
+		r := Reach{Set: a.Set, Service: a.Spec.Service}
+		for _, spec := range versionsInUse(state, a) {
+			owner := spec.Run.NetworkApp()
+			switch {
+			case owner != "":
+				hasGuests[owner] = true
+			case !spec.Run.OwnNetwork():
+				continue
+			case !r.Own:
+				r.Own, r.Networks, r.DNS, r.Hosts = true, spec.Networks, spec.Run.DNS, spec.Run.ExtraHosts
+				fallthrough
+			default:
+				owner = a.Spec.Name
+			}
+			refers[owner] = append(refers[owner], a.Spec.After...)
+			for _, ref := range spec.References() {
+				refers[owner] = append(refers[owner], ref.App)
+			}
+		}
+		all[a.Spec.Name] = r
+	}
+	for name, r := range all {
+		if !r.Own {
+			continue
+		}
+		slices.Sort(refers[name])
+		if r.Refers = slices.Compact(refers[name]); !hasGuests[name] {
+			r.Hosts = nil
+		}
+		all[name] = r
+	}
+	return all
+}

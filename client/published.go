@@ -1,0 +1,26 @@
+package client
+
+import (
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// checkPublished asks for a plan if the deployment publishes a port, so that a port which is taken
+// is refused before any push. Other failures are left to the steps that follow.
+func (dep *Deployment) checkPublished(ctx context.Context) error {
+	publishes := false
+	for _, app := range dep.decl.Intents.Apps {
+		for _, p := range app.EffectivePorts() {
+			publishes = publishes || p.Publish != ""
+		}
+	}
+	if !publishes {
+		return nil
+	}
+	_, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.request(WhatIf{}))
+	if code := api.CodeOf(err); code == api.CodeInvalid || code == api.CodeRejected {
+		return err
+	}
+	return nil
+}
