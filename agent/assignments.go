@@ -16,6 +16,8 @@ type assignmentStore struct {
 	store *store
 	log   *slog.Logger
 
+	clearing sync.Mutex // held while the files of an earlier app are removed; before mu
+
 	mu  sync.Mutex // held while they are written
 	cur atomic.Pointer[storedAssignments]
 }
@@ -26,7 +28,7 @@ type storedAssignments struct {
 	topology.HostAssignments
 	Kept kept `json:"kept,omitempty"`
 
-	withVolumes map[string]bool // the assigned apps that have volumes
+	withVolumes map[string]bool // the assigned apps that have volumes, and their lenders
 }
 
 // restore loads the stored assignments, so that the host resumes its work without a leader.
@@ -48,8 +50,11 @@ func (s *assignmentStore) restore() error {
 func (s *assignmentStore) show(held storedAssignments) {
 	held.withVolumes = map[string]bool{}
 	for i := range held.Assignments {
-		if a := &held.Assignments[i]; len(a.Spec.Volumes) > 0 {
+		if a := &held.Assignments[i]; a.Spec.KeepsData() {
 			held.withVolumes[a.Placement.App] = true
+		}
+		for _, b := range held.Assignments[i].Borrowed {
+			held.withVolumes[b.Lender.App] = true
 		}
 	}
 	s.cur.Store(&held)

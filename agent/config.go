@@ -55,6 +55,9 @@ type Config struct {
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// AllowReboot and AllowUpgrade are the consent of this host to ganglion reboot and ganglion upgrade.
 	AllowReboot, AllowUpgrade bool
+	// HostPaths are the paths at and below which copies may mount: /srv/music, or /mnt/media:ro for
+	// read-only mounts.
+	HostPaths []string
 	// ReflexUnits are the systemd units on which reflexes may act.
 	ReflexUnits []string
 	// ReflexAddresses maps each network in which reflexes may claim addresses to its interface:
@@ -198,6 +201,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := reflexer.CheckAddresses(c.ReflexAddresses); err != nil {
+		return err
+	}
+	if err := topology.HostPaths(c.HostPaths).Check(); err != nil {
 		return err
 	}
 	if err := c.Lease.Check(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -14,7 +15,7 @@ import (
 // another mesh, or by an agent that kept no list, are never removed.
 type kept map[topology.CopyKey]uint64
 
-// with returns k plus the placed copies. A copy adopts an existing directory, unless that
+// with returns k plus the placed copies and their lenders. A copy adopts an existing directory, unless that
 // belongs to an earlier app of the same name. Such an entry stays until the directory is
 // removed.
 func (k kept) with(placed []topology.Assignment) kept {
@@ -22,7 +23,7 @@ func (k kept) with(placed []topology.Assignment) kept {
 	if next == nil {
 		next = kept{}
 	}
-	for _, a := range placed {
+	for _, a := range data.WithLenders(placed) {
 		if key := a.Placement.Key(); next[key] == 0 {
 			next[key] = a.Created
 		}
@@ -40,6 +41,11 @@ func (k kept) stale(key topology.CopyKey, created uint64) bool {
 func (s *assignmentStore) clear(ctx context.Context, d workload.Driver, id workload.CopyID, created uint64) error {
 	key := topology.CopyKey(id)
 	if !s.stored().Kept.stale(key, created) {
+		return nil
+	}
+	s.clearing.Lock()
+	defer s.clearing.Unlock()
+	if !s.stored().Kept.stale(key, created) { // a borrower of its volume has come first
 		return nil
 	}
 	s.log.Info("the app was deleted and declared again: removing its files from this host", "copy", id.String())

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
+	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -93,6 +94,7 @@ type member struct {
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	stored       *data.Meter
+	paths        *hostpaths.Guard
 	copies       *copies.Manager
 	usage        usageMeter
 	names        *services.Replica
@@ -193,7 +195,7 @@ func (m *member) run(ctx context.Context) error {
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
 			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
@@ -239,6 +241,7 @@ func (m *member) run(ctx context.Context) error {
 		{"leases", m.leaseHolder.run},
 		{"housekeeping", m.housekeeper().run},
 		{"stored data", m.stored.Run},
+		{"host paths", m.paths.Run},
 		{"identity", m.guard.run},
 		{"leave", m.decommission.awaitLeft},
 	}

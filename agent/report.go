@@ -176,6 +176,9 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	}
 	r.keys.Acknowledged(ack)
 	r.held(ack.Holder)
+	if ack.Paths != nil {
+		r.survey.paths.Ask(*ack.Paths)
+	}
 	if ack.TryAgain {
 		r.prober.Recheck()
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
@@ -34,6 +35,7 @@ type hostSurvey struct {
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	stored       *data.Meter
+	paths        *hostpaths.Guard
 	driver       hostDriver
 	decommission *decommission
 	maintainer   *maintainer
@@ -72,6 +74,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
+	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
 	rep.Maintenance = r.maintainer.report()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()

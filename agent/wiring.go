@@ -108,6 +108,7 @@ func (m *member) openWork() error {
 	if err := m.openData(); err != nil {
 		return err
 	}
+	m.paths = m.newPathGuard()
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
@@ -206,6 +207,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
+		Volumes: sharedVolumes{m.driver.dirs, m.data, m.clearCopy}, HostPath: m.paths.Bind,
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1

@@ -97,6 +97,7 @@ func (a App) WithDefaults() App {
 	}
 	orElse(&a.Stop.Grace, 10*Second)
 	a.Reflexes = normalReflexes(a.Reflexes)
+	a.Mounts = normalMounts(a.Mounts)
 	return a
 }
 

@@ -1,5 +1,13 @@
 package intent
 
+import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"unicode"
+)
+
 // Mount is a directory or a file of the host. Its key in App.Mounts is the path at which the copy
 // sees it. A copy runs only on a host that has it, and whose agent.hcl allows it.
 type Mount struct {
@@ -10,3 +18,70 @@ type Mount struct {
 
 // MaxMounts is how many paths of the host an app may mount.
 const MaxMounts = 32
+
+func normalMounts(mounts map[string]Mount) map[string]Mount {
+	if len(mounts) == 0 {
+		return mounts
+	}
+	out := make(map[string]Mount, len(mounts))
+	for _, at := range sortedKeys(mounts) {
+		m := mounts[at]
+		if path.IsAbs(m.Host) {
+			m.Host = path.Clean(m.Host)
+		}
+		_, twice := mounts[path.Clean(at)] // checkMounts refuses a second spelling
+		if _, taken := out[path.Clean(at)]; path.IsAbs(at) && !twice && !taken {
+			at = path.Clean(at)
+		}
+		out[at] = m
+	}
+	return out
+}
+
+// checkMounts validates the mounts of an app with its defaults.
+func (a App) checkMounts(f field) {
+	if len(a.Mounts) > MaxMounts {
+		f.fail("%d mounts; at most %d are allowed; mount a directory above several of them", len(a.Mounts), MaxMounts)
+		return
+	}
+	for _, at := range sortedKeys(a.Mounts) {
+		m, f := a.Mounts[at], f.key(at)
+		if m.Host == "" {
+			f.at("host").fail("name the path on the host, as in host = \"/srv/music\"")
+		} else {
+			checkMountPath(f.at("host"), m.Host)
+		}
+		if !checkMountPath(f, at) {
+			continue
+		}
+		_, isFile := a.Files[at]
+		switch {
+		case at != path.Clean(at):
+			f.fail("another mount has the path %s; remove one of them", quote(path.Clean(at)))
+		case at == "/":
+			f.fail("a mount cannot take the place of /; name a directory, as in /host")
+		case within(at, "/proc"):
+			f.fail("each copy has a /proc of its own; name another path, as in /host/proc")
+		case a.Run.Image == "" && (within(at, "/sys") || within(at, "/dev")):
+			f.fail("a program without an image sees /dev and /sys of its host; remove the mount")
+		case isFile, slices.ContainsFunc(a.Run.Tmpfs, func(t Tmpfs) bool { return t.Path == at }),
+			slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.Path == at }):
+			f.fail("a volume, a file or a tmpfs has the same path; remove one of them")
+		}
+	}
+}
+
+// checkMountPath reports whether a path of a mount is well-formed.
+func checkMountPath(f field, p string) bool {
+	before := len(f.scope.problems)
+	switch f.text(p, MaxText); {
+	case len(f.scope.problems) > before:
+	case strings.ContainsFunc(p, unicode.IsControl):
+		f.fail("%s has a control character; remove it", quote(p))
+	case strings.Contains(p, "${"):
+		f.fail("%s: the path of a mount has no placeholders; write it out", quote(p))
+	case !path.IsAbs(p):
+		f.fail("%s is not an absolute path, as in /srv/music; a file beside the declaration needs a file block", quote(p))
+	}
+	return len(f.scope.problems) == before
+}

@@ -29,6 +29,7 @@ func (a App) check(f field) {
 	a.checkNetwork(f.at("ports"))
 	a.checkVolumes(f.at("volumes"))
 	a.checkSharing(f)
+	a.checkMounts(f.at("mounts"))
 	a.Resources.check(f.at("resources"))
 	a.Place.check(f.at("place"))
 	a.Place.checkNames(f.at("place"), a.Name)

@@ -401,6 +401,9 @@ type Report struct {
 
 	Mirrors []topology.MirrorObs `json:"mirrors,omitempty"` // that the host holds
 
+	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
+	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths
+
 	Services *ServicesReport `json:"services,omitempty"` // null: the agent knows no service addresses
 
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days
@@ -547,6 +550,9 @@ type ReportAck struct {
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
+
+	// Paths replaces the paths of the host on which it is to report; null: they stay.
+	Paths *[]string `json:"paths,omitempty"`
 
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see topology.GossipRotation
 	MeshTime   int64  `json:"mesh_time,omitempty"`   // by which the leader checks certificates, in Unix milliseconds

@@ -12,7 +12,7 @@ import (
 // Checks and commands beside the copy get the binds of its running instance.
 func (r *runner) collectBinds(ctx context.Context, fast bool) ([]workload.Bind, error) {
 	var all []workload.Bind
-	for _, collect := range []func(ctx context.Context, fast bool) ([]workload.Bind, error){r.fileBinds} {
+	for _, collect := range []func(ctx context.Context, fast bool) ([]workload.Bind, error){r.volumeBinds, r.mountBinds, r.fileBinds} {
 		binds, err := collect(ctx, fast)
 		if err != nil {
 			return nil, err

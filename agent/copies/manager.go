@@ -47,6 +47,11 @@ type Config struct {
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
 	// Flush makes the files of a copy with volumes durable. Optional.
 	Flush func(id workload.CopyID) error
+	// Volumes provides the directories of shared volumes. Nil: there are none.
+	Volumes Volumes
+	// HostPath returns the bind of a mount without its Path, if the host allows and has it. ok is false
+	// for an optional mount that it lacks. Nil: the host allows none.
+	HostPath func(intent.Mount) (b workload.Bind, ok bool, err error)
 	// Emit records an event and returns its id, or "" on failure. It is called from many
 	// goroutines, also between an exit and the restart. So it may do one plain write, and
 	// must not wait or wake other goroutines. announce wakes them; it is called after the
@@ -96,6 +101,12 @@ func (c *Config) validate() error {
 	}
 	if c.Data == nil {
 		c.Data = func(context.Context, workload.CopyID, topology.Data) error { return nil }
+	}
+	if c.Volumes == nil {
+		c.Volumes = noVolumes{}
+	}
+	if c.HostPath == nil {
+		c.HostPath = noHostPaths
 	}
 	if c.Packages == nil {
 		c.Packages = noPackages{}
@@ -346,7 +357,7 @@ func (m *Manager) Purge(ctx context.Context, id workload.CopyID) error {
 	_, runs := m.runners[id]
 	known := m.held.adopted
 	m.mu.Unlock()
-	if wanted || runs || !known {
+	if wanted || runs || !known || len(m.writersOf(id)) > 1 {
 		return fmt.Errorf("purge %s: the copy may still be placed on this host", id)
 	}
 	return m.cfg.Driver.Purge(ctx, id)

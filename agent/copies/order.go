@@ -33,6 +33,7 @@ type order struct {
 	seeds    []seed
 
 	data      topology.Data
+	borrowed  []topology.Borrowed
 	created   uint64 // index at which its app was declared
 	singleton bool   // it runs under a lease or not at all
 }
@@ -48,7 +49,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		smoke: a.Smoke,
 		seeds: seedsOf(a),
 
-		data: a.Data, created: a.Created, singleton: app.Singleton,
+		data: a.Data, borrowed: a.Borrowed, created: a.Created, singleton: app.Singleton,
 	}
 	policy, err := workload.PolicyOf(app)
 	if err != nil {
@@ -113,10 +114,10 @@ func (o order) filled(cfg *Config) order {
 }
 
 // volumes returns the volumes that have their own path. A volume without a path is
-// STATE_DIR, which every copy has.
+// STATE_DIR, which every copy has. See also volumeBinds.
 func volumes(app intent.App) (out []workload.Volume) {
 	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
-		if path := app.Volumes[name].Path; path != "" {
+		if path := app.Volumes[name].Path; path != "" && !isBind(app.Volumes[name]) {
 			out = append(out, workload.Volume{Name: name, Path: path})
 		}
 	}

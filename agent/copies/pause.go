@@ -1,8 +1,10 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +16,8 @@ import (
 // the pause; it returns an error if the pause did not hold throughout: limit passed
 // (workload.ErrPauseLimit), or the copy exited or was started, restarted or stopped. A command
 // that would begin beside the copy waits for the end of the pause. A copy that does not run, or
-// that this host does not know, can be paused too.
+// that this host does not know, can be paused too. The pause includes the copies that borrow one of
+// its volumes for writing.
 //
 // Pause first waits for an earlier pause of the copy, for a start or stop in progress, and for a
 // check that is repeated because of a pause. ctx bounds only the call. resume may be called again.
@@ -28,24 +31,38 @@ func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Dura
 	case <-ctx.Done():
 		return nil, fmt.Errorf("pause %s: wait for the adoption of copies: %w", id, ctx.Err())
 	}
-	turn := m.pauses.turnOf(id)
-	if err := turn.take(ctx); err != nil {
-		return nil, fmt.Errorf("pause %s: wait for another pause or a check: %w", id, err)
-	}
-	turn.edges.Add(1)
-	over := func() {
-		turn.edges.Add(1)
-		turn.give()
-	}
-	end, err := driver.Pause(ctx, id, limit)
-	if err != nil {
-		over()
-		return nil, err
-	}
-	finish := sync.OnceValue(func() error {
-		defer over()
-		return end()
+	writers := m.writersOf(id)
+	var ends []func() error
+	finish := sync.OnceValue(func() (err error) {
+		for _, end := range slices.Backward(ends) {
+			err = cmp.Or(end(), err)
+		}
+		if err == nil && slices.ContainsFunc(m.writersOf(id), func(w workload.CopyID) bool { return !slices.Contains(writers, w) }) {
+			return fmt.Errorf("pause %s: another copy has begun to use its volume", id)
+		}
+		return err
 	})
+	for _, w := range writers { // all turns first, so that no copy is paused while this waits; the order prevents a deadlock
+		turn := m.pauses.turnOf(w)
+		if err := turn.take(ctx); err != nil {
+			_ = finish() // it only gives the turns back
+			return nil, fmt.Errorf("pause %s: wait for another pause or a check: %w", w, err)
+		}
+		turn.edges.Add(1)
+		ends = append(ends, func() error {
+			turn.edges.Add(1)
+			turn.give()
+			return nil
+		})
+	}
+	for _, w := range writers {
+		end, err := driver.Pause(ctx, w, limit)
+		if err != nil {
+			_ = finish() // err is the cause
+			return nil, err
+		}
+		ends = append(ends, end)
+	}
 	late := time.AfterFunc(limit+pauseSlack, func() { _ = finish() }) // a caller that hangs must not hold up checks
 	return func() error {
 		late.Stop()

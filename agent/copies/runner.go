@@ -45,6 +45,8 @@ type runner struct {
 	seeded   uint64          // the generation whose volumes have got their sources
 	prepared bool            // order.spec has its package
 
+	lenders []workload.CopyID // of the latest start, or of the order when the runner was made
+
 	handle workload.Handle // nil: the copy does not run
 	exits  <-chan workload.Exit
 	held   map[string]int // ports of the running instance
@@ -60,7 +62,7 @@ type runner struct {
 func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates []workload.Handle) *runner {
 	leased, _ := main.(workload.Leased)
 	r := &runner{
-		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0,
+		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0, lenders: m.orders[id].lenders(),
 		sup:     workload.NewSupervisor(m.cfg.Jitter),
 		inbox:   mailbox{mu: &m.mu, bell: make(chan struct{}, 1)},
 		lease:   copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.held, leased: leased},

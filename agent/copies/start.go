@@ -41,7 +41,7 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return startFailed(err)
 	}
 	spec := r.net.into(r.order.spec)
-	spec.Binds, r.checks.binds = binds, binds
+	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.lenders()
 	if a.Clean && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true
@@ -101,6 +101,9 @@ func (r *runner) prepare() *workload.StartFailed {
 	}
 	if o.unfilled != "" {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: o.unfilled}
+	}
+	if why := o.awaitedData(); why != "" {
+		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
 	}
 	st := r.m.cfg.packagesOf(o)
 	switch {

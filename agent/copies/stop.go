@@ -40,14 +40,20 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	return workload.StopEnded{Exit: exit}
 }
 
-// flushData makes the copy's volumes durable before the mesh learns of a stop, of a job's end,
+// flushData makes the volumes of the copy and its lenders durable before the mesh learns of a stop, of a job's end,
 // or of a first start on files that a user may have put there. A restart after a crash skips it.
 func (r *runner) flushData() {
-	if r.order.data.ID == 0 && !r.hasData || r.m.cfg.Flush == nil {
+	if r.m.cfg.Flush == nil {
 		return
 	}
-	if err := r.m.cfg.Flush(r.id); err != nil {
-		r.m.log.Error("flush the volumes of a copy: its last writes may be lost", "copy", r.id.String(), "error", err)
+	ids := r.lenders
+	if r.order.data.ID != 0 || r.hasData {
+		ids = append(slices.Clip(ids), r.id)
+	}
+	for _, id := range ids {
+		if err := r.m.cfg.Flush(id); err != nil {
+			r.m.log.Error("flush the volumes of a copy: its last writes may be lost", "copy", id.String(), "error", err)
+		}
 	}
 }
 

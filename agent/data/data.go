@@ -83,6 +83,7 @@ func New(cfg Config) (*Keeper, error) {
 
 // Set replaces the current assignments.
 func (k *Keeper) Set(s topology.HostAssignments) {
+	s.Assignments = WithLenders(s.Assignments)
 	k.mu.Lock()
 	k.assigned, k.heard = s, true
 	k.mu.Unlock()

@@ -103,6 +103,13 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 	if err != nil {
 		return 0, err
 	}
+	if b, ok := borrowedAt(a, dir); ok {
+		err = k.withBorrowed(ctx, a, b, false, clearDir, func(volume *os.Root) (err error) {
+			skipped, err = filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
+			return err
+		})
+		return skipped, err
+	}
 	if err := k.prepare(ctx, a, clearDir); err != nil {
 		return 0, err
 	}
@@ -155,12 +162,15 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 	if err != nil {
 		return err
 	}
-	if err := k.prepare(ctx, a, clearDir); err != nil {
-		return err
-	}
 	unpack := func(volume *os.Root) error {
 		defer volume.Close()
 		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: !first || a.Spec.Run.Image == "", Whole: first})
+	}
+	if b, ok := borrowedAt(a, dir); ok {
+		return k.withBorrowed(ctx, a, b, true, clearDir, unpack)
+	}
+	if err := k.prepare(ctx, a, clearDir); err != nil {
+		return err
 	}
 	volume, err := k.openVolume(id, dir)
 	if err == nil && first {
@@ -174,6 +184,13 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 	if err != nil {
 		return err
 	}
+	return k.finishWrite(a, dir)
+}
+
+// finishWrite makes the files that a user has written to a volume durable. a is the assignment of
+// the volume's copy from before the write.
+func (k *Keeper) finishWrite(a topology.Assignment, dir string) error {
+	id := copyOf(a)
 	if now, moving, err := k.assignedHere(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
 		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
 	}
@@ -218,6 +235,11 @@ func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Roo
 	defer own.RemoveAll(temp) //nolint:errcheck // it is only there after another error
 	if err := mkdir(temp); err != nil {
 		return err
+	}
+	if a.Spec.Volumes[path.Base(dir)].Shared { // other apps may have other users
+		if err := own.Chmod(temp, 0o755); err != nil {
+			return err
+		}
 	}
 	volume, err := own.OpenRoot(temp + "/.")
 	if err == nil {

@@ -74,6 +74,7 @@ type Leader struct {
 	log *slog.Logger
 
 	reports *HostReports
+	paths   wantedPaths
 	ports   *closedPorts
 	names   *NamesTable
 	lessor  *lessor

@@ -108,6 +108,7 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.time(now), l.cfg.Freeze.Digest(), l.ports.tryAgain(rep.Host)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
 		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()
+		ack.Paths = l.paths.of(node.State(), rep, now)
 	}
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()

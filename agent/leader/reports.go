@@ -54,6 +54,7 @@ type HostReports struct {
 
 type received struct {
 	api.Report
+	paths   *topology.HostPathsObs // of Report
 	at      time.Time
 	every   time.Duration      // the heartbeat that the host was given
 	unready map[string]Unready // copies that are not ready, by id
@@ -140,7 +141,7 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 		return last.every
 	}
 	delete(o.bases, r.Host)
-	o.byHost[r.Host] = received{Report: r, at: now, every: every, unready: UnreadySince(last.unready, r, now)}
+	o.byHost[r.Host] = received{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths}, at: now, every: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
 		o.seen++
 		close(o.fresh)
@@ -191,6 +192,7 @@ func sameReport(a, b api.Report) bool {
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
+		slices.Equal(a.Paths, b.Paths) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
@@ -393,7 +395,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
-	ho.Checkpoints = r.Data
+	ho.Checkpoints, ho.Paths = r.Data, r.paths
 	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
 		ho.LevelsBehind = topology.Level
 	}

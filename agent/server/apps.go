@@ -72,6 +72,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err := cmp.Or(checkDeclaration(r, state, req, in), checkTaking(state, req), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
+	if _, err := s.view.checkMounts(r.Context(), state, in); err != nil {
+		return nil, err
+	}
 	warnings, err := api.Warnings(in, state.Declared(""))
 	if err != nil {
 		return nil, err
@@ -217,6 +220,11 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	}
 	if err := cmp.Or(checkPlan(r, state, req, in), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
+	}
+	if waited, err := s.view.checkMounts(r.Context(), state, in); err != nil {
+		return nil, err
+	} else if waited {
+		obs = s.view.leader.Observations(state)
 	}
 	what, err := req.WhatIf(state.ExplicitDays(in), s.view.voterNames())
 	if err != nil {

@@ -79,6 +79,9 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 		if name, ok := newSecret(stored, app); ok {
 			return denied(op, "give app "+app.Name+" the secret "+name)
 		}
+		if path, ok := newMount(stored, app); ok {
+			return denied(op, "let app "+app.Name+" mount "+clip.Text(path)+" of the hosts")
+		}
 		for _, other := range app.Place.Avoid { // the rule binds the other app too
 			if !op.Covers(other) && !slices.Contains(stored.Spec.Place.Avoid, other) {
 				return denied(op, "keep app "+other+" away from app "+app.Name+" (place.avoid)")
@@ -103,10 +106,13 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 	return nil
 }
 
-// checkSecretsOf refuses a version with a newSecret to an operator of named apps.
+// checkSecretsOf refuses a version with a newSecret or a newMount to an operator of named apps.
 func checkSecretsOf(r *http.Request, stored topology.App, next intent.App) error {
 	if name, ok := newSecret(stored, next); ok && rightsOf(r).Scoped() {
 		return outOfScope(r, "give app "+next.Name+" the secret "+name)
+	}
+	if path, ok := newMount(stored, next); ok && rightsOf(r).Scoped() {
+		return outOfScope(r, "let app "+next.Name+" mount "+clip.Text(path)+" of the hosts")
 	}
 	return nil
 }

@@ -145,6 +145,9 @@ var capacityFilters = []filter{
 			return "with an agent of an earlier release, which knows no " + n.unknownFeature(h)
 		},
 	}, {
+		check:   func(n *need, h *hostPlan) bool { return h.refusesMounts(n) == "" },
+		explain: func(n *need, h *hostPlan) string { return h.refusesMounts(n) },
+	}, {
 		check: func(n *need, h *hostPlan) bool { return h.givesNetwork(n) },
 		explain: func(_ *need, h *hostPlan) string {
 			return "unable to give a copy its own network (" + string(h.noNetwork()) + ")"
@@ -173,6 +176,13 @@ var capacityFilters = []filter{
 }
 
 func (h *hostPlan) givesNetwork(n *need) bool { return !n.spec.Run.OwnNetwork() || h.noNetwork() == "" }
+
+func (h *hostPlan) refusesMounts(n *need) string {
+	if len(n.spec.Mounts) > 0 && h.obs.Paths != nil && !h.obs.CanUser {
+		return "unable to mount paths (its agent is not root)"
+	}
+	return h.obs.Paths.Refuses(h.Name, n.spec.Mounts).Text
+}
 
 func (h *hostPlan) noNetwork() topology.NoNetwork {
 	if h.obs.NoNetwork == "" && h.Block == 0 {

@@ -85,6 +85,8 @@ type HostObs struct {
 	ImageArch string `json:"-"`
 	// NoNetwork says why it cannot give a copy a network of its own; empty: it can.
 	NoNetwork NoNetwork `json:"-"`
+	// Paths says which of its paths copies may mount; nil: unknown, as in a snapshot file.
+	Paths *HostPathsObs `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
 	Restic bool `json:"-"`
 	// Maintenance is nil for an agent of an earlier release.

@@ -53,6 +53,8 @@ type Config struct {
 
 	CertificateLife time.Duration // of hosts; default 90 days
 
+	HostPaths map[string][]string // by host
+
 	// Live holds the highest count of each app that a live program declares (S5).
 	Live map[string]int
 	// RunProgram and Sample are the agent.Seams of a host; each may be nil.

@@ -124,9 +124,9 @@ func (h *Host) fillBinds(p *Plan) error {
 	return nil
 }
 
-// fillBind gives an empty directory the content, owner and mode of the image's. If the image has no
-// content, only a directory that no copy has taken gets an owner, so that copies with different
-// users do not take it from each other.
+// fillBind gives an empty directory the content, owner and mode of the image's. Otherwise only a
+// directory that no copy has taken gets an owner, so that copies with different users do not take it
+// from each other.
 //
 // Other copies may have mounted the directory. So the files are copied to a stage in Source, which
 // those copies cannot reach, and then moved. The next start completes a move that was interrupted.
@@ -143,21 +143,26 @@ func (p *Plan) fillBind(b workload.Bind) error {
 			return err
 		}
 	}
-	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+	_, err = dir.Readdirnames(1)
+	empty := errors.Is(err, io.EOF) || unowned && onlyDirectories(b.OnHost())
+	if !empty && !unowned {
 		return err
 	}
+	var content []fs.DirEntry
 	source, err := resolveIn(p.Tree, b.Path)
-	if errors.Is(err, fs.ErrNotExist) {
-		if !unowned || b.ReadOnly {
-			return nil
-		}
+	if err == nil {
+		content, err = os.ReadDir(source)
+	}
+	switch {
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return err
+	case empty && len(content) > 0:
+	case !unowned || b.ReadOnly:
+		return nil
+	case err != nil:
 		return dir.Chown(int(p.User.UID), int(p.User.GID))
-	}
-	if err != nil {
-		return err
-	}
-	if content, err := os.ReadDir(source); err != nil || len(content) == 0 && !unowned {
-		return err
+	default:
+		return takeOwner(dir, source)
 	}
 	return inStage(stage, func(half, whole string) error {
 		if err := copyTree(source, half, true); err != nil {
@@ -191,14 +196,37 @@ func inStage(stage string, do func(half, whole string) error) error {
 	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
 }
 
-// moveInto gives dir the entries, owner and mode of the directory from, if that exists. It replaces no entry.
-func moveInto(dir *os.File, from string) error {
+// onlyDirectories reports whether a small tree has no files. The directories are then the subdirs and
+// mount points of other copies.
+func onlyDirectories(dir string) bool {
+	const most = 64
+	seen := 0
+	return filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		if seen++; err == nil && (!e.IsDir() || seen > most) {
+			return fs.ErrExist
+		}
+		return err
+	}) == nil
+}
+
+// takeOwner gives dir the owner and mode of the directory from.
+func takeOwner(dir *os.File, from string) error {
 	info, err := os.Lstat(from)
+	if err != nil {
+		return err
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	return errors.Join(dir.Chown(int(owner.Uid), int(owner.Gid)), dir.Chmod(info.Mode()))
+}
+
+// moveInto gives dir the entries, owner and mode of the directory from, if that exists. It replaces no
+// entry, and merges directories.
+func moveInto(dir *os.File, from string) error {
+	entries, err := os.ReadDir(from)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	entries, unread := os.ReadDir(from)
-	if err := errors.Join(err, unread); err != nil {
+	if err != nil {
 		return err
 	}
 	for _, e := range entries {
@@ -206,10 +234,16 @@ func moveInto(dir *os.File, from string) error {
 		if errors.Is(err, unix.EINVAL) { // the file system lacks the flag
 			err = unix.Renameat(unix.AT_FDCWD, filepath.Join(from, e.Name()), int(dir.Fd()), e.Name())
 		}
-		if err != nil && !errors.Is(err, fs.ErrExist) {
+		if errors.Is(err, fs.ErrExist) {
+			if err = nil; e.IsDir() {
+				if inner := openBelow(int(dir.Fd()), e.Name()); inner != nil {
+					err = errors.Join(moveInto(inner, filepath.Join(from, e.Name())), inner.Close())
+				}
+			}
+		}
+		if err != nil {
 			return &fs.PathError{Op: "move in", Path: filepath.Join(dir.Name(), e.Name()), Err: err}
 		}
 	}
-	owner := info.Sys().(*syscall.Stat_t)
-	return errors.Join(dir.Chown(int(owner.Uid), int(owner.Gid)), dir.Chmod(info.Mode()), dir.Sync())
+	return errors.Join(takeOwner(dir, from), dir.Sync())
 }

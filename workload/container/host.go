@@ -163,6 +163,13 @@ func (p *Plan) handOver(own *os.Root) error {
 			}
 		}
 	}
+	for _, b := range p.AppBinds { // its shared volumes; the files of other apps' users stay theirs
+		if b.Fill && b.Source == p.Own && !b.ReadOnly {
+			if err := program.HandOver(own, b.Below, p.User.UID, p.User.GID, former); err != nil {
+				return err
+			}
+		}
+	}
 	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
 }
 

@@ -100,7 +100,7 @@ func prepareProgram(d *Driver, p *prepared) (err error) {
 	if err = program.CheckVolumes(spec, d.cfg.Dir, d.root); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err = program.OpenBindsToAll(spec); err != nil {
+	if err = program.ClaimBinds(spec); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {

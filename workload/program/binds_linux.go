@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -225,20 +226,33 @@ func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	return os.NewFile(uintptr(fd), b.OnHost()), unix.Fstat(fd, &st) == nil && st.Uid == 0 && st.Mode&0o7777 == 0o755, nil
 }
 
-// OpenBindsToAll lets every user write to the new directories among a plain program's binds. The id
-// of a private user may be unknown before the start. Other users of the host cannot reach them.
-func OpenBindsToAll(spec workload.Spec) error {
+// ClaimBinds gives the directories that no copy has taken among a plain program's binds to the user
+// that it names.
+func ClaimBinds(spec workload.Spec) error {
 	for _, b := range spec.Binds {
-		if !b.Fill || b.ReadOnly {
+		if !b.Fill || b.ReadOnly || spec.User == "" {
 			continue
 		}
 		dir, unowned, err := OpenToFill(b)
 		if unowned {
-			err = dir.Chmod(0o777)
+			err = chownTo(dir, spec.User)
 		}
 		if dir.Close(); err != nil {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
 		}
 	}
 	return nil
+}
+
+func chownTo(f *os.File, name string) error {
+	u, err := LookupUser(name)
+	if err != nil {
+		return err
+	}
+	uid, err1 := strconv.Atoi(u.Uid)
+	gid, err2 := strconv.Atoi(u.Gid)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	return f.Chown(uid, gid)
 }

@@ -18,12 +18,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// pinsDir has a directory of pins for each unit of a plain program with binds. It lies outside of
+// PinsDir has a directory of pins for each unit of a plain program with binds. It lies outside of
 // /run/ganglion, so that nobody who removes that directory descends into the files of a bind.
 //
 // PID 1 mounts the binds at each start of a unit, and follows every link. A pin is a mount of a
 // source that was opened without links, so no copy can redirect it later.
-const pinsDir = "/run/ganglion-binds"
+const PinsDir = "/run/ganglion-binds"
 
 // pinned is a bind as PID 1 gets it.
 type pinned struct {
@@ -38,7 +38,7 @@ func pinsOf(unit string, spec workload.Spec) (pins []pinned) {
 	}
 	for i, b := range spec.Binds {
 		key := sha256.Sum256(fmt.Appendf(nil, "%#v", b))
-		p, name := pinned{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", pinsDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
+		p, name := pinned{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", PinsDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
 		if b.Below != "" || b.Host || strings.ContainsAny(b.Source, program.UnitSyntax) {
 			p.pin = name
 		}
@@ -63,7 +63,7 @@ func bindProps(unit, running string, spec workload.Spec) (props []property, err 
 	pins := pinsOf(running, spec)
 	if slices.ContainsFunc(pins, pinned.missing) {
 		pins = pinsOf(unit, spec)
-		if err := pin(filepath.Join(pinsDir, unit), pins); err != nil {
+		if err := pin(filepath.Join(PinsDir, unit), pins); err != nil {
 			return nil, &workload.StartError{ID: spec.ID, Err: err}
 		}
 	}
@@ -121,7 +121,7 @@ func pin(dir string, pins []pinned) error {
 
 // unpin removes the pins of a unit. It never descends into one.
 func unpin(unit string) {
-	dir := filepath.Join(pinsDir, unit)
+	dir := filepath.Join(PinsDir, unit)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return

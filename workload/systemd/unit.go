@@ -90,7 +90,7 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		}
 	} else if err := d.dirs.prepareState(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
-	} else if err := program.OpenBindsToAll(spec); err != nil {
+	} else if err := program.ClaimBinds(spec); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 	p.props = append(p.props, prop("KillSignal", int32(unitStopSignal)), prop("TimeoutStopUSec", usec(unitStopTime)))

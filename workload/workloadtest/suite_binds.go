@@ -171,7 +171,7 @@ func testBindShared(t *testing.T, b *bench) {
 	first, second := b.spec("web", 1, b.p.Sleep), b.spec("worker", 1, b.p.Sleep)
 	first.Binds = []workload.Bind{newVolume(b, sources(b), "uploads", at)}
 	second.Binds = slices.Clone(first.Binds)
-	second.Binds[0].ReadOnly, second.User = true, "nobody"
+	second.Binds[0].ReadOnly, first.User, second.User = true, "nobody", ""
 	reader, writer := b.start(second, 1), b.start(first, 1)
 	says(b, first, "echo shared >"+at+"/file; chmod 644 "+at+"/file", "")
 	says(b, second, "cat "+at+"/file; "+writable(at+"/new"), "shared")

@@ -1,0 +1,123 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Volumes provides the directories of shared volumes.
+type Volumes interface {
+	// CopyDir returns the directory of a copy. It does not block.
+	CopyDir(id workload.CopyID) string
+	// Share makes a directory in a volume of a copy ready to be mounted; see data.Keeper.Share.
+	Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error
+}
+
+// noVolumes is a host that keeps no data.
+type noVolumes struct{}
+
+func (noVolumes) CopyDir(id workload.CopyID) string { return id.String() }
+
+func (noVolumes) Share(context.Context, workload.CopyID, string, string, bool) error {
+	return errors.New("this host keeps no data")
+}
+
+// isBind reports whether a volume reaches the driver as a bind.
+func isBind(v intent.Volume) bool { return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly) }
+
+// awaitedData returns why the copy has to wait for the data of a borrowed volume, or "".
+func (o order) awaitedData() string {
+	for _, b := range o.borrowed {
+		if b.Data.ID == 0 {
+			return fmt.Sprintf("volume %s waits for the data of %s, which is not on this host, or is not shared", b.Volume, b.Lender)
+		}
+	}
+	return ""
+}
+
+// volumeBinds returns the binds of the volumes that are shared, borrowed or read-only.
+func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.Bind, err error) {
+	o, volumes := &r.order, r.m.cfg.Volumes
+	if why := o.awaitedData(); why != "" {
+		return nil, errors.New(why)
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.app.Volumes)) {
+		v := o.app.Volumes[name]
+		if !isBind(v) {
+			continue
+		}
+		owner, dir := r.id, o.app.VolumeDir(name)
+		if i := slices.IndexFunc(o.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+			owner, dir = workload.CopyID(o.borrowed[i].Lender), o.borrowed[i].Dir
+		} else if v.From != "" {
+			return nil, fmt.Errorf("mount volume %s: the leader has not named its data", name)
+		}
+		if err := volumes.Share(ctx, owner, dir, v.Subdir, !fast && owner != r.id); err != nil {
+			failed := fmt.Errorf("volume %s has its files in the data of %s", name, owner)
+			if lasting, ok := errors.AsType[*workload.StartError](err); ok {
+				return nil, &workload.StartError{ID: r.id, Err: fmt.Errorf("%w: %w", failed, lasting.Err)}
+			}
+			return nil, fmt.Errorf("%w: %w", failed, err)
+		}
+		binds = append(binds, workload.Bind{
+			Source: volumes.CopyDir(owner), Below: path.Join(dir, v.Subdir), Path: v.Path, ReadOnly: v.ReadOnly, Fill: v.Subdir == "" || !v.ReadOnly,
+		})
+	}
+	return binds, nil
+}
+
+// lenders returns the other copies to whose volumes the copy can write.
+func (o order) lenders() (ids []workload.CopyID) {
+	for _, b := range o.borrowed {
+		if id := workload.CopyID(b.Lender); id != o.id && !o.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// writersOf returns the copies that can write to the directory of a copy, sorted: itself, and those
+// that borrow one of its volumes, or still run with one.
+func (m *Manager) writersOf(id workload.CopyID) []workload.CopyID {
+	ids, dir := []workload.CopyID{id}, m.cfg.Volumes.CopyDir(id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for other, o := range m.orders {
+		if slices.Contains(o.lenders(), id) {
+			ids = append(ids, other)
+		}
+	}
+	for other, r := range m.runners {
+		if inst := r.view.st.Instance; inst != nil && slices.ContainsFunc(inst.Spec.Binds, func(b workload.Bind) bool { return b.Source == dir && !b.ReadOnly }) {
+			ids = append(ids, other)
+		}
+	}
+	slices.SortFunc(ids, workload.CopyID.Compare)
+	return slices.Compact(ids)
+}
+
+// mountBinds returns the binds of the paths of the host. The host decides anew at each start.
+func (r *runner) mountBinds(context.Context, bool) (binds []workload.Bind, err error) {
+	for _, at := range slices.Sorted(maps.Keys(r.order.app.Mounts)) {
+		b, ok, err := r.m.cfg.HostPath(r.order.app.Mounts[at])
+		if err != nil {
+			return nil, &workload.StartError{ID: r.id, Err: err}
+		}
+		if b.Path = at; ok {
+			binds = append(binds, b)
+		}
+	}
+	return binds, nil
+}
+
+func noHostPaths(m intent.Mount) (workload.Bind, bool, error) {
+	return workload.Bind{}, false, fmt.Errorf("mount %s: this host allows no paths", m.Host)
+}

@@ -1,0 +1,166 @@
+//go:build linux
+
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// WithLenders returns the assignments, and one more for each lender that has its data on the host
+// and no copy, such as a job between its runs. Such an assignment describes only the data.
+func WithLenders(placed []topology.Assignment) []topology.Assignment {
+	all := slices.Clip(placed)
+	for i := range placed {
+		for _, b := range placed[i].Borrowed {
+			if b.Data.ID == 0 || slices.ContainsFunc(all, func(a topology.Assignment) bool { return a.Placement.Key() == b.Lender }) {
+				continue
+			}
+			spec := intent.App{Name: b.Lender.App, Volumes: map[string]intent.Volume{}}
+			for _, dir := range b.Volumes {
+				if name, ok := strings.CutPrefix(dir, workload.VolumesDir+"/"); ok {
+					spec.Volumes[name] = intent.Volume{Path: "/" + dir}
+				} else {
+					spec.Volumes[""] = intent.Volume{}
+				}
+			}
+			all = append(all, topology.Assignment{
+				Placement: topology.Placement{App: b.Lender.App, N: b.Lender.N}, Spec: spec, Created: b.Created, Data: b.Data, Checkpoint: b.Checkpoint,
+			})
+		}
+	}
+	return all
+}
+
+// Share makes a directory in a volume of the copy id ready to be mounted by other copies, or by that
+// copy itself. dir is the volume in the copy's directory, and subdir may be empty. It fails while the
+// data that the latest assignments name is not here. With starts, the use counts as a change of the data.
+func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool, clearDir ClearFunc) error {
+	a, _, err := k.assignedHere(id)
+	if err != nil || a.Data.ID == 0 {
+		return fmt.Errorf("host %s does not have it", k.cfg.Host)
+	}
+	if err := k.prepare(ctx, a, clearDir); err != nil {
+		return err
+	}
+	k.settling.Lock()
+	defer k.settling.Unlock()
+	held, err := k.markers.read(a)
+	if err != nil {
+		return err
+	}
+	if held.ID != a.Data.ID {
+		return errors.New("it is being replaced")
+	}
+	held, _ = k.markers.update(a, held, false) // a full disk must not prevent a start
+	if err := k.markers.missing(id, held); err != nil {
+		return &workload.StartError{ID: id, Err: err}
+	}
+	if err := makeShared(k.cfg.Dirs.CopyDir(id), path.Join(dir, subdir)); err != nil {
+		return &workload.StartError{ID: id, Err: err}
+	}
+	if starts {
+		_, _ = k.markers.update(a, held, true) // likewise
+		notify.Send(k.wake)
+	}
+	return nil
+}
+
+// makeShared makes the directories of a path in a copy's directory. Each new one gets the owner of
+// its parent. It refuses links, because they could lead out of the volume.
+func makeShared(own, below string) error {
+	if !exists(own) {
+		app := filepath.Dir(own)
+		if err := errors.Join(durable.MkdirAll(app, 0o711), os.Chmod(app, 0o711), os.Mkdir(own, 0o700)); err != nil && !exists(own) {
+			return err
+		}
+	}
+	parent, err := os.OpenRoot(own)
+	for name := range strings.SplitSeq(below, "/") {
+		if err != nil {
+			break
+		}
+		outer := parent
+		parent, err = enterShared(outer, name)
+		outer.Close()
+	}
+	if err != nil {
+		return err
+	}
+	return parent.Close()
+}
+
+func enterShared(parent *os.Root, name string) (*os.Root, error) {
+	info, err := parent.Lstat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		if info, err = parent.Stat("."); err == nil {
+			owner := info.Sys().(*syscall.Stat_t)
+			err = errors.Join(parent.Mkdir(name, 0o755), parent.Lchown(name, int(owner.Uid), int(owner.Gid)), parent.Chmod(name, 0o755))
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if info.Mode().Type() == fs.ModeSymlink {
+		return nil, fmt.Errorf("%s is a symbolic link; remove it, or name its target in subdir", filepath.Join(parent.Name(), name))
+	}
+	if !info.IsDir() {
+		return nil, fmt.Errorf("%s is not a directory; remove it, or change subdir", filepath.Join(parent.Name(), name))
+	}
+	return parent.OpenRoot(name)
+}
+
+// borrowedAt returns the borrowed volume of a copy with the directory that locate has returned.
+func borrowedAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
+	i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
+	if i < 0 {
+		return topology.Borrowed{}, false
+	}
+	return a.Borrowed[i], true
+}
+
+// withBorrowed calls use with the directory that a copy sees in a borrowed volume.
+func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, clearDir ClearFunc, use func(*os.Root) error) error {
+	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
+	before, moving, _ := k.assignedHere(id) // Share reports a lender that is not here
+	switch {
+	case writes && v.ReadOnly:
+		return fmt.Errorf("volume %s is read-only for app %s; copy the files to %s:%s", b.Volume, a.Spec.Name, id, path.Join(path.Base(b.Dir), v.Subdir))
+	case writes && moving:
+		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
+	}
+	if err := k.Share(ctx, id, b.Dir, v.Subdir, false, clearDir); err != nil {
+		if lasting, ok := errors.AsType[*workload.StartError](err); ok {
+			err = lasting.Err
+		}
+		return fmt.Errorf("volume %s has its files in the data of %s: %w", b.Volume, id, err)
+	}
+	volume, err := k.openVolume(id, b.Dir)
+	if err != nil {
+		return err
+	}
+	defer volume.Close()
+	dir, err := volume.OpenRoot(path.Join(".", v.Subdir))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := use(dir); err != nil || !writes {
+		return err
+	}
+	return k.finishWrite(before, b.Dir)
+}

@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"context"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/systemd"
+)
+
+// newPathGuard returns the guard of host_paths. It closes the directories that hold keys, secrets
+// and the data of copies.
+func (m *member) newPathGuard() *hostpaths.Guard {
+	closed := map[string]fs.FileMode{m.cfg.DataDir: 0, "/etc/ganglion": 0, filepath.Dir(defaultSocket): 0}
+	if m.driver.apps != "" {
+		closed[m.driver.apps] = 0
+	}
+	if m.driver.name == "systemd" {
+		closed["/var/lib/private"], closed[systemd.PinsDir] = 0o700, 0o700
+	}
+	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Driver == nil {
+		if dir, err := d.SecretFiles().Dir(workload.CopyID{App: "app"}); err == nil {
+			closed[filepath.Join(dir, "../../..")] = 0o755 // the root of all secrets comes and goes
+		}
+	}
+	socket, _ := filepath.Abs(m.cfg.Socket) // the agent has opened it
+	return hostpaths.New(hostpaths.Config{
+		Host: m.self.Name, Allowed: m.cfg.HostPaths, Closed: closed, Socket: socket, Changed: func() { notify.Send(m.reportNow) },
+	})
+}
+
+// sharedVolumes implements copies.Volumes.
+type sharedVolumes struct {
+	workload.Dirs
+	data  *data.Keeper
+	clear data.ClearFunc
+}
+
+func (v sharedVolumes) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
+	return v.data.Share(ctx, id, dir, subdir, starts, v.clear)
+}

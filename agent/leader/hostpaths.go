@@ -1,0 +1,63 @@
+package leader
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+const (
+	// plannedFor is how long hosts report on a path that only a plan has named, and maxPlanned bounds
+	// the number of such paths.
+	plannedFor = time.Minute
+	maxPlanned = 1024
+)
+
+// wantedPaths holds the paths on which hosts are to report. It is safe for concurrent use.
+type wantedPaths struct {
+	mu       sync.Mutex
+	revision uint64
+	declared []string             // at that revision
+	planned  map[string]time.Time // until when
+}
+
+// AskForPaths has the hosts report on paths that no declared app needs to mount yet. Each host gets
+// the question with the answer to its next report.
+func (l *Leader) AskForPaths(paths []string) {
+	w := &l.paths
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.planned == nil || len(w.planned) > maxPlanned {
+		w.planned = map[string]time.Time{}
+	}
+	for _, p := range paths[:min(len(paths), maxPlanned)] {
+		w.planned[p] = time.Now().Add(plannedFor)
+	}
+}
+
+// of returns the paths on which the host of a report is to report, sorted. It returns nil if the
+// report has exactly those.
+func (w *wantedPaths) of(state *topology.State, rep api.Report, now time.Time) *[]string {
+	w.mu.Lock()
+	if state.Revision() != w.revision {
+		w.revision, w.declared = state.Revision(), topology.MountedPaths(state)
+	}
+	maps.DeleteFunc(w.planned, func(_ string, until time.Time) bool { return now.After(until) })
+	paths := slices.AppendSeq(append([]string{}, w.declared...), maps.Keys(w.planned))
+	w.mu.Unlock()
+	if len(paths)+len(rep.Paths) == 0 {
+		return nil
+	}
+	allowed := rep.HostPaths.WithDefaults()
+	paths = slices.DeleteFunc(paths, func(p string) bool { return !allowed.Allows(p, true) })
+	slices.Sort(paths)
+	paths = slices.Compact(paths)
+	if slices.EqualFunc(paths, rep.Paths, func(want string, has topology.HostPath) bool { return want == has.Path }) {
+		return nil
+	}
+	return &paths
+}

@@ -1,0 +1,166 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// HostPaths is host_paths of a host's agent: the paths at and below which copies may mount. An entry
+// that ends in ":ro" allows only read-only mounts.
+type HostPaths []string
+
+// MaxHostPaths is how many entries host_paths may have.
+const MaxHostPaths = 64
+
+const readOnlySuffix = ":ro"
+
+// SplitHostPath returns the parts of an entry of HostPaths.
+func SplitHostPath(entry string) (dir string, readOnly bool) {
+	dir, readOnly = strings.CutSuffix(entry, readOnlySuffix)
+	return path.Clean(strings.TrimSuffix(dir, ":rw")), readOnly
+}
+
+// JoinHostPath returns an entry of HostPaths.
+func JoinHostPath(dir string, readOnly bool) string {
+	switch {
+	case readOnly:
+		return dir + readOnlySuffix
+	case strings.HasSuffix(dir, readOnlySuffix) || strings.HasSuffix(dir, ":rw"):
+		return dir + "/"
+	}
+	return dir
+}
+
+// Check returns why an agent cannot use h, or nil.
+func (h HostPaths) Check() error {
+	if len(h) > MaxHostPaths {
+		return fmt.Errorf("host_paths: %d entries; at most %d are allowed; name a directory above several of them", len(h), MaxHostPaths)
+	}
+	for _, entry := range h {
+		if !path.IsAbs(entry) || len(entry) > intent.MaxText || !utf8.ValidString(entry) || strings.ContainsFunc(entry, unicode.IsControl) {
+			return fmt.Errorf("host_paths: %.80q: want an absolute path, as in /srv/music or /mnt/media:ro", entry)
+		}
+	}
+	return nil
+}
+
+// WithDefaults returns h with the paths that every host allows.
+func (h HostPaths) WithDefaults() HostPaths {
+	return append(HostPaths{"/etc/localtime:ro", "/etc/timezone:ro"}, h...)
+}
+
+// Allows reports whether an entry covers a mount of a clean path. It knows nothing of links.
+func (h HostPaths) Allows(p string, readOnly bool) bool {
+	return slices.ContainsFunc(h, func(entry string) bool {
+		dir, onlyRead := SplitHostPath(entry)
+		return (readOnly || !onlyRead) && (dir == "/" || strings.HasPrefix(p+"/", dir+"/"))
+	})
+}
+
+// HostPath is a path that an app mounts, as a host has found it.
+type HostPath struct {
+	Path    string `json:"path"`
+	Real    string `json:"real,omitempty"` // without links, if it has any
+	Missing bool   `json:"missing,omitempty"`
+	Fault   string `json:"fault,omitempty"` // why it counts as missing, if it may exist
+	// Readable and Writable report whether host_paths allows the path without its links.
+	Readable bool `json:"readable,omitempty"`
+	Writable bool `json:"writable,omitempty"`
+	// Agents reports whether the path belongs to the agent, and AboveAgents whether one below it does.
+	Agents      bool `json:"agents,omitempty"`
+	AboveAgents bool `json:"above_agents,omitempty"`
+}
+
+// HostPathsObs holds what a host has reported about its paths.
+type HostPathsObs struct {
+	Allowed HostPaths
+	Found   []HostPath // sorted by Path
+}
+
+// MountRefusal is why a host cannot give a copy its mounts. The zero value is none.
+type MountRefusal struct {
+	Text string // follows "is"
+	// Forbidden reports whether the host's configuration is the cause. Pending reports whether the
+	// host has yet to answer.
+	Forbidden, Pending bool
+}
+
+// Sentence returns the refusal for a reader who knows the host.
+func (r MountRefusal) Sentence() string { return "the host is " + r.Text }
+
+// Refuses returns why the named host cannot give a copy the mounts. It accepts all if o is nil.
+func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why MountRefusal) {
+	if o == nil || len(mounts) == 0 {
+		return why
+	}
+	var add HostPaths
+	var denied string // the first such mount
+	allowed := o.Allowed.WithDefaults()
+	deny := func(what, dir string, readOnly bool) {
+		if denied = cmp.Or(denied, what); !add.Allows(dir, readOnly) {
+			add = append(add, JoinHostPath(dir, readOnly))
+		}
+	}
+	for _, at := range slices.Sorted(maps.Keys(mounts)) {
+		m := mounts[at]
+		i, known := slices.BinarySearchFunc(o.Found, m.Host, func(p HostPath, want string) int { return strings.Compare(p.Path, want) })
+		var p HostPath
+		if known {
+			p = o.Found[i]
+		}
+		switch {
+		case p.Agents:
+			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s (it has files of the agent of %s; mount another path)", m.Host, host), Forbidden: true}
+		case p.AboveAgents && !m.ReadOnly:
+			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s for writing (the agent of %s has files below it; add read_only = true, or mount a directory in it)", m.Host, host), Forbidden: true}
+		case !allowed.Allows(m.Host, true):
+			deny(m.Host, m.Host, m.ReadOnly)
+		case !allowed.Allows(m.Host, m.ReadOnly):
+			deny(m.Host+" for writing", m.Host, false)
+		case !known:
+			why = cmp.Or(why, MountRefusal{Text: "yet to report on " + m.Host, Pending: true})
+		case !p.Readable || !p.Writable && !m.ReadOnly:
+			real := cmp.Or(p.Real, m.Host)
+			deny(m.Host+", which leads to "+real, real, m.ReadOnly)
+		case p.Fault != "":
+			why = cmp.Or(why, MountRefusal{Text: fmt.Sprintf("unable to read %s (on %s: %s)", m.Host, host, p.Fault)})
+		case p.Missing && !m.Optional:
+			why = cmp.Or(why, MountRefusal{Text: fmt.Sprintf("without %s (it does not exist on %s; create it)", m.Host, host)})
+		}
+	}
+	if len(add) == 0 {
+		return why
+	}
+	return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (write this into agent.hcl of %s, and restart its agent: %s)", denied, host, slices.Concat(o.Allowed, add).line())}
+}
+
+// line returns h as a line of agent.hcl.
+func (h HostPaths) line() string {
+	quoted := make([]string, len(h))
+	for i, entry := range h {
+		quoted[i] = strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(entry))
+	}
+	return "host_paths = [" + strings.Join(quoted, ", ") + "]"
+}
+
+// MountedPaths returns the paths of hosts that the kept versions of all apps mount, sorted.
+func MountedPaths(s *State) (paths []string) {
+	for app := range values(s.apps) {
+		for version := range app.Versions { // order does not matter
+			for _, m := range app.Versions[version].Mounts {
+				paths = append(paths, m.Host)
+			}
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
