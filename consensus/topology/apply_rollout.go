@@ -86,10 +86,7 @@ func (a App) reverted(index uint64, reason string) App {
 // withVersion returns the app with the versioned fields of its specification taken from
 // version.
 func (a App) withVersion(version string, index uint64) App {
-	made := a.Versions[version]
-	a.Spec = a.Spec.WithVolumesOf(made).WithPortsOf(made)
-	a.Spec.Run, a.Spec.Resources, a.Spec.Checks, a.Spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
-	a.Spec.Restart.On = made.Restart.On
+	a.Spec = a.specAt(version)
 	a.Version, a.Modified = version, index
 	a.Versions = maps.Clone(a.Versions)
 	a.Versions[version] = a.Spec

@@ -227,13 +227,19 @@ func (a App) assignment(p Placement) Assignment {
 // are cleared, so that scaling changes no other host's assignments. A count of 1 is kept,
 // because a host must know that it has the only copy.
 func (a App) assigned(version string) intent.App {
-	made := a.Versions[version]
-	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
-	spec.Run, spec.Resources, spec.Checks, spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
-	spec.Restart.On = made.Restart.On
-	spec.Files, spec.Mounts, spec.Place = made.Files, made.Mounts, intent.Place{}
+	spec := a.specAt(version)
+	spec.Place = intent.Place{}
 	if spec.Count != nil && *spec.Count != 1 {
 		spec.Count = nil
 	}
+	return spec
+}
+
+// specAt returns the specification with the fields that belong to a version as that version has them.
+func (a App) specAt(version string) intent.App {
+	made := a.Versions[version]
+	spec := a.Spec.WithVolumesOf(made).WithPortsOf(made)
+	spec.Run, spec.Resources, spec.Checks, spec.Secrets = made.Run, made.Resources, made.Checks, made.Secrets
+	spec.Files, spec.Mounts, spec.Restart.On = made.Files, made.Mounts, made.Restart.On
 	return spec
 }
