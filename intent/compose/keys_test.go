@@ -54,7 +54,7 @@ var cases = []keyCase{
 	{`volumes: ["./absent:/x", "~/.n8n:/n8n", "./void:/y:ro"]`, `volume "absent" { path = "/x" } volume "n8n" { path = "/n8n" } volume "void" { path = "/y" read_only = true }`, ""},
 	{`volumes: ["./html:/html"]`, `volume "html" { path = "/html" source = "./html" }`, ""},
 	{`volumes: ["/srv/My Shop/html:/html:ro"]`, `file "/html" { source = "./html" }`, ""},
-	{`volumes: ["./a.conf:/etc/a.conf", "./sql:/docker-entrypoint-initdb.d"]`, `{ source = "./sql" writable = true } file "/etc/a.conf" { source = "./a.conf" writable = true }`, ""},
+	{`volumes: ["./a.conf:/etc/a.conf", "./sql:/docker-entrypoint-initdb.d"]`, `{ source = "./sql" } file "/etc/a.conf" { source = "./a.conf" writable = true }`, ""},
 	{`volumes: ["./absent.conf:/etc/a.conf"]`, "", "!does not exist"},
 	{`volumes: ["./app.db:/app.db"]`, "", "!mount its directory"},
 	{`volumes: ["./pg:/x"]`, `volume "pg" { path = "/x" }`, "!--copy-data"},

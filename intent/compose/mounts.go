@@ -211,7 +211,7 @@ func declareLocal(m *mount, all []*mount) (volume bool) {
 		s.differ(m.at, key, "the file %s holds data, which would be lost at the next update; mount its directory", quote(m.source))
 		fallthrough
 	default:
-		s.try(m.at, "volumes", func(a *intent.App) { put(&a.Files, m.target, intent.File{Source: source, Writable: !m.readOnly}) })
+		s.try(m.at, "volumes", func(a *intent.App) { put(&a.Files, m.target, intent.File{Source: source, Writable: m.writes()}) })
 	}
 	return false
 }
