@@ -27,7 +27,7 @@ type Declaration struct {
 	// its image, and KeptImages of the response lists it.
 	RequireRegistry bool
 	// Secrets holds values by name, which Apply stores together with the apps. They belong to Set. A
-	// value is not empty, and an app of Intents must declare its secret.
+	// value is not empty. It is sent only if an app of Intents declares its secret.
 	Secrets map[string][]byte
 }
 

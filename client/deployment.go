@@ -55,6 +55,11 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 	if err := d.Intents.Validate(); err != nil {
 		return nil, api.Invalid(err)
 	}
+	secrets, err := api.UsedSecrets(d.Intents, d.Secrets)
+	if err != nil {
+		return nil, err
+	}
+	d.Secrets = secrets
 	d.Intents.Apps = slices.Clone(d.Intents.Apps) // digests must not reach the caller's apps
 	packages, err := c.pack(ctx, &d.Intents, d.Path)
 	if err != nil {
@@ -131,7 +136,7 @@ func postParting[T any](ctx context.Context, c *Client, path string, plain, agre
 func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
 
 func (dep *Deployment) request(what WhatIf) api.ApplyRequest {
-	return api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain}
+	return api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain, Secrets: dep.decl.Secrets}
 }
 
 // outcomeLate is how long the outcome of a deadline may take to arrive: one report, one

@@ -79,10 +79,17 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	if err != nil {
 		return Preview{}, err
 	}
+	var uncompared []string
+	if change.Put != nil {
+		if change.Put.Secrets, uncompared, err = dep.request(what).PlannedSecrets(b.State, in, nil); err != nil {
+			return Preview{}, err
+		}
+	}
 	p := planner.Plan(b.State, b.Seen, change)
 	if p.Err != nil {
 		return p, p.Err
 	}
+	p.Warnings = append(p.Warnings, uncompared...)
 	p.Warnings = append(p.Warnings, api.UnknownLabels(in, b.Seen)...)
 	p.Warnings = append(p.Warnings, api.UnknownPlaces(in, b.State)...)
 	p.Warnings = append(p.Warnings, api.LinkWarnings(in, b.State)...)

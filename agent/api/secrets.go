@@ -17,6 +17,9 @@ type Secret struct {
 	Earlier   []EarlierValue `json:"earlier,omitempty"`
 
 	BackupTargets []string `json:"backup_targets,omitempty"` // those that use its current value
+
+	OfSet string    `json:"of_set,omitempty"` // the set whose apply has brought its current value
+	Until time.Time `json:"until,omitzero"`   // when it goes, if it is of a set and nothing uses it
 }
 
 // EarlierValue is a value that no app uses. A rollback of the secret can bring it back.

@@ -197,6 +197,9 @@ type ApplyRequest struct {
 	AwaitData   []string       `json:"await_data,omitempty"`   // apps that are placed, and stay stopped until they are started
 	Lose        []string       `json:"lose,omitempty"`         // plan only
 	Drain       []string       `json:"drain,omitempty"`        // plan only
+
+	// Secrets holds values that are stored together with the apps that declare them. They belong to Set.
+	Secrets map[string][]byte `json:"secrets,omitempty"`
 }
 
 // ApplyResponse describes the committed changes.

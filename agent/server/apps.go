@@ -23,6 +23,7 @@ type appsAPI struct {
 
 	packages *packagesAPI
 	backups  *backups.Keeper
+	secrets  *secretsAPI
 }
 
 // postApply declares intents. The command carries the Modified index of each compared app and
@@ -85,6 +86,12 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	put := topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune, Expect: map[string]uint64{}, At: time.Now().Unix(), Far: far}
 	put.Keep, put.AwaitData = req.Keep, req.AwaitData
+	if put.Secrets, err = s.secrets.sealed(r, state, req, in); err != nil {
+		return nil, err
+	} else if put.Secrets != nil {
+		in = put.Bound(state)
+		put.Intents = in
+	}
 	if why := topology.CheckDependencies(state, put); why != nil {
 		return nil, mesh.Rejection(why)
 	}
@@ -230,12 +237,18 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	var uncompared []string
+	if what.Put != nil {
+		if what.Put.Secrets, uncompared, err = s.secrets.planned(r, state, req, in); err != nil {
+			return nil, err
+		}
+	}
 	preview := planner.Plan(state, obs, what)
 	if preview.Err != nil {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = slices.Concat(preview.Warnings, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
+	preview.Warnings = slices.Concat(preview.Warnings, uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")

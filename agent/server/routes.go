@@ -22,7 +22,7 @@ func (s *Server) routeLive(cfg *Config, to *dispatcher, view *leaderView) *liveA
 }
 
 func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveAPI) {
-	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups}
+	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg)}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, to.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, to.atLeader(apps.postPlan))
 	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.or(apps.getIntents, s.stale.getIntents))
@@ -59,7 +59,7 @@ func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
 }
 
 func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
-	secrets := &secretsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, vault: cfg.Vault}
+	secrets := newSecretsAPI(cfg)
 	s.mux.HandleFunc("GET /v1/secrets", readAny, to.atLeader(secrets.getSecrets))
 	s.mux.HandleFunc("POST /v1/secrets/{name}", writeMesh, to.atLeader(secrets.postSecret))
 	s.mux.HandleFunc("DELETE /v1/secrets/{name}", writeMesh, to.atLeader(secrets.deleteSecret))

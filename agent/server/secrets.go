@@ -22,6 +22,10 @@ type secretsAPI struct {
 	vault *secrets.Vault
 }
 
+func newSecretsAPI(cfg *Config) *secretsAPI {
+	return &secretsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, vault: cfg.Vault}
+}
+
 // getSecrets lists the secrets. An operator of named apps sees those that the apps use.
 func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
@@ -32,6 +36,9 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 	for _, x := range topology.SecretsOf(state).All() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(), Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{}}
+		if line.OfSet = x.Owner(); x.Until != 0 {
+			line.Until = time.Unix(x.Until, 0).UTC()
+		}
 		for _, use := range uses[x.Name] {
 			if rights.Covers(use.App) {
 				line.UsedBy = append(line.UsedBy, api.SecretUse(use))

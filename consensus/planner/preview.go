@@ -29,7 +29,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	preview := Rehearsal{Preview: topology.Preview{Changes: []intent.Change{}}}
 	if w.Put != nil {
 		w.Put = new(*w.Put)
-		w.Put.Intents = topology.SecretsOf(s).Bind(w.Put.Intents)
+		w.Put.Intents = w.Put.Bound(s)
 		if preview.Err = topology.CheckDependencies(s, *w.Put); preview.Err != nil {
 			return preview
 		}

@@ -180,6 +180,9 @@ func (ed *editors) dispatch(c Command) *Rejected {
 	case c.PutIntents != nil && c.PutIntents.Live != nil:
 		return ed.programs.decide(*c.PutIntents)
 	case c.PutIntents != nil:
+		if r := ed.secrets.declare(*c.PutIntents); r != nil {
+			return r
+		}
 		return ed.apps.putIntents(*c.PutIntents)
 	case c.DeleteApp != nil:
 		return ed.apps.delete(*c.DeleteApp)

@@ -112,6 +112,10 @@ type PutIntents struct {
 	Cron    bool `json:"cron,omitempty"`    // see cron.Extended
 	Labels  bool `json:"labels,omitempty"`  // see expr.IndexesLabels
 	Bodies  bool `json:"bodies,omitempty"`  // see intent.Reflex.HasBody
+	Wide    bool `json:"wide,omitempty"`    // see intent.App.WideForms
+
+	// Secrets are the values that travel with the apps, each as in PutSecret.Value.
+	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
 	Live *LiveStep `json:"live,omitempty"` // set if the live program of Set has decided this
 }

@@ -116,6 +116,13 @@ var features = []Feature{
 	}},
 
 	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
+	{Level: RetentionLevel, Name: "a secret that travels with an apply", Fields: []string{
+		"topology.PutIntents.Secrets", "topology.Secret.Set", "topology.Secret.Until", "topology.SecretValue.Declared",
+	}},
+	{
+		Level: RetentionLevel, Name: "${secret.NAME.value}, or such variables or such a stop signal", Fields: []string{"topology.PutIntents.Wide"},
+		usedBy: intent.App.WideForms,
+	},
 	{Level: RetentionLevel, Name: "place.host", Fields: []string{"intent.Place.Host", "intent.Place.Hosts"}},
 	{Level: RetentionLevel, Name: "place.avoid", Fields: []string{"intent.Place.Avoid"}},
 	{Level: RetentionLevel, Name: "move --restore", Fields: []string{"topology.MoveCopy.Restore"}},

@@ -217,7 +217,7 @@ func Changes(s *State, put PutIntents) []intent.Change {
 			old.BackupTargets = append(old.BackupTargets, t.Spec)
 		}
 	}
-	return intent.Diff(old, put.Intents)
+	return append(intent.Diff(old, put.Intents), secretChanges(s, put)...)
 }
 
 // Refusals returns the apps of an apply that the policies would reject, in declared

@@ -27,6 +27,7 @@ func proposedIntents(s *State, put PutIntents) PutIntents {
 		put.Versions[spec.Name] = s.VersionOf(spec)
 		put.Refers = put.Refers || len(spec.References()) > 0
 		put.Literal = put.Literal || spec.HasLiteral()
+		put.Wide = put.Wide || spec.WideForms()
 		put.Cron = put.Cron || cron.Extended(spec.Schedule)
 		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)

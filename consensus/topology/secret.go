@@ -30,6 +30,10 @@ type Secret struct {
 	// Values holds the current version, each other one that a copy runs with or could be
 	// rolled back to, and the retired ones. It is ordered by version.
 	Values []SecretValue `json:"values"`
+	// Set is the set whose apply has brought the secret; see Owner. Until is set while nothing uses
+	// such a secret, as in SecretValue.
+	Set   string `json:"set,omitempty"`
+	Until int64  `json:"until,omitempty"`
 }
 
 // SecretValue is one version of a secret.
@@ -43,6 +47,7 @@ type SecretValue struct {
 	Sealed []byte `json:"sealed,omitempty"`
 
 	Generated bool  `json:"generated,omitempty"` // by the mesh, not by a user
+	Declared  bool  `json:"declared,omitempty"`  // it came with an apply
 	At        int64 `json:"at,omitempty"`        // Unix seconds by the proposer's clock; for display
 	// Until is set while the value is retired, that is, neither current nor in use. The first
 	// change of the mesh after that time deletes it. The unit is that of At.

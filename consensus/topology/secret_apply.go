@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -177,21 +178,19 @@ func (ed *secretEditor) sweep() {
 	if len(ed.tx.dirty) == 0 && !ed.tx.secretsChanged {
 		return
 	}
-	var uses map[string][]SecretUse
+	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
 	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.size() > maxAllSealed
+	ed.expire(now, uses)
 	for x := range values(ed.state.secrets.tree) {
 		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.retired() || v.Until <= now) })
 		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
 			continue
 		}
-		if uses == nil {
-			uses = SecretUses(ed.state)
-		}
 		next := *x
 		next.Values = nil
 		for _, v := range x.Values {
 			v.Until = cmp.Or(v.Until, now+retiredFor)
-			if v.Version == x.Current || slices.ContainsFunc(uses[x.Name], func(u SecretUse) bool { return u.Version == v.Version }) {
+			if v.Version == x.Current || slices.ContainsFunc(uses()[x.Name], func(u SecretUse) bool { return u.Version == v.Version }) {
 				v.Until = 0
 			} else if ed.state.level < RetentionLevel || v.Until <= now || v.Key == "" || full && !v.Generated {
 				continue

@@ -210,7 +210,11 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 	sign := map[string]struct{ mark, colour string }{intent.OpAdd: {"+", green}, intent.OpChange: {"~", yellow}, intent.OpRemove: {"-", red}}
 	for _, ch := range changes {
 		s := sign[ch.Op]
-		fmt.Fprintf(c.out, "%s %s %s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name))
+		verb := ""
+		if ch.Kind == intent.ChangeSecret {
+			verb = map[string]string{intent.OpAdd: " is new", intent.OpChange: " changes"}[ch.Op]
+		}
+		fmt.Fprintf(c.out, "%s %s %s%s\n", c.colour(c.outTerm, s.colour, s.mark), ch.Kind, c.colour(c.outTerm, bold, ch.Name), verb)
 		width := 0
 		for _, f := range ch.Fields {
 			if _, ok := secretChange(f); !ok && !strings.HasPrefix(f.Path, "files.") {

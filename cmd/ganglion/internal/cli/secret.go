@@ -216,7 +216,7 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			fmt.Fprintln(c.errs, "no secrets; ganglion secret set NAME makes one")
 			return nil
 		}
-		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER")
+		t := newTable("NAME", "VERSION", "AGE", "USED BY", "EARLIER", "SET")
 		for _, x := range list {
 			version := fmt.Sprintf("v%d", x.Version)
 			if x.Lost {
@@ -226,7 +226,11 @@ func listSecretsCommand(c *cli) *cobra.Command {
 			for _, v := range x.Earlier {
 				earlier = append(earlier, fmt.Sprint("v", v.Version))
 			}
-			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)), strings.Join(earlier, " "))
+			set := x.OfSet
+			if !x.Until.IsZero() {
+				set += " (kept until " + x.Until.Local().Format(time.DateOnly) + ")"
+			}
+			t.row(x.Name, version, ago(x.Set, time.Now()), orDash(usersOf(x)), strings.Join(earlier, " "), set)
 		}
 		c.printTable(t)
 		return nil

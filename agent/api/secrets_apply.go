@@ -1,0 +1,58 @@
+package api
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// UsedSecrets returns those of values that an app of in declares, or nil. It refuses a value that
+// the mesh does not store.
+func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][]byte, _ error) {
+	for _, app := range in.Apps {
+		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
+			value, given := values[name]
+			switch {
+			case !given:
+				continue
+			case len(value) == 0:
+				return nil, Invalidf("apply secret %s: its value is empty; give it one, or remove it from app %s", name, app.Name)
+			case len(value) > topology.MaxSecretBytes:
+				return nil, Invalidf("apply secret %s: the value has %d bytes, the limit is %d", name, len(value), topology.MaxSecretBytes)
+			case used == nil:
+				used = map[string][]byte{}
+			}
+			used[name] = value
+		}
+	}
+	return used, nil
+}
+
+// EqualSecret reports whether a stored value of a secret is value.
+type EqualSecret func(name string, stored topology.SecretValue, value []byte) bool
+
+// PlannedSecrets returns PutIntents.Secrets for the request, whose checked intents are in. A new
+// value is not sealed yet. Without equal, each secret that exists counts as unchanged, and gets a warning.
+func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, equal EqualSecret) (planned map[string]topology.SecretValue, warnings []string, _ error) {
+	used, err := UsedSecrets(in, r.Secrets)
+	if len(used) == 0 {
+		return nil, nil, err
+	}
+	planned = map[string]topology.SecretValue{}
+	for _, name := range slices.Sorted(maps.Keys(used)) {
+		x, exists := topology.SecretsOf(state).Get(name)
+		if exists && equal == nil {
+			warnings = append(warnings, "the value of secret "+name+" is not compared; that takes a running mesh, and the right to set secrets")
+			continue
+		}
+		planned[name] = topology.SecretValue{Version: x.Last + 1, ID: "planned"}
+		for _, v := range x.Values { // an earlier value keeps its version, so that copies which have it run on
+			if planned[name].Version != x.Current && equal(name, v, used[name]) {
+				planned[name] = topology.SecretValue{Version: v.Version}
+			}
+		}
+	}
+	return planned, warnings, nil
+}
