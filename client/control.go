@@ -95,7 +95,7 @@ func (a control) judge(_ context.Context, list []AppStatus) verdict {
 		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
 			return failed(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.Waits(cp, nil))
 		}
-		if a.verb == Stop && !atRest(cp) || a.verb != Stop && !cp.Ready {
+		if a.verb == Stop && !atRest(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
 			return verdict{wait: statustext.Copy(cp)}
 		}
 	}

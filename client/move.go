@@ -34,7 +34,7 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 		if cp.ID == m.Copy {
 			own = &list[0].Copies[i]
 		}
-		if cp.Host == m.To && cp.Ready && cp.Role == "" {
+		if cp.Host == m.To && (cp.Ready || cp.Done) && cp.Role == "" {
 			there = &list[0].Copies[i]
 		}
 	}

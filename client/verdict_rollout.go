@@ -147,7 +147,7 @@ func progressOf(version string, st AppStatus) string {
 	for _, cp := range st.Copies {
 		if cp.Version == version {
 			updated++
-			if cp.Ready {
+			if cp.Ready || cp.Done {
 				ready++
 			}
 		}

@@ -27,6 +27,12 @@ type Container struct {
 	ShmSize  int64             `json:"shm_size,omitempty"`
 	Sysctls  map[string]string `json:"sysctls,omitempty"`
 	ReadOnly bool              `json:"read_only,omitempty"`
+
+	DropCapabilities []string          `json:"drop_capabilities,omitempty"`
+	NoNewPrivileges  bool              `json:"no_new_privileges,omitempty"`
+	Groups           []string          `json:"groups,omitempty"`
+	Ulimits          map[string]string `json:"ulimits,omitempty"`
+
 	// Net is set unless the copy uses the host's network.
 	Net Net `json:"net,omitzero"`
 	// NetOf is set if Net belongs to a copy of another app.
@@ -69,6 +75,7 @@ func (c *Container) equal(o *Container) bool {
 		return false
 	}
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
+		slices.Equal(c.DropCapabilities, o.DropCapabilities) && c.NoNewPrivileges == o.NoNewPrivileges && slices.Equal(c.Groups, o.Groups) && maps.Equal(c.Ulimits, o.Ulimits) &&
 		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since &&
 		c.Network == o.Network && c.Hostname == o.Hostname && c.Init == o.Init && c.Seccomp == o.Seccomp && slices.Equal(c.Tmpfs, o.Tmpfs) &&
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net
@@ -80,5 +87,5 @@ func (s *Spec) Equal(o *Spec) bool {
 		slices.Equal(s.Command, o.Command) && maps.Equal(s.Env, o.Env) && EqualSecrets(s.Secrets, o.Secrets) &&
 		s.User == o.User && s.Package == o.Package && s.Dir == o.Dir && slices.Equal(s.Volumes, o.Volumes) && slices.EqualFunc(s.Binds, o.Binds, Bind.Equal) &&
 		s.CPU == o.CPU && s.Memory == o.Memory && s.Settings == o.Settings && s.Container.equal(o.Container) &&
-		s.SelfHeal == o.SelfHeal && s.Once == o.Once && (s.Lease == nil) == (o.Lease == nil)
+		s.SelfHeal == o.SelfHeal && s.Once == o.Once && s.MayEnd == o.MayEnd && (s.Lease == nil) == (o.Lease == nil)
 }

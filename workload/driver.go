@@ -74,6 +74,9 @@ type Spec struct {
 	// Once marks a job. The driver should keep its exit status for an agent that was not
 	// running at the time (see Ends).
 	Once bool `json:"once,omitzero"`
+	// MayEnd marks a service that is done when it exits with 0. Nobody may restart it then, and the
+	// driver should keep that exit as for Once.
+	MayEnd bool `json:"may_end,omitzero"`
 	// Lease is set for a singleton, which runs below a keeper that ends it with the lease.
 	// Only a start reads it: comparisons of Specs ignore it, and later deadlines go through
 	// Leased.
@@ -149,8 +152,8 @@ func (o OOM) String() string {
 	return "out of memory, limit " + intent.Bytes(o.Limit).String()
 }
 
-// succeeded reports whether the copy exited by itself with code 0.
-func (e Exit) succeeded() bool { return e.Known && e.Signal == 0 && e.Code == 0 }
+// Succeeded reports whether the copy exited by itself with code 0.
+func (e Exit) Succeeded() bool { return e.Known && e.Signal == 0 && e.Code == 0 }
 
 // DeliverExit puts e into a handle's buffered channel of exits without blocking. If the
 // channel is full, it drops the oldest exit. Only one goroutine may deliver to a channel

@@ -9,9 +9,12 @@ import (
 // PlainPath is the PATH of every copy, and where a bare command is looked for.
 const PlainPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
+// StateDirVar holds the copy's directory if its app gives STATE_DIR another value.
+const StateDirVar = "GANGLION_STATE_DIR"
+
 // Environ returns the sorted environment of start number n of a copy: Env (with PORT_*),
 // the copy's names, STATE_DIR, a lease's token, RUNTIME_DIRECTORY and a plain PATH. The user
-// may override the last two, but not GANGLION_* or STATE_DIR.
+// may override the last two, and in an image STATE_DIR, but not GANGLION_*.
 func (s Spec) Environ(host string, n int, stateDir string) []string {
 	env := make([]string, 0, len(s.Env)+8)
 	for k, v := range s.Env {
@@ -31,8 +34,13 @@ func (s Spec) Environ(host string, n int, stateDir string) []string {
 		"GANGLION_HOST="+host,
 		"GANGLION_VERSION="+s.Version,
 		"GANGLION_START="+strconv.Itoa(n),
-		"STATE_DIR="+stateDir,
 	)
+	own, declared := s.Env["STATE_DIR"]
+	if s.Container != nil && (declared || slices.ContainsFunc(s.Secrets, func(x Secret) bool { return x.Env == "STATE_DIR" })) {
+		env = append(env, "STATE_DIR="+own, StateDirVar+"="+stateDir)
+	} else {
+		env = append(env, "STATE_DIR="+stateDir)
+	}
 	if s.Lease != nil {
 		env = append(env, "GANGLION_TOKEN="+strconv.FormatUint(s.Lease.Token, 10))
 	}

@@ -79,6 +79,9 @@ func (s *Supervisor) recall(now time.Time, out *Output) {
 		return
 	}
 	if m.Generation != s.generation {
+		if s.want.Policy.MayEnd { // a service runs again after a boot
+			s.completed = 0
+		}
 		return
 	}
 	s.backoff = backoff{streak: m.Streak, history: slices.Clone(m.Restarts)}

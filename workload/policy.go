@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -24,6 +25,7 @@ const (
 // Policy holds the settings of an app that Supervisor needs.
 type Policy struct {
 	Once       bool          // it runs to completion: an end with code 0 is final, and so is being over the limit
+	MayEnd     bool          // of a service: an end with code 0 is final until the next boot
 	Timeout    time.Duration // of a job: the longest time of one instance; 0: no limit
 	Limit      int           // restarts within Window before needs_human; for a job, in total, and may be 0
 	Window     time.Duration //
@@ -60,6 +62,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 	}
 	p := Policy{
 		Once:       app.Once || app.Schedule != "",
+		MayEnd:     app.Restart.On == intent.RestartOnFailure,
 		Timeout:    app.Run.Timeout.Std(),
 		Limit:      cmp.Or(max(app.Restart.Limit, 0), 5),
 		Window:     cmp.Or(app.Restart.Window.Std(), 10*time.Minute),
@@ -119,6 +122,9 @@ var signals = map[string]syscall.Signal{
 func ParseSignal(name string) (syscall.Signal, error) {
 	if sig, ok := signals[strings.TrimPrefix(strings.ToUpper(name), "SIG")]; ok {
 		return sig, nil
+	}
+	if _, n := intent.StopSignal(name); n != 0 && strings.ContainsFunc(name, unicode.IsLetter) {
+		return syscall.Signal(n), nil
 	}
 	return 0, fmt.Errorf("signal %q: unknown; want one such as SIGTERM, SIGINT or SIGUSR1", name)
 }

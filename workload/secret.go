@@ -11,7 +11,7 @@ import (
 // Secret is the value of a secret for one copy. It exists only in memory: no record of a Spec
 // holds it, and fmt prints only its name.
 type Secret struct {
-	Name  string // of its file
+	Name  string // of its file; empty: it is only a variable, whose text holds the values of secrets
 	Env   string // a variable that holds the value too; empty: none
 	Value []byte
 }
@@ -63,9 +63,9 @@ func DeclaredEnv(environ []byte) map[string]string {
 			env[name] = value
 		}
 	}
-	hidden := append(strings.Split(env[SecretNamesVar], ","), "STATE_DIR", "PATH")
+	hidden := "," + env[SecretNamesVar] + ",STATE_DIR,PATH," // a name may hold commas
 	maps.DeleteFunc(env, func(name, _ string) bool {
-		return slices.Contains(hidden, name) || strings.HasPrefix(name, "GANGLION_")
+		return strings.Contains(hidden, ","+name+",") || strings.HasPrefix(name, "GANGLION_")
 	})
 	return env
 }

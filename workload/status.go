@@ -60,6 +60,8 @@ func (s *Supervisor) Status() Status {
 		st.Why = s.stopWhy
 	case s.want != nil && s.want.Stopped != "":
 		st.Why = s.want.Stopped
+	case s.hasCompleted() && s.want.Policy.MayEnd:
+		st.Why = "done: " + st.Why
 	case s.inst != nil && !st.Ready && st.Why == "":
 		st.Why = s.health.waiting()
 	}

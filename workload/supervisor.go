@@ -282,7 +282,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		return
 	}
 	s.why, s.oom = describe(exit), exit.OOM
-	if s.want.Policy.Once && exit.succeeded() {
+	if s.want.Policy.Once && exit.Succeeded() || s.want.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
 		s.completed, s.failure, s.restart = s.generation, failure{}, ""
 		return
 	}
@@ -362,9 +362,9 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 	}
 }
 
-// hasCompleted reports whether the current generation of a job has succeeded.
+// hasCompleted reports whether the current generation has ended with success, and for good.
 func (s *Supervisor) hasCompleted() bool {
-	return s.want != nil && s.want.Policy.Once && s.completed == s.generation && s.generation != 0
+	return s.want != nil && (s.want.Policy.Once || s.want.Policy.MayEnd) && s.completed == s.generation && s.generation != 0
 }
 
 // final reports whether automatic starts are over.

@@ -32,7 +32,7 @@ func (r *runner) consider(ctx context.Context, o order) time.Time {
 	if r.after.expired = nil; starts {
 		// Only a first start waits for other apps: not an update in place, a restart or a finished job.
 		last, generation := r.memory.last, o.target.Generation
-		first := r.handle == nil && last.Generation != generation && last.Completed != generation
+		first := r.handle == nil && last.Generation != generation && (last.Completed != generation || o.spec.MayEnd)
 		waits = cmp.Or(r.after.waits(o, first, r.m.cfg.Services, &r.outbox), o.unfilled, r.net.waits(&o))
 	}
 	if r.named, r.fetched = nil, nil; waits != "" || o.unfilled != "" {

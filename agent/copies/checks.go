@@ -88,7 +88,7 @@ func (c *checker) probeOf(o order, check intent.Check) senses.Probe {
 		target.Addrs = []string{cmp.Or(own.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
 		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, own, port) }
 	}
-	run, err := senses.NewProbe(check, target)
+	run, err := newProbe(o.spec, check, target)
 	if err != nil {
 		return func(context.Context) error { return err }
 	}

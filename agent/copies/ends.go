@@ -84,10 +84,11 @@ type releaser struct {
 }
 
 // update releases a job once each time that it comes to rest.
-func (r *releaser) update(ctx context.Context, spec *workload.Spec, state workload.State) {
+func (r *releaser) update(ctx context.Context, spec *workload.Spec, st workload.Status) {
 	was := r.released
 	r.image = r.image || spec.Container != nil
-	r.released = spec.Once && (state == workload.StateStopped || state == workload.StateFailed)
+	r.released = spec.Once && (st.State == workload.StateStopped || st.State == workload.StateFailed) ||
+		spec.MayEnd && st.State == workload.StateStopped && st.Completed == st.Generation
 	if d, ok := r.cfg.Driver.(workload.Releaser); ok && r.released && !was {
 		if err := d.Release(ctx, spec.ID); err != nil {
 			r.cfg.Logger.Warn("release a finished job", "copy", spec.ID.String(), "error", err)

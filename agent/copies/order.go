@@ -65,15 +65,17 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 	o.spec = workload.Spec{
 		ID: o.id, Version: p.Version, Generation: p.Generation,
 		User: app.Run.User, Dir: app.Run.Dir, Volumes: volumes(app),
-		CPU: app.Resources.CPU, Memory: int64(app.Resources.Memory),
+		CPU: app.Resources.MaxCPU(), Memory: int64(app.Resources.MaxMemory()),
 		Settings: workload.Settings{Umask: app.Run.Umask, OpenFiles: app.Run.OpenFiles, LowPorts: hasLowPort(app)},
 		SelfHeal: !app.Singleton && !app.Once && app.Schedule == "",
+		MayEnd:   policy.MayEnd,
 		Once:     app.Once || app.Schedule != "",
 	}
 	if run := app.Run; run.Image != "" {
 		o.spec.Container = &workload.Container{
 			Capabilities: run.Capabilities, Devices: run.Devices, Privileged: run.Privileged, PID: run.PID, Since: p.Reload.Since,
 			Network: run.Network, ExtraHosts: run.ExtraHosts, Init: run.Init, Seccomp: run.Seccomp, Tmpfs: run.Tmpfs, ShmSize: int64(run.ShmSize), Sysctls: run.Sysctls, ReadOnly: run.ReadOnly,
+			DropCapabilities: run.DropCapabilities, NoNewPrivileges: run.NoNewPrivileges, Groups: run.Groups, Ulimits: run.Ulimits,
 		}
 	}
 	return o.filled(cfg)
@@ -157,11 +159,19 @@ func (f *filler) all(in []string) []string {
 	return out
 }
 
+// replacedPort precedes a PORT_<NAME> in a spec whose app sets that variable itself. Drivers record
+// such a name, and do not pass it on.
+const replacedPort = "GANGLION_"
+
 // env adds PORT_<NAME> to the declared environment.
 func (f *filler) env(in map[string]string) map[string]string {
 	out := f.values(in)
 	for name, port := range f.o.ports {
-		out["PORT_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = strconv.Itoa(port)
+		variable := intent.PortEnv(name)
+		if _, declared := in[variable]; declared {
+			variable = replacedPort + variable
+		}
+		out[variable] = strconv.Itoa(port)
 	}
 	return out
 }
@@ -190,6 +200,9 @@ func (f *filler) value(name string) (string, error) {
 		if d, ok := f.cfg.Driver.(workload.StateDirs); ok {
 			return d.StateDir(f.o.id), nil
 		}
+	}
+	if secret, ok := intent.ParseSecretValue(name); ok {
+		return f.secretMark(secret)
 	}
 	if secret, ok := strings.CutPrefix(name, intent.SecretPlaceholder); ok {
 		dir, err := f.secretsDir()

@@ -161,9 +161,9 @@ func (v *view) same(o *view) bool {
 func portsOf(spec workload.Spec) map[string]int {
 	var out map[string]int
 	for k, v := range spec.Env {
-		name, ok := strings.CutPrefix(k, "PORT_")
+		name, ok := strings.CutPrefix(strings.TrimPrefix(k, replacedPort), "PORT_")
 		port, err := strconv.Atoi(v)
-		if !ok || err != nil {
+		if !ok || err != nil || spec.Env[replacedPort+k] != "" {
 			continue
 		}
 		if out == nil {

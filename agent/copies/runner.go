@@ -166,7 +166,7 @@ func (r *runner) exited(ctx context.Context, exit workload.Exit) time.Time {
 		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // an adopted job may have no order yet
 		r.handle, r.held, r.endKept = nil, nil, true
 		r.lease.track(nil)
-		if job {
+		if job || r.order.spec.MayEnd && exit.Succeeded() {
 			r.flushData()
 		}
 	} else {
@@ -214,7 +214,7 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 		}
 	}
 	r.publish()
-	r.release.update(ctx, &r.order.spec, state)
+	r.release.update(ctx, &r.order.spec, r.sup.Status())
 	return out.Wake
 }
 

@@ -52,7 +52,11 @@ func (f *filler) secrets() {
 		return
 	}
 	dir, err := f.secretsDir()
-	o.spec.Env[intent.SecretsDirEnv], o.spec.Settings.NoCore, f.err = dir, true, cmp.Or(f.err, err)
+	o.spec.Settings.NoCore, f.err = true, cmp.Or(f.err, err)
+	if _, declared := o.spec.Env[intent.SecretsDirEnv]; !declared {
+		o.spec.Env[intent.SecretsDirEnv] = dir
+	}
+	defer hideVariables(&o.spec)
 	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
 		use := o.app.Secrets[name]
 		value, err := f.cfg.Secrets.Get(name, use.Version)

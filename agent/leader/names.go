@@ -130,12 +130,26 @@ func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
 			continue // with index 0, a starting agent does not know its copies yet
 		}
 		if r.Services == nil {
-			out[r.Host] = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
+			out[r.Host] = withDone(names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r)), state, r)
 		} else {
-			out[r.Host] = names.NewReported(addr.Unmap(), r.Services.Ready)
+			out[r.Host] = withDone(names.NewReported(addr.Unmap(), r.Services.Ready), state, r)
 		}
 	}
 	return out
+}
+
+// withDone adds the copies of r that have ended with success.
+func withDone(to names.Reported, state *topology.State, r api.Report) names.Reported {
+	for _, c := range r.Copies {
+		if c.Done == 0 {
+			continue
+		}
+		id, _ := workload.ParseCopyID(c.ID)
+		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Obs(0).Completed(p.Generation) {
+			to.Done = append(to.Done, p.Key())
+		}
+	}
+	return to
 }
 
 // readyOfEarlierRelease returns the ready copies of an agent that reports no ports.

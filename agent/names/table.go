@@ -27,7 +27,7 @@ type App struct {
 	Slot   int                    `json:"slot,omitempty"` // see topology.Service; 0: the app has no address
 	Ports  []topology.ServicePort `json:"ports,omitempty"`
 	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
-	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for
+	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for, or an app with a copy that is done
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 
 	Reach
@@ -95,6 +95,7 @@ func (t Table) Copy(key topology.CopyKey, host string) (Copy, bool) {
 type Reported struct {
 	Addr  netip.Addr
 	Ready map[topology.CopyKey]Listening
+	Done  []topology.CopyKey // the copies that have ended with success
 }
 
 // NewReported indexes the ready copies of the host at addr.
@@ -134,6 +135,8 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
 				entry.Copies = append(entry.Copies, placed(p, reports, previous))
+				r, reported := reports[p.Host]
+				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.Restart.On != "" && previous.Apps[name].Done
 			}
 		}
 		t.Apps[name] = entry

@@ -81,7 +81,7 @@ func (l *copyFacts) at(reports []copies.CopyReport, now reflexes.Boot) []reflexe
 		id := r.ID.String()
 		seen[id] = true
 		of := asked[r.ID.App]
-		list = append(list, senses.Copy{ID: id, PID: r.Pid, Memory: int64(of.Memory), CPU: of.CPU})
+		list = append(list, senses.Copy{ID: id, PID: r.Pid, Memory: int64(of.MaxMemory()), CPU: of.MaxCPU()})
 		l.copy(id, r)
 		n := apps[r.ID.App]
 		n[0]++

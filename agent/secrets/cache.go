@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -46,6 +47,7 @@ type Cache struct {
 	lost    map[topology.SecretRef]bool
 	unsaved bool                            // the files differ from values or masks
 	byApp   map[string][]topology.SecretRef // wanted, by the apps that declare them
+	specs   map[string]intent.App           // of the apps in byApp
 	masks   map[string]*mask                // by app
 	changed chan struct{}
 }
@@ -91,18 +93,18 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 
 // Want sets the values that the host's assignments name, and drops all others.
 func (c *Cache) Want(s topology.HostAssignments) {
-	refs, byApp := s.Secrets, map[string][]topology.SecretRef{}
+	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
 		for _, a := range s.Assignments {
 			if app := a.Placement.App; a.Spec.Secrets[ref.Name].Version == ref.Version && !slices.Contains(byApp[app], ref) {
-				byApp[app] = append(byApp[app], ref)
+				byApp[app], specs[app] = append(byApp[app], ref), a.Spec
 			}
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	had := len(c.values)
-	c.wanted = refs
+	c.wanted, c.specs = refs, specs
 	if !maps.EqualFunc(byApp, c.byApp, slices.Equal) {
 		c.byApp = byApp
 		c.updateMasks()

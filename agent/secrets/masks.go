@@ -2,7 +2,11 @@ package secrets
 
 import (
 	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
 
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 )
 
@@ -49,13 +53,32 @@ func (c *Cache) updateMasks() {
 			m = newMask([]byte(rand.Text()), nil)
 		}
 		var current []fingerprint
+		declared := declaredText(c.specs[app])
 		for _, ref := range refs {
-			current = append(current, fingerprints(m.salt, ref.Name, c.values[ref])...)
+			if value := c.values[ref]; !strings.Contains(declared, string(value)) {
+				current = append(current, fingerprints(m.salt, ref.Name, value)...)
+			}
 		}
 		if next := m.with(current); next != m {
 			c.masks[app], c.unsaved = next, true
 		}
 	}
+}
+
+// declaredText returns texts of an app that all its readers know. A value among them is not masked,
+// because the mask would garble the output and give the value away.
+func declaredText(app intent.App) string {
+	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)))
+	for _, c := range app.Checks {
+		texts = append(texts, c.Command...)
+	}
+	for _, v := range app.Volumes {
+		texts = append(texts, v.Path)
+	}
+	for i, text := range texts { // without the names of secrets
+		texts[i], _ = intent.Expand(text, func(string) (string, error) { return "\x00", nil })
+	}
+	return strings.Join(texts, "\x00")
 }
 
 func (c *Cache) writeMasks(masks map[string]*mask) error {

@@ -149,3 +149,15 @@ func TestRedact(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestADeclaredValueIsNotMasked(t *testing.T) {
+	c := &Cache{masks: map[string]*mask{}, values: map[topology.SecretRef][]byte{}}
+	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
+		web := webWith(value)
+		web.Assignments[0].Spec.Run = intent.Run{Image: "postgres:17", Args: []string{intent.SecretValue("db-password")}}
+		c.values[web.Secrets[0]] = []byte(value)
+		if c.Want(web); c.Redact("web", value) != want {
+			t.Errorf("%s is shown as %s", value, c.Redact("web", value))
+		}
+	}
+}

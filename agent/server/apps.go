@@ -201,6 +201,9 @@ func (s *appsAPI) postAppVerb(r *http.Request, _ []byte) (any, error) {
 		cmd.SetRunning = &topology.SetRunning{App: app, N: n, Stopped: true}
 	case "start":
 		cmd.SetRunning = &topology.SetRunning{App: app, N: n}
+		if node := s.raft.Node(); node != nil && s.allDone(node.State(), app, n) {
+			cmd = topology.Command{RestartApp: &topology.RestartApp{App: app, N: n}}
+		}
 	case "restart":
 		cmd.RestartApp = &topology.RestartApp{App: app, N: n}
 	default:

@@ -73,9 +73,11 @@ func judgeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 		return cmp.Or(cmp.Compare(len(a.ID), len(b.ID)), cmp.Compare(a.ID, b.ID)) // by number
 	})
 	st.Stale, st.Ready = true, 0
-	cause := ""
+	cause, done := "", 0
 	for _, c := range st.Copies {
-		if c.Ready && c.Role != topology.RoleStandby {
+		if c.Done {
+			done++
+		} else if c.Ready && c.Role != topology.RoleStandby {
 			st.Ready++
 		} else if !c.Ready && c.Why != "" && cause == "" {
 			cause = "; " + c.ID + ": " + c.Why
@@ -86,7 +88,7 @@ func judgeStale(st topology.AppStatus, declared bool) topology.AppStatus {
 	case !declared:
 		st.Want, st.State, st.Why = len(st.Copies), topology.AppDegraded, "only the copies on reachable hosts are known"+cause
 	case st.State == topology.AppStopped, st.State == topology.AppHeld, isJob && st.Want == 0:
-	case st.Ready < st.Want:
+	case st.Ready+done < st.Want:
 		st.State, st.Why = topology.AppDegraded, fmt.Sprintf("%d of %d copies are ready%s", st.Ready, st.Want, cause)
 	case !isJob && (st.State == topology.AppRolling || st.State == topology.AppPending):
 		st.Why = "the change waits for a leader"

@@ -94,13 +94,17 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 			})
 		}
 		st := &out[len(out)-1]
+		cs := s.localCopy(c)
+		cs.Done = specs[c.ID.App].Spec.Restart.On != "" && c.Completed(c.Generation)
+		if st.Copies = append(st.Copies, cs); cs.Done {
+			continue
+		}
 		st.Want++
 		if c.Ready {
 			st.Ready++
 		} else {
 			st.State = topology.AppDegraded
 		}
-		st.Copies = append(st.Copies, s.localCopy(c))
 	}
 	return out
 }

@@ -12,6 +12,9 @@ func (c *copyPlan) observe() {
 	c.seen = c.known && c.obs.Generation == c.Generation
 	c.ready = c.host.fresh && c.seen && c.obs.Ready && !c.Stopped
 	c.settled = c.ready && c.obs.ReadyFor >= c.app.healthy
+	if c.done = !c.app.IsJob() && !c.Stopped && c.obs.Completed(c.Generation); c.done {
+		c.ready, c.settled = c.host.fresh, c.host.fresh
+	}
 }
 
 // idle reports whether a user has stopped the copy.
@@ -67,7 +70,7 @@ func (c *copyPlan) unready() time.Duration {
 
 // wasProved reports whether a copy had been ready for healthy_for at its host's last report.
 func (c *copyPlan) wasProved() bool {
-	return c.seen && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthy && c.obs.LapsedAfter == 0
+	return c.done || c.seen && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthy && c.obs.LapsedAfter == 0
 }
 
 // outdated reports whether a copy is still to be changed: it has another

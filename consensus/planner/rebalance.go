@@ -170,7 +170,7 @@ func (v *meshView) crowdedHost(a *appPlan) string {
 // and not bound to their hosts.
 func (a *appPlan) movable() bool {
 	return !a.frozen && a.atRest() && a.replace && len(a.StillUnfit()) < topology.MaxTried && len(a.replacements) == 0 &&
-		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.settled || c.Leaving != "" })
+		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.settled || c.done || c.Leaving != "" })
 }
 
 // uneven reports whether the total loads of hosts differ enough for a move to help. It returns

@@ -15,7 +15,7 @@ func (p *rolloutPlanner) smoke(a *appPlan) {
 		set = a.surge
 	}
 	r := a.Rollout
-	if i, ok := findCopy(set, r.SmokeN); ok && r.SmokeID != 0 && set[i].Version == a.Version && set[i].host.obs.Alive && !set[i].Stopped {
+	if i, ok := findCopy(set, r.SmokeN); ok && r.SmokeID != 0 && set[i].Version == a.Version && set[i].host.obs.Alive && !set[i].Stopped && !set[i].done {
 		c := set[i]
 		if !c.known || c.obs.Smoke != r.SmokeID {
 			return
@@ -28,9 +28,9 @@ func (p *rolloutPlanner) smoke(a *appPlan) {
 		}
 		return
 	}
-	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.settled && c.Version == a.Version })
+	i := slices.IndexFunc(set, func(c *copyPlan) bool { return c.settled && !c.done && c.Version == a.Version })
 	if i < 0 {
-		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.idle() }) {
+		if (len(set) > 0 || a.want == 0) && !slices.ContainsFunc(set, func(c *copyPlan) bool { return !c.idle() && !c.done }) {
 			p.proved(a) // no copy should run, so there is nothing to check
 		}
 		return

@@ -78,8 +78,8 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 		st.Want = len(a.copies)
 	}
 	for _, c := range a.copies {
-		if c.idle() {
-			st.Want-- // a user stopped it
+		if c.idle() || c.done && c.ready {
+			st.Want-- // it is not meant to run
 		}
 	}
 	var stranded []topology.CopyKey
@@ -164,7 +164,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
-		cs.Ready = o.Ready && c.host.fresh
+		cs.Ready, cs.Done = o.Ready && c.host.fresh, c.done && c.ready
 		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && strings.Contains(why, failsOn(c.Host)) {
 			cs.Why = o.Why + "; " + why // the cause comes before the refused move
 		}
@@ -222,6 +222,8 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 		return topology.AppRolling, short // every copy is ready, but not for healthy_for yet
 	case a.Rollout.Outcome == topology.OutcomeRolledBack:
 		return topology.AppSteady, "version " + a.Rollout.Failed + " was rolled back: " + a.Rollout.Reason
+	case st.AllDone():
+		return topology.AppSteady, st.Copies[0].Why
 	default:
 		return topology.AppSteady, ""
 	}

@@ -121,6 +121,10 @@ func (p *surgePlanner) grow(a *appPlan) {
 // surgeSlots returns the number of surge copies for a rolling update: the canaries first, then
 // up to parallel while ready copies remain to be changed.
 func (a *appPlan) surgeSlots() int {
+	// A program that ends would do its work twice, and there are no requests to take over.
+	if a.Spec.Restart.On != "" && len(a.Spec.Ports) == 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.done }) {
+		return 0
+	}
 	if a.Rollout.Phase == topology.PhaseCanary {
 		others := 0
 		for _, c := range a.copies {

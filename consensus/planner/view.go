@@ -136,6 +136,7 @@ type copyPlan struct {
 	seen    bool // its host reports this generation
 	ready   bool
 	settled bool   // ready for healthy_for
+	done    bool   // it has exited with 0 under restart.on = "failure", and counts as settled
 	touched bool   // changed by this decision
 	spent   bool   // its run is over: it takes no room
 	noPlace string // why no host runs it now or soon; see findPlaceless

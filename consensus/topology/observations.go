@@ -134,7 +134,7 @@ type CopyObs struct {
 	// checks. It is the longest such time, or 0 if the host remembers none.
 	LapsedAfter time.Duration
 	LapsedWhy   string
-	Done        uint64 // the last generation that ran to completion, of a job; 0: none
+	Done        uint64 // the last generation that ran to completion; 0: none
 
 	Smoke    uint64     // of the Assignment whose smoke checks were last begun; 0: none
 	SmokeEnd SmokeState // how they ended; empty: they run
@@ -183,6 +183,11 @@ const (
 
 // Over reports whether a copy has stopped for good. A failed copy may still be retried.
 func (o CopyObs) Over() bool { return o.State == CopyStopped }
+
+// Completed reports whether a generation of the copy has ended with success, and is not started again.
+func (o CopyObs) Completed(generation uint64) bool {
+	return o.Over() && o.Done != 0 && o.Done == generation && o.Generation == generation
+}
 
 // StageObs is a host's report on a staged reflex.
 type StageObs struct {

@@ -3,6 +3,7 @@ package topology
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -72,6 +73,11 @@ type AppStatus struct {
 
 	// Stale is set if no leader gave this status. It may lack changes and copies.
 	Stale bool `json:"stale,omitempty"`
+}
+
+// AllDone reports whether each copy of the app is Done.
+func (st AppStatus) AllDone() bool {
+	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
 // AppLive says what a live program has done with an app.
@@ -144,6 +150,7 @@ type CopyStatus struct {
 	Version  string         `json:"version"`
 	State    CopyState      `json:"state"`
 	Ready    bool           `json:"ready"`
+	Done     bool           `json:"done,omitempty"` // it has exited with 0, and its app has restart.on = "failure"
 	Pid      int            `json:"pid"`
 	Restarts int            `json:"restarts"`
 	Token    uint64         `json:"token"` // of a singleton

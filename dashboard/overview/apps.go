@@ -119,6 +119,8 @@ func newCopy(cs topology.CopyStatus) Copy {
 		c.Mark = MarkFailed
 	case cs.Ready:
 		c.Mark, c.State = MarkReady, "ready"
+	case cs.Done:
+		c.Mark, c.State = MarkStopped, "done"
 	case cs.State == topology.CopyStopped:
 		c.Mark = MarkStopped
 	case cs.State == topology.CopyRunning:

@@ -41,7 +41,7 @@ func (v Verdicts) remedy(st topology.AppStatus, c topology.CopyStatus) (advice, 
 func exitRemedy(app string, c topology.CopyStatus) (advice, line string) {
 	switch {
 	case c.OutOfMemory && c.MemoryLimit > 0:
-		return "Raise resources.memory, or let the program use less. Its declaration:", command("show", app)
+		return "Raise resources.memory or memory_limit, or let the program use less. Its declaration:", command("show", app)
 	case c.OutOfMemory:
 		return "Host " + c.Host + " had no memory left. Give its apps resources.memory, or join a host. The hosts:", command("hosts")
 	}

@@ -42,7 +42,7 @@ func Judge(in Input) Verdicts {
 	}
 	v := Verdicts{in, map[string]*topology.AppStatus{}}
 	for i, st := range in.Apps {
-		if st.Ready == 0 && !isJob(st) && (AppLevel(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
+		if st.Ready == 0 && !isJob(st) && !st.AllDone() && (AppLevel(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
 			v.down[st.App] = &in.Apps[i]
 		}
 	}
@@ -68,7 +68,7 @@ func ownReason(st topology.AppStatus) string {
 		return cmp.Or(st.Why, liveReason(st.Live))
 	}
 	for _, c := range st.Copies {
-		if !c.Ready && c.Why != "" {
+		if !c.Ready && !c.Done && c.Why != "" {
 			return topology.CopyReason(c.ID, c.Host, c.Why)
 		}
 	}

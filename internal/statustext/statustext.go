@@ -19,7 +19,7 @@ func NotSteady(st topology.AppStatus) string {
 		return parts[0] + ": " + textfile.OneLine(st.Why) + unreadyNewCopy(st)
 	}
 	for _, cp := range st.Copies {
-		if !cp.Ready || cp.Version != st.Version {
+		if !cp.Ready && !cp.Done || cp.Version != st.Version {
 			parts = append(parts, Copy(cp))
 			break
 		}

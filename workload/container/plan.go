@@ -37,6 +37,7 @@ type Plan struct {
 	Rights   Rights            `json:"rights"`
 	Settings workload.Settings `json:"settings,omitzero"`
 	Names    Names             `json:"names,omitzero"`
+	Ulimits  map[string]string `json:"ulimits,omitempty"`
 
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
 	Net    string `json:"net,omitempty"`     // the pin of its network namespace
@@ -109,7 +110,16 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	if len(p.Argv) == 0 {
 		return nil, image.ErrNoCommand
 	}
+	if workload.HasSecretMark(p.Argv[0]) {
+		return nil, errors.New("the image has no entrypoint, so its first argument is the program, whose name cannot be secret; set run.command")
+	}
+	groups, err := about.Accounts.Groups(c.Groups)
+	if err != nil {
+		return nil, err
+	}
+	p.User.Groups, p.Ulimits = append(p.User.Groups, groups...), c.Ulimits
 	maps.Copy(p.env, about.Config.Environ())
+	delete(p.env, "STATE_DIR") // only the app replaces the agent's
 	maps.Copy(p.env, spec.Env)
 	p.Settings.Umask = cmp.Or(p.Settings.Umask, imageUmask)
 	if p.Isolation, err = isolationOf(spec, user, p.Argv[0]); err != nil {

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -29,24 +31,37 @@ const defaultCaps = 1<<unix.CAP_CHOWN | 1<<unix.CAP_DAC_OVERRIDE | 1<<unix.CAP_F
 // Rights says what a copy may do beyond its user's rights.
 type Rights struct {
 	Declared   uint64 `json:"declared,omitempty"` // capabilities beyond the default; any user has them
+	Dropped    uint64 `json:"dropped,omitempty"`  // of the default; Declared comes after it
 	Privileged bool   `json:"privileged,omitempty"`
 	NoNewPrivs bool   `json:"no_new_privs,omitempty"`
 }
 
 func rightsOf(spec workload.Spec, user image.User) (r Rights, err error) {
 	c := spec.Container
-	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0) {
-		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; set run.user, and remove privileged, capabilities and devices")
+	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0 || intent.RaisesPriority(c.Ulimits)) {
+		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; set run.user, and remove privileged, capabilities, devices, and the ulimits rtprio and nice")
 	}
-	r = Rights{Privileged: c.Privileged, NoNewPrivs: c.NoRoot}
-	for _, name := range c.Capabilities {
+	r = Rights{Privileged: c.Privileged, NoNewPrivs: c.NoRoot || c.NoNewPrivileges}
+	if r.Declared, err = capabilitySet(c.Capabilities); err != nil {
+		return r, err
+	}
+	if slices.ContainsFunc(c.DropCapabilities, func(name string) bool { return strings.EqualFold(name, intent.AllCapabilities) }) {
+		r.Dropped = defaultCaps
+		return r, nil
+	}
+	r.Dropped, err = capabilitySet(c.DropCapabilities)
+	return r, err
+}
+
+func capabilitySet(names []string) (set uint64, err error) {
+	for _, name := range names {
 		n, ok := intent.CapabilityNumber(name)
 		if !ok {
-			return r, fmt.Errorf("%q is not a capability that this release knows; upgrade ganglion", name)
+			return 0, fmt.Errorf("%q is not a capability that this release knows; upgrade ganglion", name)
 		}
-		r.Declared |= 1 << n
+		set |= 1 << n
 	}
-	return r, nil
+	return set, nil
 }
 
 // ownCaps returns the capabilities that this process has and can pass on.
@@ -74,12 +89,12 @@ func Available() error {
 // The child keeps its permitted capabilities until the exec, which computes them anew. Until then
 // it shares this process's memory, and they keep the copy's processes from reading that.
 func (p *Plan) dropRights() (*spawn.Script, error) {
-	own, bounding, ambient := ownCaps(), defaultCaps|p.Rights.Declared, p.Rights.Declared
+	own, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
 	if p.Rights.Privileged {
 		bounding = own
 	}
 	if p.Settings.LowPorts {
-		ambient |= 1 << unix.CAP_NET_BIND_SERVICE & own
+		ambient |= 1 << unix.CAP_NET_BIND_SERVICE & own & bounding
 	}
 	effective := ambient
 	if p.User.UID == 0 {

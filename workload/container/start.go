@@ -185,6 +185,9 @@ func (p *Plan) attributes() (*spawn.Script, error) {
 	if n := uint64(p.Settings.OpenFiles); n > 0 {
 		s.Add(fmt.Sprintf("allow %d open files (run.open_files)", n), unix.SYS_PRLIMIT64, 0, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n, Max: n}, 0)
 	}
+	if err := addUlimits(s, p.Ulimits); err != nil {
+		return nil, err
+	}
 	if p.Settings.NoCore { // refused only if the limit is lower already
 		limit := &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}
 		s.Add("forbid core dumps", unix.SYS_PRLIMIT64, 0, unix.RLIMIT_CORE, limit, 0).Tolerate(unix.EPERM)

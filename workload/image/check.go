@@ -24,6 +24,9 @@ func Check(app intent.App, c Config, t *Tree) error {
 	if _, err := t.Accounts().Lookup(cmp.Or(run.User, c.User)); err != nil {
 		return fmt.Errorf("run.user: %w", err)
 	}
+	if _, err := t.Accounts().Groups(run.Groups); err != nil {
+		return fmt.Errorf("run.groups: %w", err)
+	}
 	argv := c.Argv(run.Command, run.Args)
 	if len(argv) == 0 {
 		return fmt.Errorf("run.command: %w", ErrNoCommand)

@@ -55,12 +55,9 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	return app, notes, nil
 }
 
-// signalNames are those of Linux on amd64 and arm64, by number.
-var signalNames = map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "6": "ABRT", "9": "KILL", "10": "USR1", "12": "USR2", "15": "TERM", "18": "CONT", "28": "WINCH"}
-
 func stopSignal(s string) (string, error) {
-	name := "SIG" + strings.TrimPrefix(strings.ToUpper(cmp.Or(signalNames[s], s, "TERM")), "SIG")
-	if !slices.Contains(intent.Signals(), name) {
+	name, _ := intent.StopSignal(cmp.Or(s, "SIGTERM"))
+	if name == "" {
 		return "", fmt.Errorf("stop.signal: the image stops by %.40q, which ganglion does not send; set stop.signal to one of %s", s, strings.Join(intent.Signals(), ", "))
 	}
 	return name, nil

@@ -39,7 +39,8 @@ var defaults = []struct{ name, app, config, added, refusal string }{
 	{name: "the app wins", config: allFields, app: `"run":{"user":"u"},"stop":{"signal":"SIGHUP"},"ports":{"p":{"static":1}},"checks":[{"type":"process"}],"volumes":{"v":{"path":"/data/"}}`},
 	{name: "a signal by number", config: `"StopSignal":"2"`, added: `"stop":{"signal":"SIGINT"}`},
 	{name: "a short signal", config: `"StopSignal":"winch"`, added: `"stop":{"signal":"SIGWINCH"}`},
-	{name: "an unknown signal", config: `"StopSignal":"SIGRTMIN+3"`, refusal: "stop.signal: "},
+	{name: "a real-time signal", config: `"StopSignal":"37"`, added: `"stop":{"signal":"SIGRTMIN+3"}`},
+	{name: "an unknown signal", config: `"StopSignal":"SIGSTOP"`, refusal: "stop.signal: "},
 	{
 		name: "ports", config: `"ExposedPorts":{"53":{},"53/udp":{},"53/tcp":{},"69/UDP":{},"0":{},"65536":{},"9/sctp":{},"x":{}}`,
 		added: `"ports":{"port-53":{"static":53,"protocol":"` + intent.ProtocolBoth + `"},"port-69":{"static":69,"protocol":"udp"}}`,

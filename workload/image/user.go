@@ -59,6 +59,21 @@ func (a Accounts) Lookup(spec string) (User, error) {
 	return u, nil
 }
 
+// Groups finds the groups of run.groups, by name or number. A number need not be listed.
+func (a Accounts) Groups(names []string) (ids []uint32, err error) {
+	for _, name := range names {
+		if row := find(a.Group, name, 3); row != nil {
+			name = row[2]
+		}
+		id, numeric := number(name)
+		if !numeric && name != "root" {
+			return nil, fmt.Errorf("the image has no group %q in its /etc/group; name one of its groups in run.groups, or a number", name)
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
 // maxGroups bounds the groups of a user, well below the kernel's limit.
 const maxGroups = 1024
 

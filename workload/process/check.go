@@ -62,7 +62,7 @@ func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*prepared, err
 	var err error
 	if spec.Container != nil {
 		err = prepareImage(d, p)
-		p.argv = argv
+		p.argv = spec.RevealAll(argv)
 	} else if p.user, err = d.account(spec); err == nil {
 		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
 		err = p.resolve(d.dirs.copyDir(spec.ID))

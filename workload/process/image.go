@@ -39,7 +39,7 @@ func prepareImage(d *Driver, p *prepared) error {
 	if err != nil {
 		return err
 	}
-	p.image, p.argv, p.user = &imageCopy{host: d.dirs.scratch, plan: plan, secrets: at.Secrets}, plan.Argv, &account{uid: plan.User.UID, gid: plan.User.GID}
+	p.image, p.argv, p.user = &imageCopy{host: d.dirs.scratch, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
 	p.env = fixedEnviron(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
 	return nil
 }

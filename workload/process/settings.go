@@ -26,7 +26,7 @@ func (p *prepared) resolve(own string) (err error) {
 	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p.argv = spec.Command
+	p.argv = spec.RevealAll(spec.Command)
 	limits, err := limitFlags(spec.Settings)
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Home has the expected paths of a copy's files.
@@ -24,8 +26,12 @@ type Home struct {
 func (h Home) Displaced(pid int) string {
 	proc := "/proc/" + strconv.Itoa(pid)
 	env, _ := ReadEnviron(pid)
+	name := "STATE_DIR="
+	if bytes.Contains(env, []byte(workload.StateDirVar+"=")) {
+		name = workload.StateDirVar + "="
+	}
 	for kv := range bytes.SplitSeq(env, []byte{0}) {
-		if dir, ok := strings.CutPrefix(string(kv), "STATE_DIR="); ok && !SameFile(dir, h.State) {
+		if dir, ok := strings.CutPrefix(string(kv), name); ok && !SameFile(dir, h.State) {
 			return fmt.Sprintf("its STATE_DIR is %s, and no longer %s", dir, h.State)
 		}
 	}

@@ -118,6 +118,9 @@ func fill(dir string, secrets []workload.Secret, uid, gid int, mode fs.FileMode)
 		stale[e.Name()] = true
 	}
 	for _, secret := range secrets {
+		if secret.Name == "" {
+			continue
+		}
 		delete(stale, secret.Name)
 		if err := replace(dir, secret, uid, gid, mode); err != nil {
 			return err

@@ -24,7 +24,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if len(c.Argv) == 0 {
 		return workload.Exit{}, &workload.StartError{ID: spec.ID, Err: errors.New("the command is empty")}
 	}
-	spec.SelfHeal, spec.Once = false, false // of the command's unit
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // of the command's unit
 	if c.Term != "" {
 		if spec.Env = maps.Clone(spec.Env); spec.Env == nil {
 			spec.Env = map[string]string{}

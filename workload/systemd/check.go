@@ -39,7 +39,7 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	if len(argv) == 0 {
 		return nil, &workload.StartError{ID: spec.ID, Err: errors.New("the check's command is empty")}
 	}
-	spec.SelfHeal, spec.Once = false, false // of the check's unit
+	spec.SelfHeal, spec.Once, spec.MayEnd = false, false, false // of the check's unit
 	p, err := d.prepareCommand(ctx, spec, argv)
 	if err != nil {
 		return nil, err

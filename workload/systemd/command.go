@@ -4,6 +4,7 @@ package systemd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -22,10 +23,11 @@ const maxArgBytes = 128 << 10
 // first. So a shell unwraps such a command, which is almost always a shell's anyway.
 // Only a command that is too long for that, and starts once, goes unwrapped.
 func command(path string, argv []string, spec workload.Spec) execStart {
-	if !strings.ContainsAny(strings.Join(argv, ""), "$;") {
+	marked := slices.ContainsFunc(argv, workload.HasSecretMark)
+	if !marked && !strings.ContainsAny(strings.Join(argv, ""), "$;") {
 		return execStart{Path: path, Argv: argv}
 	}
-	if script := wrap(path, argv, spec); spec.SelfHeal || len(script) < maxArgBytes {
+	if script := wrap(path, argv, spec); marked || spec.SelfHeal || len(script) < maxArgBytes {
 		return execStart{Path: "/bin/sh", Argv: []string{"/bin/sh", "-c", script}}
 	}
 	out := make([]string, len(argv))
@@ -47,9 +49,17 @@ func wrap(path string, argv []string, spec workload.Spec) string {
 			script.WriteString("unset " + name + "\n")
 		}
 	}
-	script.WriteString("exec " + quote(path))
+	words, hidden := quote(path), ""
 	for _, arg := range argv[1:] {
-		script.WriteString(" " + quote(arg))
+		words += " " + workload.ReplaceMarks(quote(arg), func(name string) string {
+			hidden += " " + argumentVar(name)
+			return `'"$` + argumentVar(name) + `"'`
+		})
+	}
+	if hidden == "" {
+		script.WriteString("exec " + words)
+	} else {
+		script.WriteString("set -- " + words + "\nunset" + hidden + "\nexec \"$@\"")
 	}
 	var b strings.Builder
 	b.WriteString("eval \"`printf %b '")
@@ -63,6 +73,20 @@ func wrap(path string, argv []string, spec workload.Spec) string {
 	b.WriteString("'`\"")
 	return b.String()
 }
+
+// secretArguments returns the variables from which wrap's shell takes the secrets in argv. All
+// users of the host can read a unit's command.
+func secretArguments(spec workload.Spec, argv []string) (env []string) {
+	words := strings.Join(argv, " ")
+	for _, s := range spec.Secrets {
+		if s.Name != "" && strings.Contains(words, workload.SecretMark(s.Name)) {
+			env = append(env, argumentVar(s.Name)+"="+string(s.Value))
+		}
+	}
+	return env
+}
+
+func argumentVar(secret string) string { return fmt.Sprintf("GANGLION_ARG_%X", secret) }
 
 // quote writes an argument for a shell.
 func quote(arg string) string { return "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'" }

@@ -211,7 +211,7 @@ func (h *handle) finishLocked(last *workload.Exit) {
 	h.finished = true
 	if last != nil {
 		workload.DeliverExit(h.exited, *last)
-		if h.kept = h.spec.Once; !h.kept {
+		if h.kept = h.spec.Once || h.spec.MayEnd; !h.kept {
 			h.d.dirs.forget(h.unit)
 		}
 	}

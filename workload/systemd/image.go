@@ -73,7 +73,7 @@ func launcherEnviron(n int) []string { return []string{"GANGLION_START=" + strco
 func (p *prepared) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
 	c := p.image
 	if c == nil {
-		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), p.spec.SecretEnviron())
+		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), append(p.spec.SecretEnviron(), p.arguments...))
 		return []property{env}, err
 	}
 	env, err := d.dirs.writeEnvFiles(unit, launcherEnviron(n), nil)
@@ -81,7 +81,7 @@ func (p *prepared) writeUnitFiles(d *Driver, unit string, n int, beside workload
 		err = errors.Join(program.MountPoint(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
 	}
 	if err == nil {
-		l := container.Launch{Plan: c.plan, Argv: c.argv, Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: beside.Pid, StartTime: beside.StartTime}
+		l := container.Launch{Plan: c.plan, Argv: p.spec.RevealAll(c.argv), Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: beside.Pid, StartTime: beside.StartTime}
 		err = l.Write(launchFile(unit))
 	}
 	argv := append(slices.Clone(c.launcher), launchFile(unit))

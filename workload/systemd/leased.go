@@ -115,11 +115,11 @@ func (d *Driver) keeperClient(unit string) *keeper.Client {
 // so it needs no file.
 func (d *Driver) program(p *prepared, spec workload.Spec) keeper.Program {
 	if c := p.image; c != nil {
-		return keeper.Program{Image: c.plan, Argv: c.argv, Env: c.environ(d, spec), Plain: true, Grace: keeperGrace}
+		return keeper.Program{Image: c.plan, Argv: spec.RevealAll(c.argv), Env: c.environ(d, spec), Plain: true, Grace: keeperGrace}
 	}
 	env := slices.DeleteFunc(spec.WithSecretEnviron(d.environ(spec, p.login, 0)), func(kv string) bool { return kv == "GANGLION_START=0" })
 	return keeper.Program{
-		Path: p.path, Argv: spec.Command, Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
+		Path: p.path, Argv: spec.RevealAll(spec.Command), Dir: p.dir, Env: env, Settings: program.Granted(spec.Settings),
 		Plain: spec.User == "root" || spec.User == "0", Grace: keeperGrace,
 	}
 }

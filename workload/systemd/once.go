@@ -117,7 +117,7 @@ func (h *handle) sawEnd() bool {
 	if h.track.exit != nil {
 		h.track.exit.At = sinceUSec(svc.exitUSec)
 	}
-	h.inst = workload.Instance{Spec: h.spec, Start: h.inst.Start, Pid: int(svc.lastPID), Since: sinceUSec(svc.startUSec)}
+	h.inst = workload.Instance{Spec: h.spec, Start: h.track.start(), Pid: int(svc.lastPID), Since: sinceUSec(svc.startUSec)}
 	h.endLocked()
 	return true
 }

@@ -139,6 +139,12 @@ func (t *tracker) seeUnit(u unitState, now time.Time) *report {
 		return nil // before the first start has succeeded
 	}
 	switch {
+	case u.exited() && t.heals: // the exit that counts is the last, also if its start was never seen
+		if last := (proc{t.svc.lastPID, t.svc.startUSec}); last != t.cur {
+			t.cur, t.exit = last, nil
+			t.seeExit(now)
+		}
+		return t.end(now)
 	case !t.heals && (u.exited() || u.over() && !t.cleans):
 		return t.end(now)
 	case u.active == "active" && t.svc.mainPID != 0 && (proc{t.svc.mainPID, t.svc.startUSec}) != t.cur:

@@ -69,6 +69,8 @@ type prepared struct {
 	props []property
 	unset []string // variables that PID 1 would add
 
+	arguments []string // see secretArguments
+
 	image *imageCommand // nil: it runs no image
 }
 
@@ -101,6 +103,9 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 	p.props = append(p.props, runtimeDir(spec.Settings)...)
 	p.props = append(p.props, restart(spec)...)
 	p.props = append(p.props, retention(spec.Once)...)
+	if spec.MayEnd { // Restart= then applies only to failures
+		p.props = append(p.props, prop("RemainAfterExit", true))
+	}
 	return p, nil
 }
 
@@ -133,7 +138,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
-	p.unset = unwanted(env, manager)
+	p.unset, p.arguments = unwanted(env, manager), secretArguments(spec, argv)
 	p.props = append([]property{
 		prop("Slice", copySlice),
 		prop("Type", "exec"), // the start has succeeded when the exec has

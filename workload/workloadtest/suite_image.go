@@ -20,6 +20,7 @@ func runImage(t *testing.T, h Harness) {
 		"Scratch": testImageScratch, "FilledVolume": testImageVolume, "Refusals": testImageRefusals,
 		"Defaults": testImageDefaults, "Settings": testImageSettings, "Group": testImageGroup, "EqualUsers": testImageEqualUsers,
 		"Init": testImageInit, "OneLife": testImageOneLife, "OpenSecrets": testImageOpenSecrets,
+		"Restrictions": testImageRestrictions, "Variables": testImageVariables,
 	} {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 	}

@@ -26,6 +26,7 @@ func runSettings(t *testing.T, h Harness) {
 	}
 	run("Attributes", testAttributes)
 	run("Secrets", testSecrets)
+	run("SecretValues", testSecretValues)
 	if h.Image != "" { // runImage tests its users and rights, and it has no runtime directory
 		return
 	}

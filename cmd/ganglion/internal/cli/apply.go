@@ -179,14 +179,21 @@ func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyRe
 		fmt.Fprintln(out, line)
 	}
 	if len(waiting) == 0 && !a.format.json() {
-		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in), time.Since(begun).Round(10*time.Millisecond))
+		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
 	}
 	return nil
 }
 
 // applySummary returns the summary line of a successful apply.
-func applySummary(versions map[string]string, in intent.Intents) string {
+func applySummary(versions map[string]string, in intent.Intents, apps ...topology.AppStatus) string {
 	jobs := 0
+	for _, st := range apps {
+		if st.AllDone() && len(versions) == 1 {
+			return fmt.Sprintf("%s %s is done", st.App, st.Version)
+		} else if st.AllDone() {
+			jobs++
+		}
+	}
 	for _, app := range in.Apps {
 		if app.Kind() == intent.KindOnce || app.Kind() == intent.KindSchedule {
 			jobs++

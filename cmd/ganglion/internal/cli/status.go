@@ -224,6 +224,9 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 			pid = fmt.Sprint(cp.Pid)
 		}
 		state := string(cp.State)
+		if cp.Done {
+			state = "done"
+		}
 		if cp.Role != "" {
 			state += " (" + string(cp.Role) + ")"
 		}

@@ -1,0 +1,57 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/reflexes/senses"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// secretMark fills ${secret.NAME.value}. The value itself stays out of the spec's command and
+// variables, which drivers record.
+func (f *filler) secretMark(name string) (string, error) {
+	version := f.o.app.Secrets[name].Version
+	if value, _ := f.cfg.Secrets.Get(name, version); !fitsEnv(value) { // secrets reports a missing one
+		return "", fmt.Errorf("v%d is not plain text of at most %d bytes; use its file, %s", version, intent.MaxWord, intent.SecretPath(name))
+	}
+	return workload.SecretMark(name), nil
+}
+
+// hideVariables moves the variables with a mark from the spec's Env to its Secrets.
+func hideVariables(spec *workload.Spec) {
+	for _, name := range slices.Sorted(maps.Keys(spec.Env)) {
+		if text := spec.Env[name]; workload.HasSecretMark(text) {
+			spec.Secrets = append(spec.Secrets, workload.Secret{Env: name, Value: []byte(spec.Reveal(text))})
+			delete(spec.Env, name)
+		}
+	}
+}
+
+// newProbe is senses.NewProbe for a check whose request may hold marks. Its errors show no value.
+func newProbe(spec workload.Spec, check intent.Check, target senses.Target) (senses.Probe, error) {
+	marked := check.Path
+	check.Path, check.Headers = spec.Reveal(marked), maps.Clone(check.Headers)
+	for name, text := range check.Headers { // order does not matter
+		check.Headers[name] = spec.Reveal(text)
+	}
+	run, err := senses.NewProbe(check, target)
+	if !workload.HasSecretMark(marked) {
+		return run, err
+	}
+	shown := workload.ReplaceMarks(marked, func(name string) string { return "[secret " + name + "]" })
+	if err != nil {
+		return nil, fmt.Errorf("probe path %q: with its secrets it is no path of a URL; send them in check.headers", shown)
+	}
+	return func(ctx context.Context) error {
+		if err := run(ctx); err != nil {
+			return errors.New(strings.ReplaceAll(err.Error(), check.Path, shown))
+		}
+		return nil
+	}, nil
+}

@@ -1,0 +1,52 @@
+//go:build linux
+
+package container
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/spawn"
+)
+
+// addUlimits adds the calls that set the limits of run.ulimits. A hard limit that this process may
+// not raise so far stays as high as it is.
+func addUlimits(s *spawn.Script, ulimits map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(ulimits)) {
+		u, err := intent.ParseUlimit(name, ulimits[name])
+		var own unix.Rlimit
+		if err == nil {
+			err = unix.Getrlimit(u.Resource, &own)
+		}
+		if err != nil {
+			return fmt.Errorf("set the limit %s (run.ulimits): %w", name, err)
+		}
+		if u.Resource == unix.RLIMIT_NOFILE {
+			u.Hard = min(u.Hard, mostOpenFiles())
+		}
+		set := func(hard uint64) {
+			s.Add("set the limit "+name+" (run.ulimits)", unix.SYS_PRLIMIT64, 0, u.Resource, &unix.Rlimit{Cur: min(u.Soft, hard), Max: hard}, 0)
+		}
+		if set(min(u.Hard, own.Max)); u.Hard > own.Max {
+			set(u.Hard)
+			s.Tolerate(unix.EPERM)
+		}
+	}
+	return nil
+}
+
+// mostOpenFiles returns the kernel's bound for RLIMIT_NOFILE.
+func mostOpenFiles() uint64 {
+	text, _ := os.ReadFile("/proc/sys/fs/nr_open")
+	if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
+		return n
+	}
+	return 1 << 20 // its default
+}
