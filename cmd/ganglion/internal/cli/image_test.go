@@ -178,7 +178,7 @@ func TestImagePushFromATerminal(t *testing.T) {
 func TestValidateReadsOnlyLocalImages(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "shop.tar"), savedImage(t, native(image.Config{})))
-	writeFile(t, filepath.Join(dir, "odd.tar"), savedImage(t, native(image.Config{StopSignal: "SIGRTMIN+3"})))
+	writeFile(t, filepath.Join(dir, "odd.tar"), savedImage(t, native(image.Config{StopSignal: "SIGSTOP"})))
 	for name, refusal := range map[string]string{
 		"./shop.tar": "", "registry.invalid/shop:1": "", sumOf(""): "", "./none.tar": "app.a.run.image: ./none.tar", "./odd.tar": "app.a.stop.signal",
 	} {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestSecretsThatTravelWithAnApply(t *testing.T) {
-	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1, Live: map[string]int{"db": 1}}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		mesh := client.New(client.Config{Agent: m.Hosts[0].Client})
 		declare := func(set, value, mode string) client.Declaration {
