@@ -44,6 +44,8 @@ type Config struct {
 	Agent *api.Client
 	// LookupEnv reads those variables and the variables of Compose files. Nil: os.LookupEnv.
 	LookupEnv func(string) (string, bool)
+	// Vars holds the values that Load gives to the variables of HCL files and Go programs, as --var does.
+	Vars map[string]string
 	// Stdin is read by PushImage, and by Load for the path "-". Nil: os.Stdin.
 	Stdin io.Reader
 	// Notify gets progress and warnings, on the goroutine of the call. Nil: they are dropped.

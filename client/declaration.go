@@ -34,7 +34,7 @@ type Declaration struct {
 // Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory
 // with a Go program that calls intent.Main. The path "-" is Config.Stdin, with HCL, Compose or JSON.
 func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
-	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
+	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
 	in, err := l.Intents(ctx, path)
 	return Declaration{Intents: in, Path: path}, err
 }

@@ -22,6 +22,9 @@ type Mesh struct {
 	apps     []string // where in the user's source each was declared
 	reflexes []string
 	live     *evaluation // nil outside of Live
+
+	vars  map[string]string // of --var
+	asked []string          // the names that Var was called with
 }
 
 // App declares an app. Other apps refer to it through the result.
@@ -76,8 +79,12 @@ func Main(declare func(m *Mesh)) {
 
 func run(declare func(m *Mesh), stdout, stderr io.Writer) int {
 	m := new(Mesh)
+	if err := m.setVars(os.Getenv(VarsEnv)); err != nil {
+		fmt.Fprintln(stderr, err)
+		return 2
+	}
 	declare(m)
-	if problems := m.problems(); len(problems) > 0 {
+	if problems := append(m.unknownVars(), m.problems()...); len(problems) > 0 {
 		for _, line := range problems {
 			fmt.Fprintln(stderr, line)
 		}

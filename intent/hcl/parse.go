@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -38,12 +39,21 @@ type Judge func(r intent.Reflex, app string) error
 
 // ParseJudged is like Parse, and also reports the problems that judge finds.
 func ParseJudged(filename string, src []byte, judge Judge) (intent.Intents, error) {
-	f := &faults{src: src, judge: judge}
-	in := parse(f, filename, newNames())
-	if err := f.err(); err != nil {
-		return intent.Intents{}, err
-	}
-	return in, nil
+	return Options{Judge: judge}.Parse(filename, src)
+}
+
+// Options are the settings for reading declarations.
+type Options struct {
+	Judge Judge // nil: reflexes are not compiled
+	// Vars holds the values of variables, as --var gives them. The value of a variable whose default
+	// is a list or a map is HCL. Any other value is plain text.
+	Vars map[string]string
+}
+
+// Parse is the function Parse with options.
+func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
+	f := &faults{src: src, judge: o.Judge}
+	return o.decode([]parsedFile{{faults: f, body: parseSyntax(f, filename)}})
 }
 
 // ParsePath reads a file, or all *.hcl of a directory as one declaration. A
@@ -52,33 +62,77 @@ func ParsePath(path string) (intent.Intents, error) { return ParsePathJudged(pat
 
 // ParsePathJudged is like ParsePath, and also reports the problems that judge finds.
 func ParsePathJudged(path string, judge Judge) (intent.Intents, error) {
-	files, err := filesAt(path)
+	return Options{Judge: judge}.ParsePath(path)
+}
+
+// ParsePath is the function ParsePath with options.
+func (o Options) ParsePath(path string) (intent.Intents, error) {
+	names, err := filesAt(path)
 	if err != nil {
 		return intent.Intents{}, err
 	}
-	var all intent.Intents
-	var problems []Problem
-	seen := newNames()
-	for _, name := range files {
+	var files []parsedFile
+	for _, name := range names {
 		src, err := read(name)
 		if err != nil {
 			return intent.Intents{}, err
 		}
-		f := &faults{src: src, judge: judge}
-		in := parse(f, name, seen)
-		all.Apps = append(all.Apps, in.Apps...)
-		all.Reflexes = append(all.Reflexes, in.Reflexes...)
-		all.Senses = append(all.Senses, in.Senses...)
-		all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
+		f := &faults{src: src, judge: o.Judge}
+		files = append(files, parsedFile{faults: f, body: parseSyntax(f, name)})
+	}
+	all, err := o.decode(files)
+	if err != nil {
+		return all, err
+	}
+	// Each declaration is valid by now; only the overall limits remain.
+	if err := all.Validate(); err != nil {
+		return intent.Intents{}, fmt.Errorf("read %s: %w", path, err)
+	}
+	return all, nil
+}
+
+// parsedFile is a file of declarations. Its body is nil after a syntax error.
+type parsedFile struct {
+	*faults
+	body *hclsyntax.Body
+}
+
+// decode reads the variables of all files, fills them in, and decodes the declarations.
+func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
+	sound := slices.DeleteFunc(slices.Clone(files), func(f parsedFile) bool { return f.body == nil })
+	r := &filler{vars: newVariables(o.Vars), renamed: map[string]map[string]string{}}
+	for _, f := range sound {
+		content, _, _ := f.body.PartialContent(&hcl.BodySchema{Blocks: []hcl.BlockHeaderSchema{{Type: "variable", LabelNames: []string{"name"}}}})
+		for _, b := range (&block{faults: f.faults, places: map[string]hcl.Range{}, children: content.Blocks}).named("variable") {
+			r.vars.declare(b)
+		}
+	}
+	if err := r.vars.checkGiven(); err != nil && len(sound) == len(files) {
+		return all, err
+	}
+	for _, f := range sound {
+		r.faults = f.faults
+		r.rename(f.body)
+	}
+	for _, f := range sound {
+		r.faults = f.faults
+		r.fillBody(f.body)
+	}
+	var problems []Problem
+	seen := newNames()
+	for _, f := range files {
+		if f.body != nil && !r.broken { // a missing value would cause misleading problems
+			in := decodeFile(f, seen, r.renamed["app"])
+			all.Apps = append(all.Apps, in.Apps...)
+			all.Reflexes = append(all.Reflexes, in.Reflexes...)
+			all.Senses = append(all.Senses, in.Senses...)
+			all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
+		}
 		_ = f.err() // sorts
 		problems = append(problems, f.list...)
 	}
 	if len(problems) > 0 {
 		return intent.Intents{}, &Error{Problems: problems}
-	}
-	// Each declaration is valid by now; only the overall limits remain.
-	if err := all.Validate(); err != nil {
-		return intent.Intents{}, fmt.Errorf("read %s: %w", path, err)
 	}
 	return all, nil
 }
@@ -149,28 +203,41 @@ func claim(f *faults, seen map[string]hcl.Range, kind, name string, at hcl.Range
 	seen[name] = at
 }
 
-func parse(f *faults, filename string, seen *names) intent.Intents {
+// parseSyntax returns the syntax tree of a file, or nil.
+func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 	start := hcl.Range{Filename: filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	if len(f.src) > maxFile {
 		f.src, f.list = nil, nil
 		f.addf(start, "the file has more than %d bytes; split it", maxFile)
-		return intent.Intents{}
+		return nil
 	}
 	f.src = textfile.Decode(f.src)
 	if !plainTokens(f, filename) {
-		return intent.Intents{}
+		return nil
 	}
 	file, diags := hclsyntax.ParseConfig(f.src, filename, hcl.InitialPos)
 	if diags.HasErrors() {
+		for _, d := range diags {
+			if d.Subject != nil && strings.HasPrefix(d.Detail, "Template sequences are not allowed") && bytes.HasPrefix(f.src[d.Subject.Start.Byte:], []byte("${var.")) {
+				d.Detail = `a label holds no variable; write name = "web-${var.env}" in the block`
+			}
+		}
 		f.diagnostics(diags)
-		return intent.Intents{}
+		return nil
 	}
+	return file.Body.(*hclsyntax.Body)
+}
+
+// decodeFile decodes a file whose variables are filled in. renamed holds the names of apps by their labels.
+func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.Intents {
+	f, start := file.faults, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	root := &block{faults: f, places: map[string]hcl.Range{}, header: start}
-	kinds := []string{"app", "reflex", "sense", "backup_target"}
-	root.read(file.Body, nil, kinds, kinds...)
+	kinds := []string{"app", "reflex", "sense", "backup_target", "variable"}
+	root.read(file.body, nil, kinds, kinds...)
 	var in intent.Intents
 	for _, b := range root.named("app") {
 		app := decodeApp(b)
+		followNames(&app, renamed)
 		claim(f, seen.apps, "app", app.Name, b.label)
 		check(b.block, app.Validate(), app.Expressions())
 		for i, r := range app.Reflexes {

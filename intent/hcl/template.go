@@ -20,8 +20,12 @@ func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
 		check = intent.CheckBodyPlaceholder
 	}
 	var out, text strings.Builder // text holds the literal parts since the last placeholder
+	escape := escape
 	for _, part := range parts {
 		switch part := part.(type) {
+		case filledText:
+			text.WriteString(part.text)
+			escape = intent.Literal // it makes no exception for a doubled name
 		case *hclsyntax.LiteralValueExpr:
 			if part.Val.IsNull() || part.Val.Type() != cty.String {
 				f.addf(part.Range(), "unexpected ${%s}; write the value itself, or $${ for a literal ${", f.written(part.Range()))

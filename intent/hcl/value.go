@@ -24,6 +24,8 @@ func (f *faults) scalar(e hclsyntax.Expression) (string, bool) {
 		return f.template([]hclsyntax.Expression{e.Wrapped})
 	case *hclsyntax.LiteralValueExpr:
 		return f.literal(e)
+	case filledText:
+		return intent.Literal(e.text), true
 	case *hclsyntax.UnaryOpExpr:
 		if text, ok := f.scalar(e.Val); ok && e.Op == hclsyntax.OpNegate {
 			return "-" + text, true

@@ -45,6 +45,9 @@ func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 
 // composeIntents returns the apps of a Compose project for apply, plan and validate.
 func (l Loader) composeIntents(path string, stdin []byte) (intent.Intents, error) {
+	if err := l.refuseVars(); err != nil {
+		return intent.Intents{}, err
+	}
 	result, err := l.convert(path, stdin, compose.Options{Direct: true})
 	return result.Intents, api.Invalid(err)
 }

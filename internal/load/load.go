@@ -4,7 +4,9 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -24,6 +26,7 @@ type Loader struct {
 	Stdin     io.Reader                   // the content of the path "-"
 	LookupEnv func(string) (string, bool) // the variables of Compose files
 	Note      func(string)                // gets a line for each part of a Compose file that is left out
+	Vars      map[string]string           // of --var
 }
 
 // Intents reads the intents in path: an HCL file or a directory of them, a directory
@@ -40,9 +43,10 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 		}
 		b = textfile.Decode(b)
 		if text := bytes.TrimSpace(b); len(text) == 0 || text[0] == '{' {
-			return parseIntents("standard input", b)
+			in, err := parseIntents("standard input", b)
+			return in, cmp.Or(err, l.refuseVars())
 		}
-		in, err := judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParseJudged("standard input", b, judge) })
+		in, err := l.judged(func(o hcl.Options) (intent.Intents, error) { return o.Parse("standard input", b) })
 		if err != nil && isCompose(b) {
 			return l.composeIntents("-", b)
 		}
@@ -53,12 +57,12 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 		return intent.Intents{}, api.Invalid(err)
 	}
 	if kind == sourceGo {
-		return runGo(ctx, path)
+		return runGo(ctx, path, l.Vars)
 	}
 	if kind == sourceYAML {
 		return l.readYAML(path)
 	}
-	return judged(func(judge hcl.Judge) (intent.Intents, error) { return hcl.ParsePathJudged(path, judge) })
+	return l.judged(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
 }
 
 // readYAML reads a Compose file or the one in a directory, and explains other YAML.
@@ -77,12 +81,12 @@ func (l Loader) readYAML(path string) (intent.Intents, error) {
 }
 
 // judged reads HCL with a judge that validates reflexes.
-func judged(read func(hcl.Judge) (intent.Intents, error)) (intent.Intents, error) {
+func (l Loader) judged(read func(hcl.Options) (intent.Intents, error)) (intent.Intents, error) {
 	judge, err := api.NewJudge()
 	if err != nil {
 		return intent.Intents{}, err
 	}
-	in, err := read(judge.Reflex)
+	in, err := read(hcl.Options{Judge: judge.Reflex, Vars: l.Vars})
 	return in, api.Invalid(err)
 }
 
@@ -140,13 +144,15 @@ func kindOf(path string) (string, error) {
 }
 
 // runGo runs the Go program in dir, which prints its intents as JSON.
-func runGo(ctx context.Context, dir string) (intent.Intents, error) {
+func runGo(ctx context.Context, dir string, vars map[string]string) (intent.Intents, error) {
 	if _, err := exec.LookPath("go"); err != nil {
 		return intent.Intents{}, fmt.Errorf("read intents %s: it is a Go program and there is no go command here; install Go, or write HCL, or run the program elsewhere and pipe its output to ganglion apply -", dir)
 	}
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(ctx, "go", "run", ".")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &out, &errs
+	values, _ := json.Marshal(vars) // strings always marshal
+	cmd.Env = append(cmd.Environ(), intent.VarsEnv+"="+string(values))
 	err := cmd.Run()
 	var exit *exec.ExitError
 	switch {

@@ -48,6 +48,8 @@ type cli struct {
 	progressLines int            // how many lines at the end of errs are progress
 	showsLayers   bool           // print a line for each layer of a pushed image
 
+	vars map[string]string // of --var and --var-file
+
 	agent    *api.Client   // of tests; nil: GANGLION_ADDR picks the agent
 	patience time.Duration // of tests; 0: a completion waits for completionWait
 }

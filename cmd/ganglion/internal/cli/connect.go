@@ -11,7 +11,7 @@ import (
 // that needs an agent.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{Agent: c.agent, LookupEnv: c.env, Stdin: c.in, Notify: c.printNotice})
+		c.client = client.New(client.Config{Agent: c.agent, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice})
 	}
 	return c.client
 }

@@ -1,0 +1,378 @@
+package hcl
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// valueKind is the kind of a variable, in the words of messages.
+type valueKind string
+
+const (
+	kindText   valueKind = "text"
+	kindNumber valueKind = "a number"
+	kindBool   valueKind = "true or false"
+	kindList   valueKind = `a list such as ["a", "b"]`
+	kindMap    valueKind = `a map such as { KEY = "value" }`
+)
+
+// value is the value of a variable.
+type value struct {
+	kind  valueKind
+	text  string   // of a list or a map: as written
+	keys  []string // of a map
+	items []string // of a list or a map
+}
+
+func (v value) single() bool { return v.kind != kindList && v.kind != kindMap }
+
+// variables holds the variables of all files of a declaration.
+type variables struct {
+	given    map[string]string
+	declared map[string]hcl.Range
+	values   map[string]value // a declared variable with a problem has none
+	room     int              // bytes that uses of variables may still add
+}
+
+func newVariables(given map[string]string) *variables {
+	return &variables{given: given, declared: map[string]hcl.Range{}, values: map[string]value{}, room: maxFile}
+}
+
+var (
+	variableForm = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,62}$`)
+	numberForm   = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?$`)
+)
+
+// declare reads a variable block.
+func (vs *variables) declare(b top) {
+	b.read(b.body, []string{"default", "description"}, nil)
+	b.str("description", new(string))
+	if claim(b.faults, vs.declared, "variable", b.name, b.label); !variableForm.MatchString(b.name) {
+		b.addf(b.label, "%s is not the name of a variable; begin with a letter, and use letters, digits, '_' and '-'", show(b.name))
+	}
+	v, fallback := value{kind: kindText}, b.attrs["default"]
+	if fallback != nil {
+		v = b.plainValue(fallback.Expr.(hclsyntax.Expression))
+	}
+	text, given := vs.given[b.name]
+	switch {
+	case b.failed():
+	case given:
+		if other, ok := readGiven(v.kind, text); ok {
+			vs.values[b.name] = other
+		} else {
+			b.addf(b.label, "variable %s takes %s, like its default, and has got %s", b.name, v.kind, show(text))
+		}
+	case fallback == nil:
+		b.addf(b.label, "variable %s has no value; pass --var %[1]s=VALUE, or write a default", b.name)
+	default:
+		vs.values[b.name] = v
+	}
+}
+
+// readGiven reads the text of a --var as a value of a kind. Only a list or a map is read as HCL.
+func readGiven(kind valueKind, text string) (value, bool) {
+	switch v := (value{kind: kind, text: text}); kind {
+	case kindText:
+		return v, true
+	case kindNumber:
+		return v, numberForm.MatchString(text)
+	case kindBool:
+		return v, text == "true" || text == "false"
+	}
+	f := &faults{src: []byte(text)}
+	if len(text) > maxFile || !plainTokens(f, "") {
+		return value{}, false
+	}
+	e, diags := hclsyntax.ParseExpression(f.src, "", hcl.InitialPos)
+	if diags.HasErrors() {
+		return value{}, false
+	}
+	v := f.plainValue(e)
+	return v, v.kind == kind && len(f.list) == 0
+}
+
+// plainValue reads a default, or a value in a file of variables.
+func (f *faults) plainValue(e hclsyntax.Expression) value {
+	switch e := e.(type) {
+	case *hclsyntax.TupleConsExpr:
+		v := value{kind: kindList, text: f.written(e.Range())}
+		for _, item := range e.Exprs {
+			v.items = append(v.items, f.plainText(item))
+		}
+		return v
+	case *hclsyntax.ObjectConsExpr:
+		v := value{kind: kindMap, text: f.written(e.Range())}
+		for _, item := range e.Items {
+			key := hcl.ExprAsKeyword(item.KeyExpr)
+			if wrapped, ok := item.KeyExpr.(*hclsyntax.ObjectConsKeyExpr); ok && key == "" {
+				key = f.plainText(wrapped.Wrapped)
+			}
+			v.keys, v.items = append(v.keys, key), append(v.items, f.plainText(item.ValueExpr))
+		}
+		return v
+	case *hclsyntax.UnaryOpExpr:
+		return value{kind: kindNumber, text: f.plainText(e)}
+	case *hclsyntax.LiteralValueExpr:
+		if e.Val.Type() == cty.Bool {
+			return value{kind: kindBool, text: f.plainText(e)}
+		}
+		return value{kind: kindNumber, text: f.plainText(e)}
+	}
+	return value{kind: kindText, text: f.plainText(e)}
+}
+
+// plainText is scalar for a value without placeholders. It returns the text itself, with no escapes.
+func (f *faults) plainText(e hclsyntax.Expression) string {
+	if len(e.Variables()) > 0 {
+		f.addf(e.Range(), "the value of a variable is plain: a string in quotes, with no placeholder and no other variable")
+		return ""
+	}
+	s, _ := f.scalar(e)
+	return unescape(s)
+}
+
+// checkGiven refuses a value for a variable that no file declares.
+func (vs *variables) checkGiven() error {
+	known := slices.Sorted(maps.Keys(vs.declared))
+	for _, name := range slices.Sorted(maps.Keys(vs.given)) {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("--var %s: %s", show(name), undeclared(name, known))
+		}
+	}
+	return nil
+}
+
+func undeclared(name string, known []string) string {
+	if near := intent.Nearest(name, known); near != "" {
+		return "no such variable is declared; did you mean " + show(near) + "?"
+	}
+	return "no such variable is declared; add variable " + show(name) + " {}"
+}
+
+// ParseVars reads a file with lines such as env = "staging", and returns values for Options.Vars.
+// The error is an *Error.
+func ParseVars(filename string, src []byte) (map[string]string, error) {
+	f, out := &faults{src: src}, map[string]string{}
+	if body := parseSyntax(f, filename); body != nil {
+		for _, b := range body.Blocks {
+			f.addf(b.TypeRange, "a file of variables has only lines such as env = \"staging\"")
+		}
+		for name, a := range body.Attributes {
+			out[name] = f.plainValue(a.Expr).text
+		}
+	}
+	if err := f.err(); err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// filledText is the text of a variable in place of its use. Nothing in it is a placeholder.
+type filledText struct {
+	*hclsyntax.LiteralValueExpr
+	text string
+}
+
+// filler replaces the uses of variables in the syntax tree of one file. The replacements keep the
+// range of the use, so that problems are reported there.
+type filler struct {
+	*faults
+	vars    *variables
+	renamed map[string]map[string]string // by the type and the label of a block: its name
+	used    bool                         // a variable was met
+	broken  bool                         // a use has got no value
+}
+
+// renamable are the blocks that take their name from a name attribute with a variable, because HCL
+// allows none in a label.
+var renamable = []string{"app", "reflex", "sense", "backup_target", "secret"}
+
+// rename gives the blocks of a body their names, and notes them in renamed.
+func (r *filler) rename(body *hclsyntax.Body) {
+	for _, b := range body.Blocks {
+		a := b.Body.Attributes["name"]
+		if a == nil || len(b.Labels) != 1 || !slices.Contains(renamable, b.Type) {
+			continue
+		}
+		r.used = false
+		if a.Expr = r.fill(a.Expr); !r.used {
+			continue // decoding refuses it
+		}
+		delete(b.Body.Attributes, "name")
+		name, ok := r.scalar(a.Expr)
+		if _, twice := r.renamed[b.Type][b.Labels[0]]; twice {
+			r.addf(b.LabelRanges[0], "a second %s block has the label %s; choose another label", b.Type, show(b.Labels[0]))
+		} else if ok {
+			names := r.renamed[b.Type]
+			put(&names, b.Labels[0], name)
+			r.renamed[b.Type], b.Labels[0], b.LabelRanges[0] = names, name, a.Expr.Range()
+		}
+	}
+}
+
+// fillBody fills the attributes of a body, and of the blocks in it.
+func (r *filler) fillBody(body *hclsyntax.Body) {
+	for _, name := range slices.Sorted(maps.Keys(body.Attributes)) {
+		body.Attributes[name].Expr = r.fill(body.Attributes[name].Expr)
+	}
+	for _, b := range body.Blocks {
+		if b.Type == "app" {
+			delete(r.renamed, "secret") // of the app before
+			r.rename(b.Body)
+		}
+		if b.Type != "variable" {
+			r.fillBody(b.Body)
+		}
+	}
+}
+
+func (r *filler) fill(e hclsyntax.Expression) hclsyntax.Expression {
+	switch e := e.(type) {
+	case *hclsyntax.ScopeTraversalExpr:
+		if v, ok := r.lookup(e); ok {
+			return v.expression(e.Range())
+		}
+	case *hclsyntax.TemplateExpr:
+		for i, part := range e.Parts {
+			e.Parts[i] = r.fillPart(part)
+		}
+	case *hclsyntax.TemplateWrapExpr:
+		e.Wrapped = r.fillPart(e.Wrapped)
+	case *hclsyntax.TupleConsExpr:
+		e.Exprs = r.fillList(e.Exprs)
+	case *hclsyntax.FunctionCallExpr:
+		e.Args = r.fillList(e.Args)
+	case *hclsyntax.ObjectConsExpr:
+		for i, item := range e.Items {
+			if key, ok := item.KeyExpr.(*hclsyntax.ObjectConsKeyExpr); ok {
+				key.Wrapped = r.fill(key.Wrapped)
+			}
+			e.Items[i].ValueExpr = r.fill(item.ValueExpr)
+		}
+	}
+	return e
+}
+
+// fillList puts the items of a list variable in its place.
+func (r *filler) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expression) {
+	for _, e := range list {
+		filled := r.fill(e)
+		if items, ok := filled.(*hclsyntax.TupleConsExpr); ok && filled != e {
+			out = append(out, items.Exprs...)
+		} else {
+			out = append(out, filled)
+		}
+	}
+	return out
+}
+
+// fillPart fills a part of a string. A placeholder gets the name of the app or secret whose label it has.
+func (r *filler) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
+	e, ok := part.(*hclsyntax.ScopeTraversalExpr)
+	if !ok {
+		return part
+	}
+	if v, ok := r.lookup(e); ok {
+		if !v.single() {
+			r.addf(e.Range(), "%s is %s, and cannot stand in a string", r.traversalText(e.Traversal), v.kind)
+		}
+		return textAt(v.text, e.Range())
+	}
+	if step, ok := secondStep(e); ok {
+		if name, ok := r.renamed[e.Traversal.RootName()][step.Name]; ok {
+			e.Traversal[1] = hcl.TraverseAttr{Name: name, SrcRange: step.SrcRange}
+		}
+	}
+	return e
+}
+
+func secondStep(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr, ok bool) {
+	if len(e.Traversal) > 1 {
+		step, ok = e.Traversal[1].(hcl.TraverseAttr)
+	}
+	return step, ok
+}
+
+// lookup returns the value of var.NAME. ok is false for any other name.
+func (r *filler) lookup(e *hclsyntax.ScopeTraversalExpr) (v value, ok bool) {
+	step, named := secondStep(e)
+	if !named || e.Traversal.RootName() != "var" {
+		return v, false
+	}
+	r.used = true
+	v, has := r.vars.values[step.Name]
+	switch _, declared := r.vars.declared[step.Name]; {
+	case len(e.Traversal) > 2:
+		r.addf(e.Range(), "a variable is used as a whole: var.%s", step.Name)
+	case !declared:
+		r.addf(e.Range(), "var.%s: %s", step.Name, undeclared(step.Name, slices.Sorted(maps.Keys(r.vars.declared))))
+	case !has || r.vars.room < 0: // reported already
+	default:
+		const node = 32 // what an item costs beyond its text
+		if r.vars.room -= len(v.text) + node*len(v.items); r.vars.room >= 0 {
+			return v, true
+		}
+		r.addf(e.Range(), "the variables add more than %d bytes; use shorter values, or fewer", maxFile)
+	}
+	r.broken = true
+	return value{kind: kindText}, true
+}
+
+// expression returns v as if it were written at a place.
+func (v value) expression(at hcl.Range) hclsyntax.Expression {
+	switch {
+	case v.kind == kindList:
+		list := &hclsyntax.TupleConsExpr{SrcRange: at, OpenRange: at}
+		for _, item := range v.items {
+			list.Exprs = append(list.Exprs, textAt(item, at))
+		}
+		return list
+	case v.kind == kindMap:
+		object := &hclsyntax.ObjectConsExpr{SrcRange: at, OpenRange: at}
+		for i, key := range v.keys {
+			object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: textAt(key, at)}, ValueExpr: textAt(v.items[i], at)})
+		}
+		return object
+	}
+	if on, err := strconv.ParseBool(v.text); err == nil && v.text == strconv.FormatBool(on) {
+		return &hclsyntax.LiteralValueExpr{Val: cty.BoolVal(on), SrcRange: at}
+	}
+	return textAt(v.text, at)
+}
+
+func textAt(text string, at hcl.Range) filledText {
+	return filledText{&hclsyntax.LiteralValueExpr{Val: cty.StringVal(""), SrcRange: at}, text}
+}
+
+// followNames replaces the labels of apps by their names, in the fields that name other apps.
+func followNames(a *intent.App, names map[string]string) {
+	if len(names) == 0 {
+		return
+	}
+	follow := func(s string) string {
+		label, _, _ := strings.Cut(s, ":") // APP or APP:VOLUME
+		if name, ok := names[label]; ok {
+			return name + s[len(label):]
+		}
+		return s
+	}
+	a.After, a.Place.With, a.Place.Avoid = each(a.After, follow), each(a.Place.With, follow), each(a.Place.Avoid, follow)
+	if app := a.Run.NetworkApp(); app != "" {
+		a.Run.Network = intent.NetworkOfApp + follow(app)
+	}
+	for name, v := range a.Volumes {
+		v.From = follow(v.From)
+		a.Volumes[name] = v
+	}
+}

@@ -1,0 +1,47 @@
+package load
+
+import (
+	"maps"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Vars returns the values in files of variables, and then in words of the form NAME=VALUE. A later
+// value replaces an earlier one.
+func Vars(files, words []string) (map[string]string, error) {
+	vars := map[string]string{}
+	for _, file := range files {
+		src, err := readSome(file)
+		if err != nil {
+			return nil, api.Invalidf("--var-file: %w", err)
+		}
+		if len(src) > intent.MaxSpec {
+			return nil, api.Invalidf("--var-file %s: it has more than %d bytes; split it", textfile.AsTyped(file), intent.MaxSpec)
+		}
+		values, err := hcl.ParseVars(file, src)
+		if err != nil {
+			return nil, api.Invalid(err)
+		}
+		maps.Copy(vars, values)
+	}
+	for _, word := range words {
+		name, value, ok := strings.Cut(word, "=")
+		if !ok || name == "" {
+			return nil, api.Invalidf("--var %s: write NAME=VALUE", textfile.AsTyped(word))
+		}
+		vars[name] = value
+	}
+	return vars, nil
+}
+
+// refuseVars refuses values for input that has no variables of this kind.
+func (l Loader) refuseVars() error {
+	if len(l.Vars) == 0 {
+		return nil
+	}
+	return api.Invalidf("--var is for HCL and Go programs; a Compose file takes its variables from the environment and from .env")
+}
