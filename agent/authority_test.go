@@ -229,6 +229,10 @@ var endpoints = []struct {
 	{"GET /v1/local/logs/{app}/{n}", "/v1/local/logs/none/0", nil, anyMember},
 	{"POST /v1/exec/{app}", "/v1/exec/none", nil, "handed-on operator local"},
 	{"POST /v1/local/exec/{app}/{n}", "/v1/local/exec/none/0", nil, "handed-on operator local"},
+	{"POST /v1/one-offs/{app}", "/v1/one-offs/none", nil, "handed-on operator local"},
+	{"POST /v1/one-offs/{app}/{host}/{id}", "/v1/one-offs/none/none/1", nil, "handed-on operator local"},
+	{"POST /v1/local/one-offs/{app}/{id}", "/v1/local/one-offs/none/1", nil, "handed-on operator local"},
+	{"POST /v1/one-off-ends", "", topology.EndOneOff{Host: "h2"}, "host"},
 	{"POST /v1/cp/{app}", "/v1/cp/none", nil, "handed-on operator local"},
 	{"POST /v1/local/cp/{app}/{n}", "/v1/local/cp/none/0", nil, "handed-on operator local"},
 	{"POST /v1/local/data/{id}/{what}", "/v1/local/data/1/list", nil, ""},      // only the host that a copy moves to

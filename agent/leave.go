@@ -67,7 +67,7 @@ func (c *decommission) depart(ctx context.Context) {
 // would not supervise them.
 func (c *decommission) endCopies(ctx context.Context) error {
 	none := c.assignments.Current()
-	none.Assignments, none.Leases, none.Index = nil, nil, math.MaxUint64 // newer than all that runs
+	none.Assignments, none.OneOffs, none.Leases, none.Index = nil, nil, nil, math.MaxUint64 // newer than all that runs
 	c.copies.Set(none)
 	for {
 		left, known := c.copies.Survey()

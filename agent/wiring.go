@@ -208,6 +208,9 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
 		Volumes: sharedVolumes{m.driver.dirs, m.data, m.clearCopy}, HostPath: m.paths.Bind,
+		EndOneOff: func(ctx context.Context, id uint64) error {
+			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
+		},
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1

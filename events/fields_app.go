@@ -119,5 +119,6 @@ type AppFilesCopied struct {
 type AppExec struct {
 	Command  string `json:"command"`            // the command line, at most 1 KiB
 	Terminal bool   `json:"terminal,omitempty"` // it has a terminal
+	OneOff   bool   `json:"one_off,omitempty"`  // it is a command of ganglion run
 	By       string `json:"by"`                 // who runs it
 }

@@ -71,6 +71,8 @@ type Spec struct {
 	// Secrets are sorted by name. SecretFiles provides their files; Start sets their variables.
 	// The Spec of an adopted copy has none.
 	Secrets []Secret `json:"-"`
+	// Streams is set for a one-off, which uses them in place of the log. Its Argv and Term do not count.
+	Streams *Command `json:"-"`
 	// Once marks a job. The driver should keep its exit status for an agent that was not
 	// running at the time (see Ends).
 	Once bool `json:"once,omitzero"`

@@ -34,6 +34,9 @@ func (m *Manager) confirm(confirmed bool) {
 func (m *Manager) set(s topology.HostAssignments, waiting bool) {
 	orders := make(map[workload.CopyID]order, len(s.Assignments))
 	for _, a := range s.Assignments {
+		if a.Standby {
+			continue
+		}
 		o := newOrder(&m.cfg, a)
 		if o.spec.Container != nil {
 			o.spec.Container.NoRoot = s.ImageRootOff
@@ -54,6 +57,7 @@ func (m *Manager) set(s topology.HostAssignments, waiting bool) {
 	m.decided, m.waiting, m.orders, m.index = true, m.waiting || waiting, orders, s.Index
 	m.confirmed = m.confirmed || !waiting
 	m.held.take(s.Leases)
+	m.setOneOffs(s)
 	m.signal()
 }
 

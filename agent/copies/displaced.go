@@ -73,7 +73,7 @@ func (m *Manager) has(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, wanted := m.orders[id]
-	return wanted || m.runners[id] != nil
+	return wanted || m.runners[id] != nil || m.oneOffIDs[id]
 }
 
 // restartDisplaced restarts the displaced copies of one app, each when the previous one is

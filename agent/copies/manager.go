@@ -45,6 +45,8 @@ type Config struct {
 	// Data makes the copy's directory hold the wanted data. It is called when Clear is, and
 	// before the first start on different data. Optional.
 	Data func(ctx context.Context, id workload.CopyID, want topology.Data) error
+	// EndOneOff has the leader end a one-off of this host. It is needed only if there are any.
+	EndOneOff func(ctx context.Context, id uint64) error
 	// Flush makes the files of a copy with volumes durable. Optional.
 	Flush func(id workload.CopyID) error
 	// Volumes provides the directories of shared volumes. Nil: there are none.
@@ -171,6 +173,8 @@ type Manager struct {
 
 	making sync.Mutex // held while a network is found or made; before mu
 
+	oneOffsChanged chan struct{} // cap 1: one has begun or ended
+
 	disk    sync.Mutex // held while a file is written; before mu, which never waits for a disk
 	unsaved bool       // guarded by disk: the saved local stops are out of date
 
@@ -191,6 +195,8 @@ type Manager struct {
 	held      heldLeases
 	ends      map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
 	runners   map[workload.CopyID]*runner
+	oneOffs   map[uint64]*oneOff
+	oneOffIDs map[workload.CopyID]bool // in use
 	changed   chan struct{}
 }
 
@@ -220,6 +226,8 @@ func New(cfg Config) (*Manager, error) {
 		restarts:      map[workload.CopyID]bool{},
 		runners:       map[workload.CopyID]*runner{},
 		changed:       make(chan struct{}),
+
+		oneOffs: map[uint64]*oneOff{}, oneOffIDs: map[workload.CopyID]bool{}, oneOffsChanged: make(chan struct{}, 1),
 	}, nil
 }
 
@@ -270,6 +278,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	m.nets = adoptNetworks(m.cfg.Networks, adopted)
 	defer m.wg.Wait()
 	m.wg.Go(func() { m.cfg.Networks.Run(ctx) })
+	m.wg.Go(func() { m.endOneOffs(ctx) })
 	if d, ok := m.cfg.Driver.(workload.Freezer); ok {
 		m.wg.Go(func() { m.freezeDriver(ctx, d) })
 	}

@@ -189,7 +189,7 @@ func (f *filler) values(in map[string]string) map[string]string {
 func (f *filler) value(name string) (string, error) {
 	switch name {
 	case intent.PlaceholderCopy:
-		return strconv.Itoa(f.o.id.N), nil
+		return strconv.Itoa(f.o.id.Owner().N), nil
 	case intent.PlaceholderHostName:
 		return f.cfg.Host, nil
 	case intent.PlaceholderHostAddr:

@@ -54,7 +54,7 @@ func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.B
 		if !isBind(v) {
 			continue
 		}
-		owner, dir := r.id, o.app.VolumeDir(name)
+		owner, dir := r.id.Owner(), o.app.VolumeDir(name)
 		if i := slices.IndexFunc(o.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
 			owner, dir = workload.CopyID(o.borrowed[i].Lender), o.borrowed[i].Dir
 		} else if v.From != "" {

@@ -16,12 +16,12 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		if fail := r.prepare(); fail != nil {
 			return *fail
 		}
-		if err := r.m.cfg.Clear(ctx, r.id, r.order.created); err != nil {
+		if err := r.m.cfg.Clear(ctx, r.id.Owner(), r.order.created); err != nil {
 			return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 		}
 	}
 	if !a.Fast || r.settled != r.order.data.ID {
-		if err := r.m.cfg.Data(ctx, r.id, r.order.data); err != nil {
+		if err := r.m.cfg.Data(ctx, r.id.Owner(), r.order.data); err != nil {
 			return startFailed(err)
 		}
 		r.settled = r.order.data.ID
@@ -113,7 +113,7 @@ func (r *runner) prepare() *workload.StartFailed {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: st.Why}
 	}
 	o.spec.Package, r.prepared = st.Dir, true
-	if !o.app.Run.HostNetwork() {
+	if !o.app.Run.HostNetwork() || r.id.IsOneOff() {
 		return nil
 	}
 	return r.probePorts(o)

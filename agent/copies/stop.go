@@ -48,7 +48,7 @@ func (r *runner) flushData() {
 	}
 	ids := r.lenders
 	if r.order.data.ID != 0 || r.hasData {
-		ids = append(slices.Clip(ids), r.id)
+		ids = append(slices.Clip(ids), r.id.Owner())
 	}
 	for _, id := range ids {
 		if err := r.m.cfg.Flush(id); err != nil {

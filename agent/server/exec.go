@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -35,11 +36,7 @@ func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route string, pick func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
 	duplex(w, r)
 	defer endInput(w)
-	who, err := callerOf(r)
-	var copies []topology.CopyStatus
-	if err == nil {
-		copies, _, err = s.whereIs(r, "")
-	}
+	copies, _, err := s.whereIs(r, "")
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -49,12 +46,22 @@ func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route stri
 		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", op, r.PathValue("app"), why))
 		return
 	}
-	m, ok := gossip.Find(s.pool.Members(), c.Host)
-	if !ok {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: gossip does not know its host %s", op, c.ID, c.Host))
+	s.relayTo(w, r, op+" "+c.ID, c.Host, route+c.ID)
+}
+
+// relayTo forwards both streams of a duplex request to a path on a host. Errors begin with op.
+func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, path string) {
+	who, err := callerOf(r)
+	if err != nil {
+		api.WriteError(w, err)
 		return
 	}
-	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+route+c.ID, r.Body)
+	m, ok := gossip.Find(s.pool.Members(), host)
+	if !ok {
+		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", op, clip.Text(host)))
+		return
+	}
+	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, r.Body)
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -63,11 +70,11 @@ func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route stri
 	defer endInputWith(r.Context(), w)() // the transport resets the stream only after its read of the body
 	resp, err := s.links.Bulk.RoundTrip(req)
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s %s on host %s: %v", op, c.ID, c.Host, err))
+		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", op, host, err))
 		return
 	}
 	defer resp.Body.Close()
-	w.Header().Set(api.HeaderHost, c.Host)
+	w.Header().Set(api.HeaderHost, host)
 	w.WriteHeader(resp.StatusCode)
 	_ = http.NewResponseController(w).Flush() // a command may be silent for long
 	io.Copy(flushing{w}, resp.Body)           //nolint:errcheck // the client has gone, or misses the end of the stream
@@ -141,7 +148,9 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 	out := &frames{w: flushing{w}}
 	_ = http.NewResponseController(w).Flush() // seen at the next write
-	out.json(api.FrameEnd, s.attach(r.Context(), id, start, r.Body, func() { endInput(w) }, out))
+	out.json(api.FrameEnd, attach(r.Context(), start, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+		return s.copies.Attach(ctx, id, c)
+	}))
 }
 
 // commandText formats a command for an event.

@@ -89,7 +89,7 @@ func (s *streams) closeOurs() {
 
 // attach runs a command with its streams connected to those of a request. Before it returns, it
 // calls endInput and waits for its reads of in to fail.
-func (s *outputAPI) attach(ctx context.Context, id workload.CopyID, start api.ExecStart, in io.Reader, endInput func(), out *frames) api.ExecEnd {
+func attach(ctx context.Context, start api.ExecStart, in io.Reader, endInput func(), out *frames, run func(context.Context, workload.Command) (workload.Exit, error)) api.ExecEnd {
 	std, err := openStreams(start)
 	if err != nil {
 		return api.ExecEnd{Error: "open streams: " + err.Error()}
@@ -102,7 +102,7 @@ func (s *outputAPI) attach(ctx context.Context, id workload.CopyID, start api.Ex
 	}
 	ctx, gone := context.WithCancel(ctx)
 	reading.Go(func() { std.feed(in, gone) })
-	exit, err := s.copies.Attach(ctx, id, workload.Command{
+	exit, err := run(ctx, workload.Command{
 		Argv: start.Command, Term: start.Term, Terminal: std.terminal,
 		Stdin: std.theirs[0], Stdout: std.theirs[1], Stderr: std.theirs[2],
 	})

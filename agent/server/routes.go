@@ -33,6 +33,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, to.atLeader(apps.postMove))
 	s.mux.HandleFunc("POST /v1/apps/{app}/recover", writeApp, to.atLeader(apps.postRecover))
 	s.mux.HandleFunc("POST /v1/apps/{app}/backup", writeApp, to.atLeader(apps.postBackup))
+	s.mux.HandleFunc("POST /v1/one-offs/{app}", execApp, to.atLeader(apps.postOneOff))
 	s.mux.HandleFunc("POST /v1/secret-rollout", writeMesh, to.atLeader(apps.postSecretRollout))
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
@@ -152,6 +153,7 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/permit", asAgent, to.atLeader(agents.postPermit))
 	s.mux.HandleFunc("POST /v1/loan", asAgent, to.atLeader(agents.postLoan))
 	s.mux.HandleFunc("POST /v1/act", asAgent, to.atLeader(agents.postAct))
+	s.mux.HandleFunc("POST /v1/one-off-ends", asAgent, to.atLeader(agents.postEndOneOff))
 	s.mux.HandleFunc("GET /v1/slice", asAgent, to.here(paced(agents.getAssignments, overload.Backlog)))
 	s.mux.HandleFunc("POST /v1/voter", asAgent, to.here(agents.postVoter))
 }
@@ -183,6 +185,8 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/runs/{app}", readApp, logs.getLocalRuns)
 	s.mux.HandleFunc("POST /v1/exec/{app}", execApp, logs.postExec)
 	s.mux.HandleFunc("POST /v1/local/exec/{app}/{n}", execApp, logs.postLocalExec)
+	s.mux.HandleFunc("POST /v1/one-offs/{app}/{host}/{id}", execApp, logs.postRun)
+	s.mux.HandleFunc("POST /v1/local/one-offs/{app}/{id}", execApp, logs.postLocalRun)
 
 	files := &filesAPI{outputAPI: logs, data: cfg.Data, clear: cfg.Clear}
 	s.mux.HandleFunc("POST /v1/cp/{app}", execApp, files.postCp)

@@ -167,6 +167,7 @@ type Copies interface {
 	StartLocal(workload.CopyID) error
 	RestartLocal(workload.CopyID) error
 	Attach(context.Context, workload.CopyID, workload.Command) (workload.Exit, error)
+	RunOneOff(context.Context, copies.OneOff, workload.Command) (workload.Exit, error)
 }
 
 // Usage measures the copies of this host.

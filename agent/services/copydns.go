@@ -166,6 +166,9 @@ func (s *sources) current() (map[netip.Addr]source, <-chan struct{}) {
 				s.apps[c.Addr] = source{c.NetApp, c.Net}
 			}
 		}
+		for n, app := range s.copies.OneOffNetworks() {
+			s.apps[n.Addr] = source{app, n}
+		}
 	}
 	return s.apps, s.stale
 }

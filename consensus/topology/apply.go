@@ -96,6 +96,7 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.network.follow(s); r != nil {
 		return refuse(r)
 	}
+	editors.oneOffs.follow()
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
 		facts.record(c)
@@ -144,6 +145,7 @@ type editors struct {
 	restorer   *restorer
 
 	maintenance *maintenanceEditor
+	oneOffs     *oneOffEditor
 }
 
 func newEditors(t *txn) *editors {
@@ -154,6 +156,7 @@ func newEditors(t *txn) *editors {
 	ed.network = &networkEditor{t.state, t}
 	ed.leases = &leaseEditor{t.state, t}
 	ed.homes = &homeEditor{t.state, t}
+	ed.oneOffs = &oneOffEditor{t.state, t, ed.homes}
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
 	ed.targets = &targetEditor{t.state, t}
@@ -288,6 +291,11 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.maintenance.begin(*c.BeginMaintenance)
 	case c.SetMaintenance != nil:
 		return ed.maintenance.set(*c.SetMaintenance)
+	case c.BeginOneOff != nil:
+		return ed.oneOffs.begin(*c.BeginOneOff)
+	case c.EndOneOff != nil:
+		ed.oneOffs.end(func(o OneOff) bool { return o.ID == c.EndOneOff.ID && o.Host == c.EndOneOff.Host })
+		return nil
 	case c.SetLevel != nil:
 		return ed.settings.setLevel(*c.SetLevel)
 	default:

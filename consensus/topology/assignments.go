@@ -22,6 +22,8 @@ type Assignment struct {
 	// Smoke, if not 0, asks the host to run the smoke checks of Spec against this
 	// copy, once for each value, and to report how they ended.
 	Smoke uint64 `json:"smoke,omitempty"`
+	// Standby marks a copy that is not placed here, and that the host knows only for a one-off.
+	Standby bool `json:"standby,omitempty"`
 }
 
 // HostAssignments is everything one host needs to know. Index is the host's own modified
@@ -47,6 +49,8 @@ type HostAssignments struct {
 	Signatures         []Signature `json:"signatures,omitempty"`          // the signatures that admitted Packages
 
 	ImageRootOff bool `json:"image_root_off,omitempty"` // Images.RootOff
+
+	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // by ID
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
 	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
@@ -90,6 +94,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
 	out.Mirrors, out.Targets = s.mirrors.of(host), share.targets()
+	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
 }

@@ -62,6 +62,8 @@ type Command struct {
 	BeginMaintenance *BeginMaintenance `json:"begin_maintenance,omitempty"`
 	SetMaintenance   *SetMaintenance   `json:"set_maintenance,omitempty"`
 	SetNetwork       *SetNetwork       `json:"set_network,omitempty"`
+	BeginOneOff      *OneOff           `json:"begin_one_off,omitempty"`
+	EndOneOff        *EndOneOff        `json:"end_one_off,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

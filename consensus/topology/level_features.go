@@ -215,6 +215,7 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { return a.Restart.On != "" },
 	},
 	{Level: RetentionLevel, Fields: []string{"intent.Run.Build"}},
+	{Level: RetentionLevel, Name: "a one-off command", Fields: []string{"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.image.OneOffs"}},
 	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},

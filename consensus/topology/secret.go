@@ -247,6 +247,7 @@ func AssignedSecrets(s *State, host string) (list []SecretRef) {
 			}
 		}
 	}
+	list = append(list, s.oneOffSecrets(host)...)
 	for _, o := range (hostShare{s, host}).targets() {
 		list = append(list, o.Secrets...)
 	}

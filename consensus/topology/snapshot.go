@@ -67,6 +67,8 @@ type image struct {
 
 	Network   NetworkSettings `json:"network,omitzero"`
 	LastBlock int             `json:"last_block,omitempty"`
+
+	OneOffs []OneOff `json:"one_offs,omitempty"`
 }
 
 type hostImage struct {
@@ -119,7 +121,7 @@ func (s *State) image() image {
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
-		Network: s.network, LastBlock: s.lastBlock,
+		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -218,7 +220,7 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Senses {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
-	s.reflexStage, s.images, s.maintenance = im.ReflexStage, im.Images, im.Maintenance
+	s.reflexStage, s.images, s.maintenance, s.oneOffs = im.ReflexStage, im.Images, im.Maintenance, im.OneOffs
 	for _, st := range im.Stages {
 		s.stages = insert(s.stages, st.Rule, &st)
 	}

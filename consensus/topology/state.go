@@ -32,6 +32,7 @@ type State struct {
 	loans ledger
 
 	maintenance Maintenance
+	oneOffs     []OneOff // by ID
 
 	serviceRange string                 // empty: DefaultServiceRange
 	services     *iradix.Tree[*Service] // by app

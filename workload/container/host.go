@@ -128,6 +128,9 @@ func (h *Host) Prepare(p *Plan) error {
 		return fmt.Errorf("give the volumes to user %d: %w", p.User.UID, err)
 	}
 	for _, b := range p.Binds {
+		if _, err := own.Lstat(b.Source); p.OneOff && err == nil {
+			continue
+		}
 		switch b.Kind {
 		case bindState:
 			err = errors.Join(own.MkdirAll(b.Source, 0o700), own.Chown(b.Source, int(p.User.UID), int(p.User.GID)))
@@ -145,7 +148,7 @@ func (h *Host) Prepare(p *Plan) error {
 // the former user, so it goes last. Root needs nothing.
 func (p *Plan) handOver(own *os.Root) error {
 	i := slices.IndexFunc(p.Binds, func(b Bind) bool { return b.Kind == bindState })
-	if i < 0 || p.User.UID == 0 {
+	if i < 0 || p.User.UID == 0 || p.OneOff {
 		return nil
 	}
 	state := p.Binds[i].Source

@@ -50,7 +50,7 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 		OwnCgroup: docker || (spec.Memory > 0 || spec.CPU > 0) && c.PID != intent.PIDHost && !c.Privileged,
 		Seccomp:   !c.Privileged && (c.Seccomp == intent.SeccompDefault || c.Seccomp == "" && docker),
 	}
-	i.Init = i.OwnPID && (c.Init || !docker && c.PID == "" && user.UID != 0 && !image.IsInit(program) && spawn.CanInit())
+	i.Init = i.OwnPID && (c.Init || (!docker && user.UID != 0 || spec.ID.IsOneOff()) && c.PID == "" && !image.IsInit(program) && spawn.CanInit())
 	if docker {
 		i.ShmSize = cmp.Or(i.ShmSize, defaultShmSize)
 	}

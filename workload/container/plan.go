@@ -42,6 +42,8 @@ type Plan struct {
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
 	Net    string `json:"net,omitempty"`     // the pin of its network namespace
 
+	OneOff bool `json:"one_off,omitempty"` // Own belongs to another copy, which may be running
+
 	Isolation
 
 	clean bool              // see workload.Container.Clean
@@ -101,7 +103,7 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	p := &Plan{
 		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
 		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
-		env: map[string]string{"HOME": user.Home}, clean: c.Clean,
+		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff(),
 	}
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname

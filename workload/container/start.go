@@ -48,7 +48,9 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 	if n.used {
 		n.volatile.reset()
 	}
-	n.used = true
+	if n.used = true; n.plan.OneOff {
+		n.plan.ownPipes(proc)
+	}
 	if proc.Files[0] == 0 { // see lifeScript
 		stdin, err := unix.FcntlInt(0, unix.F_DUPFD_CLOEXEC, 3)
 		if err != nil {
@@ -94,12 +96,17 @@ func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err
 	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
 		return 0, -1, ErrNotRunning
 	}
-	for _, stream := range proc.Files { // so that the user can open /dev/stdout
+	p.ownPipes(proc)
+	return p.join(target, rest, proc)
+}
+
+// ownPipes gives the pipes of a user's command to the user of the copy, who can then open /dev/stdout.
+func (p *Plan) ownPipes(proc Process) {
+	for _, stream := range proc.Files {
 		if st := new(unix.Stat_t); unix.Fstat(int(stream), st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
 			_ = unix.Fchown(int(stream), int(p.User.UID), -1) // the descriptor works without it
 		}
 	}
-	return p.join(target, rest, proc)
 }
 
 // join starts a process in the namespaces of the process with the pidfd target.

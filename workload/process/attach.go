@@ -8,7 +8,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -31,19 +30,11 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if err != nil {
 		d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
 	}
-	p.terminal = c.Terminal
-	if uid := p.user.owner().UID; c.Terminal != "" && uid >= 0 {
-		if err := os.Chown(c.Terminal, uid, -1); err != nil { // so that the command can open the terminal by name
-			return workload.Exit{}, fmt.Errorf("run a command in %s: %w", spec.ID, err)
-		}
+	if err := p.takeTerminal(c.Terminal); err != nil {
+		return workload.Exit{}, err
 	}
-	h, err := d.startCheck(ctx, p, func(null *os.File, n int, nonce string) *syscall.ProcAttr {
-		p.out = [2]*os.File{null, null}
-		attr := p.attr(null, n, nonce)
-		attr.Files = []uintptr{c.Stdin.Fd(), c.Stdout.Fd(), c.Stderr.Fd()}
-		attr.Sys.Setctty = c.Terminal != ""
-		return attr
-	})
+	p.spec.Streams = &c
+	h, err := d.startCheck(ctx, p, p.attr)
 	if err != nil {
 		return workload.Exit{}, err
 	}
@@ -51,4 +42,15 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
 	}
 	return h.end(ctx)
+}
+
+// takeTerminal gives a terminal to the user, so that the command can open it by name. path may be empty.
+func (p *prepared) takeTerminal(path string) error {
+	p.terminal = path
+	if uid := p.user.owner().UID; path != "" && uid >= 0 {
+		if err := os.Chown(path, uid, -1); err != nil {
+			return fmt.Errorf("run a command in %s: %w", p.spec.ID, err)
+		}
+	}
+	return nil
 }

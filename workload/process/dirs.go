@@ -54,7 +54,7 @@ func makeDirs(dir string) error {
 }
 
 func (d dirs) copyDir(id workload.CopyID) string {
-	return filepath.Join(d.data, appsDir, id.App, strconv.Itoa(id.N))
+	return filepath.Join(d.data, appsDir, id.App, strconv.Itoa(id.Owner().N))
 }
 
 // StateDir implements workload.StateDirs.
@@ -66,7 +66,7 @@ func (d *Driver) StateDir(id workload.CopyID) string {
 // volumes, owned by the copy's user. The agent owns apps/<app>, so the entry <n>
 // can be trusted. Anything below it is under the copy's control.
 func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
-	id := spec.ID
+	id := spec.ID.Owner()
 	root, err := os.OpenRoot(filepath.Join(d.data, appsDir))
 	if err != nil {
 		return err

@@ -81,7 +81,12 @@ func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *prepared, err 
 	if err != nil {
 		return p, err
 	}
-	if p.out[0], p.out[1], err = open(spec.ID, p.user.owner()); err != nil {
+	if spec.Streams != nil {
+		err = p.takeTerminal(spec.Streams.Terminal)
+	} else {
+		p.out[0], p.out[1], err = open(spec.ID, p.user.owner())
+	}
+	if err != nil {
 		return p, err
 	}
 	d.cg.prepareGroup(p)
@@ -356,10 +361,13 @@ func (p *prepared) attr(null *os.File, n int, nonce string) *syscall.ProcAttr {
 	if p.cg != nil {
 		sys.UseCgroupFD, sys.CgroupFD = true, int(p.cg.Dir.Fd())
 	}
-	return &syscall.ProcAttr{
-		Dir: p.dir, Env: env, Sys: sys,
-		Files: []uintptr{null.Fd(), p.out[0].Fd(), p.out[1].Fd()},
+	attr := &syscall.ProcAttr{Dir: p.dir, Env: env, Sys: sys}
+	if c := p.spec.Streams; c != nil {
+		attr.Files, sys.Setctty = []uintptr{c.Stdin.Fd(), c.Stdout.Fd(), c.Stderr.Fd()}, c.Terminal != ""
+	} else {
+		attr.Files = []uintptr{null.Fd(), p.out[0].Fd(), p.out[1].Fd()}
 	}
+	return attr
 }
 
 // cloneSpec copies a spec, so that the caller's later changes do not affect it.

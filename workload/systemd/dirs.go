@@ -122,7 +122,7 @@ func sameFileSystem(a, b string) bool {
 
 // stateName is a copy's directory as PID 1 calls it (StateDirectory=).
 func (d dirs) stateName(id workload.CopyID) string {
-	return filepath.Join(d.apps, id.App, strconv.Itoa(id.N))
+	return filepath.Join(d.apps, id.App, strconv.Itoa(id.Owner().N))
 }
 
 // copyDir is a copy's own directory. For private users it is a link to a directory

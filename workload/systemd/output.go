@@ -23,6 +23,10 @@ import (
 // a function to call after the launch. PID 1 prefers the descriptors of pipes, which are open for
 // reading too. Systemd 252 closes them at the first exit, and opens the paths for each restart.
 func (s *slot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
+	if c := s.prep.spec.Streams; c != nil {
+		s.piped = true // there is no file to give to the user
+		return streams(*c), func() {}, nil
+	}
 	id := s.prep.spec.ID
 	stdout, stderr, err := d.out.Open(id, output.Self)
 	if err != nil {

@@ -92,7 +92,7 @@ func (d dirs) fetchState(id workload.CopyID) error {
 // findState returns where the directory of a copy is, and where it belongs. They differ
 // between a move of data_dir and the copy's next start.
 func (d dirs) findState(id workload.CopyID) (at, to string) {
-	own, name := d.stateName(id), filepath.Join(id.App, strconv.Itoa(id.N))
+	own, name := d.stateName(id), filepath.Join(id.App, strconv.Itoa(id.Owner().N))
 	for _, apps := range append([]string{d.apps}, d.earlier...) {
 		for _, area := range []string{"private", ""} {
 			if at := filepath.Join(varLib, area, apps, name); isDir(at) {

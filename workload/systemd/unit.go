@@ -86,7 +86,9 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*prepared, er
 		return nil, err
 	}
 	if p.image != nil {
-		p.image.argv = p.image.plan.Argv
+		if p.image.argv = p.image.plan.Argv; spec.Streams != nil {
+			p.image.terminal = spec.Streams.Terminal
+		}
 		if err := errors.Join(d.dirs.fetchState(spec.ID), d.dirs.scratch.Prepare(p.image.plan)); err != nil {
 			return nil, container.Explain(spec.ID, err)
 		}

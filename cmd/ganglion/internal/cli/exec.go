@@ -21,15 +21,17 @@ import (
 // unknown.
 const exitNotRun = 125
 
-// execCmd is one exec command.
+// execCmd is one exec or run command.
 type execCmd struct {
 	cli      *cli
+	verb     string
+	oneOff   *api.RunStart // nil for exec
 	stdin    bool
 	terminal bool
 }
 
 func execCommand(c *cli) *cobra.Command {
-	e := &execCmd{cli: c}
+	e := &execCmd{cli: c, verb: "exec"}
 	cmd := &cobra.Command{
 		Use: "exec [-it] APP[/COPY] -- COMMAND…", Short: "Run a command beside a copy, wherever that runs",
 		Long: `Runs a command as the copy runs: as its user, with its environment, directory and
@@ -74,28 +76,32 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 	if e.terminal {
 		restore, err := e.rawTerminal(&start)
 		if err != nil {
-			return usagef("exec %s: %w", t, err)
+			return usagef("%s %s: %w", e.verb, t, err)
 		}
 		defer restore()
 	}
 	go e.send(ctx, w, start) // ends with the pipe or the process: a terminal read cannot be cancelled
-	out, err := e.cli.mesh().Exec(ctx, t.String(), r)
+	begin := e.cli.mesh().Exec
+	if e.oneOff != nil {
+		begin = e.cli.mesh().Run
+	}
+	out, err := begin(ctx, t.String(), r)
 	if err != nil {
-		return &exitError{exitNotRun, fmt.Errorf("exec %s: %w", t, err)}
+		return &exitError{exitNotRun, fmt.Errorf("%s %s: %w", e.verb, t, err)}
 	}
 	defer out.Close()
 	end, err := e.receive(out)
 	switch {
 	case ctx.Err() != nil:
-		return &exitError{exitNotRun, fmt.Errorf("exec %s: interrupted, and the command with it", t)}
+		return &exitError{exitNotRun, fmt.Errorf("%s %s: interrupted, and the command with it", e.verb, t)}
 	case isCode(err, api.CodeDenied):
-		return &exitError{exitNotRun, fmt.Errorf("exec %s: the command was ended: %w", t, err)}
+		return &exitError{exitNotRun, fmt.Errorf("%s %s: the command was ended: %w", e.verb, t, err)}
 	case err != nil:
-		return &exitError{exitNotRun, fmt.Errorf("exec %s: the connection broke, and the command ended with it: %w", t, err)}
+		return &exitError{exitNotRun, fmt.Errorf("%s %s: the connection broke, and the command ended with it: %w", e.verb, t, err)}
 	case end.Error != "":
-		return &exitError{exitNotRun, fmt.Errorf("exec %s: %s", t, end.Error)}
+		return &exitError{exitNotRun, fmt.Errorf("%s %s: %s", e.verb, t, end.Error)}
 	case end.Signal != "":
-		return &exitError{end.Code, fmt.Errorf("exec %s: the command was ended by %s", t, end.Signal)}
+		return &exitError{end.Code, fmt.Errorf("%s %s: the command was ended by %s", e.verb, t, end.Signal)}
 	case end.Code != 0:
 		return &exitError{end.Code, errors.New("")}
 	}
@@ -125,7 +131,11 @@ func terminalSize() api.ExecSize {
 
 // send sends the command, the input, and each new size of the terminal.
 func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
-	if api.WriteJSONFrame(w, api.FrameStart, start) != nil {
+	first := any(start)
+	if e.oneOff != nil {
+		e.oneOff.ExecStart, first = start, e.oneOff
+	}
+	if api.WriteJSONFrame(w, api.FrameStart, first) != nil {
 		return
 	}
 	if start.Terminal {

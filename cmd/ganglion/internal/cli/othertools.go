@@ -21,7 +21,6 @@ var otherWords = map[string]func(words []string) string{
 	"up":        applyHint,
 	"deploy":    applyHint,
 	"create":    applyHint,
-	"run":       applyHint,
 	"down":      func(w []string) string { return use("stop", "APP", w) + ", or to remove it " + use("delete", "APP", w) },
 	"kill":      func(w []string) string { return use("stop", "APP", w) },
 	"rm":        removeHint,
@@ -47,7 +46,7 @@ var otherWords = map[string]func(words []string) string{
 	"swarm":  always("ganglion init on the first host, and the ganglion join that it prints on the others"),
 	"info":   always("ganglion mesh or ganglion hosts"),
 	"images": always("ganglion image list"),
-	"build":  always("docker build, and then docker save NAME | ganglion image push NAME"),
+	"build":  always("ganglion apply PATH with a build block in run, or docker save NAME | ganglion image push NAME"),
 	"pull":   always("ganglion apply PATH, which fetches the image that run.image names"),
 	"update": always("ganglion apply PATH with the changed file"),
 	"edit": func(w []string) string {

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// postOneOff begins a one-off. Its host ends it, also if no command arrives.
+func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
+	n, err := copyNumber(r)
+	if err != nil {
+		return nil, err
+	}
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	app, ok := state.App(r.PathValue("app"))
+	if !ok {
+		return nil, api.Errorf(api.CodeNotFound, "no app %q in mesh %s (ganglion status)", clip.Text(r.PathValue("app")), state.MeshName())
+	}
+	o, why := planner.PlaceOneOff(state, obs, app, n)
+	if why != "" {
+		return nil, api.Errorf(api.CodeRejected, "%s", why)
+	}
+	res, err := commit(r, s.raft, topology.Command{BeginOneOff: new(o)})
+	o.ID = res.Revision
+	return o, err
+}
+
+// postEndOneOff ends a one-off of the calling host.
+func (s *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
+	var req topology.EndOneOff
+	if err := decodeAgents(body, &req); err != nil {
+		return nil, err
+	}
+	if _, err := s.access.onlyFor(r, req.Host, "end a one-off"); err != nil {
+		return nil, err
+	}
+	res, err := commit(r, s.raft, topology.Command{EndOneOff: &req})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}
+
+// postRun forwards both streams of a one-off to its host.
+func (s *outputAPI) postRun(w http.ResponseWriter, r *http.Request) {
+	duplex(w, r)
+	defer endInput(w)
+	app := r.PathValue("app")
+	s.relayTo(w, r, "run a command of "+clip.Text(app), r.PathValue("host"), "/v1/local/one-offs/"+url.PathEscape(app)+"/"+url.PathEscape(r.PathValue("id")))
+}
+
+// postLocalRun runs the command of a one-off of this host. When the client goes, the command ends.
+func (s *outputAPI) postLocalRun(w http.ResponseWriter, r *http.Request) {
+	duplex(w, r)
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	var start api.RunStart
+	if kind, data, unread := api.ReadFrame(r.Body); err != nil || unread != nil || kind != api.FrameStart || json.Unmarshal(data, &start) != nil {
+		api.WriteError(w, api.Errorf(api.CodeInvalid, "the request does not say what to run"))
+		return
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.WriteHeader(http.StatusOK)
+	out := &frames{w: flushing{w}}
+	_ = http.NewResponseController(w).Flush() // seen at the next write
+	o := copies.OneOff{ID: id, App: r.PathValue("app"), Env: start.Env, User: start.User, Entrypoint: start.Entrypoint}
+	o.Begins = func(owner workload.CopyID) {
+		command, by := start.Command, requester(r)
+		if start.Entrypoint != nil {
+			command = append([]string{*start.Entrypoint}, command...)
+		}
+		s.log.Info("a user runs a one-off command", "copy", owner.String(), "by", by)
+		s.emit(events.New(events.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
+			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
+		}))
+	}
+	o.Waits = func(why string) { _ = out.put(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // the client has gone
+	out.json(api.FrameEnd, attach(r.Context(), start.ExecStart, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+		return s.copies.RunOneOff(ctx, o, c)
+	}))
+}

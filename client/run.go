@@ -1,0 +1,32 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"io"
+	"net/url"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Run runs a one-off command in the setting of an app, or of a copy such as "db/1". The app need not
+// be running. The streams are those of Exec, but the first frame of in is an api.RunStart. The
+// command ends with ctx, or with the end of in.
+func (c *Client) Run(ctx context.Context, target string, in io.ReadCloser) (io.ReadCloser, error) {
+	agent, err := c.agent()
+	if err != nil {
+		return nil, err
+	}
+	app, n, _ := strings.Cut(target, "/")
+	path := "/v1/one-offs/" + url.PathEscape(app)
+	if n != "" {
+		path += "?copy=" + url.QueryEscape(n)
+	}
+	o, err := postKeyed[topology.OneOff](ctx, c, path, rand.Text(), struct{}{})
+	if err != nil {
+		return nil, err
+	}
+	out, err := agent.Run(ctx, o, in)
+	return out, knownRoute(err)
+}

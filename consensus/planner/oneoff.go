@@ -1,0 +1,77 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// PlaceOneOff chooses the copy in whose setting a one-off runs, and its host. That is copy n, or
+// with a nil n the first copy on a host that answers. It returns why there is none.
+func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App, n *int) (o topology.OneOff, why string) {
+	var known []topology.OneOff
+	for _, p := range s.PlacementsOf(app.Spec.Name) {
+		if !p.Surge && p.Host != "" {
+			known = append(known, topology.OneOff{App: p.App, N: p.N, Host: p.Host})
+		}
+	}
+	for _, h := range app.Homes {
+		if app.KeepsData() {
+			known = append(known, topology.OneOff{App: app.Spec.Name, N: h.N, Host: h.Host})
+		}
+	}
+	if n != nil {
+		if known = slices.DeleteFunc(known, func(o topology.OneOff) bool { return o.N != *n }); len(known) == 0 && *n != 0 {
+			return o, fmt.Sprintf("it has no copy %d", *n)
+		}
+	}
+	if len(known) == 0 {
+		if o, why = chooseForOneOff(s, obs, app); why != "" {
+			return o, why
+		}
+		known = append(known, o)
+	}
+	for _, o := range known {
+		switch h := obs.Hosts[o.Host]; {
+		case !h.Alive:
+			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
+		case topology.RetentionLevel+h.LevelsBehind > topology.Level:
+			why = fmt.Sprintf("host %s runs an earlier release; upgrade it", o.Host)
+		default:
+			return o, ""
+		}
+	}
+	return o, why
+}
+
+// chooseForOneOff returns the host that would get the first copy of an app that has none.
+func chooseForOneOff(s *topology.State, obs topology.Observations, app topology.App) (o topology.OneOff, why string) {
+	o.App = app.Spec.Name
+	for _, name := range app.Spec.Partners() {
+		partner, _ := s.App(name)
+		if h, ok := partner.Home(0); ok && partner.KeepsData() {
+			o.Host = h.Host
+		} else if p, ok := s.Placement(topology.CopyKey{App: name}); ok {
+			o.Host = p.Host
+		}
+		if o.Host != "" {
+			return o, ""
+		}
+	}
+	view := newMeshView(s, obs)
+	sc := &scheduler{view, newFailureGate(view)}
+	for _, a := range view.apps {
+		if a.Spec.Name != o.App {
+			continue
+		}
+		n := a.need(topology.CopyKey{App: o.App}, a.Version, nil)
+		n.ports, n.statics = nil, 0 // a one-off takes none
+		if h := sc.choose(n); h != nil {
+			o.Host = h.Name
+			return o, ""
+		}
+		return o, "no host takes it: " + sc.refusal(n)
+	}
+	return o, "no host takes it"
+}
