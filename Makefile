@@ -15,7 +15,7 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images docker firewalls qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects docker firewalls qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak docker firewalls qemu package packages
@@ -112,6 +112,10 @@ mirrors: deps
 # All nine container images, with both drivers; make test runs five of them.
 images: deps
 	$(GO) test -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
+
+# Three Compose projects of real software, in images that buildah makes, on one host and on three.
+projects: deps
+	$(GO) test -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker:

@@ -1,0 +1,3 @@
+// Package projects tests Compose projects of real software, and one-off commands, on real meshes with
+// both drivers. It has only tests.
+package projects
