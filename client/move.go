@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/statustext"
 )
 
@@ -28,6 +29,9 @@ func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (
 func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 	if len(list) == 0 {
 		return failed(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
+	}
+	if g := list[0].Group; g != nil {
+		return judgeGroupMove(m, list[0])
 	}
 	var own, there *CopyStatus
 	for i, cp := range list[0].Copies {
@@ -58,4 +62,24 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 		return verdict{wait: statustext.Copy(*own)}
 	}
 	return verdict{wait: statustext.NotSteady(list[0])}
+}
+
+// judgeGroupMove checks the progress of the move of a group. It is done when all copies have started
+// on the target host, and the one that the user named is ready.
+func judgeGroupMove(m api.MoveResponse, st AppStatus) verdict {
+	g := st.Group
+	switch {
+	case g.To != "":
+		return verdict{wait: statustext.Group(g), mark: fmt.Sprint(g.Bytes, g.Why)}
+	case g.Host != m.To:
+		return failed(OutcomeFailed, st, "its group stays on %s: %s", g.Host, cmp.Or(g.Why, "the move was ended by somebody else"))
+	case g.Starting != "":
+		return verdict{wait: g.Starting + " starts on " + m.To}
+	}
+	for _, cp := range st.Copies {
+		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
+			return verdict{wait: statustext.Copy(cp)}
+		}
+	}
+	return verdict{done: true, result: Result{Moved: m.Copy}}
 }

@@ -19,6 +19,9 @@ func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequ
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
 	judge := func(_ context.Context, list []AppStatus) verdict { return judgeRecovery(resp, list) }
+	if len(resp.Group) > 0 { // the mesh may have chosen another member
+		app, _ = splitTarget(resp.Copy)
+	}
 	return newChange(c, resp, knownRoute(err), goal{app: app, judge: judge, renews: true, limit: limit{timeout: 10 * time.Minute}})
 }
 
@@ -31,6 +34,8 @@ func judgeArrival(r api.RecoverResponse, list []AppStatus) verdict {
 	for _, d := range st.Data {
 		switch {
 		case d.Copy != r.Copy:
+		case d.Moving != nil && st.Group != nil:
+			return verdict{wait: statustext.Group(st.Group), mark: fmt.Sprint(st.Group.Bytes, st.Group.Why)}
 		case d.Moving != nil:
 			return verdict{wait: statustext.Moving(d), mark: fmt.Sprint(d.Moving.Bytes)}
 		case d.Number < r.Revision:

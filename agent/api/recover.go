@@ -28,6 +28,10 @@ type RecoverResponse struct {
 	Taken    time.Time `json:"taken"`            // the time of the data
 	Holder   string    `json:"holder,omitempty"` // has the mirror
 	Backup   *Backup   `json:"backup,omitempty"`
+	// Group lists the apps that stop and start with the copy, if its app is in a group.
+	Group []string `json:"group,omitempty"`
+	// Waits names a member of that group whose data has no source yet, and the remedy.
+	Waits string `json:"waits,omitempty"`
 }
 
 // BackupResponse is the answer of POST /v1/apps/{app}/backup.

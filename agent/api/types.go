@@ -457,6 +457,8 @@ type MoveResponse struct {
 	To       string `json:"to"`
 	// Left lists large data of an app without volumes, which stays on From.
 	Left []topology.AppData `json:"left,omitempty"`
+	// Group lists the apps that move together, if the app is in a group.
+	Group []string `json:"group,omitempty"`
 }
 
 // DrainRequest is the body of POST /v1/hosts/{host}/drain; it may be absent.

@@ -33,10 +33,13 @@ func (k *Keeper) Serve(ctx context.Context, host string, id uint64) (http.Handle
 		return k.serveMirror(copy, from.ID), nil
 	}
 	j := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == copy })
-	if j < 0 {
-		return nil, ErrNotOrdered
+	switch o := s.Transfers[i]; {
+	case j >= 0:
+		return k.source(ctx, s.Assignments[j])
+	case o.Data.ID != 0: // a member of a group, whose data moves even if it does not run
+		return k.source(ctx, topology.Assignment{Placement: topology.Placement{App: o.App, N: o.N}, Spec: o.Spec, Data: o.Data, Checkpoint: o.Checkpoint})
 	}
-	return k.source(ctx, s.Assignments[j])
+	return nil, ErrNotOrdered
 }
 
 // source returns a handler that serves the data of a local copy.

@@ -37,6 +37,7 @@ var admitted = map[string]string{
 	"topology.CopyObs":         "Version State SmokeEnd",
 	"topology.CopyStatus":      "ID Host Addr Version State Role WaitsFor",
 	"topology.Data":            "Origin",
+	"topology.GroupStatus":     "Apps Host To Starting",
 	"topology.HeldLease":       "App Boot",
 	"topology.Home":            "Host HostID",
 	"topology.Host":            "Name ID Drain",

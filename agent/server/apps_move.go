@@ -29,6 +29,9 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkGroupCovered(r, state, "move", app); err != nil {
+		return nil, err
+	}
 	if _, ok := state.Host(req.Host); !ok {
 		return nil, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
 	}
@@ -36,16 +39,45 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
 	from, _ := state.Placement(key)
-	if a, _ := state.App(app); len(a.Spec.Volumes) > 0 && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
+	a, _ := state.App(app)
+	hasData := a.KeepsData()
+	if g := state.Group(app); g != nil {
+		if homes := state.HomesOf(g); len(homes) > 0 && !state.Stranded(homes[0].Home) {
+			hasData, from.Host = true, homes[0].Host
+		}
+	}
+	if hasData && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
 		way := "begin without the data: ganglion move " + key.String() + " " + req.Host + " --empty"
-		if _, err := planner.Recovery(state, obs, topology.MoveCopy{App: app, N: key.N, Host: req.Host}); err == nil {
+		mirrored := mirroredMember(state, key)
+		if _, err := planner.Recovery(state, obs, topology.MoveCopy{App: mirrored.App, N: mirrored.N, Host: req.Host}); err == nil {
 			way = "start from the mirror: ganglion move " + key.String() + " " + req.Host + " --from-mirror"
 		}
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host, or %s", key, from.Host, way)
 	}
 	left := slices.DeleteFunc(s.view.undeclared(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
-	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left}, err
+	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: membersOf(state, app)}, err
+}
+
+// membersOf returns the apps in the group of an app, or nil.
+func membersOf(state *topology.State, app string) []string {
+	if g := state.Group(app); g != nil {
+		return g.Apps
+	}
+	return nil
+}
+
+// mirroredMember returns a copy, or else the first one of its group that has a mirror.
+func mirroredMember(state *topology.State, key topology.CopyKey) topology.CopyKey {
+	g := state.Group(key.App)
+	if g == nil {
+		return key
+	}
+	homes := slices.DeleteFunc(state.HomesOf(g), func(h topology.AppHome) bool { return len(h.Holders) == 0 })
+	if len(homes) == 0 || slices.ContainsFunc(homes, func(h topology.AppHome) bool { return h.Key() == key }) {
+		return key
+	}
+	return homes[0].Key()
 }
 
 // copyToMove returns copy n, or the only copy of the app if n is nil.
@@ -56,6 +88,14 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 	}
 	if n != nil {
 		return topology.CopyKey{App: app, N: *n}, nil
+	}
+	if state.Group(app) != nil { // all its copies move
+		for _, p := range state.PlacementsOf(app) {
+			if !p.Surge {
+				return p.Key(), nil
+			}
+		}
+		return topology.CopyKey{App: app}, nil
 	}
 	if a.Spec.PerHost && !slices.ContainsFunc(a.Homes, state.Stranded) {
 		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has a copy on every host (per_host)", app)

@@ -37,7 +37,15 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	key, err := copyToRecover(state, r.PathValue("app"), n)
+	name := r.PathValue("app")
+	if err := checkGroupCovered(r, state, "recover", name); err != nil {
+		return nil, err
+	}
+	if state.Group(name) != nil && req.Backup == nil { // any member stands for the group
+		mirrored := mirroredMember(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
+		name, n = mirrored.App, &mirrored.N
+	}
+	key, err := copyToRecover(state, name, n)
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +69,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
+	resp.Group, resp.Waits = membersOf(state, key.App), planner.RecoveryWaits(state, obs, move)
 	if req.DryRun {
 		return resp, nil
 	}
@@ -77,9 +86,11 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 		return topology.CopyKey{}, api.Errorf(api.CodeNotFound, "recover app %q: no such app in mesh %s; apply its declaration first", app, state.MeshName())
 	case n != nil:
 		return topology.CopyKey{App: app, N: *n}, nil
+	case !a.KeepsData() && len(a.Spec.Volumes) > 0:
+		return topology.CopyKey{}, api.Errorf(api.CodeRejected, "recover app %s: its volumes have the files of another app; name that app (ganglion status %[1]s)", app)
 	case len(a.Homes) == 0:
 		return topology.CopyKey{}, api.Errorf(api.CodeRejected, "recover app %s: it has no volume, or was never placed (ganglion status %[1]s)", app)
-	case len(a.Homes) > 1:
+	case len(a.Homes) > 1 && slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared }):
 		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "recover app %s: %d copies have data; name one, as in %[1]s/%[3]d (ganglion volume list %[1]s)", app, len(a.Homes), a.Homes[0].N)
 	}
 	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil

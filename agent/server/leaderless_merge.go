@@ -25,6 +25,9 @@ func staleStatuses(state *topology.State, answers map[string][]topology.AppStatu
 	apps := map[string]*topology.AppStatus{}
 	for _, st := range planner.Status(state, obs) {
 		st.Data, st.OneHost = nil, "" // both rest on the reports to a leader
+		if g := st.Group; g != nil {
+			st.Group = &topology.GroupStatus{Apps: g.Apps, Host: g.Host}
+		}
 		for i := range st.Copies {
 			c := &st.Copies[i]
 			c.NoPlace, c.WaitsFor, c.Stays, c.Token = "", "", "", 0

@@ -92,6 +92,9 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 				return denied(op, "add app "+app.Name+" to the external network "+name)
 			}
 		}
+		if err := permitGroup(op, state, app); err != nil {
+			return err
+		}
 		// A target sends its credentials to further hosts, and they open the backups of all apps.
 		had, _ := stored.Spec.Backup()
 		if b, ok := app.Backup(); ok && b.To != had.To {

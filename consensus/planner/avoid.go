@@ -178,7 +178,7 @@ func (x party) yield(to party) {
 
 // moving reports whether a party's copies have begun to leave the host, or are marked to.
 func (x party) moving() bool {
-	return !x.app.KeepsData() && !x.app.IsJob() && slices.ContainsFunc(x.copies, func(c *copyPlan) bool {
+	return !x.app.KeepsData() && x.app.group == nil && !x.app.IsJob() && slices.ContainsFunc(x.copies, func(c *copyPlan) bool {
 		return c.yieldsTo != nil || c.Leaving != "" ||
 			slices.ContainsFunc(x.app.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N })
 	})
@@ -197,6 +197,8 @@ func (p *avoidPlanner) stayReason(x, other party) string {
 		return "it runs on each host (per_host)"
 	case a.Spec.PerHost:
 		return ""
+	case a.group != nil:
+		return "its " + a.group.String() + " is there, and only ganglion move takes that along"
 	case a.KeepsData() || len(x.copies) == 0:
 		return "its data is there, and only ganglion move takes it along"
 	}

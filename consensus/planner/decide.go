@@ -45,6 +45,7 @@ type planner struct {
 	lostHosts    *lostHostPlanner
 	jobs         *jobPlanner
 	rollouts     *rolloutPlanner
+	groups       *groupPlanner
 }
 
 func newPlanner(s *topology.State, obs topology.Observations) *planner {
@@ -67,6 +68,7 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	p.lostHosts = &lostHostPlanner{gate, sc, d, p.leases, p.placements}
 	p.jobs = &jobPlanner{view, gate, sc, d, p.moves, p.placements, p.lostHosts}
 	p.rollouts = &rolloutPlanner{view, sc, d, p.surge, p.moves}
+	p.groups = &groupPlanner{view, gate, sc, d, p.jobs}
 	return p
 }
 
@@ -79,7 +81,11 @@ func (p *planner) decide() Decision {
 	}
 	p.stages.plan()
 	p.avoids.plan()
+	p.groups.plan()
 	for _, a := range p.view.apps {
+		if a.held() {
+			continue
+		}
 		p.recoveries.plan(a)
 		p.mirrors.plan(a)
 		if a.IsJob() {
@@ -102,7 +108,10 @@ func (p *planner) decide() Decision {
 	}
 	// New copies are placed in a second pass, so that they cannot take the room of copies that
 	// lost their host.
-	for _, a := range p.view.fillOrder() {
+	for _, a := range p.view.groupsTogether(p.view.fillOrder()) {
+		if a.held() {
+			continue
+		}
 		if a.IsJob() {
 			p.jobs.nextRun(a)
 			p.jobs.expire(a)

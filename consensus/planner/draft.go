@@ -13,6 +13,8 @@ type draft struct {
 	gate *failureGate
 
 	ops       []op
+	together  int                   // so many ops must be in one command, even beyond maxOps
+	homes     []topology.Rehomed    // of members of groups that have no placement
 	rollouts  []topology.SetRollout // at most one for each app
 	runs      []topology.RunRecord
 	expired   []string // finished jobs to delete
@@ -63,6 +65,9 @@ func (d *draft) put(a *appPlan, c *copyPlan, next topology.Placement, reason str
 	next.Stopped = a.Stops(next)
 	c.Placement, c.host = next, d.view.byName[next.Host]
 	c.host.take(a, next)
+	if g := a.group; g != nil && !g.pinned() {
+		g.site = c.host
+	}
 	c.touched, c.known, c.seen, c.ready, c.settled, c.spent, c.noPlace = true, false, false, false, false, false, ""
 	d.ops = append(d.ops, op{put: &next, grant: d.grantFor(a, next), move: move})
 	a.spreads = nil
@@ -126,6 +131,9 @@ func (d *draft) grantFor(a *appPlan, next topology.Placement) *topology.Grant {
 	return g
 }
 
+// keepTogether puts all ops so far into the next Place, because no part of a group's move is consistent.
+func (d *draft) keepTogether() { d.together = len(d.ops) }
+
 func (d *draft) full() bool { return len(d.ops) >= maxOps }
 
 // setRollout records the next state of an app's rollout. The last call of a decision wins.
@@ -178,7 +186,7 @@ func (d *draft) wake(delay time.Duration) {
 // decision turns the draft into commands. Placements beyond maxOps are left for the next
 // decision; any prefix of the ops is consistent.
 func (d *draft) decision() Decision {
-	if ops := d.ops[:min(len(d.ops), maxOps)]; len(ops) > 0 {
+	if ops := d.ops[:min(len(d.ops), max(maxOps, d.together))]; len(ops)+len(d.homes) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{Place: d.placeCommand(ops)})
 	}
 	for _, x := range d.transfers {
@@ -219,7 +227,7 @@ func (d *draft) decision() Decision {
 
 // placeCommand combines ops into one Place, and records the moves among them.
 func (d *draft) placeCommand(ops []op) *topology.Place {
-	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.returned}
+	place := &topology.Place{Expect: d.view.state.Revision(), Unfit: d.unfit, Returned: d.returned, Rehomed: d.homes}
 	if d.givesUp != "" {
 		place.Repaid = d.view.obs.Repaid
 	}

@@ -14,7 +14,7 @@ const stableAgain = 10 * time.Minute
 // everywhere.
 func (a *appPlan) giveUpReason(c *copyPlan) string {
 	ended := a.Rollout.Outcome == topology.OutcomeDone || a.Rollout.Outcome == topology.OutcomeRolledBack
-	if !ended && !a.rollingBack() || !c.stuck() || a.KeepsData() {
+	if !ended && !a.rollingBack() || !c.stuck() || a.KeepsData() || a.group != nil {
 		return ""
 	}
 	if len(c.failedHosts()) >= topology.MaxTried || c.leaseless() { // without its lease it need not run

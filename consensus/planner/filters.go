@@ -26,6 +26,7 @@ type need struct {
 	paced   bool           // skip hosts that are busy starting other copies
 	busy    bool           // set by choose if it skipped such a host
 	home    *topology.Home // the host that has its data; nil: it may have any
+	group   *groupPlan     // with which it runs; nil: it may have any host
 	goal    string         // the host to which a user moves it; empty: any
 	stays   *hostPlan      // the host on which it may stay beside a rival; may be nil
 	ranks   *ranking       // spares choose its pass over all hosts; may be nil
@@ -40,7 +41,7 @@ type levelCase struct {
 }
 
 func (a *appPlan) need(key topology.CopyKey, version string, keep map[string]int) *need {
-	n := &need{app: a, key: key, spec: a.Versions[version], keep: keep}
+	n := &need{app: a, key: key, spec: a.Versions[version], keep: keep, group: a.group}
 	if h, ok := a.Home(key.N); ok && a.KeepsData() {
 		n.home = &h
 	}
@@ -193,11 +194,19 @@ func (h *hostPlan) noNetwork() topology.NoNetwork {
 
 // refuses returns why a host cannot have the copy, or "".
 func (h *hostPlan) refuses(n *need) string {
-	for _, list := range [][]filter{hostFilters, capacityFilters} {
-		for i := range list {
-			if !list[i].check(n, h) {
-				return list[i].explain(n, h)
-			}
+	if why := firstRefusal(hostFilters, n, h); why != "" {
+		return why
+	}
+	if !n.groupAllows(h) {
+		return n.groupRefuses(h)
+	}
+	return firstRefusal(capacityFilters, n, h)
+}
+
+func firstRefusal(list []filter, n *need, h *hostPlan) string {
+	for i := range list {
+		if !list[i].check(n, h) {
+			return list[i].explain(n, h)
 		}
 	}
 	return ""
@@ -213,8 +222,12 @@ func (h *hostPlan) accepts(n *need) bool {
 	return h.hasRoomFor(n)
 }
 
-// hasRoomFor reports whether there is room for the copy, whatever the host's state.
+// hasRoomFor reports whether there is room for the copy, whatever the host's state. A copy has
+// none away from its group, so that it gets no new version there.
 func (h *hostPlan) hasRoomFor(n *need) bool {
+	if !n.groupAllows(h) {
+		return false
+	}
 	for i := range capacityFilters {
 		if !capacityFilters[i].check(n, h) {
 			return false
@@ -267,6 +280,9 @@ func (sc *scheduler) refusal(n *need) string {
 	if len(sc.view.hosts) == 0 {
 		return "the mesh has no hosts"
 	}
+	if n.group.pinned() {
+		return sc.groupWaitReason(n)
+	}
 	if n.home != nil {
 		return sc.dataWaitReason(n)
 	}
@@ -283,6 +299,11 @@ func refusalHere(a *appPlan, c *copyPlan, n *need) string {
 
 // refusalExcept sums up why no host but own can have the copy.
 func (sc *scheduler) refusalExcept(n *need, own *hostPlan) string {
+	return sc.sumUp(own, func(h *hostPlan) string { return h.refuses(n) })
+}
+
+// sumUp sums up the refusals of all hosts but own.
+func (sc *scheduler) sumUp(own *hostPlan, refuses func(*hostPlan) string) string {
 	var order []string
 	times, asked := map[string]int{}, 0
 	for _, h := range sc.view.hosts {
@@ -290,7 +311,7 @@ func (sc *scheduler) refusalExcept(n *need, own *hostPlan) string {
 			continue
 		}
 		asked++
-		why := h.refuses(n)
+		why := refuses(h)
 		if times[why] == 0 {
 			order = append(order, why)
 		}

@@ -33,7 +33,7 @@ func (n *need) mayHaveData(h *hostPlan) bool { return n.home == nil || n.home.Is
 // releaseHome lets a copy begin without its data, if the host that has it is lost and the app's
 // volumes allow that.
 func (sc *scheduler) releaseHome(n *need) {
-	if n.home == nil || !n.app.BeginsWithout(*n.home) {
+	if n.home == nil || n.group != nil || !n.app.BeginsWithout(*n.home) {
 		return
 	}
 	h := sc.view.homeHost(n.home)
@@ -79,6 +79,9 @@ type transferPlanner struct {
 
 // plan advances each transfer of an app by one step.
 func (p *transferPlanner) plan(a *appPlan) {
+	if a.group != nil {
+		return
+	}
 	for _, c := range a.copies {
 		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !c.touched && !p.draft.full() {
 			if why := p.step(a, c, x); why != "" {
@@ -151,7 +154,7 @@ func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer)
 // transferring reports whether the data of a copy is on its way to another host.
 func (v *meshView) transferring(c *copyPlan) bool {
 	_, ok := v.state.Transfer(c.Key())
-	return ok
+	return ok || c.app.group != nil && len(c.app.group.moves) > 0
 }
 
 // newCheckpoints returns the reported checkpoints that the state lacks.

@@ -79,8 +79,11 @@ func (sb *statusBuilder) moving(key topology.CopyKey) *topology.Moving {
 func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
+		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.site {
+			return a.group.tryHost(h, false)
+		}
 		i, ok := findCopy(a.copies, key.N)
-		if h := view.byName[host]; a.Spec.Name == key.App && ok && h != nil && h != a.copies[i].host {
+		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
 			return h.refuses(a.freeNeed(a.copies[i]))
 		}
 	}
@@ -100,8 +103,22 @@ func Evacuation(s *topology.State, obs topology.Observations, host string) (move
 	view := newMeshView(s, obs)
 	sc := &scheduler{view, newFailureGate(view)}
 	own := view.byName[host]
+	for _, g := range view.groups {
+		if len(g.homes) == 0 || len(g.moves) > 0 || g.site != own || own == nil {
+			continue
+		}
+		key, to := g.homes[0].Key(), sc.otherHost(g)
+		if to == nil {
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.otherHostRefusal(g)})
+			continue
+		}
+		for _, c := range g.copies() {
+			to.take(c.app, c.app.looseNeed(c.N, c.Version, c.Ports).placeOn(to, c.Version))
+		}
+		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
+	}
 	for _, a := range view.apps {
-		if !a.KeepsData() || a.Spec.PerHost || own == nil {
+		if !a.KeepsData() || a.Spec.PerHost || a.group != nil || own == nil {
 			continue
 		}
 		for _, c := range a.copies {

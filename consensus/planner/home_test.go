@@ -36,34 +36,40 @@ func newHomeWorld(t *testing.T, apps ...intent.App) *homeWorld {
 func (w *homeWorld) settle() Decision {
 	w.T.Helper()
 	for range 50 {
-		for name, o := range w.obs.Hosts {
-			if !o.Alive {
-				continue
-			}
-			slice := w.State.AssignmentsOf(name)
-			o.Slice, o.Copies, o.Transfers = slice.Index, map[CopyKey]CopyObs{}, map[uint64]TransferObs{}
-			for _, a := range slice.Assignments {
-				c := idealReport(&a.Placement, CopyObs{})
-				c.DataBytes = 120_000_000
-				o.Copies[a.Placement.Key()] = c
-			}
-			for _, x := range slice.Transfers {
-				o.Transfers[x.ID] = TransferObs{Synced: true, Done: x.Final}
-			}
-			w.obs.Hosts[name] = o
-		}
-		w.obs.Leases = simulatedLeases(w.State, w.obs)
-		d := Decide(w.State, w.obs)
 		before := w.State
-		for _, c := range d.Commands {
-			w.Must(c)
-		}
-		if w.State == before {
+		if d := w.round(); w.State == before {
 			return d
 		}
 	}
 	w.T.Fatal("the mesh does not come to rest")
 	return Decision{}
+}
+
+// round lets the hosts that are up follow their assignments, and commits one decision.
+func (w *homeWorld) round() Decision {
+	w.T.Helper()
+	for name, o := range w.obs.Hosts {
+		if !o.Alive {
+			continue
+		}
+		slice := w.State.AssignmentsOf(name)
+		o.Slice, o.Copies, o.Transfers = slice.Index, map[CopyKey]CopyObs{}, map[uint64]TransferObs{}
+		for _, a := range slice.Assignments {
+			c := idealReport(&a.Placement, CopyObs{})
+			c.DataBytes = 120_000_000
+			o.Copies[a.Placement.Key()] = c
+		}
+		for _, x := range slice.Transfers {
+			o.Transfers[x.ID] = TransferObs{Synced: true, Done: x.Final || x.Source.Snapshot != ""}
+		}
+		w.obs.Hosts[name] = o
+	}
+	w.obs.Leases = simulatedLeases(w.State, w.obs)
+	d := Decide(w.State, w.obs)
+	for _, c := range d.Commands {
+		w.Must(c)
+	}
+	return d
 }
 
 func (w *homeWorld) lose(host string) {

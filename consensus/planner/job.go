@@ -65,12 +65,16 @@ func (p *jobPlanner) conclude(a *appPlan, c *copyPlan) bool {
 	case c.seen && c.obs.Failed && c.obs.State == topology.CopyFailed:
 		r.Outcome = topology.RunFailed
 	case a.Spec.Restart.Never && a.replace && a.lost(c.host) && !a.frozen && !p.gate.blocks():
-		r.Outcome, r.Why = topology.RunFailed, "host "+c.Host+" is lost, and restart.limit = 0 allows no other try"
+		r.Outcome, r.Why = topology.RunFailed, neverAgain(c)
 	default:
 		return false
 	}
 	p.draft.runs = append(p.draft.runs, r)
 	return true
+}
+
+func neverAgain(c *copyPlan) string {
+	return "host " + c.Host + " is lost, and restart.limit = 0 allows no other try"
 }
 
 // unixNow returns the time to record, or 0 if it is unknown.
@@ -118,7 +122,7 @@ func (p *jobPlanner) nextRun(a *appPlan) {
 		p.placeRun(a)
 		return
 	}
-	if a.frozen {
+	if a.frozen || a.groupMoves() {
 		return
 	}
 	p.placements.repairPorts(a)
@@ -269,6 +273,10 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 	key := topology.CopyKey{App: a.Spec.Name}
 	if a.awaited != nil && a.Job.Run.Version == a.Version {
 		p.draft.unplaced(key, a.awaitedWhy())
+		return
+	}
+	if g := a.group; g != nil && g.closing {
+		p.draft.unplaced(key, "its "+g.String()+" moves to host "+g.to.Name)
 		return
 	}
 	var old *copyPlan

@@ -41,6 +41,8 @@ func (a *appPlan) awayWhy(h *hostPlan) string {
 		return why
 	case a.KeepsData() && !a.Spec.BeginsEmpty():
 		return why + "; the copy waits for " + h.Name + ", " + hasDataText
+	case a.group != nil && !a.group.beginsEmpty():
+		return why + "; the copy waits for " + h.Name + ", which has the data of its " + a.group.String()
 	case !a.replace:
 		return why + "; its app says disconnect = keep, so it waits for the host"
 	case h.obs.Hung && !a.lost(h):

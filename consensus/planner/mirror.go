@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -21,7 +22,7 @@ type mirrorPlanner struct {
 // because a mirror may then be all that is left of the data.
 func (p *mirrorPlanner) plan(a *appPlan) {
 	m, ok := a.Spec.Mirror()
-	if !ok {
+	if !ok || a.groupMoves() {
 		return
 	}
 	for _, h := range a.Homes {
@@ -41,19 +42,15 @@ func (p *mirrorPlanner) plan(a *appPlan) {
 // at the end of the list until the others have whole mirrors.
 func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []string {
 	var sound, spare []string
+	if a.group != nil {
+		sound = slices.Clone(p.groupHolders(a.group))
+	} else {
+		sound = p.soundHolders(a, h, m)
+	}
 	for _, x := range h.Holders {
-		if x.Host != h.Host && len(sound) < m.Hosts && !p.toReplace(a, p.view.byName[x.Host], m) {
-			sound = append(sound, x.Host)
-		} else {
+		if !slices.Contains(sound, x.Host) {
 			spare = append(spare, x.Host)
 		}
-	}
-	for len(sound) < m.Hosts {
-		next := p.choose(a, h, slices.Concat(sound, spare))
-		if next == nil {
-			break
-		}
-		sound = append(sound, next.Name)
 	}
 	isHome := func(host string) bool { return host == h.Host }
 	_, saved := a.Spec.Backup()
@@ -61,13 +58,52 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 	case len(sound) == 0 && saved: // restic needs a mirror, so the home holds one
 		sound, spare = []string{h.Host}, slices.DeleteFunc(spare, isHome)
 	case slices.ContainsFunc(sound, func(host string) bool { return p.view.mirrorOn(host, a, h).Taken == 0 }):
-	case len(sound) == m.Hosts:
+	case len(sound) >= m.Hosts:
 		spare = nil
 	default:
 		spare = slices.DeleteFunc(spare, isHome)
 	}
 	all := append(sound, spare...)
 	return all[:min(len(all), topology.MaxHolders)]
+}
+
+// soundHolders returns the holders of a copy that stay, and new ones up to the declared number.
+func (p *mirrorPlanner) soundHolders(a *appPlan, h topology.Home, m intent.Mirror) (sound []string) {
+	var taken []string
+	for _, x := range h.Holders {
+		if taken = append(taken, x.Host); x.Host != h.Host && len(sound) < m.Hosts && !p.toReplace(a, p.view.byName[x.Host], m) {
+			sound = append(sound, x.Host)
+		}
+	}
+	for len(sound) < m.Hosts {
+		next := p.choose(a, h, slices.Concat(sound, taken))
+		if next == nil {
+			break
+		}
+		sound = append(sound, next.Name)
+	}
+	return sound
+}
+
+// groupHolders returns the holders of all mirrors of a group: those of the copy with the oldest holder.
+func (p *mirrorPlanner) groupHolders(g *groupPlan) []string {
+	if g.holders != nil {
+		return g.holders
+	}
+	since := func(h topology.AppHome) uint64 {
+		if _, ok := g.member(h.App).Spec.Mirror(); !ok {
+			return math.MaxUint64
+		}
+		if len(h.Holders) == 0 {
+			return math.MaxUint64 - 1
+		}
+		return h.Holders[0].ID
+	}
+	first := slices.MinFunc(g.homes, func(x, y topology.AppHome) int { return cmp.Compare(since(x), since(y)) })
+	a := g.member(first.App)
+	m, _ := a.Spec.Mirror()
+	g.holders = append([]string{}, p.soundHolders(a, first.Home, m)...)
+	return g.holders
 }
 
 // toReplace reports whether a holder is being removed, or has been off for longer than a reboot takes.
@@ -88,7 +124,11 @@ func (d *draft) longLost(a *appPlan, h *hostPlan, m intent.Mirror) bool {
 // choose returns the best further holder, or nil. It prefers a host that has restic if that is
 // needed, one where the copy may run, another value of the spread label, and few mirrors.
 func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (best *hostPlan) {
-	_, saved := a.Spec.Backup()
+	members := []*appPlan{a}
+	if a.group != nil {
+		members = a.group.apps
+	}
+	saved := slices.ContainsFunc(members, func(a *appPlan) bool { _, ok := a.Spec.Backup(); return ok })
 	spread := a.Spec.Place.Spread
 	var least [4]int
 	for _, h := range p.view.hosts {
@@ -97,7 +137,7 @@ func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (
 		}
 		p.countMirrors()
 		score := [4]int{
-			one(saved && !h.obs.Restic), one(a.fit(h).refused != ""),
+			one(saved && !h.obs.Restic), one(slices.ContainsFunc(members, func(a *appPlan) bool { return a.fit(h).refused != "" })),
 			one(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]), p.held[h.Name],
 		}
 		if best == nil || slices.Compare(score[:], least[:]) < 0 {

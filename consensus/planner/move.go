@@ -18,7 +18,7 @@ type movePlanner struct {
 // start makes copies leave hosts they cannot stay on, within the update
 // policy, and only if another host would take them.
 func (p *movePlanner) start(a *appPlan, t *tally) {
-	if a.Spec.PerHost {
+	if a.Spec.PerHost || a.groupMoves() {
 		return
 	}
 	for _, c := range a.copies {
@@ -70,7 +70,7 @@ func (p *movePlanner) postpone(a *appPlan, c *copyPlan, reason string) bool {
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYield():
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustYield() || c.strays():
 		return false // a user requested the move
 	case p.gate.shut:
 		why = p.gate.why()
@@ -196,6 +196,9 @@ func (c *copyPlan) mustLeave() string {
 		if src := c.app.fit(c.host).refused; src != "" {
 			return "host " + c.Host + " does not satisfy " + src
 		}
+	}
+	if c.strays() {
+		return "its " + c.app.group.String() + " runs on host " + c.app.group.site.Name
 	}
 	if c.mustYield() {
 		return "host " + c.Host + " has " + c.app.rivalText(c.yieldsTo, c.host)

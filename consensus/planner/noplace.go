@@ -75,6 +75,8 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 	switch {
 	case a.Spec.PerHost:
 		return "it is the copy of host " + c.Host + " (per_host)"
+	case a.group != nil && !c.strays():
+		return sc.groupStayReason(a.group)
 	case !a.replace && !a.Spec.Singleton && !c.host.obs.Alive:
 		return "its app says disconnect = keep, so it waits for its host"
 	}
@@ -101,6 +103,13 @@ func (c *copyPlan) versionElsewhere() string {
 // noHostReason returns why no host other than own takes a copy, or "" if one does now or soon.
 // own may be nil.
 func (sc *scheduler) noHostReason(n *need, own *hostPlan) string {
+	if g := n.group; g.pinned() {
+		away := g.site == nil || !g.site.obs.Alive || g.site.Drain != topology.DrainNone
+		if g.site != nil && (g.site.accepts(n) || g.site.soon(n)) || away && sc.groupStayReason(g) == "" {
+			return ""
+		}
+		return sc.groupWaitReason(n)
+	}
 	if n.home != nil {
 		if h := sc.view.homeHost(n.home); h != nil && (h.accepts(n) || h.soon(n)) {
 			return ""
@@ -219,6 +228,9 @@ func (c *copyPlan) excused() bool {
 // awaitedHost names a host that is off or drained and would take a copy if it were not;
 // empty if there is none.
 func (sc *scheduler) awaitedHost(n *need) string {
+	if n.group != nil && len(n.group.homes) > 0 {
+		n.home = &n.group.homes[0].Home
+	}
 	if n.home != nil {
 		if h := sc.view.homeHost(n.home); h != nil && (!h.obs.Alive || h.Drain != topology.DrainNone) {
 			return h.Name

@@ -143,7 +143,7 @@ func (p *placementPlanner) fill(a *appPlan) {
 		if ranks != nil && ranks.version != version {
 			ranks = nil
 		}
-		if ranks == nil && len(rest) >= rankFrom {
+		if ranks == nil && len(rest) >= rankFrom && a.group == nil {
 			ranks = newRanking(p.view, a, version)
 		}
 		need := a.need(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)

@@ -48,6 +48,9 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	}
 	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
 	preview.Singletons, preview.State, preview.Obs = failovers(s, sim.state, obs), sim.state, sim.obs
+	if w.Put != nil && len(preview.Changes) > 0 {
+		preview.Groups = groupsOf(sim.state, w.Put.Intents.Apps)
+	}
 	if preview.Held != "" && len(w.Lose) > 0 {
 		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
 			removed := sim.outcome(s)

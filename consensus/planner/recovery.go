@@ -19,6 +19,9 @@ type recoveryPlanner struct {
 
 // plan advances the recoveries of an app, and begins those that on_loss asks for.
 func (p *recoveryPlanner) plan(a *appPlan) {
+	if a.groupMoves() {
+		return
+	}
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
 		x, moves := p.view.state.Transfer(key)
@@ -46,10 +49,13 @@ func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
 		return
 	}
 	holder, newest := p.view.newestMirror(a, h)
-	if newest.Taken == 0 {
+	if newest.Taken == 0 || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
 		return
 	}
 	if to := p.scheduler.recoveryHost(a, h, holder.Host); to != nil {
+		if a.group != nil {
+			a.group.to = to
+		}
 		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{
 			App: a.Spec.Name, N: h.N, Host: to.Name, Source: topology.Source{Holder: holder, Taken: newest.Taken, Auto: true},
 		}})
@@ -121,6 +127,8 @@ func (a *appPlan) recoveryNeed(h topology.Home) *need {
 func (a *appPlan) recoveryRefusal(h topology.Home, to *hostPlan) string {
 	c := a.copy(h.N)
 	switch {
+	case a.group != nil:
+		return a.group.recoveryRefusal(to)
 	case !to.knowsMirrors():
 		return "with an agent of an earlier release, which knows no mirrors"
 	case c != nil && c.host == to && to.obs.Alive:
@@ -134,6 +142,9 @@ func (sc *scheduler) recoveryHost(a *appPlan, h topology.Home, preferred string)
 	taken := sc.view.takenHosts(a, h)
 	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(h, to) == "" {
 		return to
+	}
+	if a.group != nil {
+		return sc.otherHost(a.group)
 	}
 	n := a.recoveryNeed(h)
 	n.tried = append(n.tried, taken...)
@@ -173,6 +184,9 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 		}
 		c.Source = topology.Source{Holder: holder, Taken: newest.Taken}
 	}
+	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.lead().Recovers() {
+		c.Host = g.lead().To
+	}
 	if to := view.byName[c.Host]; to != nil {
 		if why := a.recoveryRefusal(h, to); why != "" {
 			return c, fmt.Errorf("host %s is ruled out: %s", c.Host, why)
@@ -183,6 +197,9 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 	to := sc.recoveryHost(a, h, cmp.Or(c.Source.Holder.Host, h.Host))
 	if to == nil && len(view.takenHosts(a, h)) > 0 {
 		return c, errors.New("its app has one copy on each host, and no host without a copy takes it; join another host")
+	}
+	if to == nil && a.group != nil {
+		return c, errors.New("no host takes its " + a.group.String() + ": " + sc.otherHostRefusal(a.group))
 	}
 	if to == nil {
 		return c, errors.New(sc.refusal(a.recoveryNeed(h)))

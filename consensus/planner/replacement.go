@@ -67,10 +67,10 @@ func (a *appPlan) replaced(c *copyPlan) *copyPlan {
 	return old
 }
 
-// atRest reports whether a replicated app without volumes runs as declared, with no change
-// under way.
+// atRest reports whether a replicated app without volumes or a group runs as declared, with no
+// change under way.
 func (a *appPlan) atRest() bool {
-	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && !a.Stopped && !a.changing() && !a.halted &&
+	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && a.group == nil && !a.Stopped && !a.changing() && !a.halted &&
 		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0
 }
 

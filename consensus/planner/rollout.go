@@ -143,7 +143,13 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 	if r.Reason == "" {
 		r.Reason = topology.Clip(reason)
 	}
-	switch on := a.Spec.Update.OnFailure; {
+	on := a.Spec.Update.OnFailure
+	if a.OnTrial() && on != intent.OnFailureHold && on != intent.OnFailureForward {
+		if why := p.view.revertRefusal(a); why != "" {
+			on, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+topology.Clip("; cannot "+why)
+		}
+	}
+	switch {
 	case on == intent.OnFailureForward:
 		if r != a.Rollout {
 			p.draft.setRollout(a, topology.SetRollout{Rollout: r})

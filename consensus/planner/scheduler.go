@@ -64,6 +64,9 @@ func (a *appPlan) ownScore(n *need, h *hostPlan) score {
 		here: float64(h.perApp[a.Spec.Name]) - a.fit(h).prefer,
 		load: h.load(), name: h.Name, newHere: 1,
 	}
+	if n.group != nil && !n.group.pinned() {
+		s.here = -n.group.prefer(h)
+	}
 	if a.lease.lapsed && a.lease.Host == h.Name {
 		s.lapsed = 1
 	}

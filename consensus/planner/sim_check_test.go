@@ -48,6 +48,9 @@ func (s *sim) checkDecision(d Decision, obs Observations) {
 	for _, m := range d.Moves {
 		s.checkMove(m, obs)
 	}
+	if s.groups != nil {
+		s.groups.checkDecision(s, d)
+	}
 	for _, c := range d.Commands {
 		if c.SetRollout != nil && c.SetRollout.Flip {
 			s.checkFlip(s.App(c.SetRollout.App), obs)
@@ -95,7 +98,7 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 			}
 		}
 	}
-	over, gained := map[CopyKey]bool{}, map[string]int{}
+	over, gained, stopped := map[CopyKey]bool{}, map[string]int{}, map[*Group]bool{}
 	for _, p := range c.Put {
 		old, ok := s.State.Placement(p.Key())
 		if ok && old.Relief != nil && p.Relief == nil && old.RunsAs(p) && !slices.Contains(c.Remove, p.Key()) {
@@ -109,6 +112,9 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 		}
 		if x, ok := s.State.Transfer(p.Key()); ok && !x.Paced && strings.HasPrefix(p.Leaving, "a user moves it") {
 			continue // a user's request named this copy
+		}
+		if stopsGroup(s.State, p) {
+			stopped[s.State.Group(p.App)] = true
 		}
 		take(p.Key())
 	}
@@ -133,6 +139,9 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 		}
 		if !a.Spec.PerHost && asked > a.Spec.Copies() {
 			continue // a user wanted fewer
+		}
+		if stopped[s.State.Group(name)] {
+			continue // a group stops as a whole
 		}
 		if parallel := max(1, a.Spec.Update.Parallel); ready-n < want-parallel && ready-n < want-parallel-s.placeless(a, obs) {
 			s.mistake("%s: %d of %d ready, %d taken at once (%d surge), parallel %d", name, ready, want, n, helpers[name], parallel)
@@ -309,6 +318,9 @@ func (s *sim) checkMove(m Move, obs Observations) {
 	a := s.App(m.Copy.App)
 	refused := len(a.Spec.Place.Require) > 0 && from.Labels["zone"] == "c" ||
 		strings.Contains(m.Reason, "place.hosts") || strings.Contains(m.Reason, "avoids")
+	if g := s.State.Group(m.Copy.App); g != nil {
+		refused = refused || strings.Contains(m.Reason, "group") || strings.Contains(m.Reason, "does not satisfy")
+	}
 	if host.Drain == DrainNone && !refused && !strings.Contains(m.Reason, "cannot take version") && !strings.Contains(m.Reason, "keeps failing") && !strings.HasPrefix(m.Reason, "evicted by") {
 		s.mistake("%s moved off %s for nothing: %s", m.Copy, m.From, m.Reason)
 	}

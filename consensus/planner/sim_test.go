@@ -35,6 +35,7 @@ type sim struct {
 	decided  Observations    // the input of the last decision
 	waits    map[uint64]int  // when any leader first saw each wait for room
 	data     *dataWatch      // nil: no app has volumes
+	groups   *groupWatch     // nil: no app is in a group
 	lostWith map[string]bool // versions that a host had when it was missing
 	mistakes []string
 	log      []string
@@ -336,6 +337,9 @@ func (s *sim) tick() {
 		s.data.work(s)
 		s.data.check(s)
 	}
+	if s.groups != nil {
+		s.groups.work(s)
+	}
 	s.checkMesh()
 }
 
@@ -516,6 +520,9 @@ func (s *sim) declareAs(name string) {
 		}
 		if s.data != nil {
 			s.data.shape(a, s.rnd)
+		}
+		if s.groups != nil {
+			s.groups.shape(a, s.rnd)
 		}
 	})
 	s.say("user: apply %s count %d per_host %v %s %.4s %v", name, a.Copies(), a.PerHost, goes, a.Version(), a.Place)

@@ -11,7 +11,8 @@ import (
 
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
 func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
-	decision := Decide(s, obs)
+	decided := newPlanner(s, obs)
+	decision := decided.decide()
 	reasons := map[string][]topology.Unplaced{}
 	for _, u := range decision.Unplaced {
 		reasons[u.Copy.App] = append(reasons[u.Copy.App], u)
@@ -21,6 +22,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	sb := statusBuilder{view, sc}
 	sc.findPlaceless()
 	sb.findStays(decision)
+	groups := groupStatus(decided.view, view)
 	list := make([]topology.AppStatus, 0, len(view.apps))
 	for _, a := range view.apps {
 		if a.IsJob() {
@@ -40,7 +42,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		}
 		a.markAwaited(st)
 		sb.addData(a, st)
-		st.OneHost = view.crowdedHost(a)
+		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 		st.Needs = slices.Clone(a.Spec.After)
 		for _, ref := range a.Spec.References() {

@@ -28,6 +28,7 @@ type meshView struct {
 	byName  map[string]*hostPlan
 	apps    []*appPlan                       // sorted by name
 	orphans map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
+	groups  []*groupPlan                     // by their first members
 	swept   []topology.Orphan                // orphans that their hosts have reported gone
 }
 
@@ -86,6 +87,9 @@ type appPlan struct {
 	lease            lease          // of a singleton
 	unnamed          *fit           // of a host that place.host leaves out; nil: the app names no host
 	avoidance
+
+	group         *groupPlan // nil: it has none
+	ownsNamespace bool       // another app runs in its network namespace
 }
 
 // fit is the result of an app's placement expressions for a host's labels.
@@ -172,6 +176,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
 	v.markMaintained()
+	v.findGroups()
 	return v
 }
 

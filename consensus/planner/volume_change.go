@@ -29,6 +29,12 @@ func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 		parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
 		covered := coveredParts(parted, a.Spec, next)
 		switch {
+		case next.Volumes[name].From != "":
+			parted.From, _, _ = next.Volumes[name].Lender(name)
+			parted.Path = next.Volumes[name].Path
+		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && filledLater(a, name) > 0:
+			parted.Copy = topology.CopyKey{App: next.Name, N: filledLater(a, name)}.String()
+			parted.From = topology.CopyKey{App: next.Name}.String()
 		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0): // any volume keeps STATE_DIR
 		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
 			parted.Copy = topology.CopyKey{App: next.Name, N: a.Homes[0].N}.String()
@@ -41,6 +47,16 @@ func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
 		list = append(list, parted)
 	}
 	return list
+}
+
+// filledLater returns the first copy after copy 0 that has files in a volume, or 0.
+func filledLater(a topology.App, volume string) int {
+	for _, h := range a.Homes {
+		if h.N > 0 && h.Checkpoint.Filled.Has(a.Spec.VolumeDir(volume)) {
+			return h.N
+		}
+	}
+	return 0
 }
 
 // coveredParts returns the paths at which another volume would hide files of volume v: a new one
@@ -76,7 +92,7 @@ func leftByRevert(a topology.App) string {
 
 // filledVolumes returns the names of the volumes that hold files in any copy.
 func filledVolumes(a topology.App) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(a.Spec.Volumes)), func(name string) bool {
+	return slices.DeleteFunc(a.Spec.OwnVolumes(), func(name string) bool {
 		return !slices.ContainsFunc(a.Homes, func(h topology.Home) bool { return h.Checkpoint.Filled.Has(a.Spec.VolumeDir(name)) })
 	})
 }

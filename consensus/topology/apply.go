@@ -87,6 +87,10 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.dispatch(c); r != nil {
 		return refuse(r)
 	}
+	t.followGroups(s)
+	if r := checkGroups(t, s, c); r != nil {
+		return refuse(r)
+	}
 	if r := editors.services.follow(s); r != nil {
 		return refuse(r)
 	}

@@ -22,6 +22,7 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	if c.Expect != 0 && c.Expect != ed.state.revision {
 		return reject(RejectConflict, "place: decided at revision %d, it is now %d; decide again", c.Expect, ed.state.revision)
 	}
+	was := *ed.state
 	for _, key := range c.Remove {
 		if key.N < 0 || key.N >= intent.MaxCopies || !ed.tx.placed(key) {
 			continue // already removed
@@ -44,6 +45,9 @@ func (ed *placementEditor) place(c Place) *Rejected {
 		return r
 	}
 	ed.markUnfit(c.Unfit)
+	if r := ed.homes.rehomeUnplaced(c.Rehomed); r != nil {
+		return r
+	}
 	before := ed.state.copies
 	seen := map[CopyKey]bool{}
 	for _, p := range c.Put {
@@ -66,6 +70,9 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	}
 	for _, p := range c.Put {
 		ed.homes.recordLenders(p)
+	}
+	if r := checkTogether(ed.state, &was, c); r != nil {
+		return r
 	}
 	return ed.checkPlaced(before, c.Put)
 }

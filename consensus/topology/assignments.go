@@ -153,7 +153,11 @@ func (h hostShare) transfers() (list []TransferOrder) {
 			continue
 		}
 		app, _ := h.state.apps.Get([]byte(x.App))
-		list = append(list, TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.assigned(app.Version), Created: app.Created})
+		o := TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.assigned(app.Version), Created: app.Created}
+		if home, _ := app.Home(x.N); h.state.groups[x.App] != nil && x.From == h.host {
+			o.Data, o.Checkpoint = home.Data, home.Checkpoint
+		}
+		list = append(list, o)
 	}
 	return list
 }

@@ -26,6 +26,7 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 		return nil
 	}
 	host, _ := s.Host(as.Placement.Host)
+	own, _ := s.App(as.Placement.App)
 	for _, name := range slices.Sorted(maps.Keys(as.Spec.Volumes)) {
 		v := as.Spec.Volumes[name]
 		app, volume, ok := v.Lender(name)
@@ -41,7 +42,7 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 			spec = as.Spec
 		}
 		b := Borrowed{Volume: name, Lender: CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
-		if h, ok := lender.Home(0); ok && h.IsOn(host) && spec.Volumes[volume].Shared {
+		if h, ok := lender.Home(0); ok && h.IsOn(host) && lender.Set == own.Set && spec.Volumes[volume].Shared {
 			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
 			b.Source = spec.Volumes[volume].Source
 		}
@@ -59,7 +60,7 @@ func (ed *homeEditor) recordLenders(p Placement) {
 	}
 	for _, b := range ed.state.borrowed(Assignment{Placement: p, Spec: made}) {
 		lender, ok := ed.state.apps.Get([]byte(b.Lender.App))
-		if !ok || !lender.KeepsData() {
+		if !ok || !lender.KeepsData() || ed.state.groups[b.Lender.App] != ed.state.groups[p.App] {
 			continue
 		}
 		if _, has := lender.Home(0); !has {

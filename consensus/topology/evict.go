@@ -34,6 +34,9 @@ func (ed *actionEditor) evict(c Evict) *Rejected {
 	if e.KeepsData() {
 		return reject(RejectInvalid, "evict app %s: its copies stay with their data on host %s; restart it instead", c.App, c.Host)
 	}
+	if g := ed.state.groups[c.App]; g != nil {
+		return reject(RejectInvalid, "evict app %s: its copies stay with %s on host %s; restart it instead", c.App, g, c.Host)
+	}
 	var leave []Placement
 	for p := range prefixed(ed.state.onHost, c.Host) {
 		if p.App == c.App && (c.N == nil || p.N == *c.N) && p.evictable() {

@@ -127,7 +127,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 // rehomed returns the entry of c.Rehomed for a copy, or nil.
 func (c Place) rehomed(key CopyKey) *Rehomed {
 	for i := range c.Rehomed {
-		if c.Rehomed[i].Copy == key {
+		if c.Rehomed[i].Copy == key && c.Rehomed[i].Host == "" {
 			return &c.Rehomed[i]
 		}
 	}
@@ -198,7 +198,7 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 		used := e.Stable != "" && slices.Contains(e.assigned(e.Stable).VolumeDirs(), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
 		for _, name := range spec.OwnVolumes() {
-			replaces := name == old || !slices.Contains(after, dir)
+			replaces := name == old || !slices.Contains(after, dir) && spec.Volumes[old].From == ""
 			if used && replaces && !slices.Contains(before, spec.VolumeDir(name)) {
 				return reject(RejectInvalid, "apply app %s: volume %q would start empty, because data does not follow a new name or an added or removed path; "+
 					"keep volume %q as it is, or add a second volume, copy the files with ganglion exec, and then remove the first", spec.Name, name, old)

@@ -189,6 +189,7 @@ var features = []Feature{
 		Fields: []string{"intent.Volume.Shared", "intent.Volume.From", "intent.Volume.Subdir", "intent.Volume.ReadOnly"},
 		usedBy: anyVolume(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), onHost: "shared or read-only volumes",
 	},
+	{Level: RetentionLevel, Fields: []string{"topology.MoveCopy.With", "topology.Rehomed.Host"}},
 	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
 	{Level: RetentionLevel, Name: "the service name of an app", Fields: []string{"intent.App.Service"}},
 	{Level: RetentionLevel, Name: "--prune beside services of an inactive profile", Fields: []string{"topology.PutIntents.Keep"}},

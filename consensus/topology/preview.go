@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -41,6 +42,8 @@ type Preview struct {
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. An apply then needs consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
+	// Groups lists the apps of each group with several members that has an app in Put.
+	Groups [][]string `json:"groups,omitempty"`
 	// Packages compares the files of changed packages. The client adds it where it can read both.
 	Packages []PackageChange `json:"packages,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
@@ -73,6 +76,7 @@ type PartedVolume struct {
 	CoveredBy string `json:"covered_by,omitempty"` // the volume that takes Path
 	MovedTo   string `json:"moved_to,omitempty"`   // the path that shows the files after a rollback or restore
 	Copy      string `json:"copy,omitempty"`       // the copy that has the files, if the app becomes a job with another number
+	From      string `json:"from,omitempty"`       // the app or copy whose files Path shows instead
 }
 
 // Loss describes what the app would no longer see.
@@ -82,6 +86,8 @@ func (p PartedVolume) Loss() string {
 		return fmt.Sprintf("app %s: volume %q would cover %s, and hide the files that volume %q has there", p.App, p.CoveredBy, p.Path, p.Volume)
 	case p.MovedTo != "":
 		return fmt.Sprintf("app %s would see its files in %s, and no longer in %s", p.App, p.MovedTo, p.Path)
+	case p.From != "":
+		return fmt.Sprintf("%s would see the files of %s in %s, and no longer its own", cmp.Or(p.Copy, "app "+p.App), p.From, p.Path)
 	case p.Copy != "":
 		return fmt.Sprintf("app %s would no longer see the files that %s has in volume %q, because a job runs as copy 0", p.App, p.Copy, p.Volume)
 	case p.Path == "":
@@ -93,7 +99,7 @@ func (p PartedVolume) Loss() string {
 // String is Loss, with the block that a declaration needs to keep a removed volume.
 func (p PartedVolume) String() string {
 	switch {
-	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "":
+	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "" || p.From != "":
 		return p.Loss()
 	case p.Path == "":
 		return fmt.Sprintf("%s; keep volume %q {} in the app", p.Loss(), p.Volume)

@@ -85,6 +85,7 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	}
 	t.touchAll()
 	t.state.outbox.add(t.facts, t.index)
+	t.followGroups(s)
 	next := t.commit(s, "", "")
 	var stored bytes.Buffer
 	err := next.Write(&stored)

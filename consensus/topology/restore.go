@@ -273,8 +273,9 @@ func (ed *restorer) declare(saved App) *Rejected {
 // restorePlacements places the copies of restored apps on their former hosts. The next
 // decision places those that no longer fit there.
 func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
+	groups := ed.state.findGroups() // their members may have moved since
 	for _, p := range saved {
-		if !back[p.App] || ed.state.orphans.elsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.placed(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
+		if !back[p.App] || groups[p.App] != nil || ed.state.orphans.elsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.placed(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue
 		}
 		app, _ := ed.state.apps.Get([]byte(p.App))

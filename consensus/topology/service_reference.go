@@ -14,7 +14,7 @@ func CheckDependencies(s *State, put PutIntents) *Rejected {
 	if r := checkServices(s, put); r != nil {
 		return r
 	}
-	if !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {
+	if len(s.groups) == 0 && !slices.ContainsFunc(put.Intents.Apps, func(spec intent.App) bool { return dependsOnOthers(spec) || spec.Grouped() }) {
 		return nil
 	}
 	declared := map[string]intent.App{}

@@ -205,6 +205,7 @@ func (im image) state() (*State, error) {
 		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
 		s.mirrors.replace(nil, a.mirrorOrders())
 	}
+	s.groups = s.findGroups()
 	for _, t := range im.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)
 	}

@@ -131,7 +131,7 @@ func (im image) checkTransfers(s *State) error {
 	}
 	for _, x := range im.Transfers {
 		p, ok := s.copies.Get(copyKey(x.Key()))
-		if ok = ok && p.Host == x.From; x.Recovers() {
+		if ok = ok && p.Host == x.From || s.movable(x); x.Recovers() {
 			ok = s.recoverable(x)
 		}
 		if _, known := s.hosts.Get([]byte(x.To)); !ok || !known || x.ID == 0 || x.ID > s.revision {

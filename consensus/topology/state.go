@@ -47,6 +47,7 @@ type State struct {
 	orphans   orphanSet
 	transfers *iradix.Tree[*AppTransfer] // by copyKey
 	mirrors   mirrorIndex
+	groups    map[string]*Group // by member; replaced, never changed
 	tokens    *iradix.Tree[PutToken]
 	leases    *iradix.Tree[*Lease]     // by app
 	revoked   *iradix.Tree[Revocation] // by host id

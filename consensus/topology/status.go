@@ -54,6 +54,9 @@ type AppStatus struct {
 	// OneHost is the host that runs all of several copies, although rebalancing would spread them.
 	OneHost string `json:"one_host,omitempty"`
 
+	// Group is set if the app runs on one host with other apps.
+	Group *GroupStatus `json:"group,omitempty"`
+
 	// Live is set if the app is in the set of a live program.
 	Live *AppLive `json:"live,omitempty"`
 

@@ -36,6 +36,9 @@ type TransferOrder struct {
 	Transfer
 	Spec    intent.App `json:"spec"`
 	Created uint64     `json:"created"` // see Assignment.Created
+	// Data and Checkpoint are set for a member of a group, whose copy need not be assigned.
+	Data       Data       `json:"data,omitzero"`
+	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 }
 
 // TransferObs is the progress of a Transfer, as the receiving host reports it.
@@ -52,6 +55,8 @@ type TransferObs struct {
 type Rehomed struct {
 	Copy     CopyKey `json:"copy"`
 	Transfer uint64  `json:"transfer,omitempty"`
+	// Host is set for a member of a group that is not in Put. Only its home moves there.
+	Host string `json:"host,omitempty"`
 }
 
 // MoveCopy moves a copy to another host at a user's request. Its volumes move with it unless
@@ -65,6 +70,8 @@ type MoveCopy struct {
 	// Restore gives a copy whose home was removed a new one, where it waits until a user has put its
 	// files in place.
 	Restore bool `json:"restore,omitempty"`
+	// With is the Transfer of another member of the copy's group, which the leader lets it follow.
+	With uint64 `json:"with,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
@@ -109,6 +116,10 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "move copy %s: there is no host %q", key, Clip(c.Host))
+	case ed.state.groups[c.App] != nil:
+		return ed.moveGroup(ed.state.groups[c.App], e, host.Host, c)
+	case c.With != 0:
+		return reject(RejectConflict, "move copy %s: its app has left its group; decide again", key)
 	case c.Source != Source{}:
 		return ed.beginRecovery(e, host.Host, c)
 	case e.Spec.PerHost:
@@ -187,6 +198,7 @@ func (ed *transferEditor) giveUpMissing(e *AppEntry, key CopyKey) {
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
 	}
+	ed.restartBorrowers(key)
 }
 
 // cancelMove ends the move of a copy that is to stay where it is.
@@ -237,6 +249,13 @@ func (ed *transferEditor) set(c SetTransfer) *Rejected {
 		return reject(RejectConflict, "move copy %s: the transfer of index %d is over", c.Copy, c.ID)
 	case len(c.Ended) > MaxReason:
 		return reject(RejectInvalid, "move copy %s: the reason to end the transfer is longer than %d bytes", c.Copy, MaxReason)
+	}
+	if g := ed.state.groups[c.Copy.App]; g != nil {
+		if r := ed.setInGroup(g, x, c); r != nil {
+			return r
+		}
+	}
+	switch {
 	case c.Ended != "":
 		ed.end(c.Copy)
 		ed.noteStay(c.Copy, "to "+x.To+": "+c.Ended)
@@ -283,10 +302,8 @@ func (ed *transferEditor) sweep() {
 		return
 	}
 	for _, x := range ed.state.Transfers() {
-		p, placed := ed.state.copies.Get(copyKey(x.Key()))
 		_, to := ed.state.hosts.Get([]byte(x.To))
-		app, _ := ed.state.App(x.App)
-		due := app.KeepsData() && !app.Spec.PerHost && placed && p.Host == x.From
+		due := ed.state.movable(x)
 		if x.Recovers() {
 			due = ed.state.recoverable(x)
 		}

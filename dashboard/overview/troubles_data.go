@@ -2,6 +2,7 @@ package overview
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -87,7 +88,11 @@ func mirrorAndBackup(d topology.CopyData, now time.Time) (mirror, backup string)
 
 // dataLines describes the mirror and the backup of one copy, or of the first copies of an app.
 func dataLines(apps []topology.AppStatus, target string, now time.Time) (lines []string) {
+	app, _, _ := strings.Cut(target, "/")
 	for _, st := range apps {
+		if st.App == app && st.Group != nil {
+			lines = append(lines, statustext.Group(st.Group))
+		}
 		for i, d := range st.Data {
 			if d.Copy != target && (st.App != target || i >= maxListed) {
 				continue

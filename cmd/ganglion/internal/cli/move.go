@@ -18,7 +18,7 @@ const moveLong = `Moves one copy of an app to another host. An app with one copy
 The data of an app with volumes goes with the copy: it is copied while the copy
 runs, then the copy stops, its last writes are copied, and it starts on HOST. If
 anything fails before that, the copy starts again where it was. To end a move that is
-under way, move the copy back to its host.
+under way, move the copy back to its host. An app in a group takes the whole group along.
 
 With --from-mirror a copy whose host is off starts on HOST from its newest mirror.
 With --empty the copy starts on HOST without its data, which stays where it is.
@@ -65,6 +65,11 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	}
 	if m.empty {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
+		if !m.yes {
+			if st, err := m.cli.mesh().Status(ctx, t.app); err == nil && st.Group != nil {
+				question = fmt.Sprintf("Start %s on host %s without its data?", groupText(st.Group.Apps), host)
+			}
+		}
 		if err := m.cli.confirm(m.yes, "move "+t.String(), question); err != nil {
 			return err
 		}
@@ -88,6 +93,10 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		return m.cli.printJSON(begun)
 	case m.restore:
 		fmt.Fprintf(m.cli.out, "%s: waits on %s for its files; ganglion status %s names the directory\n", begun.Copy, host, t.app)
+	case len(begun.Group) > 0 && m.detach:
+		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", groupText(begun.Group), host)
+	case len(begun.Group) > 0:
+		fmt.Fprintf(m.cli.out, "%s: runs on %s\n", groupText(begun.Group), host)
 	case m.detach:
 		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", begun.Copy, host)
 	case as != begun.Copy:
@@ -97,6 +106,8 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	}
 	return nil
 }
+
+func groupText(apps []string) string { return (&topology.Group{Apps: apps}).String() }
 
 // copyDataLine says where the data of a copy is, with a further line for its mirror and its backup.
 func copyDataLine(d topology.CopyData, now time.Time) string {

@@ -18,6 +18,9 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 		printChanges(c, p.Changes, p.Packages...)
 	}
 	printNotes(c, publishedNotes(p.Changes))
+	for _, apps := range p.Groups {
+		fmt.Fprintln(c.out, groupText(apps)+": runs on one host")
+	}
 	printData(c.out, p.Data)
 	for _, v := range p.Parted {
 		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")

@@ -37,6 +37,12 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		}
 		r := planned.Response
 		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoveredData(r, time.Now()), r.From)
+		switch {
+		case len(r.Group) > 1 && r.To == r.From:
+			question += " Its " + groupText(r.Group) + " restarts with it."
+		case len(r.Group) > 1:
+			question += " Its " + groupText(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
+		}
 		if err := c.confirm(false, "start "+r.Copy+" from "+recoveredData(r, time.Now()), question); err != nil {
 			return err
 		}
@@ -50,7 +56,7 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	}
 	r, verb := change.Response, "starts"
 	from := recoveredData(r, time.Now())
-	if !w.detach {
+	if !w.detach && r.Waits == "" {
 		if _, err := change.Wait(ctx, w.timeout); err != nil {
 			return fmt.Errorf("start %s from %s: %w", r.Copy, from, err)
 		}
@@ -60,6 +66,11 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		return c.printJSON(r)
 	}
 	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
+	if r.Waits != "" {
+		fmt.Fprintf(c.out, "%s: %s\n", groupText(r.Group), textfile.OneLine(r.Waits))
+	} else if len(r.Group) > 1 {
+		fmt.Fprintf(c.out, "%s: goes with it\n", groupText(r.Group))
+	}
 	return nil
 }
 

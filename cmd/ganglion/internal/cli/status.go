@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -193,6 +194,9 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	if st.Live != nil {
 		fmt.Fprintln(v.cli.out, textfile.OneLine(overview.LiveLine(st.Live)))
 		printHolds(v.cli, st.Live.Holds)
+	}
+	if st.Group != nil {
+		fmt.Fprintln(v.cli.out, statustext.Group(st.Group))
 	}
 	for _, d := range st.Data {
 		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))

@@ -1,0 +1,419 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Group is the apps that run on one host, because they share volumes or a network namespace, or
+// name each other in place.with. All homes of its members are on that host. Groups follow from the
+// apps, and are not stored.
+type Group struct {
+	Apps []string // sorted
+}
+
+// String returns "group a, b", with at most four names.
+func (g *Group) String() string {
+	const most = 4
+	if len(g.Apps) > most {
+		return fmt.Sprintf("group %s and %d more", strings.Join(g.Apps[:most], ", "), len(g.Apps)-most)
+	}
+	return "group " + strings.Join(g.Apps, ", ")
+}
+
+// Group returns the group of an app, or nil. The members of a group get the same pointer.
+func (s *State) Group(app string) *Group { return s.groups[app] }
+
+// Partners returns the apps that tie an app to its host. During a trial those of the stable version
+// count too, because its copies still run, and may come back.
+func (a *App) Partners() []string {
+	names := a.Spec.Partners()
+	if a.OnTrial() {
+		stable := a.Versions[a.Stable]
+		stable.Place = intent.Place{} // not part of a version
+		names = append(names, stable.Partners()...)
+	}
+	return names
+}
+
+// grouped reports whether the app's own declaration puts it into a group.
+func (a *App) grouped() bool {
+	if a.Spec.Grouped() || !a.OnTrial() {
+		return a.Spec.Grouped()
+	}
+	stable := a.Versions[a.Stable]
+	stable.Place = intent.Place{}
+	return stable.Grouped()
+}
+
+// findGroups returns the group of each app that has one, or nil if none has.
+func (s *State) findGroups() (groups map[string]*Group) {
+	partners := map[string][]string{}
+	for e := range values(s.apps) {
+		if !e.grouped() || e.Spec.PerHost {
+			continue
+		}
+		names := slices.DeleteFunc(e.Partners(), func(name string) bool {
+			other, ok := s.apps.Get([]byte(name))
+			return !ok || other.Set != e.Set || other.Spec.PerHost
+		})
+		partners[e.Spec.Name] = names
+		for _, name := range names {
+			partners[name] = append(partners[name], e.Spec.Name)
+		}
+	}
+	for _, apps := range intent.Groups(partners) {
+		if groups == nil {
+			groups = make(map[string]*Group, len(partners))
+		}
+		g := &Group{Apps: apps}
+		for _, name := range apps {
+			groups[name] = g
+		}
+	}
+	return groups
+}
+
+// followGroups updates the groups after a change of apps, and marks the hosts whose borrowed volumes differ.
+func (t *txn) followGroups(before *State) {
+	for name := range t.dirty { // order does not matter
+		was, _ := before.apps.Get([]byte(name))
+		is, _ := t.state.apps.Get([]byte(name))
+		if regroups(was, is, len(before.groups) > 0) {
+			t.state.groups = t.state.findGroups()
+			break
+		}
+	}
+	if len(before.groups) == 0 {
+		return
+	}
+	for _, names := range []map[string]bool{t.dirty, t.rehomed} {
+		for name := range names { // order does not matter
+			if before.groups[name] == nil {
+				continue
+			}
+			if was, is := before.lent(name), t.state.lent(name); was != is {
+				t.touched[was.host], t.touched[is.host] = true, true
+			}
+		}
+	}
+}
+
+// regroups reports whether the change of an app may change a group. An entry is nil if the app does
+// not exist. named is false if no app names another.
+func regroups(was, is *AppEntry, named bool) bool {
+	switch {
+	case was == is:
+		return false
+	case was == nil || is == nil:
+		return named || cmp.Or(was, is).grouped()
+	case was.Set != is.Set || was.Spec.PerHost != is.Spec.PerHost:
+		return named || is.grouped()
+	}
+	return was.grouped() != is.grouped() || is.grouped() && !slices.Equal(was.Partners(), is.Partners())
+}
+
+// lending is the part of an app that reaches the assignments of its borrowers.
+type lending struct {
+	host, volumes string
+	data          Data
+	checkpoint    Checkpoint
+}
+
+func (s *State) lent(name string) lending {
+	a, _ := s.App(name)
+	h, _ := a.Home(0)
+	l := lending{host: h.Host, volumes: a.Set, data: h.Data, checkpoint: h.Checkpoint}
+	for _, v := range a.Spec.OwnVolumes() {
+		l.volumes += fmt.Sprint(" ", v, a.Spec.VolumeDir(v), a.Spec.Volumes[v].Shared)
+	}
+	return l
+}
+
+// AppHome is a Home with its app.
+type AppHome struct {
+	App string
+	Home
+}
+
+// Key names the copy.
+func (h AppHome) Key() CopyKey { return CopyKey{App: h.App, N: h.N} }
+
+// HomesOf returns the homes of all members of a group, by app and number.
+func (s *State) HomesOf(g *Group) (list []AppHome) {
+	for _, name := range g.Apps {
+		if e, ok := s.apps.Get([]byte(name)); ok {
+			for _, h := range e.Homes {
+				list = append(list, AppHome{name, h})
+			}
+		}
+	}
+	return list
+}
+
+// TransfersOf returns the transfers of all members of a group, by app and number.
+func (s *State) TransfersOf(g *Group) (list []AppTransfer) {
+	if s.transfers.Len() == 0 {
+		return nil
+	}
+	for _, name := range g.Apps {
+		for x := range prefixed(s.transfers, name) {
+			list = append(list, *x)
+		}
+	}
+	return list
+}
+
+// copiesOf returns the placements of all members of a group, except finished runs.
+func (s *State) copiesOf(g *Group) (list []Placement) {
+	for _, name := range g.Apps {
+		e, _ := s.apps.Get([]byte(name))
+		for p := range prefixed(s.copies, name) {
+			if !e.Spent(*p) {
+				list = append(list, *p)
+			}
+		}
+	}
+	return list
+}
+
+// checkGroups rejects a command whose declarations take from an app what it borrows, or join apps
+// that have their data on different hosts.
+func checkGroups(t *txn, before *State, c Command) *Rejected {
+	if len(before.groups)+len(t.state.groups) == 0 || c.Place != nil {
+		return nil
+	}
+	var apps []string
+	seen := map[*Group]bool{nil: true}
+	for _, name := range slices.Sorted(maps.Keys(t.dirty)) {
+		groups := []*Group{before.groups[name], t.state.groups[name]}
+		if seen[groups[0]] && seen[groups[1]] {
+			continue
+		}
+		was, _ := before.App(name)
+		if is, _ := t.state.App(name); was.Set == is.Set && sameStored(was.Spec, is.Spec) {
+			continue
+		}
+		for _, g := range groups {
+			if !seen[g] {
+				seen[g], apps = true, append(apps, g.Apps...)
+			}
+		}
+	}
+	clear(seen)
+	for _, name := range apps {
+		e, ok := t.state.apps.Get([]byte(name))
+		if !ok {
+			continue
+		}
+		why := t.state.brokenTie(e, before)
+		if why == "" && c.DeleteApp != nil && e.usedWhileOnTrial(c.DeleteApp.Name) {
+			why = fmt.Sprintf("app %s uses it until its rollout has ended; wait for that (ganglion status %[1]s)", name)
+		}
+		if g := t.state.groups[name]; why == "" && g != nil && !seen[g] {
+			seen[g], why = true, t.state.splitData(g, before)
+		}
+		if why != "" {
+			return reject(RejectConflict, "%s: %s", verbOf(c), why)
+		}
+	}
+	return nil
+}
+
+// verbOf names a command that changes declarations.
+func verbOf(c Command) string {
+	switch {
+	case c.DeleteApp != nil:
+		return "delete app " + c.DeleteApp.Name
+	case c.Rollback != nil:
+		return "roll back app " + c.Rollback.App
+	case c.SetRollout != nil:
+		return "roll back app " + c.SetRollout.App
+	case c.Restore != nil:
+		return "restore"
+	}
+	return "apply"
+}
+
+// usedWhileOnTrial reports whether the stable version of an app on trial needs another app.
+func (a *App) usedWhileOnTrial(other string) bool {
+	return slices.Contains(a.Partners(), other) && !slices.Contains(a.Spec.Partners(), other)
+}
+
+// brokenTie returns why an app cannot have a volume or the network namespace of another, or "".
+// Place.With may name an app that was deleted, or two apps that name each other could not be.
+func (s *State) brokenTie(e *AppEntry, before *State) string {
+	name := e.Spec.Name
+	lacks := func(app, what, remedy string) string {
+		if _, had := before.App(app); !had {
+			return fmt.Sprintf("app %s needs %s of app %s, which is not declared; apply %[3]s first", name, what, app)
+		}
+		return fmt.Sprintf("app %s needs %s of app %s; %s", name, what, app, remedy)
+	}
+	gone := "delete " + name + " first, or remove both with apply --prune"
+	for _, volume := range slices.Sorted(maps.Keys(e.Spec.Volumes)) {
+		app, of, borrowed := e.Spec.Volumes[volume].Lender(volume)
+		if !borrowed {
+			continue
+		}
+		switch lender, ok := s.App(app); {
+		case !ok:
+			return lacks(app, fmt.Sprintf("volume %q", of), gone)
+		case !lender.Spec.Volumes[of].Shared:
+			return lacks(app, fmt.Sprintf("volume %q", of), "keep that volume with shared = true, or change both apps in one apply")
+		}
+	}
+	if app := e.Spec.Run.NetworkApp(); app != "" {
+		switch owner, ok := s.App(app); {
+		case !ok:
+			return lacks(app, "the network namespace", gone)
+		case owner.Spec.Run.HostNetwork() || owner.Spec.Run.NetworkApp() != "":
+			return lacks(app, "the network namespace", "keep network = \"own\" there, or change both apps in one apply")
+		}
+	}
+	for _, app := range e.Spec.Partners() {
+		if other, ok := s.App(app); ok && other.Set != e.Set {
+			return fmt.Sprintf("app %s is in %s and app %s in %s, but a group belongs to one set; apply both with the same --set", name, setText(e.Set), app, setText(other.Set))
+		}
+	}
+	return ""
+}
+
+func setText(set string) string {
+	if set == "" {
+		return "no set"
+	}
+	return fmt.Sprintf("set %q", set)
+}
+
+// splitData returns why the members of a group cannot run on one host, with the moves that bring
+// their data together, or "".
+func (s *State) splitData(g *Group, before *State) string {
+	homes := s.HomesOf(g)
+	if len(homes) == 0 {
+		return ""
+	}
+	// The data that stays is that of an app which cannot be moved yet, or else the largest.
+	stays := slices.MaxFunc(homes, func(x, y AppHome) int {
+		rank := func(h AppHome) (n int) {
+			if _, ok := before.App(h.App); !ok {
+				n++
+			}
+			if !s.Stranded(h.Home) {
+				n += 2
+			}
+			return n
+		}
+		return cmp.Or(cmp.Compare(rank(x), rank(y)), cmp.Compare(x.Checkpoint.Bytes, y.Checkpoint.Bytes))
+	})
+	var moves []string
+	told := map[*Group]bool{}
+	for _, h := range homes {
+		was := before.groups[h.App]
+		if s.sameHost(h.Home, stays.Home) || was != nil && told[was] {
+			continue
+		}
+		told[was] = true
+		move := fmt.Sprintf("ganglion move %s %s", h.Key(), stays.Host)
+		if _, placed := before.Placement(h.Key()); s.Stranded(h.Home) || !placed && was == nil {
+			move += " --empty (it runs nowhere, and its files stay on " + h.Host + ")"
+		}
+		moves = append(moves, move)
+	}
+	if len(moves) > 0 {
+		return fmt.Sprintf("%s must run on one host, but has data on several; first run: %s", g, strings.Join(moves[:min(len(moves), 8)], "; "))
+	}
+	for _, x := range s.TransfersOf(g) {
+		was := before.groups[x.App]
+		joins := func(h AppHome) bool { return h.App != x.App && (was == nil || before.groups[h.App] != was) }
+		if i := slices.IndexFunc(homes, joins); i >= 0 {
+			return fmt.Sprintf("app %s would join app %s, which moves to host %s; wait until that move has ended", homes[i].App, x.App, x.To)
+		}
+	}
+	return ""
+}
+
+// sameHost reports whether two homes are on one host. All hosts outside the mesh count as one,
+// because no data comes back from them.
+func (s *State) sameHost(x, y Home) bool {
+	return x.Host == y.Host && x.HostID == y.HostID || s.Stranded(x) && s.Stranded(y)
+}
+
+// checkTogether protects groups independently of the planner. A Place leaves all their data on one
+// host, and starts copies only there. It never spreads a group without data to a further host.
+func checkTogether(s, before *State, c Place) *Rejected {
+	if len(s.groups) == 0 {
+		return nil
+	}
+	var groups []*Group
+	starts := map[*Group][]Placement{}
+	note := func(app string, p ...Placement) {
+		if g := s.groups[app]; g != nil {
+			if _, ok := starts[g]; !ok {
+				groups = append(groups, g)
+			}
+			starts[g] = append(starts[g], p...)
+		}
+	}
+	for _, p := range c.Put {
+		note(p.App, p)
+	}
+	for _, r := range c.Rehomed {
+		note(r.Copy.App)
+	}
+	for _, g := range groups {
+		if why := s.notTogether(g, before, starts[g]); why != "" {
+			return reject(RejectConflict, "place %s: %s; decide again", g, why)
+		}
+	}
+	return nil
+}
+
+func (s *State) notTogether(g *Group, before *State, put []Placement) string {
+	homes, copies := s.HomesOf(g), s.copiesOf(g)
+	if len(homes) == 0 {
+		hosts := map[string]bool{}
+		for _, p := range before.copiesOf(g) {
+			hosts[p.Host] = true
+		}
+		spread := slices.ContainsFunc(copies, func(p Placement) bool { return p.Host != copies[0].Host })
+		if i := slices.IndexFunc(put, func(p Placement) bool { return !hosts[p.Host] }); spread && i >= 0 {
+			return fmt.Sprintf("%s would run on host %s without the others", put[i].Key(), put[i].Host)
+		}
+		return ""
+	}
+	split := func(s *State, homes []AppHome) bool {
+		return slices.ContainsFunc(homes, func(h AppHome) bool { return !s.sameHost(h.Home, homes[0].Home) })
+	}
+	had := before.HomesOf(g)
+	if split(s, homes) && !split(before, had) { // the recovery of a quorum may have split it
+		return "its data would be on several hosts"
+	}
+	if len(had) > 0 && !s.sameHost(had[0].Home, homes[0].Home) {
+		if i := slices.IndexFunc(copies, func(p Placement) bool { return p.Host != homes[0].Host }); i >= 0 {
+			return fmt.Sprintf("%s would stay on host %s without the data", copies[i].Key(), copies[i].Host)
+		}
+	}
+	final := slices.ContainsFunc(s.TransfersOf(g), func(x AppTransfer) bool {
+		app, _ := s.App(x.App)
+		h, _ := app.Home(x.N)
+		return x.Final && h.Host == x.From
+	})
+	for _, p := range put {
+		p, _ = s.Placement(p.Key())
+		host, _ := s.Host(p.Host)
+		old, _ := before.Placement(p.Key())
+		switch {
+		case !homes[0].IsOn(host) && (old.Host != p.Host || old.Version != p.Version):
+			return fmt.Sprintf("%s would run on host %s, and the data is on %s", p.Key(), p.Host, homes[0].Host)
+		case final && !p.Stopped:
+			return fmt.Sprintf("%s would run during the last pass of a move", p.Key())
+		}
+	}
+	return ""
+}

@@ -1,0 +1,28 @@
+package statustext
+
+import (
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Group says where a group runs or moves, as in "group php, web: on h1".
+func Group(g *topology.GroupStatus) string {
+	line := (&topology.Group{Apps: g.Apps}).String() + ": "
+	switch {
+	case g.Host == "":
+		line += "has no host yet"
+	case g.To == "":
+		line += "on " + g.Host
+	case g.To == g.Host:
+		line += "restarts on " + g.Host
+	default:
+		line += "moves from " + g.Host + " to " + g.To
+	}
+	if g.Total > 0 {
+		line += "; " + Progress(g.Bytes, g.Total) + " copied"
+	}
+	if g.Why != "" {
+		line += "; " + textfile.OneLine(g.Why)
+	}
+	return line
+}
