@@ -77,11 +77,10 @@ func TestNetworksOfProjects(t *testing.T) {
 	h1, h2, lan := besideALAN(t)
 	machine := func(h *rig.Host) paths.Machine { return paths.Machine{Name: h.Name, Netns: h.Netns(), Addr: h.Addr} }
 	p := paths.DeployProjects(t, paths.Mesh{H1: machine(h1), H2: machine(h2), LAN: machine(lan), Image: image, Ganglion: h1.Must, File: h1.File})
-	shown := h1.Must("status", "store-proxy") + h1.Must("services") + h1.Must("hosts")
-	t.Log(shown)
+	shown := h1.Must("status", "store-proxy") + h1.Must("services")
 	for _, want := range []string{"Networks: edge (external), front", "0.0.0.0:10000-10100", "back (internal)"} {
 		if !strings.Contains(shown, want) {
-			t.Errorf("status and services lack %q", want)
+			t.Errorf("status and services lack %q:\n%s", want, shown)
 		}
 	}
 	for publish, want := range map[string]string{"10100": `app store-proxy of set "store" publishes its port rtp at 10000-10100`, "7953": "is ganglion's DNS port"} {
@@ -89,8 +88,23 @@ func TestNetworksOfProjects(t *testing.T) {
 		if err := os.WriteFile(dir+"/run", []byte("#!/bin/sh\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		file := h1.File("late.hcl", fmt.Sprintf("app \"late\" {\nrun {\nimage = %q\nnetwork = \"own\"\n}\nport \"p\" {\nstatic = 80\nprotocol = \"udp\"\npublish = %q\n}\n}\n"+
-			"app \"packed\" {\nrun {\nartifact = %q\ncommand = [\"./run\"]\n}\n}", image, publish, dir))
+		file := h1.File("late.hcl", fmt.Sprintf(`app "late" {
+  run {
+    image   = %q
+    network = "own"
+  }
+  port "p" {
+    static   = 80
+    protocol = "udp"
+    publish  = %q
+  }
+}
+app "packed" {
+  run {
+    artifact = %q
+    command  = ["./run"]
+  }
+}`, image, publish, dir))
 		for _, command := range []string{"plan", "apply"} {
 			if out, why, code := h1.CLI(command, file); code == 0 || !strings.Contains(why, want) || strings.Contains(out+why, "sha256:") { // a push prints its digest
 				t.Errorf("%s at %s: exit %d, want only %q:\n%s%s", command, publish, code, want, out, why)

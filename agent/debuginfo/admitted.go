@@ -12,7 +12,7 @@ var admitted = map[string]string{
 	"workload.CopyID":  "App",
 
 	"intent.Action":       "Op",
-	"intent.App":          "Name Schedule After",
+	"intent.App":          "Name Service Schedule After",
 	"intent.Backup":       "To Schedule",
 	"intent.BackupTarget": "Name Check",
 	"intent.Check":        "Type Port Scheme",
