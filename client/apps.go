@@ -106,6 +106,8 @@ func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackR
 	return newChange(c, resp, err, g)
 }
 
+const deleteTimeout = 5 * time.Minute
+
 // Delete removes an app. Its hosts keep its data for 7 days. Wait ends when all its copies have
 // ended, except those on lost hosts.
 func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
@@ -116,7 +118,7 @@ func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyRespo
 		}
 		return c.withHosts(gone)(ctx, list)
 	}
-	return newChange(c, resp, err, goal{app: app, judge: judge, limit: limit{timeout: 5 * time.Minute}})
+	return newChange(c, resp, err, goal{app: app, judge: judge, limit: limit{timeout: deleteTimeout}})
 }
 
 // gone judges whether all copies of a deleted app have ended, those on lost hosts aside.

@@ -44,26 +44,32 @@ func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error 
 // CopyTo is the reverse of CopyFrom. When it returns nil, the files are on the disk of the copy's
 // host, and belong to the owner of the directory that they were put into.
 func (c *Client) CopyTo(ctx context.Context, source, target, path string) error {
+	_, err := c.upload(ctx, source, target, api.CpStart{Path: path, Into: true})
+	return err
+}
+
+// upload sends local files to a copy. end is the last frame of the answer, if there is one.
+func (c *Client) upload(ctx context.Context, source, target string, start api.CpStart) (end api.CpEnd, _ error) {
 	if _, err := os.Stat(source); err != nil {
-		return escapedError{err}
+		return end, escapedError{err}
 	}
 	root, name, err := openLocal(source)
 	if err != nil {
-		return escapedError{err}
+		return end, escapedError{err}
 	}
 	defer root.Close()
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
-	answer, err := c.cp(call, target, api.CpStart{Path: path, Into: true}, r)
+	answer, err := c.cp(call, target, start, r)
 	if err != nil {
-		return err
+		return end, err
 	}
 	defer answer.Close()
 	defer c.progress("")
-	ended := make(chan error, 1)
+	ended, frames := make(chan error, 1), &api.CpReader{R: answer}
 	go func() {
-		_, err := io.Copy(io.Discard, &api.CpReader{R: answer})
+		_, err := io.Copy(io.Discard, frames)
 		ended <- err
 		cancel() // stop the upload: the agent stops reading after an error
 	}()
@@ -73,10 +79,11 @@ func (c *Client) CopyTo(ctx context.Context, source, target, path string) error 
 	if err != nil && !sent.failed {
 		cancel()
 		<-ended
-		return c.copied(ctx, 0, err)
+		return frames.End, c.copied(ctx, 0, err)
 	}
 	_ = cmp.Or(out.Flush(), api.WriteFrame(w, api.FrameStdin, nil), w.Close()) // the answer explains a failure
-	return c.copied(ctx, skipped, <-ended)
+	err = <-ended
+	return frames.End, c.copied(ctx, skipped, err)
 }
 
 // cp sends start and then the frames of rest. It closes rest when ctx ends.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/load"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -29,14 +30,74 @@ type Declaration struct {
 	// Secrets holds values by name, which Apply stores together with the apps. They belong to Set. A
 	// value is not empty. It is sent only if an app of Intents declares its secret.
 	Secrets map[string][]byte
+	// Take allows the apply to replace intents of other sets, and to move them to Set.
+	Take bool
+	// Keep lists apps of the set that Prune leaves: the services of a project's inactive profiles.
+	Keep []string
+	// With CopyData, Apply copies Data into the volumes that are new, before their apps start.
+	CopyData bool
+	Data     []LocalData
+
+	// Project is set by Load for a Compose project.
+	Project *Project
+}
+
+// Project describes the Compose project of a Declaration.
+type Project struct {
+	Dropped []string // the apps of its set that its files no longer have
+
+	unchecked error // why it was not compared with the mesh
+}
+
+// LoadOptions are the options of LoadWith.
+type LoadOptions struct {
+	Set     string // becomes Declaration.Set, and names a Compose project
+	Take    bool   // becomes Declaration.Take
+	Project ProjectOptions
+	// Offline reads a Compose project as a new one, and asks no agent. The result is for Validate.
+	Offline bool
+	// From reads a Compose project for the mesh of a snapshot. The result is for PlanFromBackup.
+	From *topology.Backup
+
+	lenient bool // a mesh that does not answer is like Offline
 }
 
 // Load reads an HCL file, a directory of them, a Compose file or its directory, or a directory
 // with a Go program that calls intent.Main. The path "-" is Config.Stdin, with HCL, Compose or JSON.
+//
+// The apps of a Compose project depend on those of the mesh, so Load asks the agent. If that fails,
+// the Declaration serves Validate, and Plan and Apply return the error.
 func (c *Client) Load(ctx context.Context, path string) (Declaration, error) {
+	return c.LoadWith(ctx, path, LoadOptions{lenient: true})
+}
+
+// LoadWith is Load with options. It fails if it needs the mesh and gets no answer.
+func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Declaration, error) {
 	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
-	in, err := l.Intents(ctx, path)
-	return Declaration{Intents: in, Path: path}, err
+	var unchecked error = api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", path)
+	l.Set, l.Take, l.Project = o.Set, o.Take, o.Project
+	l.Mesh = func(ctx context.Context) (mesh *load.Mesh, _ error) {
+		switch {
+		case o.From != nil:
+			return meshIn(o.From.State), nil
+		case o.Offline:
+			return nil, nil
+		}
+		mesh, unchecked = c.meshFor(ctx)
+		if unchecked != nil && o.lenient {
+			return nil, nil
+		}
+		return mesh, unchecked
+	}
+	in, project, err := l.Read(ctx, path)
+	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, CopyData: o.Project.CopyData}
+	if project != nil {
+		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{project.Dropped, unchecked}
+		for _, data := range project.Data {
+			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
+		}
+	}
+	return d, err
 }
 
 // checkDeclares refuses a declaration of nothing. With Prune, a file that a failed generator left

@@ -36,6 +36,9 @@ type Deployment struct {
 // Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
 // nothing in the mesh. The caller must close the Deployment.
 func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error) {
+	if d.Project != nil && d.Project.unchecked != nil { // its apps might stand beside those of an earlier release
+		return nil, d.Project.unchecked
+	}
 	dep, err := c.prepareOffline(ctx, d)
 	if err != nil {
 		return nil, err
@@ -95,15 +98,22 @@ func (dep *Deployment) Push(ctx context.Context) error {
 	return nil
 }
 
-// Apply pushes and commits the deployment.
+// Apply pushes and commits the deployment. With CopyData it then copies the data, and starts the apps.
 func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], error) {
 	if err := dep.Push(ctx); err != nil {
 		return nil, err
 	}
 	req := dep.request(WhatIf{})
+	var err error
+	if req.AwaitData, err = dep.holdForData(ctx); err != nil {
+		return nil, err
+	}
 	agreed := req
 	agreed.PartVolumes = true
 	resp, err := postParting[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
+	if err == nil {
+		err = dep.copyData(ctx, req.AwaitData)
+	}
 	resp.KeptImages = dep.images.kept()
 	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
@@ -136,7 +146,11 @@ func postParting[T any](ctx context.Context, c *Client, path string, plain, agre
 func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
 
 func (dep *Deployment) request(what WhatIf) api.ApplyRequest {
-	return api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain, Secrets: dep.decl.Secrets}
+	req := api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain, Secrets: dep.decl.Secrets}
+	if req.Take = dep.decl.Take; req.Prune {
+		req.Keep = dep.decl.Keep
+	}
+	return req
 }
 
 // outcomeLate is how long the outcome of a deadline may take to arrive: one report, one

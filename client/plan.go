@@ -75,6 +75,9 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	if err != nil {
 		return Preview{}, err
 	}
+	if why := b.State.CheckTaking(d.Set, in); why != nil && !d.Take {
+		return Preview{}, why
+	}
 	change, err := dep.request(what).WhatIf(b.State.ExplicitDays(in), b.Voters)
 	if err != nil {
 		return Preview{}, err

@@ -95,6 +95,8 @@ func appliedApp(version string, st AppStatus) verdict {
 		return jobFailed(st, textfile.OneLine(st.Why))
 	case st.State == topology.AppHeld:
 		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
+	case st.AwaitsData:
+		return failed(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
 	case st.State == topology.AppStopped:
 		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s", st.App, st.App)
 	case st.AwaitedJob != "":

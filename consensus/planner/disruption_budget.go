@@ -117,7 +117,7 @@ func (a *appPlan) mayExpose(c *copyPlan) bool {
 // fillVersion returns the version for a new copy: the current one, or the stable one if the
 // trial has reached its limit or waits for a job.
 func (a *appPlan) fillVersion() string {
-	if a.mayExpose(nil) {
+	if a.AwaitsData || a.mayExpose(nil) {
 		return a.Version
 	}
 	return a.Stable

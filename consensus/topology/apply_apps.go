@@ -216,9 +216,7 @@ func (ed *appEditor) delete(c DeleteApp) *Rejected {
 }
 
 func (ed *appEditor) drop(name string) {
-	for _, p := range collect(prefixed(ed.state.copies, name)) {
-		ed.tx.unplace(p.Key())
-	}
+	ed.unplaceAll(name)
 	ed.state.apps = remove(ed.state.apps, name)
 	ed.tx.dirty[name] = true
 	if l, ok := ed.state.leases.Get([]byte(name)); ok && l.Over {
@@ -236,9 +234,9 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		next.Stopped, next.StoppedCopies = c.Stopped, nil
 		next.haltJob()
-		if e.AwaitsData && !c.Stopped {
+		if e.AwaitsData && !c.Stopped { // the usual rules place it again: a job when it is due, an app after its job
 			next.AwaitsData = false
-			ed.endAwaitData(next)
+			ed.unplaceAll(c.App)
 		}
 	} else {
 		key := CopyKey{c.App, *c.N}

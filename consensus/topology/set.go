@@ -57,27 +57,22 @@ func checkServices(s *State, put PutIntents) *Rejected {
 	return nil
 }
 
-// awaitData stops the apps that wait for their first files, except those that a user has stopped.
+// awaitData stops the apps that wait for their first files. The planner places their copies anew, at
+// the version that has the volumes.
 func (ed *appEditor) awaitData(apps []string) {
 	for _, name := range apps {
 		e, _ := ed.state.apps.Get([]byte(name))
-		if e.Stopped {
-			continue
-		}
 		next := e.App
-		next.Stopped, next.AwaitsData, next.Modified = true, true, ed.tx.index
+		next.Stopped, next.StoppedCopies, next.AwaitsData, next.Modified = true, nil, true, ed.tx.index
 		next.haltJob()
 		ed.tx.setApp(next)
-		ed.tx.syncStopped(next)
+		ed.unplaceAll(name)
 	}
 }
 
-// endAwaitData removes the placements that an app got only to receive its files. Their homes stay.
-// The planner then places the copies by the usual rules: a job when it is due, and an app after its job.
-func (ed *appEditor) endAwaitData(a App) {
-	for _, p := range collect(prefixed(ed.state.copies, a.Spec.Name)) {
-		if a.IsJob() && a.Job.Run.Index == 0 || !a.IsJob() && a.Stable == "" {
-			ed.tx.unplace(p.Key())
-		}
+// unplaceAll removes the placements of an app. Its homes stay.
+func (ed *appEditor) unplaceAll(app string) {
+	for _, p := range collect(prefixed(ed.state.copies, app)) {
+		ed.tx.unplace(p.Key())
 	}
 }

@@ -17,6 +17,7 @@ import (
 // App is one app of an Overview.
 type App struct {
 	Name    string `json:"name"`
+	Project string `json:"project,omitempty"` // its set
 	Kind    string `json:"kind"`
 	Version string `json:"version"`
 	State   string `json:"state"` // as in status, with the phase of a rollout
@@ -70,7 +71,7 @@ func (v Verdicts) apps(now time.Time) []App {
 	out := make([]App, 0, len(in.Apps))
 	for _, st := range in.Apps {
 		a := App{
-			Name: st.App, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: AppLevel(st), Why: v.Reason(st),
+			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: AppLevel(st), Why: v.Reason(st),
 			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
 		}
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
@@ -98,8 +99,21 @@ func (v Verdicts) apps(now time.Time) []App {
 		}
 		out = append(out, a)
 	}
-	slices.SortStableFunc(out, func(a, b App) int { return cmp.Or(a.Level.compare(b.Level), compareNames(a.Name, b.Name)) })
+	sortApps(out)
 	return out
+}
+
+// sortApps keeps the apps of a project together. Troubles come first, among projects and in each.
+func sortApps(apps []App) {
+	worst := map[string]Level{}
+	for _, a := range apps {
+		if level, ok := worst[a.Project]; !ok || a.Level.compare(level) < 0 {
+			worst[a.Project] = a.Level
+		}
+	}
+	slices.SortStableFunc(apps, func(a, b App) int {
+		return cmp.Or(worst[a.Project].compare(worst[b.Project]), strings.Compare(a.Project, b.Project), a.Level.compare(b.Level), compareNames(a.Name, b.Name))
+	})
 }
 
 func (u Usage) plus(o Usage) Usage {

@@ -101,3 +101,18 @@ func TestThePagerStaysWhereItWasScrolled(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestProjectsHaveHeadings(t *testing.T) {
+	o := meshOf("", 0, "db", "web", "mail")
+	o.Apps[0].Project, o.Apps[1].Project = "shop", "shop"
+	m := &model{agent: &recorder{}}
+	m.Update(tea.WindowSizeMsg{Width: 80, Height: 30})
+	m.Update(o)
+	var got []string
+	for _, l := range m.table(sectionApps, appColumns).lines {
+		got = append(got, strings.Fields(strings.TrimPrefix(l.text, ">"))[0])
+	}
+	if want := []string{"[project", "db", "web", "[no", "mail"}; !slices.Equal(got, want) {
+		t.Errorf("the lines begin with %q, want %q", got, want)
+	}
+}

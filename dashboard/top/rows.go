@@ -25,6 +25,7 @@ type row struct {
 	key     string
 	level   overview.Level
 	cells   []string // of a trouble: its paragraphs
+	heading string   // a line above it, if it begins a project
 
 	target  string // the app or the copy that it is about
 	host    string
@@ -48,9 +49,16 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 	for _, t := range o.Troubles {
 		rows = append(rows, troubleRow(t))
 	}
+	project := ""
 	for _, a := range o.Apps {
+		heading := ""
+		if a.Project != project {
+			if project, heading = a.Project, "project "+a.Project; project == "" {
+				heading = "no project"
+			}
+		}
 		rows = append(rows, row{
-			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name,
+			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name, heading: heading,
 			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), marksOf(a.Copies), a.State, a.Version, cores(a.CPU), size(a.Memory), a.Address.Text, a.Why},
 		})
 		if a.Name == openApp {

@@ -169,6 +169,9 @@ func (m *model) table(section int, columns []string) (b block) {
 		b.head[0].text = "  APPS, AS LAST SEEN"
 	}
 	for _, r := range rows {
+		if r.heading != "" {
+			b.lines = append(b.lines, line{text: "  [" + r.heading + "]"})
+		}
 		b.lines = append(b.lines, m.lineOf(r, padCells(r.cells, widths)))
 	}
 	return b

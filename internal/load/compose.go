@@ -1,6 +1,8 @@
 package load
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -8,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -33,62 +36,135 @@ func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 			return fmt.Errorf("compose: read standard input: %w", err)
 		}
 	}
-	result, err := l.convert(path, stdin, compose.Options{Secrets: secrets})
+	var result compose.Result
+	src, err := l.open(path, stdin)
+	if err == nil {
+		result, err = src.convert(compose.Options{Set: src.set, Secrets: secrets, Accept: l.Project.Accept, Earlier: l.Project.Form == FormEarlier})
+	}
 	if err != nil {
 		return api.Invalidf("compose %s: %w", textfile.AsTyped(path), err)
 	}
+	src.note(l.Note, result.Notes)
 	if _, err := out.Write(result.HCL); err != nil {
 		return fmt.Errorf("compose %s: %w", textfile.AsTyped(path), err)
 	}
 	return nil
 }
 
-// composeIntents returns the apps of a Compose project for apply, plan and validate.
-func (l Loader) composeIntents(path string, stdin []byte) (intent.Intents, error) {
-	if err := l.refuseVars(); err != nil {
-		return intent.Intents{}, err
+// readProject returns the apps of a Compose project for apply, plan and validate.
+func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (intent.Intents, *Project, error) {
+	src, err := l.open(path, stdin)
+	if err = cmp.Or(l.refuseVars(), err); err != nil {
+		return intent.Intents{}, nil, api.Invalid(err)
 	}
-	result, err := l.convert(path, stdin, compose.Options{Direct: true})
-	return result.Intents, api.Invalid(err)
+	return l.convertFor(ctx, src)
 }
 
-// convert loads and converts a project, and passes on the notes.
-func (l Loader) convert(path string, stdin []byte, o compose.Options) (compose.Result, error) {
-	dir, in := projectDir(filepath.Dir(path)), model.Input{Files: []string{filepath.Base(path)}, LookupEnv: l.LookupEnv}
+// source is a Compose project that has been read.
+type source struct {
+	dir   projectDir
+	input model.Input
+	model *model.Project
+	set   string
+	name  string // the project's name as the user has given it, other than by its set
+}
+
+// open reads the files of a project.
+func (l Loader) open(path string, stdin []byte) (*source, error) {
+	o := l.Project
+	src := &source{dir: projectDir(filepath.Dir(path)), name: o.Name}
+	in := model.Input{Files: []string{filepath.Base(path)}, Name: cmp.Or(o.Name, l.Set), Profiles: o.Profiles, LookupEnv: l.LookupEnv}
 	switch override := overrideOf(path); {
 	case path == "-":
 		in.Files = []string{stdinName}
+	case IsDir(path) && len(o.Files) > 0:
+		return nil, fmt.Errorf("%s is a directory; name each Compose file", textfile.AsTyped(path))
 	case IsDir(path):
-		dir, in.Files = projectDir(path), nil
-	case override != "":
+		src.dir, in.Files = projectDir(path), nil
+	case override != "" && !o.Explicit && len(o.Files) == 0:
 		in.Files = append(in.Files, filepath.Base(override))
 	}
-	in.Dir, _ = filepath.Abs(string(dir)) // without it, the project gets a default name
+	in.Dir, _ = filepath.Abs(string(src.dir)) // without it, the project gets a default name
+	for _, name := range o.Files {
+		in.Files = append(in.Files, relativeTo(in.Dir, name))
+	}
+	for _, name := range o.EnvFiles {
+		in.EnvFiles = append(in.EnvFiles, relativeTo(in.Dir, name))
+	}
 	in.ReadFile = func(name string) ([]byte, error) {
 		if name == stdinName {
 			return stdin, nil
 		}
-		return dir.read(name)
+		return src.dir.read(name)
 	}
-	project, err := model.Load(in)
-	if problem, ok := errors.AsType[*model.Problem](err); ok {
-		problem.Pos = dir.shown(problem.Pos)
-		return compose.Result{}, problem
+	var err error
+	src.input = in
+	if src.model, err = model.Load(in); err != nil {
+		if problem, ok := errors.AsType[*model.Problem](err); ok {
+			problem.Pos = src.dir.shown(problem.Pos)
+		}
+		return nil, err
 	}
-	o.Dir, o.ReadFile, o.Examine = in.Dir, dir.read, dir.examine
+	src.set = cmp.Or(l.Set, compose.SetName(src.model.Name))
+	return src, nil
+}
+
+// relativeTo returns a path of the working directory as one of dir. An absolute path stays.
+func relativeTo(dir, path string) string {
+	abs, err := filepath.Abs(path)
+	if err != nil || filepath.IsAbs(path) {
+		return path
+	}
+	if rel, err := filepath.Rel(dir, abs); err == nil {
+		return rel
+	}
+	return abs
+}
+
+// convert converts the project with its local files.
+func (s *source) convert(o compose.Options) (compose.Result, error) {
+	project := s.model
+	if in := s.input; o.Earlier && in.Name != s.name { // the set did not name the project, and so its images
+		in.Name = s.name
+		if earlier, err := model.Load(in); err == nil {
+			project = earlier
+		}
+	}
+	o.Dir, o.ReadFile, o.Examine = s.input.Dir, s.dir.read, s.dir.examine
 	o.Home, _ = os.UserHomeDir() // without it, a path that begins with ~ is not found
 	result, err := compose.Apps(project, o)
 	if refused, ok := errors.AsType[*compose.Error](err); ok {
 		for i, n := range refused.Causes {
-			refused.Causes[i].Pos = dir.shown(n.Pos)
+			refused.Causes[i].Pos = s.dir.shown(n.Pos)
 		}
-		return compose.Result{}, refused
 	}
-	for _, n := range result.Notes {
-		n.Pos = dir.shown(n.Pos)
-		l.Note(n.String())
+	return result, err
+}
+
+// earlierApps returns the apps in the form of earlier releases. If the project has no such form, it
+// returns their names and images.
+func (s *source) earlierApps() (apps []intent.App) {
+	if result, err := s.convert(compose.Options{Set: s.set, Earlier: true, Direct: true}); err == nil {
+		return result.Intents.Apps
 	}
-	return result, nil
+	for _, n := range s.model.Root.Get("services").All() {
+		apps = append(apps, intent.App{Name: nameOf(n.Key), Run: intent.Run{Image: n.Get("image").String()}})
+	}
+	return apps
+}
+
+// inactive reports whether an app is that of a service whose profiles are off.
+func (s *source) inactive(a intent.App) bool {
+	return slices.ContainsFunc(s.model.Inactive, func(n *model.Node) bool {
+		return a.Service == n.Key || a.Service == "" && a.Name == nameOf(n.Key)
+	})
+}
+
+func (s *source) note(note func(string), notes []compose.Note) {
+	for _, n := range notes {
+		n.Pos = s.dir.shown(n.Pos)
+		note(n.String())
+	}
 }
 
 // projectDir is the directory of a Compose project, as the user has named it.

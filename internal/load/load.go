@@ -27,12 +27,44 @@ type Loader struct {
 	LookupEnv func(string) (string, bool) // the variables of Compose files
 	Note      func(string)                // gets a line for each part of a Compose file that is left out
 	Vars      map[string]string           // of --var
+
+	Set     string // of the intents; empty: none, or that of a Compose project
+	Take    bool   // a Compose project may replace apps that are not its own
+	Project ProjectOptions
+	// Mesh is called for a Compose project. If it is nil or returns nil, the project counts as new.
+	Mesh func(context.Context) (*Mesh, error)
 }
 
-// Intents reads the intents in path: an HCL file or a directory of them, a directory
-// with a Go main package, a Compose file or its directory, or "-" for HCL, Compose or the
-// JSON that the Go form prints.
+// Intents is Read for a caller that needs only the intents.
 func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error) {
+	in, _, err := l.Read(ctx, path)
+	return in, err
+}
+
+// Read reads the intents in path: an HCL file or a directory of them, a directory with a Go main
+// package, a Compose file or its directory, or "-" for HCL, Compose or the JSON that the Go form
+// prints. The Project is nil unless path is a Compose project.
+func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
+	in, err := l.read(ctx, path)
+	if found, ok := errors.AsType[*composeFile](err); ok {
+		return l.readProject(ctx, path, found.stdin)
+	}
+	switch flag := l.Project.used(); {
+	case err == nil && len(l.Project.Files) > 0:
+		err = api.Invalidf("read intents %s: only Compose files are merged; name one file, or a directory to read all its *.hcl", textfile.AsTyped(path))
+	case err == nil && flag != "":
+		err = api.Invalidf("read intents %s: %s is for Compose projects; leave it out", textfile.AsTyped(path), flag)
+	}
+	return in, nil, err
+}
+
+// composeFile is the error of read for a Compose project.
+type composeFile struct{ stdin []byte }
+
+func (*composeFile) Error() string { return "it is a Compose file" }
+
+// read reads intents of any form but Compose.
+func (l Loader) read(ctx context.Context, path string) (intent.Intents, error) {
 	if path == "-" {
 		b, err := io.ReadAll(io.LimitReader(l.Stdin, intent.MaxIntents+1))
 		if err != nil {
@@ -48,7 +80,7 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 		}
 		in, err := l.judged(func(o hcl.Options) (intent.Intents, error) { return o.Parse("standard input", b) })
 		if err != nil && isCompose(b) {
-			return l.composeIntents("-", b)
+			return intent.Intents{}, &composeFile{b}
 		}
 		return in, err
 	}
@@ -68,14 +100,14 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 // readYAML reads a Compose file or the one in a directory, and explains other YAML.
 func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if IsDir(path) {
-		return l.composeIntents(path, nil)
+		return intent.Intents{}, &composeFile{}
 	}
 	src, err := readSome(path)
 	if err != nil {
 		return intent.Intents{}, api.Invalidf("read intents: %w", err)
 	}
-	if isCompose(src) || NamedCompose(path) && len(fromYAML(src)) == 0 {
-		return l.composeIntents(path, src)
+	if isCompose(src) || len(l.Project.Files) > 0 || NamedCompose(path) && len(fromYAML(src)) == 0 {
+		return intent.Intents{}, &composeFile{}
 	}
 	return intent.Intents{}, foreignFile(path, src)
 }

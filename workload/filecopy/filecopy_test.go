@@ -184,3 +184,27 @@ func TestNothingLeavesTheRoot(t *testing.T) {
 		t.Errorf("outside: %q", got)
 	}
 }
+
+func TestWholeKeepsOwnersAndModes(t *testing.T) {
+	from, to := tree{"base/rows": "1", "link": "->base"}.root(t), tree{}.root(t)
+	modes := map[string]fs.FileMode{".": fs.ModeDir | 0o710, "base": fs.ModeDir | fs.ModeSticky | 0o770, "base/rows": 0o640}
+	uid := os.Geteuid()
+	if uid == 0 {
+		uid = 999
+	}
+	for name, mode := range modes {
+		must(t, from.Lchown(name, uid, -1), from.Chmod(name, mode))
+	}
+	must(t, from.Lchown("link", uid, -1), from.Chmod("base/rows", 0o640|fs.ModeSetuid))
+	var stream bytes.Buffer
+	_, err := Pack(&stream, from, ".", ".")
+	must(t, err, Unpack(&stream, to, "./", Options{Whole: true}))
+	modes["link"] = fs.ModeSymlink | 0o777
+	for name, mode := range modes {
+		info, err := to.Lstat(name)
+		must(t, err)
+		if owner := int(info.Sys().(*syscall.Stat_t).Uid); info.Mode() != mode || owner != uid {
+			t.Errorf("%s has mode %v and owner %d, want %v and %d", name, info.Mode(), owner, mode, uid)
+		}
+	}
+}

@@ -27,9 +27,24 @@ const App = memo(({ app, go }) => html`
     <td class="mono address"><${Address} address=${app.address} /></td>
   </tr>`);
 
+// byProject splits apps, which come sorted by project, into one list for each.
+const byProject = (apps) => apps.reduce((groups, app) => {
+  if (groups.length && groups.at(-1)[0].project === app.project) groups.at(-1).push(app);
+  else groups.push([app]);
+  return groups;
+}, []);
+
+const Project = ({ apps, titled, go }) => html`
+  <tbody>
+    ${titled && html`<tr class="project"><th scope="rowgroup" colspan="7">${apps[0].project ? html`Project <b>${apps[0].project}</b>` : 'No project'}</th></tr>`}
+    ${apps.map((app) => html`<${App} key=${app.name} app=${app} go=${go} />`)}
+  </tbody>`;
+
 export const Apps = memo(({ apps, stale, go }) => {
   const [sought, seek] = useState('');
-  const [shown, more] = useFirst(apps.filter((app) => app.name.includes(sought.trim().toLowerCase())), 30, 'apps');
+  const word = sought.trim().toLowerCase();
+  const [shown, more] = useFirst(apps.filter((app) => app.name.includes(word) || app.project?.includes(word)), 30, 'apps');
+  const titled = apps.some((app) => app.project);
   return html`
     <section id="apps" tabindex="-1" aria-labelledby="apps-title" class=${stale ? 'stale' : ''}>
       <div class="title">
@@ -40,7 +55,7 @@ export const Apps = memo(({ apps, stale, go }) => {
       ${shown.length ? html`
         <table>
           <thead><tr><th>App</th><th>Copies</th><th>State</th><th>Version</th><th class="number" title="100 % is one core">CPU</th><th class="number">Memory</th><th class="address">Address</th></tr></thead>
-          <tbody>${shown.map((app) => html`<${App} key=${app.name} app=${app} go=${go} />`)}</tbody>
+          ${byProject(shown).map((group) => html`<${Project} key=${group[0].project ?? ''} apps=${group} titled=${titled} go=${go} />`)}
         </table>`
     : html`<p class="quiet">${sought ? 'No app has such a name.' : stale ? 'None was seen.' : html`None yet. <code>ganglion apply FILE</code> declares one.`}</p>`}
       ${more}

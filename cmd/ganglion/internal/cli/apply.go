@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -22,7 +23,7 @@ import (
 // applyCmd is one apply command.
 type applyCmd struct {
 	cli     *cli
-	set     string
+	source  sourceFlags
 	prune   bool
 	live    bool
 	yes     bool
@@ -36,7 +37,7 @@ type applyCmd struct {
 func applyCommand(c *cli) *cobra.Command {
 	a := &applyCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "apply PATH", Short: "Declare intents and wait until they run",
+		Use: "apply PATH…", Short: "Declare intents and wait until they run",
 		Long: `Declares the intents in PATH: an HCL file, a directory of *.hcl, a directory with a
 Go program that calls intent.Main, a Compose file, or - for HCL, Compose, or the JSON
 that such a program prints.
@@ -54,35 +55,40 @@ A run.image is resolved here, with the logins of docker, and its layers are push
 like packages. Hosts never ask a registry. An image with run.build is built here
 first, by docker, podman or buildah.
 
+A Compose project is a set, named as Compose names it, and --prune needs no --set.
+Several Compose files are merged. No apply takes an app of another set without --take.
+
 With --live, PATH is a Go program that calls intent.Live, or a static executable. The
 mesh stores it, and the leader applies its output whenever what it reads changes.`,
-		Args: args(cobra.ExactArgs(1)),
+		Args: a.source.arguments,
 	}
-	cmd.Flags().StringVar(&a.set, "set", "", "name of the set that this apply belongs to")
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set: remove the intents that the set no longer has")
+	a.source.addForApply(cmd)
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the intents that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
 	a.format = formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args[0]) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return a.run(cmd.Context(), args) }
 	return cmd
 }
 
-func (a *applyCmd) run(ctx context.Context, path string) error {
-	if a.live {
-		return a.runLive(ctx, path)
-	}
-	if err := checkSet("apply", a.set, a.prune); err != nil {
-		return err
-	}
-	a.cli.pushed, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.json()
-	d, err := a.cli.mesh().Load(ctx, path)
+func (a *applyCmd) run(ctx context.Context, paths []string) error {
+	path, err := a.source.path("apply", paths)
 	if err != nil {
 		return err
 	}
-	d.Set, d.Prune, d.PartVolumes, d.RequireRegistry = a.set, a.prune, a.yes, a.requireRegistry
+	if a.live {
+		return a.runLive(ctx, path)
+	}
+	a.cli.pushed, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.json()
+	d, err := a.cli.mesh().LoadWith(ctx, path, a.source.LoadOptions)
+	d.Prune, d.PartVolumes, d.RequireRegistry = a.prune, a.yes, a.requireRegistry
+	if err = cmp.Or(err, checkPrune("apply", d)); err != nil {
+		return err
+	}
+	noteDropped(a.cli, d)
 	dep, err := a.cli.mesh().Prepare(ctx, d)
 	if err != nil {
 		return err
@@ -152,17 +158,6 @@ func (a *applyCmd) confirmData(ctx context.Context, dep *client.Deployment) erro
 	return a.cli.confirm(false, "apply", "Remove these apps?")
 }
 
-// checkSet validates --set, which --prune requires.
-func checkSet(what, set string, prune bool) error {
-	if prune && set == "" {
-		return usagef("%s: --prune needs --set NAME: it removes intents that an earlier apply of that set declared", what)
-	}
-	if set != "" {
-		return checkName(what+": set", set)
-	}
-	return nil
-}
-
 // settle waits until every applied app is steady at its committed version.
 func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyResponse], in intent.Intents) error {
 	begun := time.Now()
@@ -180,6 +175,9 @@ func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyRe
 	}
 	if len(waiting) == 0 && !a.format.json() {
 		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
+	}
+	if !a.format.json() {
+		printPublished(a.cli, result.Apps)
 	}
 	return nil
 }

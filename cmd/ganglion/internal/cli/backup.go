@@ -38,6 +38,12 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 			q.Of = args[0]
 		}
 		list, err := c.mesh().Backups(cmd.Context(), q)
+		if len(list.Backups) == 0 && q.Of != "" { // the backups of a deleted app come before a service of its name
+			if t, unknown := c.findTarget(cmd.Context(), "backup list", q.Of); unknown == nil && t.String() != q.Of {
+				q.Of = t.String()
+				list, err = c.mesh().Backups(cmd.Context(), q)
+			}
+		}
 		if err != nil {
 			return err
 		}

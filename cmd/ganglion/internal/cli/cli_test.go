@@ -36,7 +36,7 @@ func TestWrongInput(t *testing.T) {
 		{"plan", 1, "name what to plan"},
 		{"plan nosuch.hcl", 1, "no such file"},
 		{"plan --nope", 1, "unknown flag"},
-		{"plan a b", 1, "ganglion plan: "},
+		{"plan a -", 1, "only the first file can be standard input"},
 		{"plan --lose UP", 1, "is not a name"},
 		{"status " + long, 2, "has 300 characters"},
 		{"status web/1", 2, "is not a name"},

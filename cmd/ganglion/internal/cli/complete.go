@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // completionWait bounds each request of a completion, during which the user's shell hangs.
@@ -23,16 +22,17 @@ const (
 	appNames nameKinds = 1 << iota
 	copyNames
 	hostNames
+	projectNames
 )
 
 // completedArgs lists the kinds of name that each command takes, by position.
 var completedArgs = map[string][]nameKinds{
-	"status": {appNames}, "delete": {appNames}, "endpoints": {appNames}, "services": {appNames}, "scale": {appNames},
-	"history": {appNames}, "show": {appNames}, "diff": {appNames}, "rollback": {appNames},
-	"logs": {appNames | copyNames}, "exec": {appNames | copyNames},
-	"stop": {appNames | copyNames}, "start": {appNames | copyNames}, "restart": {appNames | copyNames},
+	"status": {appNames | projectNames}, "delete": {appNames | projectNames}, "endpoints": {appNames}, "services": {appNames}, "scale": {appNames},
+	"history": {appNames}, "show": {appNames | projectNames}, "diff": {appNames}, "rollback": {appNames},
+	"logs": {appNames | copyNames | projectNames}, "exec": {appNames | copyNames}, "run": {appNames},
+	"stop": {appNames | copyNames | projectNames}, "start": {appNames | copyNames | projectNames}, "restart": {appNames | copyNames | projectNames},
 	"move":  {appNames | copyNames, hostNames},
-	"why":   {appNames | copyNames | hostNames},
+	"why":   {appNames | copyNames | hostNames | projectNames},
 	"drain": {hostNames}, "undrain": {hostNames}, "remove": {hostNames},
 }
 
@@ -67,14 +67,27 @@ func addCompletions(c *cli, root *cobra.Command) {
 }
 
 // completeNames returns the names that begin with typed. Without an agent it returns none, and
-// without a leader only the apps of this host. Copies are offered once the slash is typed.
+// without a leader only the apps of this host. Copies and PROJECT/SERVICE are offered once the slash is typed.
 func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) []string {
 	var found []string
 	if kinds&appNames != 0 {
 		localApps := func(ctx context.Context) ([]client.AppStatus, error) { return c.mesh().Local().Apps(ctx, "") }
 		apps := firstAnswer(ctx, c, c.mesh().Apps, localApps)
+		services := map[string]int{}
+		for _, a := range apps {
+			services[a.ServiceName]++
+		}
 		for _, a := range apps {
 			found = append(found, a.App)
+			if services[a.ServiceName] == 1 && typed != "" {
+				found = append(found, a.ServiceName)
+			}
+			if kinds&projectNames != 0 {
+				found = append(found, a.Set)
+			}
+			if strings.Contains(typed, "/") {
+				found = append(found, a.Set+"/"+cmp.Or(a.ServiceName, a.App))
+			}
 			for _, one := range a.Copies {
 				if kinds&copyNames != 0 && strings.Contains(typed, "/") {
 					found = append(found, one.ID)
@@ -91,7 +104,7 @@ func completeNames(ctx context.Context, c *cli, kinds nameKinds, typed string) [
 	slices.Sort(found)
 	return slices.DeleteFunc(slices.Compact(found), func(name string) bool {
 		// Shells evaluate completions, so only names may reach them.
-		return !strings.HasPrefix(name, typed) || slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return intent.CheckName(part) != nil })
+		return !strings.HasPrefix(name, typed) || !resolvable().MatchString(name)
 	})
 }
 

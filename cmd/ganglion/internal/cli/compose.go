@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -25,20 +26,27 @@ var composeVerbs = []string{"up", "down", "ps", "logs", "build", "pull", "run", 
 
 func composeCommand(c *cli) *cobra.Command {
 	var secrets bool
+	var source sourceFlags
 	cmd := &cobra.Command{
-		Use: "compose [FILE]", Short: "Print a Compose file as HCL, and list what is left out", Long: composeLong,
+		Use: "compose [FILE…]", Short: "Print a Compose file as HCL, and list what is left out", Long: composeLong,
 		Example: "  ganglion compose compose.yaml > apps.hcl",
 	}
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
 		if len(words) > 0 && slices.Contains(composeVerbs, words[0]) && load.ComposeFileIn(words[0]) == "" {
 			return usagef("ganglion compose has no command %q: %s", words[0], composeSteps)
 		}
-		return args(cobra.MaximumNArgs(1))(cmd, words)
+		return nil
 	}
+	source.addTo(cmd)
 	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
 	cmd.RunE = func(_ *cobra.Command, words []string) error {
+		path, err := source.path("compose", words)
+		if err != nil {
+			return err
+		}
 		l := load.Loader{Stdin: c.in, LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }}
-		return l.Compose(c.out, append(words, ".")[0], secrets)
+		l.Project = source.Project
+		return l.Compose(c.out, cmp.Or(path, "."), secrets)
 	}
 	return cmd
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/client"
 )
 
 const composeText = "services:\n  web:\n    image: shop\n    entrypoint: shop --port ${PORT} --mode ${MODE}\n    env_file: web.env\n    tty: true\n"
@@ -25,7 +27,7 @@ func inComposeProject(t *testing.T) {
 func readSource(t *testing.T, path, stdin string) result {
 	var errs strings.Builder
 	c := &cli{in: strings.NewReader(stdin), errs: &errs, env: func(string) (string, bool) { return "", false }}
-	d, err := c.mesh().Load(t.Context(), path)
+	d, err := c.mesh().LoadWith(t.Context(), path, client.LoadOptions{Offline: true})
 	if err != nil {
 		t.Errorf("read %s: %v", path, err)
 	}
@@ -37,7 +39,7 @@ func TestCompose(t *testing.T) {
 	shell := invocation{env: map[string]string{"MODE": "prod"}}
 	got := shell.run(t, "compose", "shop/docker-compose.yml")
 	if got.code != 0 || !strings.Contains(got.out, `["shop", "--port", "8000", "--mode", "prod"]`) || strings.Contains(got.out+got.errs, "hunter2") ||
-		!strings.Contains(got.errs, "shop/docker-compose.yml:6: web: tty is left out") {
+		!strings.Contains(got.errs, "no effect: tty") {
 		t.Errorf("%+v", got)
 	}
 	if back := readSource(t, "-", got.out); back.out != "1 app" {
@@ -50,8 +52,11 @@ func TestCompose(t *testing.T) {
 	if piped := (invocation{env: shell.env, stdin: composeText}).run(t, "compose", "-"); piped.out != got.out {
 		t.Errorf("standard input: %+v", piped)
 	}
-	os.WriteFile("docker-compose.override.yml", nil, 0o600)
-	if got := shell.run(t, "compose", "--secrets"); !strings.Contains(got.out, "hunter2") || !strings.Contains(got.errs, "docker-compose.override.yml: the file is not read") {
+	os.WriteFile("docker-compose.override.yml", []byte("services: {web: {image: other}}"), 0o600)
+	if got := shell.run(t, "compose", "-f", "docker-compose.yml"); !strings.Contains(got.out, `= "shop"`) {
+		t.Errorf("-f reads the override file: %+v", got)
+	}
+	if got := shell.run(t, "compose", "--secrets"); !strings.Contains(got.out, "hunter2") || !strings.Contains(got.out, `"other"`) {
 		t.Errorf("--secrets: %+v", got)
 	}
 }
@@ -60,8 +65,7 @@ func TestComposeAsItIs(t *testing.T) {
 	inComposeProject(t)
 	check := func(got result, name string) {
 		t.Helper()
-		if got.out != "1 app" || strings.Contains(got.errs, "hunter2") ||
-			!strings.Contains(got.errs, name+":6: web: tty is left out") || strings.Count(got.errs, name+":5: values that look like secrets") != 1 {
+		if got.out != "1 app" || got.errs != "these keys have no effect: tty\n" {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -73,13 +77,12 @@ func TestComposeAsItIs(t *testing.T) {
 	os.WriteFile("stack.yaml", []byte(windows), 0o600)
 	check(readSource(t, "stack.yaml", ""), "stack.yaml")
 
-	os.WriteFile("compose.override.yaml", nil, 0o600)
-	if got := readSource(t, ".", ""); !strings.Contains(got.errs, "compose.override.yaml: the file is not read; to include it, run: docker compose config | ganglion apply -") {
+	os.WriteFile("compose.override.yaml", []byte("services: {db: {image: db}}"), 0o600)
+	if got := readSource(t, "docker-compose.yml", ""); got.out != "2 apps" {
 		t.Errorf("override: %+v", got)
 	}
 	os.Remove(".env")
-	if got := (invocation{}).run(t, "validate", "."); got.code != exitUsage || strings.Count(got.errs, "\n") != 1 ||
-		!strings.Contains(got.errs, `docker-compose.yml:4: service "web": entrypoint is incomplete: PORT is not set`) {
+	if got := (invocation{}).run(t, "validate", "."); got.code != 0 || !strings.Contains(got.errs, "docker-compose.yml:4: PORT is not set") {
 		t.Errorf("an unset variable: %+v", got)
 	}
 	os.WriteFile("apps.hcl", nil, 0o600)
@@ -94,7 +97,7 @@ func TestComposeLooksAtItsDirectory(t *testing.T) {
 	os.WriteFile("shop/conf", nil, 0o600)
 	os.WriteFile("shop/compose.yaml", []byte("services:\n  web: {build: ., volumes: [./a.org:/a.org, ./conf:/conf]}\n"), 0o600)
 	got := invocation{}.run(t, "compose", "shop")
-	if !strings.Contains(got.out, `image = "shop-web"`) || !strings.Contains(got.out, `volume "a-org"`) || strings.Contains(got.out, `volume "conf"`) {
+	if !strings.Contains(got.out, `= "shop-web"`) || !strings.Contains(got.out, `volume "a-org"`) || strings.Contains(got.out, `volume "conf"`) {
 		t.Errorf("%+v", got)
 	}
 }
@@ -111,9 +114,9 @@ func TestComposeHints(t *testing.T) {
 	for typed, hint := range map[string]string{
 		"up -f compose.yaml": "use ganglion apply compose.yaml",
 		"compose up":         "ganglion compose FILE > apps.hcl",
-		"compose":            "name the file",
-		"compose nosuch.yml": "compose nosuch.yml: no such file",
-		"compose shop/.env":  "compose shop/.env: the file has no services",
+		"compose":            "name the Compose file",
+		"compose nosuch.yml": `"nosuch.yml" does not exist`,
+		"compose shop/.env":  "shop/.env:1: this is not a Compose file",
 	} {
 		got := invocation{}.run(t, strings.Fields(typed)...)
 		if got.code != exitUsage || !strings.Contains(got.firstLine(), hint) || got.out != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/statustext"
@@ -57,21 +58,24 @@ type controlCmd struct {
 func controlCommand(c *cli, verb string) *cobra.Command {
 	a := &controlCmd{cli: c, verb: verb}
 	short := map[string]string{
-		"stop": "Stop an app or a copy; it stays declared", "start": "Start a stopped app or copy", "restart": "Restart an app by its update rule, or a copy",
+		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project", "restart": "Restart an app by its update rule, a copy or a project",
 	}[verb]
-	cmd := &cobra.Command{Use: verb + " APP[/COPY]", Short: short, Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: verb + " APP[/COPY] | PROJECT", Short: short, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget(verb, args[0])
+		s, err := c.selectHere(cmd.Context(), verb, args[0], a.local)
 		if err != nil {
 			return err
 		}
 		if !cmd.Flags().Changed("timeout") {
 			a.timeout = 0 // the same time, with its pauses
 		}
-		return a.run(cmd.Context(), t)
+		if s.project == "" {
+			return a.run(cmd.Context(), s.target)
+		}
+		return a.runProject(cmd.Context(), s.project)
 	}
 	return cmd
 }
@@ -89,6 +93,11 @@ func (a *controlCmd) run(ctx context.Context, t target) error {
 	if err != nil {
 		return err
 	}
+	return a.await(ctx, t, change)
+}
+
+// await waits for a committed change, and prints its outcome.
+func (a *controlCmd) await(ctx context.Context, t target, change *client.Change[api.ApplyResponse]) error {
 	line := a.done()
 	if !a.detach {
 		result, err := change.Wait(ctx, a.timeout)
@@ -127,10 +136,11 @@ func (a *controlCmd) done() string {
 }
 
 func deleteCommand(c *cli) *cobra.Command {
-	var yes, detach bool
+	var yes, detach, onlyApp bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | reflex/NAME | sense/NAME | backup_target/NAME", Short: "Remove an intent; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME", Short: "Remove an intent or a project; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&onlyApp, "app", false, "the name is that of an app, and of no project or service")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &timeout, "timeout", 5*time.Minute, "how long to wait until the copies are gone")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -144,8 +154,12 @@ func deleteCommand(c *cli) *cobra.Command {
 		if name, ok := strings.CutPrefix(app, "backup_target/"); ok {
 			return deleteRule(cmd.Context(), c, "backup_target", c.mesh().DeleteBackupTarget, name, yes)
 		}
-		if err := checkName("delete", app); err != nil {
+		s, err := findDeleted(cmd.Context(), c, app, onlyApp)
+		if err != nil {
 			return err
+		}
+		if app = s.app; s.project != "" {
+			return deleteProject(cmd.Context(), c, s.project, yes, detach, timeout)
 		}
 		if !yes {
 			printData(c.errs, findData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
@@ -158,21 +172,42 @@ func deleteCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
+// findDeleted resolves the argument of delete. It refuses a name that is a project and an app
+// outside of it, because either guess would remove something that the user did not mean.
+func findDeleted(ctx context.Context, c *cli, typed string, onlyApp bool) (selection, error) {
+	if onlyApp {
+		return selection{target: target{app: typed}}, checkName("delete", typed)
+	}
+	s, err := c.resolve(ctx, "delete", typed, true)
+	if s.namesake && s.set != typed {
+		return s, usagef("delete: %s is a project, and also an app outside of it; name one: ganglion delete %[1]s/, or ganglion delete --app %[1]s", typed)
+	}
+	s.noteNamesake(c)
+	return s, s.checkWhole("delete", typed, err)
+}
+
 func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout time.Duration) error {
 	change, err := c.mesh().Delete(ctx, app)
 	if err != nil {
 		return err
 	}
+	return awaitDeleted(ctx, c, app, change, []string{app}, detach, timeout)
+}
+
+// awaitDeleted waits until the copies of what are gone, and prints the removed intents.
+func awaitDeleted(ctx context.Context, c *cli, what string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration) error {
 	if !detach {
 		result, err := change.Wait(ctx, timeout)
 		if err != nil {
-			return fmt.Errorf("delete %s: %w", app, err)
+			return fmt.Errorf("delete %s: %w", what, err)
 		}
 		for _, cp := range result.Lost {
 			fmt.Fprintf(c.errs, "%s was on %s, which is lost: it ends there if the host comes back\n", cp.ID, cp.Host)
 		}
 	}
-	fmt.Fprintf(c.out, "%s: deleted\n", app)
+	for _, name := range removed {
+		fmt.Fprintf(c.out, "%s: deleted\n", name)
+	}
 	printData(c.out, change.Response.Data)
 	printNotes(c, change.Response.Dangling)
 	return nil

@@ -50,7 +50,7 @@ func copyFiles(ctx context.Context, c *cli, source, dest string) error {
 	if local == "" || local == "-" {
 		return usagef("%s: name a local file or directory; ganglion exec -i passes streams", what)
 	}
-	t, err := parseTarget(what, name)
+	t, err := c.findTarget(ctx, what, name)
 	if err != nil {
 		return err
 	}

@@ -21,13 +21,14 @@ TCP port once, and the column ANSWERS gives the result. With -f no port is tried
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing each change")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("endpoints", args[0]); err != nil {
+		app, err := c.findApp(cmd.Context(), "endpoints", args[0])
+		if err != nil {
 			return err
 		}
 		if follow {
-			return followEndpoints(cmd.Context(), c, args[0], f)
+			return followEndpoints(cmd.Context(), c, app, f)
 		}
-		list, err := c.mesh().Endpoints(cmd.Context(), args[0], true)
+		list, err := c.mesh().Endpoints(cmd.Context(), app, true)
 		if err != nil {
 			return err
 		}

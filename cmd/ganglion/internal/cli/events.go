@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,9 +21,10 @@ func eventsCommand(c *cli) *cobra.Command {
 	var follow bool
 	var since time.Duration
 	cmd := &cobra.Command{
-		Use: "events [-f] [--since D] [FILTER]", Short: "Print the events of the mesh, past or live",
+		Use: "events [-f] [--since D] [FILTER | APP | PROJECT]", Short: "Print the events of the mesh, past or live",
 		Long: `Prints events from the recorders of all hosts, oldest first. FILTER is a
 subject pattern as on NATS, without ganglion.<mesh>.: app.web.> or host.*.failed.
+An app or a project selects the events of its copies, rollouts and reflexes.
 With -f it keeps printing new events, and prints past ones only with --since.`,
 		Args: args(cobra.MaximumNArgs(1)),
 	}
@@ -30,11 +32,25 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 	cmd.Flags().Var((*longDuration)(&since), "since", "how far back, such as 10m (default: everything, with -f nothing)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var apps []string
+		if len(args) == 1 && !strings.Contains(args[0], ".") {
+			sets, _ := c.mesh().Local().Sets(cmd.Context()) // without them it is a filter
+			s, err := lookUp(sets.Apps, "events", args[0], true)
+			if err != nil {
+				return err
+			}
+			if apps = s.apps; s.app != "" && s.copy == "" {
+				apps = []string{s.app}
+			}
+			if s.noteNamesake(c); apps != nil {
+				args = nil
+			}
+		}
 		query, err := eventQuery(follow, since, args)
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, "")
+		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return apps == nil || slices.Contains(apps, appOfEvent(e)) })
 	}
 	return cmd
 }
@@ -53,15 +69,15 @@ func eventQuery(follow bool, since time.Duration, args []string) (client.EventOp
 	return query, nil
 }
 
-// streamEvents prints events. With app it prints only the events of that app's reflexes.
-func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *format, app string) error {
+// streamEvents prints the events that shows selects.
+func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *format, shows func(client.Event) bool) error {
 	query.Missing = func(hosts []string) { printMissing(c, hosts) }
 	shown := newRepeats()
 	for e, err := range c.mesh().Events(ctx, query) {
 		if ctx.Err() != nil {
 			break // the user interrupted
 		}
-		if err == nil && (app == "" || appOfRule(e) == app) {
+		if err == nil && shows(e) {
 			err = printEvent(c, e, f, shown)
 		}
 		if err != nil {
@@ -79,6 +95,15 @@ func printMissing(c *cli, hosts []string) {
 	if len(hosts) > 0 {
 		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(hosts, ", "))
 	}
+}
+
+// appOfEvent returns the app that an event is about, or "".
+func appOfEvent(e client.Event) string {
+	area, rest, _ := strings.Cut(e.Subject, "/")
+	if name, _, _ := strings.Cut(rest, "/"); area == "app" || area == "rollout" || area == "intent" {
+		return name
+	}
+	return appOfRule(e)
 }
 
 // appOfRule is the app that the reflex of an event is in, if it is in one.

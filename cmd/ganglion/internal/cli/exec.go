@@ -48,7 +48,7 @@ and operators may use exec. The event app.exec records the user and the command.
 	cmd.Flags().BoolVarP(&e.stdin, "stdin", "i", false, "pass standard input on")
 	cmd.Flags().BoolVarP(&e.terminal, "tty", "t", false, "give the command a terminal")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget("exec", args[0])
+		t, err := c.findTarget(cmd.Context(), "exec", args[0])
 		if err != nil {
 			return err
 		}

@@ -31,11 +31,17 @@ of any host; each line of it may be --hard or the name of an app.`,
 	cmd.Flags().Var((*longDuration)(&req.For), "for", "thaw after this time, such as 2h (default: never)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		for _, app := range req.Apps {
-			if err := checkName("freeze", app); err != nil {
+		var apps []string
+		for _, name := range req.Apps {
+			s, err := c.selectApps(cmd.Context(), "freeze", name)
+			if err = s.checkWhole("freeze", name, err); err != nil {
 				return err
 			}
+			if apps = append(apps, s.apps...); s.app != "" {
+				apps = append(apps, s.app)
+			}
 		}
+		req.Apps = apps
 		st, err := c.mesh().Freeze(cmd.Context(), req)
 		if err != nil {
 			return err

@@ -16,10 +16,11 @@ func historyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "history APP", Short: "Show the versions of an app and their outcomes", Args: args(cobra.ExactArgs(1))}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("history", args[0]); err != nil {
+		app, err := c.findApp(cmd.Context(), "history", args[0])
+		if err != nil {
 			return err
 		}
-		list, err := c.mesh().History(cmd.Context(), args[0])
+		list, err := c.mesh().History(cmd.Context(), app)
 		if err != nil {
 			return err
 		}
@@ -77,10 +78,11 @@ is changed, unless --to names an earlier one.`,
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("rollback", args[0]); err != nil {
+		app, err := c.findApp(cmd.Context(), "rollback", args[0])
+		if err != nil {
 			return err
 		}
-		return b.run(cmd.Context(), args[0])
+		return b.run(cmd.Context(), app)
 	}
 	return cmd
 }

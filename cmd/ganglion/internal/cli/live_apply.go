@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -31,8 +32,8 @@ func liveSet(what, set, path string, prune bool) (string, error) {
 // runLive is apply --live.
 func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	c := a.cli
-	set, err := liveSet("apply", a.set, path, a.prune)
-	if err != nil {
+	set, err := liveSet("apply", a.source.Set, path, a.prune)
+	if err = cmp.Or(err, a.source.checkLive("apply")); err != nil {
 		return err
 	}
 	if a.yes && a.detach {

@@ -24,7 +24,7 @@ const mostRuns = 1000
 // logsCmd is one logs command.
 type logsCmd struct {
 	cli    *cli
-	target target
+	target selection
 	follow bool
 	local  bool
 	tail   int
@@ -44,7 +44,7 @@ type logsCmd struct {
 func logsCommand(c *cli) *cobra.Command {
 	v := &logsCmd{cli: c, part: map[string][]byte{}, begun: map[string]api.LogChunk{}}
 	cmd := &cobra.Command{
-		Use: "logs APP[/COPY] [-f]", Short: "Print the output of copies, wherever they run",
+		Use: "logs APP[/COPY] | PROJECT [-f]", Short: "Print the output of copies, wherever they run",
 		Long: `Prints the stdout and stderr of an app's copies, in the order of writing, also from
 hosts that they have left. A line on stderr marks each start and end of a copy.
 
@@ -63,7 +63,7 @@ time, host and exit code. --run N prints the output of one of them.`,
 	v.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var err error
-		if v.target, err = parseTarget("logs", args[0]); err != nil {
+		if v.target, err = c.selectHere(cmd.Context(), "logs", args[0], v.local); err != nil {
 			return err
 		}
 		if err := v.checkFlags(cmd.Flags().Changed("run")); err != nil {
@@ -84,6 +84,8 @@ func (v *logsCmd) checkFlags(oneRun bool) error {
 		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", v.nth)
 	case v.runs && (oneRun || v.follow || v.since > 0 || v.only != ""):
 		return usagef("logs: --runs prints a list, and takes no --run, --follow, --since or --version; leave out --runs to get output")
+	case v.target.project != "" && (v.runs || oneRun || v.only != ""):
+		return usagef("logs: --runs, --run and --version take one app of the project, as in %s/SERVICE", v.target.project)
 	case oneRun && v.follow:
 		return usagef("logs: --run prints past output; leave it out to follow")
 	}
@@ -95,13 +97,15 @@ func (v *logsCmd) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.prefix = len(list) > 1 && v.target.copy == ""
+	v.prefix = len(list) > 1 && v.target.copy == "" || v.target.project != ""
 	query := client.LogOptions{Follow: v.follow, Tail: v.tail, Since: v.since, Version: v.only}
 	switch {
 	case v.runs:
 		return v.printRuns(ctx)
 	case v.nth > 0:
 		err = v.printRun(ctx, query)
+	case v.target.project != "":
+		err = v.print(logsOfApps(ctx, v.cli.mesh(), v.target.apps, query))
 	case v.local:
 		err = v.streamLocal(ctx, list, query)
 	default:
@@ -125,6 +129,9 @@ func (v *logsCmd) run(ctx context.Context) error {
 
 // copies lists the copies that the command is about.
 func (v *logsCmd) copies(ctx context.Context) ([]topology.CopyStatus, error) {
+	if v.target.project != "" {
+		return nil, nil
+	}
 	reads := v.cli.mesh().Stale()
 	list, err := v.cli.readStatus(ctx, reads, v.target.app, v.local)
 	if err != nil {

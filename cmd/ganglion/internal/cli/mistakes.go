@@ -27,8 +27,6 @@ func argsHint(cmd *cobra.Command, words []string) string {
 	case len(words) < 2:
 	case command == "logs" && cmd.Flags().Changed("runs"):
 		return "--runs takes no value: --tail N lists N runs, and --run N prints one"
-	case command == "apply" || command == "plan" || command == "validate":
-		return "name one file, or a directory to read all its *.hcl"
 	case command == "rollback" && len(words) == 2:
 		return "use " + use(command, "", words[:1]) + " --to VERSION; " + use("history", "", words[:1]) + " lists the versions"
 	case takesApp && len(words) == 2 && slices.Contains(kinds, words[0]):

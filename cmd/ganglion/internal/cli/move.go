@@ -41,7 +41,7 @@ func moveCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&m.yes, "yes", false, "do not ask")
 	m.addTo(cmd, "move")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget("move", args[0])
+		t, err := c.findTarget(cmd.Context(), "move", args[0])
 		if err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ func TestWordsOfOtherTools(t *testing.T) {
 		"deploy web.hcl":                    "use ganglion apply web.hcl",
 		"deploy":                            "use ganglion apply PATH",
 		"run web.hcl":                       "use ganglion apply web.hcl",
-		"down":                              "use ganglion stop APP, or to remove it ganglion delete APP",
+		"down":                              "use ganglion stop PROJECT, or to remove it ganglion delete PROJECT",
 		"down web":                          "use ganglion stop web, or to remove it ganglion delete web",
 		"rm web":                            "use ganglion delete web, or for a host ganglion remove web",
 		"inspect web":                       "use ganglion status web (its copies), ganglion show web (its declaration) or ganglion why web",

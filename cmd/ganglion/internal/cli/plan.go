@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,9 @@ func planCommand(c *cli) *cobra.Command {
 	var req api.ApplyRequest
 	var from string
 	var live bool
+	var source sourceFlags
 	cmd := &cobra.Command{
-		Use: "plan [PATH]", Short: "Show what apply, or the loss or drain of hosts, would change",
+		Use: "plan [PATH…]", Short: "Show what apply, or the loss or drain of hosts, would change",
 		Long: `Shows the changes of apply PATH as a diff. With --lose and --drain it shows the
 effect of losing or draining hosts: the copies that would move, find no place or
 be down, and the capacity left on each host. PATH and these flags can be
@@ -45,27 +47,36 @@ bring, and says which packages would be refused.
 
 Exit code: 0 nothing would change, 2 something would, 1 error, or apply would be
 refused.`,
-		Args: args(cobra.MaximumNArgs(1)),
 	}
 	cmd.Flags().StringArrayVar(&req.Lose, "lose", nil, "as if this host were lost (repeatable)")
 	cmd.Flags().StringArrayVar(&req.Drain, "drain", nil, "as if this host were drained (repeatable)")
-	cmd.Flags().StringVar(&req.Set, "set", "", "as for apply")
+	source.addForApply(cmd)
 	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
 	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if live {
-			return showLivePlan(cmd.Context(), c, req, args, from, f)
+		path, err := source.path("plan", args)
+		if err != nil {
+			return err
 		}
-		return showPlan(cmd.Context(), c, req, args, from, f)
+		if req.Set, args = source.Set, nil; path != "" {
+			args = []string{path}
+		}
+		if !live {
+			return showPlan(cmd.Context(), c, req, source.LoadOptions, args, from, f)
+		}
+		if err := source.checkLive("plan"); err != nil {
+			return err
+		}
+		return showLivePlan(cmd.Context(), c, req, args, from, f)
 	}
 	return cmd
 }
 
 // showPlan prints a preview, and ends with an exitError if something would change.
-func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) error {
-	preview, err := makePlan(ctx, c, req, args, from, f)
+func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *format) error {
+	preview, err := makePlan(ctx, c, req, o, args, from, f)
 	if err != nil {
 		return err
 	}
@@ -112,35 +123,37 @@ func changes(p topology.Preview, req api.ApplyRequest) bool {
 }
 
 // makePlan asks the leader for a preview, or finds it itself in a snapshot.
-func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) (topology.Preview, error) {
+func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *format) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
 		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")
-	}
-	if err := checkSet("plan", req.Set, req.Prune); err != nil {
-		return preview, err
 	}
 	for _, host := range append(append([]string{}, req.Lose...), req.Drain...) {
 		if err := checkName("plan", host); err != nil {
 			return preview, err
 		}
 	}
-	var d client.Declaration
-	if len(args) == 1 {
-		var err error
-		if d, err = c.mesh().Load(ctx, args[0]); err != nil {
+	var b topology.Backup
+	var err error
+	if from != "" {
+		if b, err = readBackup(c, from); err != nil {
 			return preview, err
 		}
+		o.From = &b
 	}
-	d.Set, d.Prune = req.Set, req.Prune
+	d := client.Declaration{Set: o.Set}
+	if len(args) == 1 {
+		d, err = c.mesh().LoadWith(ctx, args[0], o)
+	}
+	d.Prune = req.Prune
+	if err = cmp.Or(err, checkPrune("plan", d)); err != nil {
+		return preview, err
+	}
+	noteDropped(c, d)
 	c.pushed = c.outUnlessJSON(f)
 	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
 	if from == "" {
 		return c.mesh().Plan(ctx, d, what)
-	}
-	b, err := readBackup(c, from)
-	if err != nil {
-		return preview, err
 	}
 	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {
 		return preview, fmt.Errorf("plan from %s: %w", from, err)

@@ -106,10 +106,10 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	w.addTo(cmd, "restore")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if _, err := parseTarget("backup restore", args[0]); err != nil {
+		if _, err := parseTarget("backup restore", args[0]); err != nil && as != "" { // it may name a deleted app
 			return err
 		}
-		to, err := parseTarget("backup restore", cmp.Or(as, args[0]))
+		to, err := c.findTarget(cmd.Context(), "backup restore", cmp.Or(as, args[0]))
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func backUpNowCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "now APP[/COPY]", Short: "Back up the volumes of an app at once", Args: args(cobra.ExactArgs(1))}
 	w.addTo(cmd, "backup")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget("backup now", args[0])
+		t, err := c.findTarget(cmd.Context(), "backup now", args[0])
 		if err != nil {
 			return err
 		}

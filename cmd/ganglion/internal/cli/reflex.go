@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
@@ -260,7 +261,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, app)
+		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appOfRule(e) == app })
 	}
 	return cmd
 }

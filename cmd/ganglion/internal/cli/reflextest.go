@@ -93,7 +93,7 @@ func (r *reflexTestCmd) rules(ctx context.Context, what string) (out []*reflexes
 	}
 	var list []api.Reflex
 	if _, err := os.Stat(what); err == nil || what == "-" {
-		d, err := r.cli.mesh().Load(ctx, what)
+		d, err := r.cli.mesh().LoadWith(ctx, what, client.LoadOptions{Offline: true})
 		if err != nil {
 			return nil, err
 		}

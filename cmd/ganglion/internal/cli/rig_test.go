@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -165,6 +166,11 @@ func (i invocation) run(t *testing.T, args ...string) result {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), i.limit)
 	defer cancel()
+	if i.agent == nil && i.env["GANGLION_ADDR"] == "" { // never the agent of this machine
+		env := map[string]string{"GANGLION_ADDR": "unix:" + filepath.Join(t.TempDir(), "none")}
+		maps.Copy(env, i.env)
+		i.env = env
+	}
 	var out, errs bytes.Buffer
 	c := &cli{
 		in: strings.NewReader(i.stdin), out: &out, errs: &errs, asks: i.asks, patience: i.limit, agent: i.agent,

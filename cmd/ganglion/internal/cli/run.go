@@ -44,7 +44,7 @@ and the event app.exec are those of exec.`,
 		if strings.ContainsAny(args[0], ".:") {
 			return usagef("run takes a declared app; to start one, use %s", applyHint(args[:1]))
 		}
-		t, err := parseTarget("run", args[0])
+		t, err := c.findTarget(cmd.Context(), "run", args[0])
 		if err != nil {
 			return err
 		}

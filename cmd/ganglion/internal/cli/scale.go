@@ -29,14 +29,15 @@ declared the app does not change: its next apply shows that it changes count bac
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &s.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkName("scale", args[0]); err != nil {
+		app, err := c.findApp(cmd.Context(), "scale", args[0])
+		if err != nil {
 			return err
 		}
 		n, err := strconv.Atoi(args[1])
 		if err != nil || n < 0 || n > intent.MaxCopies {
-			return usagef("scale %s: %s is not a number of copies from 0 to %d", args[0], strconv.Quote(args[1]), intent.MaxCopies)
+			return usagef("scale %s: %s is not a number of copies from 0 to %d", app, strconv.Quote(args[1]), intent.MaxCopies)
 		}
-		return s.run(cmd.Context(), args[0], n)
+		return s.run(cmd.Context(), app, n)
 	}
 	return cmd
 }

@@ -26,7 +26,8 @@ get its new connections. It needs no leader.`,
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
-			if err := checkName("services", args[0]); err != nil {
+			var err error
+			if args[0], err = c.findApp(cmd.Context(), "services", args[0]); err != nil {
 				return err
 			}
 		}

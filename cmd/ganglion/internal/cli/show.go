@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -51,11 +52,12 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 	case name != "" && s.set != "":
 		return usagef("show %s --set %s: name one or the other", name, s.set)
 	case name != "":
-		if err := checkDeclared("show", name); err != nil {
+		var err error
+		if name, err = s.find(ctx, name); err != nil {
 			return err
 		}
 	case s.set != "":
-		if err := checkName("show: set", s.set); err != nil {
+		if err := checkSetName("show: set", s.set); err != nil {
 			return err
 		}
 	}
@@ -78,15 +80,17 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 	return err
 }
 
-// checkDeclared refuses a name that is not APP, reflex/NAME, sense/NAME or backup_target/NAME.
-func checkDeclared(what, name string) error {
+// find resolves an app, and checks reflex/NAME, sense/NAME and backup_target/NAME. For a project it
+// selects the set, and returns no name.
+func (s *showCmd) find(ctx context.Context, name string) (string, error) {
 	for _, kind := range []string{"reflex/", "sense/", "backup_target/"} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
-			name = rest
-			break
+			return name, checkName("show", rest)
 		}
 	}
-	return checkName(what, name)
+	found, err := s.cli.resolve(ctx, "show", name, s.version == "")
+	s.set = found.project
+	return found.app, found.checkWhole("show", name, err)
 }
 
 func diffCommand(c *cli) *cobra.Command {
@@ -105,16 +109,22 @@ Exit code: 0 they are the same, 2 they differ, 1 error.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if _, err := os.Stat(args[0]); err != nil && strings.Count(args[0], "/") == 1 && !strings.Contains(args[0], ".") {
+			if app, err := c.findApp(cmd.Context(), "diff", args[0]); err == nil { // PROJECT/SERVICE
+				args[0] = app
+			}
+		}
 		if strings.ContainsAny(args[0], "./") || args[0] == "-" {
 			if len(args) > 1 {
 				return usagef("diff: %s is a file, and is compared with the mesh alone: ganglion diff %s", args[0], args[0])
 			}
-			return showPlan(cmd.Context(), c, api.ApplyRequest{}, args, "", f)
+			return showPlan(cmd.Context(), c, api.ApplyRequest{}, client.LoadOptions{}, args, "", f)
 		}
-		if err := checkName("diff", args[0]); err != nil {
+		app, err := c.findApp(cmd.Context(), "diff", args[0])
+		if err != nil {
 			return err
 		}
-		changes, err := diffVersions(cmd.Context(), c, args[0], args[1:])
+		changes, err := diffVersions(cmd.Context(), c, app, args[1:])
 		if err != nil {
 			return err
 		}

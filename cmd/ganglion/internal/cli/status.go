@@ -22,25 +22,27 @@ import (
 
 // statusCmd is one status command.
 type statusCmd struct {
-	cli    *cli
-	app    string
-	follow bool
-	local  bool
-	format *format
+	cli     *cli
+	app     string
+	project string
+	follow  bool
+	local   bool
+	format  *format
 }
 
 func statusCommand(c *cli) *cobra.Command {
 	v := &statusCmd{cli: c}
-	cmd := &cobra.Command{Use: "status [APP] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps and their copies: host, state, and the reason if not ready", Args: args(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps and their copies: host, state, and the reason if not ready", Args: args(cobra.MaximumNArgs(1))}
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
 	v.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
-			if err := checkName("status", args[0]); err != nil {
+			s, err := c.selectHere(cmd.Context(), "status", args[0], v.local)
+			if err = s.checkWhole("status", args[0], err); err != nil {
 				return err
 			}
-			v.app = args[0]
+			v.app, v.project = s.app, s.project
 		}
 		if v.follow {
 			return v.run(cmd.Context())
@@ -56,7 +58,15 @@ func (v *statusCmd) once(ctx context.Context, reads *client.Stale) error {
 	if err != nil || len(list) == 0 && reads.Leaderless != nil && !v.format.json() { // apps may be declared
 		return err
 	}
-	return v.show(ctx, list)
+	return v.show(ctx, v.selected(list))
+}
+
+// selected returns the apps of the project, if the command names one.
+func (v *statusCmd) selected(list []topology.AppStatus) []topology.AppStatus {
+	if v.project == "" {
+		return list
+	}
+	return inProject(list, v.project)
 }
 
 // readStatus reads the status of an app as a list of one, or of all apps for "". With local it
@@ -90,6 +100,9 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	default:
 		v.printApps(list)
 	}
+	if v.project != "" && !v.format.json() {
+		printPublished(v.cli, list)
+	}
 	if v.app == "" && !v.local && (len(list) == 0 || !list[0].Stale) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -115,10 +128,20 @@ func complete(st topology.AppStatus) topology.AppStatus {
 
 func (v *statusCmd) printApps(list []topology.AppStatus) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
+	grouped := v.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
+	if grouped {
+		t.head = slices.Insert(t.head, len(t.head)-1, "PROJECT")
+		list = slices.Clone(list)
+		slices.SortStableFunc(list, func(a, b topology.AppStatus) int { return strings.Compare(a.Set, b.Set) })
+	}
 	t.whole = v.format.wide()
 	verdicts := overview.Judge(overview.Input{Apps: list})
 	for _, st := range list {
-		t.row(st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want), textfile.OneLine(verdicts.Reason(st)))
+		cells := []string{st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want)}
+		if grouped {
+			cells = append(cells, orDash(textfile.OneLine(st.Set)))
+		}
+		t.row(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
 	}
 	v.cli.printTable(t)
 	for _, note := range hostNotes(list) {
@@ -298,6 +321,7 @@ func (v *statusCmd) beginStale(ctx context.Context, seen changed) error {
 }
 
 func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen changed) error {
+	list = v.selected(list)
 	var news []topology.AppStatus
 	gone := map[string]bool{}
 	for app := range seen {

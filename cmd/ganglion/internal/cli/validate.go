@@ -11,18 +11,27 @@ import (
 )
 
 func validateCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
-		Use: "validate PATH", Short: "Check the intents in PATH, without a mesh",
+	var source sourceFlags
+	cmd := &cobra.Command{
+		Use: "validate PATH…", Short: "Check the intents in PATH, without a mesh",
 		Long: `Checks the intents in PATH as apply does before it asks the mesh: syntax, names,
 values, conditions, schedules, and whether local packages and images are there. No
 agent and no registry is asked. Use ganglion plan to check whether hosts have room.`,
-		Args: args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, args []string) error { return validate(cmd.Context(), c, args[0]) },
+		Args: source.arguments,
+		RunE: func(cmd *cobra.Command, args []string) error { return validate(cmd.Context(), c, &source, args) },
 	}
+	source.addTo(cmd)
+	source.addCopyData(cmd)
+	return cmd
 }
 
-func validate(ctx context.Context, c *cli, path string) error {
-	d, err := c.mesh().Load(ctx, path)
+func validate(ctx context.Context, c *cli, source *sourceFlags, paths []string) error {
+	path, err := source.path("validate", paths)
+	if err != nil {
+		return err
+	}
+	source.Offline = true
+	d, err := c.mesh().LoadWith(ctx, path, source.LoadOptions)
 	if err == nil {
 		err = c.mesh().Validate(ctx, d)
 	}

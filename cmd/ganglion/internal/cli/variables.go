@@ -17,7 +17,7 @@ func withVars(c *cli, cmd *cobra.Command) *cobra.Command {
 			return nil
 		case live:
 			return usagef("%s: a live program takes no variables, because the leader runs it; put the values into the program", cmd.Name())
-		case len(args) == 0:
+		case len(args) == 0 && !cmd.Flags().Changed("file"):
 			return usagef("%s: variables need a PATH that declares them", cmd.Name())
 		}
 		c.vars, err = load.Vars(files, words)

@@ -23,16 +23,20 @@ func listVolumesCommand(c *cli) *cobra.Command {
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		app := ""
+		var s selection
 		if len(args) == 1 {
-			app = args[0]
-			if err := checkName("volume list", app); err != nil {
+			var err error
+			s, err = c.selectApps(cmd.Context(), "volume list", args[0])
+			if err = s.checkWhole("volume list", args[0], err); err != nil {
 				return err
 			}
 		}
-		apps, _, err := c.mesh().StatusAfter(cmd.Context(), app, "")
+		apps, _, err := c.mesh().StatusAfter(cmd.Context(), s.app, "")
 		if err != nil {
 			return err
+		}
+		if s.project != "" {
+			apps = inProject(apps, s.project)
 		}
 		list := []topology.CopyData{}
 		for _, st := range apps {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -14,12 +15,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/dashboard/watch"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func whyCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "why APP[/COPY] | HOST", Short: "Say what is wrong and why, and show the events that led to it",
+		Use: "why APP[/COPY] | PROJECT | HOST", Short: "Say what is wrong and why, and show the events that led to it",
 		Long: `Begins with the state of an app or a host, its cause, and the remedy, and with
 the mirrors and backups of an app. Then it prints the events behind the present
 state of the app, the copy or the host, each cause before its effect, from the
@@ -30,13 +32,27 @@ and among those the most recent first.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget("why", args[0])
+		s, err := c.selectApps(cmd.Context(), "why", args[0])
+		if (s.String() != args[0] || err != nil) && isHost(cmd.Context(), c, args[0]) { // a host comes before projects and services
+			s, err = selection{target: target{app: args[0]}}, nil
+		}
 		if err != nil {
 			return err
 		}
-		return printWhy(cmd.Context(), c, t, f)
+		if s.project != "" {
+			return whyProject(cmd.Context(), c, s.project, f)
+		}
+		return printWhy(cmd.Context(), c, s.target, f)
 	}
 	return cmd
+}
+
+func isHost(ctx context.Context, c *cli, name string) bool {
+	if intent.CheckName(name) != nil {
+		return false
+	}
+	hosts, _ := c.mesh().Stale().Hosts(ctx) // without them it is no host
+	return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == name })
 }
 
 func printWhy(ctx context.Context, c *cli, t target, f *format) error {

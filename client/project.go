@@ -1,0 +1,130 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/load"
+)
+
+// ProjectOptions say how LoadWith reads a Compose project. They are the flags of ganglion apply.
+type ProjectOptions = load.ProjectOptions
+
+// The values of ProjectOptions.Form, for a project whose services have the names of apps that an
+// earlier release has deployed. By default LoadWith compares them, and doubt is an error.
+const (
+	FormEarlier = load.FormEarlier // they are the project's, and keep their form
+	FormNew     = load.FormNew     // they belong to something else
+	FormConvert = load.FormConvert // they are the project's, and get the present form
+)
+
+// Sets lists the apps with their sets and service names. A leader of an earlier release answers with
+// the code api.CodeNotFound.
+func (c *Client) Sets(ctx context.Context) (api.Sets, error) {
+	sets, err := get[api.Sets](ctx, c, "/v1/sets", nil)
+	return sets, knownRoute(err)
+}
+
+// Sets is Client.Sets.
+func (s *Stale) Sets(ctx context.Context) (api.Sets, error) {
+	sets, err := getStale[api.Sets](ctx, s, "/v1/sets", queryOf())
+	return sets, knownRoute(err)
+}
+
+// Sets is Client.Sets as the agent or the nearest voter knows them, which may be behind.
+func (l Local) Sets(ctx context.Context) (api.Sets, error) {
+	sets, err := get[api.Sets](ctx, l.client, "/v1/sets", queryOf("stale", api.StaleNow))
+	return sets, knownRoute(err)
+}
+
+// meshFor reads what the conversion of a project has to know.
+func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
+	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
+	if lacksRoute(err) {
+		return c.earlierMesh(ctx)
+	} else if err != nil {
+		return nil, err
+	}
+	in, err := c.Declared(ctx, Selection{})
+	if err != nil {
+		return nil, err
+	}
+	mesh := &load.Mesh{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
+	setOf := map[string]string{}
+	for _, a := range sets.Apps {
+		setOf[a.App] = a.Set
+	}
+	for _, spec := range in.Apps {
+		set, known := setOf[spec.Name]
+		if !known { // it was declared between the two reads
+			return c.meshFor(ctx)
+		}
+		mesh.Add(set, spec)
+	}
+	secrets, err := c.Secrets(ctx)
+	for _, x := range secrets {
+		mesh.SecretSets[x.Name] = x.OfSet
+	}
+	return mesh, err
+}
+
+// earlierMesh is meshFor for a leader of an earlier release, which has the sets only in its
+// snapshot. A caller who may not read that gets the apps without their sets.
+func (c *Client) earlierMesh(ctx context.Context) (*load.Mesh, error) {
+	snapshot, err := c.Snapshot(ctx)
+	if isCode(err, api.CodeDenied) {
+		mesh := &load.Mesh{Earlier: true}
+		in, err := c.Declared(ctx, Selection{})
+		for _, spec := range in.Apps {
+			mesh.Add("", spec)
+		}
+		return mesh, err
+	} else if err != nil {
+		return nil, err
+	}
+	b, err := topology.ReadBackup(bytes.NewReader(snapshot.Data))
+	if err != nil {
+		return nil, err
+	}
+	mesh := meshIn(b.State)
+	mesh.Earlier = true
+	return mesh, nil
+}
+
+// meshIn is meshFor for the state of a snapshot.
+func meshIn(state *topology.State) *load.Mesh {
+	mesh := &load.Mesh{SecretSets: map[string]string{}}
+	for _, a := range state.Apps() {
+		mesh.Add(a.Set, a.Spec)
+	}
+	for _, x := range topology.SecretsOf(state).All() {
+		mesh.SecretSets[x.Name] = x.Owner()
+	}
+	return mesh
+}
+
+// DeleteSet removes all intents of a set, such as a Compose project, in one step. Data and Wait are
+// as for Delete. An operator of named apps may not call it.
+func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
+	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
+	judge := func(ctx context.Context, list []AppStatus) verdict {
+		all := verdict{done: true}
+		for _, st := range list {
+			removed := func(ch intent.Change) bool { return ch.Kind == intent.ChangeApp && ch.Name == st.App }
+			if !slices.ContainsFunc(resp.Changes, removed) {
+				continue
+			}
+			v := c.withHosts(gone)(ctx, []AppStatus{st})
+			if !v.done {
+				return v
+			}
+			all.result.Lost = append(all.result.Lost, v.result.Lost...)
+		}
+		return all
+	}
+	return newChange(c, resp, err, goal{only: map[string]string{}, judge: judge, limit: limit{timeout: deleteTimeout}})
+}

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// This file has the commands on all apps of a project.
+
+// inProject returns the statuses of a project's apps.
+func inProject(list []topology.AppStatus, project string) []topology.AppStatus {
+	return slices.DeleteFunc(slices.Clone(list), func(st topology.AppStatus) bool { return st.Set != project })
+}
+
+// waves groups apps so that each one comes before those that it needs. Apps that need each other
+// share the last wave.
+func waves(apps []intent.App) (list [][]string) {
+	for apps = slices.Clone(apps); len(apps) > 0; {
+		needed := map[string]bool{}
+		for _, a := range apps {
+			names := slices.Concat(a.After, a.Partners())
+			for _, ref := range a.References() {
+				names = append(names, ref.App)
+			}
+			for _, name := range names {
+				needed[name] = needed[name] || name != a.Name
+			}
+		}
+		if !slices.ContainsFunc(apps, func(a intent.App) bool { return !needed[a.Name] }) {
+			clear(needed)
+		}
+		var wave []string
+		for _, a := range apps {
+			if !needed[a.Name] {
+				wave = append(wave, a.Name)
+			}
+		}
+		list, apps = append(list, wave), slices.DeleteFunc(apps, func(a intent.App) bool { return !needed[a.Name] })
+	}
+	return list
+}
+
+// runProject stops the apps of a project before those that they need, and restarts them after
+// those. It starts all at once, because after orders that. A restart runs no job again.
+func (a *controlCmd) runProject(ctx context.Context, project string) error {
+	in, err := a.cli.mesh().Declared(ctx, client.Selection{Set: project})
+	if err != nil {
+		return err
+	}
+	if a.verb == "restart" {
+		in.Apps = slices.DeleteFunc(in.Apps, func(app intent.App) bool { return app.Once || app.Schedule != "" })
+		if len(in.Apps) == 0 {
+			return usagef("restart %s: the project has only jobs; name the one to run again", project)
+		}
+	}
+	order := waves(in.Apps)
+	if a.verb != "stop" {
+		slices.Reverse(order)
+	}
+	if a.verb == "start" {
+		order = [][]string{slices.Concat(order...)}
+	}
+	var failures []string
+	for _, wave := range order {
+		changes := make([]*client.Change[api.ApplyResponse], len(wave))
+		for i, app := range wave {
+			if changes[i], err = a.cli.mesh().Control(ctx, client.Verb(a.verb), app); err != nil {
+				return err
+			}
+		}
+		for i, app := range wave {
+			if err := a.await(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
+				return err
+			} else if err != nil {
+				failures = append(failures, err.Error())
+			}
+		}
+	}
+	return failWithAll(a.cli, failures)
+}
+
+// deleteProject asks once, and removes all intents of a project.
+func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool, timeout time.Duration) error {
+	in, err := c.mesh().Declared(ctx, client.Selection{Set: project})
+	if err != nil {
+		return err
+	}
+	keys := topology.KeysOf(in)
+	if !yes {
+		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
+		printData(c.errs, findData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
+	}
+	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, countOf(in))); err != nil {
+		return err
+	}
+	change, err := c.mesh().DeleteSet(ctx, project)
+	if isCode(err, api.CodeDenied) { // an operator of named apps deletes those
+		for _, app := range slices.Concat(waves(in.Apps)...) {
+			if err := deleteApp(ctx, c, app, detach, timeout); err != nil {
+				return err
+			}
+		}
+		return nil
+	} else if err != nil {
+		return err
+	}
+	var removed []string
+	for _, ch := range change.Response.Changes {
+		removed = append(removed, topology.KeyOf(ch.Kind, ch.Name))
+	}
+	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
+}
+
+// printPublished prints where the published ports of apps answer.
+func printPublished(c *cli, list []topology.AppStatus) {
+	for _, st := range list {
+		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Ready })
+		if st.Service == nil || i < 0 {
+			continue
+		}
+		for _, port := range sortedKeys(st.Service.Published) {
+			if at := st.Service.PublishedAt(st.Copies[i], port); at.IsValid() {
+				fmt.Fprintf(c.out, "%s answers at %s (port %s)\n", st.App, at, textfile.OneLine(port))
+			}
+		}
+	}
+}
+
+// whyProject explains the apps of a project that are not steady.
+func whyProject(ctx context.Context, c *cli, project string, f *format) error {
+	if f.json() {
+		return usagef("why %s -o json: name one app of the project, as in %[1]s/SERVICE", project)
+	}
+	all, _, err := c.mesh().Stale().Apps(ctx, "")
+	if err != nil {
+		return err
+	}
+	var steady []string
+	for _, st := range inProject(all, project) {
+		if st.State == topology.AppSteady {
+			steady = append(steady, st.App)
+			continue
+		}
+		if err := printWhy(ctx, c, target{app: st.App}, f); err != nil {
+			return err
+		}
+		fmt.Fprintln(c.out)
+	}
+	if len(steady) > 0 {
+		fmt.Fprintf(c.out, "As declared: %s (ganglion why APP)\n", strings.Join(steady, ", "))
+	}
+	return nil
+}

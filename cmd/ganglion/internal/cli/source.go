@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// sourceFlags are the flags that say how PATH is read.
+type sourceFlags struct {
+	client.LoadOptions
+	files                  []string
+	earlier, anew, convert bool
+}
+
+// addTo adds the flags of all commands that read a Compose project.
+func (s *sourceFlags) addTo(cmd *cobra.Command) {
+	f, p := cmd.Flags(), &s.Project
+	f.StringArrayVarP(&s.files, "file", "f", nil, "a Compose file, in place of PATH; later ones are merged into it (repeatable)")
+	f.StringVarP(&p.Name, "project-name", "p", "", "name of the Compose project (default: as Compose chooses it)")
+	f.StringSliceVar(&p.Profiles, "profile", nil, "turn on the services of this Compose profile (repeatable)")
+	f.StringArrayVar(&p.EnvFiles, "env-file", nil, "read the variables of a Compose project from this file, in place of .env (repeatable)")
+	f.StringSliceVar(&p.Accept, "accept", nil, "run a Compose project without these keys that cannot be honoured: KEY,KEY or all")
+}
+
+// addForApply adds the flags of apply and plan.
+func (s *sourceFlags) addForApply(cmd *cobra.Command) {
+	s.addTo(cmd)
+	f := cmd.Flags()
+	f.StringVar(&s.Set, "set", "", "name of the set that the intents belong to; it also names a Compose project")
+	f.BoolVar(&s.Take, "take", false, "agree to replace intents of another set, and to move them to this one")
+	s.addCopyData(cmd)
+	f.BoolVar(&s.earlier, "earlier", false, "apps with the names of the Compose services are this project's, from an earlier release")
+	f.BoolVar(&s.anew, "new", false, "apps with the names of the Compose services are not this project's; run it beside them")
+	f.BoolVar(&s.convert, "convert", false, "give a Compose project of an earlier release its own network, files and secrets")
+}
+
+func (s *sourceFlags) addCopyData(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "copy the data directories of a Compose project into its new volumes")
+}
+
+// arguments returns a check for a command that needs a PATH or -f.
+func (s *sourceFlags) arguments(cmd *cobra.Command, words []string) error {
+	if len(s.files) > 0 {
+		return nil
+	}
+	return args(cobra.MinimumNArgs(1))(cmd, words)
+}
+
+// path checks the flags, and returns the first of the paths, or "". The options get the others.
+func (s *sourceFlags) path(what string, words []string) (string, error) {
+	switch {
+	case s.earlier && s.anew, s.convert && (s.earlier || s.anew):
+		return "", usagef("%s: give only one of --earlier, --new and --convert", what)
+	case s.earlier:
+		s.Project.Form = client.FormEarlier
+	case s.anew:
+		s.Project.Form = client.FormNew
+	case s.convert:
+		s.Project.Form = client.FormConvert
+	}
+	if s.Set != "" {
+		if err := checkSetName(what+": set", s.Set); err != nil {
+			return "", err
+		}
+	}
+	paths := slices.Concat(words, s.files)
+	if len(paths) == 0 {
+		return "", nil
+	}
+	if slices.Contains(paths[1:], "-") {
+		return "", usagef("%s: only the first file can be standard input", what)
+	}
+	s.Project.Files, s.Project.Explicit = paths[1:], len(s.files) > 0
+	return paths[0], nil
+}
+
+// checkLive refuses the flags that a live program does not take.
+func (s *sourceFlags) checkLive(what string) error {
+	p := s.Project
+	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0 {
+		return usagef("%s: --live takes one PATH, and neither --take nor the flags of Compose projects", what)
+	}
+	return nil
+}
+
+// checkSetName is checkName, but allows the underscores of a Compose project.
+func checkSetName(what, set string) error {
+	if len(set) <= topology.MaxID && strings.Contains(set, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(set) {
+		return nil
+	}
+	return checkName(what, set)
+}
+
+// checkPrune refuses --prune without a set.
+func checkPrune(what string, d client.Declaration) error {
+	if d.Prune && d.Set == "" {
+		return usagef("%s: --prune needs --set NAME: it removes intents that an earlier apply of that set declared", what)
+	}
+	return nil
+}
+
+// noteDropped names the apps of a project that its files no longer have.
+func noteDropped(c *cli, d client.Declaration) {
+	if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune {
+		fmt.Fprintf(c.errs, "project %s has apps that its files no longer have; apply --prune removes them: %s\n", d.Set, strings.Join(d.Project.Dropped, ", "))
+	}
+}

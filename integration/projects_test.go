@@ -1,0 +1,136 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/images"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+)
+
+// projectOf writes a Compose project with the service db, and returns its directory.
+func projectOf(t *testing.T, h *rig.Host, name, source, port string) string {
+	t.Helper()
+	dir := filepath.Join(h.Dir, name)
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	const text = "services:\n  db: {image: site, restart: always, environment: {WHO: %s}, volumes: [%q], ports: [%q]}\nvolumes: {data: {}}\n"
+	h.File(name+"/compose.yaml", fmt.Sprintf(text, name, source+":/data", port+":9090"))
+	return dir
+}
+
+// pushSite gives the mesh the image site.
+func pushSite(t *testing.T, h *rig.Host) {
+	t.Helper()
+	if out, err := commandOn(t.Context(), h, "sh", "-ec", `"$0" image push site <"$1"`, h.Binary, images.Archive(t, "static")).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
+// askProject returns the count of answers that the db of a project keeps in its volume.
+func askProject(t *testing.T, h *rig.Host, name string, port int) (hits int) {
+	t.Helper()
+	rig.Await(t, func() error {
+		conn, err := h.Dial(t.Context(), "tcp", h.Addr+":"+strconv.Itoa(port))
+		if err != nil {
+			return err
+		}
+		got, err := images.Ask("static", conn)
+		if hits = got.Hits; err == nil && got.Facts["env.WHO"] != name {
+			t.Fatalf("port %d is that of %s, want %s", port, got.Facts["env.WHO"], name)
+		}
+		return err
+	})
+	return hits
+}
+
+// A project that the last release has deployed keeps its name, its data and its port, before and
+// after the upgrade of the agent. A second project with the same service takes none of them.
+func TestImagesOfAProjectOfTheLastRelease(t *testing.T) {
+	t.Parallel()
+	last := rig.Released(t, rig.LastRelease)
+	r := rig.New(t, 1)
+	h := r.Hosts[0]
+	now := h.Binary
+	h.Binary = last
+	r.Start()
+	pushSite(t, h)
+	shop, wiki := projectOf(t, h, "shop", "data", "8081"), projectOf(t, h, "wiki", "data", "8082")
+	h.Must("apply", shop)
+	hits := askProject(t, h, "shop", 9090)
+	copyOfDB := func() topology.CopyStatus {
+		st, _ := awaitReady(t, h, "db", 1)
+		return st.Copies[0]
+	}
+	before := copyOfDB()
+	refused := func(want string) {
+		t.Helper()
+		if _, errs, code := h.CLI("apply", wiki); code != 1 || !strings.Contains(errs, want) {
+			t.Fatalf("apply wiki: exit %d, want %q: %s", code, want, errs)
+		}
+	}
+	unchanged := func() {
+		t.Helper()
+		h.Must("apply", shop)
+		if c := copyOfDB(); c.Pid != before.Pid || c.Version != before.Version {
+			t.Fatalf("db was %+v, and is %+v", before, c)
+		}
+	}
+
+	h.Binary = now // only the command is upgraded
+	refused("first upgrade the agents")
+	h.StopAgent()
+	h.StartAgent()
+	copyOfDB()
+	refused("add --new")
+	unchanged()
+	h.Must("apply", wiki)
+	if got := askProject(t, h, "wiki", 8082); got != 1 {
+		t.Errorf("wiki begins with %d hits", got)
+	}
+	unchanged()
+
+	h.Must("apply", "--convert", shop)
+	if got := askProject(t, h, "shop", 8081); got <= hits {
+		t.Errorf("shop has %d hits after the conversion, and had %d", got, hits)
+	}
+	h.Must("delete", "shop", "--yes")
+	if got := askProject(t, h, "wiki", 8082); got < 2 {
+		t.Errorf("wiki has %d hits after shop was deleted", got)
+	}
+}
+
+// The data directory of Docker arrives with its owners and modes, before the first start.
+func TestImagesBeginWithCopiedData(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, 1)
+	h := r.Hosts[0]
+	r.Start()
+	pushSite(t, h)
+	dir := projectOf(t, h, "shop", "./data", "8081")
+	data, other := filepath.Join(dir, "data"), filepath.Join(dir, "data/other")
+	err := errors.Join(os.MkdirAll(other, 0o700), os.WriteFile(filepath.Join(data, "hits"), make([]byte, 41), 0o600),
+		os.Chown(data, 65534, 65534), os.Chown(filepath.Join(data, "hits"), 65534, 65534), os.Chown(other, 999, 998), os.Chmod(other, 0o750|os.ModeSetgid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.Must("apply", "--copy-data", dir)
+	if got := askProject(t, h, "shop", 8081); got < 42 {
+		t.Errorf("%d hits, want those of the directory and one more", got)
+	}
+	for name, want := range map[string]string{".": "65534:65534 700", "other": "999:998 2750"} {
+		var st syscall.Stat_t
+		err := syscall.Stat(filepath.Join(h.DataDir(), "apps/shop-db/0/volumes/data", name), &st)
+		if got := fmt.Sprintf("%d:%d %o", st.Uid, st.Gid, st.Mode&0o7777); err != nil || got != want {
+			t.Errorf("%s is %s, want %s: %v", name, got, want, err)
+		}
+	}
+}
