@@ -108,7 +108,8 @@ func bootstrap(ctx context.Context, release Debian, dir string) error {
 	if err := os.WriteFile(filepath.Join(conf, "unsafe-io"), []byte("force-unsafe-io\n"), 0o644); err != nil {
 		return fmt.Errorf("make image: %w", err)
 	}
-	if err := stage("chroot", dir, "/debootstrap/debootstrap", "--second-stage"); err != nil {
+	// This stage mounts /proc and /sys. If it is killed, they must not stay in the way of the next attempt.
+	if err := stage("unshare", "--mount", "chroot", dir, "/debootstrap/debootstrap", "--second-stage"); err != nil {
 		return err
 	}
 	if err := stage("chroot", dir, "sh", "-ec", "systemctl disable "+strings.ReplaceAll(neighbours, ",", " ")+"; rm -f /etc/resolv.conf; touch /etc/resolv.conf"); err != nil {
