@@ -168,7 +168,7 @@ func (f *filler) env(in map[string]string) map[string]string {
 	out := f.values(in)
 	for name, port := range f.o.ports {
 		variable := intent.PortEnv(name)
-		if _, declared := in[variable]; declared {
+		if _, declared := in[variable]; declared && f.o.app.Run.Image != "" {
 			variable = replacedPort + variable
 		}
 		out[variable] = strconv.Itoa(port)
