@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -128,7 +127,7 @@ func (d *Driver) specOf(id workload.CopyID, m marked) (s started, rebuilt bool) 
 	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(m.env)}
 	if b, err := os.ReadFile("/proc/" + strconv.Itoa(m.pid) + "/cmdline"); err == nil {
 		spec.Command = strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
-		if m.get(intent.SecretsDirEnv) != "" { // its arguments may hold secrets, and the spec is recorded
+		if m.get("CREDENTIALS_DIRECTORY") != "" { // its arguments may hold secrets, and the spec is recorded
 			spec.Command = spec.Command[:1]
 		}
 	}
