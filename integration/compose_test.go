@@ -20,7 +20,7 @@ import (
 )
 
 // TestImagesOfAComposeFile applies a Compose file of eight services to three hosts. The services
-// reach each other by the addresses that replace their names.
+// have the form of earlier releases, and reach each other by the addresses that replace their names.
 func TestImagesOfAComposeFile(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
@@ -41,7 +41,7 @@ func TestImagesOfAComposeFile(t *testing.T) {
 			t.Logf("%s", out)
 		}
 	})
-	const script = `cd "$0"; ganglion image push shop-web <"$1"; DOCKER_CONFIG=$2 ganglion apply --timeout 5m compose.yaml`
+	const script = `cd "$0"; ganglion image push shop-web <"$1"; DOCKER_CONFIG=$2 ganglion apply --earlier --timeout 5m compose.yaml`
 	if out, err := commandOn(t.Context(), first, "sh", "-ec", script, dir, images.Archive(t, "static"), registry.DockerConfig).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
