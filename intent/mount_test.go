@@ -12,7 +12,7 @@ func TestMountsAreValidated(t *testing.T) {
 		"name the path":          {"/music": {}},
 		"needs a file block":     {"/music": {Host: "./music"}},
 		"not an absolute path":   {"music": music},
-		"has no placeholders":    {"/music": {Host: "/srv/${copy}"}},
+		"placeholders":           {"/music": {Host: "/srv/${copy}"}},
 		"control character":      {"/music": {Host: "/srv/a\nb"}},
 		"take the place of /":    {"/": music},
 		"/proc of its own":       {"/proc": {Host: "/proc"}},

@@ -81,9 +81,17 @@ func testBindsNest(t *testing.T, b *bench) {
 
 	s := b.spec("web", 5, []string{at + "/bin/run"})
 	edit(&s)
+	s.SelfHeal = true
 	b.start(s, 1)
 	h := b.restart()[0]
 	says(b, h.Instance().Spec, script, want)
+	if err := h.Signal(syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	if e, _ := b.receive(h); e.Successor != nil { // PID 1 has restarted it
+		b.eventually(s, shell("test -e "+at+"/site/index"))
+		says(b, s, script, want)
+	}
 	b.stop(h, 0)
 	if _, err := os.Stat(at + "/site/index"); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the host sees the bind: %v", err)
@@ -237,6 +245,13 @@ func testBindFill(_ *testing.T, b *bench) {
 	says(b, first, "stat -c %u /site", "4242")
 	b.stop(h1, 0)
 	b.stop(h4, 0)
+
+	// The subdir of another copy does not count as content.
+	volume = newVolume(b, from, "srv", "/srv")
+	newVolume(b, from, "srv/seed", "")
+	last, h := run("last", "", "/srv")
+	says(b, last, "stat -c %u /srv/seed; cat /srv/seed/first", "4242\nfrom the image")
+	b.stop(h, 0)
 	if left, _ := filepath.Glob(from + "/.*"); len(left) > 0 {
 		b.t.Errorf("%q is left", left)
 	}
