@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -39,8 +38,8 @@ func seedsOf(a topology.Assignment) (list []seed) {
 // mostKept is how many files an event app.files_kept names.
 const mostKept = 20
 
-// seedVolumes applies the sources of the volumes of a copy that does not run. The data of borrowed
-// volumes must be in place.
+// seedVolumes applies the sources of the volumes of a copy that does not run. It precedes the
+// binds, whose subdirectories would make a new volume look used.
 func (r *runner) seedVolumes(ctx context.Context, fast bool) error {
 	if fast && r.seeded == r.order.spec.Generation {
 		return nil
@@ -63,21 +62,21 @@ func (r *runner) seedVolume(ctx context.Context, s seed) (kept []string, err err
 	if !st.Ready {
 		return nil, errors.New(st.Why)
 	}
-	v := appfiles.Volume{Own: filepath.Join(r.m.cfg.Dir, "apps", s.keeper.String()), Dir: s.dir, Digest: s.digest, Source: st.Dir, Borrowed: s.keeper != r.id}
-	if dirs, ok := r.m.cfg.Driver.(workload.Dirs); ok {
-		v.Own = dirs.CopyDir(s.keeper)
+	shared := declared.Shared || s.keeper != r.id
+	if shared {
+		if err := r.m.cfg.Volumes.Share(ctx, s.keeper, s.dir, "", false); err != nil {
+			return nil, err
+		}
+		r.m.seeding.Lock()
+		defer r.m.seeding.Unlock()
 	}
-	shared := declared.Shared || v.Borrowed
+	v := appfiles.Volume{Own: r.m.cfg.Volumes.CopyDir(s.keeper), Dir: s.dir, Digest: s.digest, Source: st.Dir, Borrowed: s.keeper != r.id}
 	if r.order.spec.Container == nil {
 		v.ForAll = shared // each app has a user of its own
 	} else if _, user, err := r.reserveFiles(ctx); err != nil {
 		return nil, err
 	} else {
 		v.Owner = new(r.writerOf(declared.Path, user))
-	}
-	if shared {
-		r.m.seeding.Lock()
-		defer r.m.seeding.Unlock()
 	}
 	return v.Update(ctx)
 }

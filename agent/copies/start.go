@@ -33,10 +33,10 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	if fail := r.net.provide(&r.order, a.Fast); fail != nil {
 		return *fail
 	}
-	binds, err := r.collectBinds(ctx, a.Fast)
-	if err == nil {
-		err = r.seedVolumes(ctx, a.Fast)
+	if err := r.seedVolumes(ctx, a.Fast); err != nil {
+		return startFailed(err)
 	}
+	binds, err := r.collectBinds(ctx, a.Fast)
 	if err != nil {
 		return startFailed(err)
 	}

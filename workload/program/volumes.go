@@ -83,7 +83,7 @@ const UnitSyntax = "\x00\n\t :%\\\"'"
 
 func checkBind(b workload.Bind, dataDir string, root bool) error {
 	if !root {
-		return errors.New("only an agent that runs as root can show files at a path")
+		return errors.New("only an agent that runs as root can show files at a path; give a file a relative path, and have the program use ${files.dir}")
 	}
 	if _, err := os.Stat(b.Source); err != nil {
 		return err

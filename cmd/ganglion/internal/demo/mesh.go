@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
@@ -322,5 +323,5 @@ func (m *Mesh) Close() error {
 		h.reaped.Wait()
 		errs = append(errs, secretfiles.RemoveAll(h.dataDir()), netns.Remove(netns.Config{Dir: netns.Dir(h.dataDir(), false)}))
 	}
-	return errors.Join(append(errs, os.RemoveAll(m.dir))...)
+	return errors.Join(append(errs, artifact.RemoveStore(m.dir))...) // unpacked packages are read-only
 }
