@@ -33,7 +33,13 @@ func openShop(t *testing.T, m *Mesh, lenders int, mirror *intent.Mirror) (shop, 
 	files.Run.User, web.Run.User = "www", "www"
 	m.Apply(files, web, db)
 	s := shop{t, m}
-	return s, s.await(nil)
+	home := s.await(nil)
+	for n := 1; n < lenders; n++ { // as a real driver does
+		if err := os.MkdirAll(filepath.Join(home.CopyDir(fmt.Sprint("files/", n)), "state"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s, home
 }
 
 // await waits until all copies are ready on one host, which is want unless that is nil.
