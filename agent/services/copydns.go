@@ -126,8 +126,9 @@ type sources struct {
 
 // source is the network of a copy, with the app that owns it.
 type source struct {
-	app string
-	net workload.Net
+	app    string
+	net    workload.Net
+	client bool // only a one-off command runs in it
 }
 
 // dialFrom connects as a copy does. So the servers of run.dns are those that the copy itself may reach.
@@ -140,18 +141,18 @@ func (s *sources) dialFrom(ctx context.Context, from netip.Addr, network, to str
 	return conn, err
 }
 
-func (s *sources) appAt(ctx context.Context, addr netip.Addr) (string, bool) {
+func (s *sources) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
 	for giveUp := time.After(reportWait); ; {
 		apps, stale := s.current()
 		if found, ok := apps[addr]; ok {
-			return found.app, true
+			return found.app, found.client, true
 		}
 		select {
 		case <-stale:
 		case <-giveUp:
-			return "", false
+			return "", false, false
 		case <-ctx.Done():
-			return "", false
+			return "", false, false
 		}
 	}
 }
@@ -163,11 +164,13 @@ func (s *sources) current() (map[netip.Addr]source, <-chan struct{}) {
 		s.apps, s.stale = map[netip.Addr]source{}, changed
 		for _, c := range s.copies.Reports() {
 			if c.Addr.IsValid() {
-				s.apps[c.Addr] = source{c.NetApp, c.Net}
+				s.apps[c.Addr] = source{app: c.NetApp, net: c.Net}
 			}
 		}
 		for n, app := range s.copies.OneOffNetworks() {
-			s.apps[n.Addr] = source{app, n}
+			if _, shared := s.apps[n.Addr]; !shared {
+				s.apps[n.Addr] = source{app: app, net: n, client: true}
+			}
 		}
 	}
 	return s.apps, s.stale

@@ -62,7 +62,7 @@ type Config struct {
 	Logger      *slog.Logger
 
 	// SetNeighbours gets the names for the hosts files of copies, by app. It must not block.
-	SetNeighbours func(func(app string) map[string]netip.Addr)
+	SetNeighbours func(func(app string, client bool) map[string]netip.Addr)
 }
 
 // Keeper keeps the service addresses of this host. Its exported methods are safe for concurrent

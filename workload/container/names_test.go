@@ -39,7 +39,7 @@ func follow(t *testing.T, h *Host) (stop func()) {
 }
 
 func neighbours(apps ...string) Neighbours {
-	return func(string) map[string]netip.Addr {
+	return func(string, bool) map[string]netip.Addr {
 		addrs := map[string]netip.Addr{}
 		for i, app := range apps {
 			addrs[app] = netip.AddrFrom4([4]byte{198, 19, 0, byte(i + 1)})

@@ -41,16 +41,21 @@ type Names struct {
 	ReadOnly bool       `json:"read_only,omitempty"`
 
 	Extra map[string]string `json:"extra,omitempty"` // as intent.Run.ExtraHosts
+	// Client is set for a one-off in a network of its own. Its app's names lead to the app's copies.
+	Client bool `json:"client,omitempty"`
 }
 
 func namesOf(spec workload.Spec) Names {
 	c := spec.Container
-	return Names{App: cmp.Or(c.NetOf.ID.App, spec.ID.App), Own: c.OwnNetwork(), Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly, Extra: c.ExtraHosts}
+	return Names{
+		Client: spec.ID.IsOneOff() && c.NetOf.ID.App == "",
+		App:    cmp.Or(c.NetOf.ID.App, spec.ID.App), Own: c.OwnNetwork(), Addr: c.Net.Addr, Hostname: c.Hostname, ReadOnly: c.ReadOnly, Extra: c.ExtraHosts,
+	}
 }
 
 // Neighbours returns the names that the copies of an app with a network of its own find in their
 // hosts file. The zero Addr stands for the copy's own address. It must be safe for concurrent use.
-type Neighbours = func(app string) map[string]netip.Addr
+type Neighbours = func(app string, client bool) map[string]netip.Addr
 
 // SetNeighbours sets the names for later starts, and makes FollowNames update the running copies.
 // It never blocks.
@@ -87,7 +92,7 @@ func (n Names) entries(ofHost []string, of *Neighbours) []string {
 		for _, name := range aliases {
 			declared[strings.ToLower(name)] = true
 		}
-		addrs := (*of)(n.App)
+		addrs := (*of)(n.App, n.Client)
 		for _, name := range slices.Sorted(maps.Keys(addrs)) {
 			if !declared[strings.ToLower(name)] {
 				entries = append(entries, cmp.Or(addrs[name], n.Addr).String()+" "+name)

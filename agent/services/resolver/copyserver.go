@@ -32,8 +32,9 @@ const (
 type CopyConfig struct {
 	Addr  netip.AddrPort // the host need not have it yet
 	Block netip.Prefix   // holds the addresses of this host's copies
-	// AppAt returns the app of the copy that has an address. It may wait until ctx ends.
-	AppAt func(ctx context.Context, addr netip.Addr) (app string, ok bool)
+	// AppAt returns the app of the copy that has an address, and whether that is a one-off command. It
+	// may wait until ctx ends.
+	AppAt func(ctx context.Context, addr netip.Addr) (app string, client, ok bool)
 	// DialFrom connects to an address from within the network of the copy that has the address from.
 	DialFrom func(ctx context.Context, from netip.Addr, network, to string) (net.Conn, error)
 	Upstream *Upstream
@@ -100,13 +101,13 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 		return
 	}
 	defer s.queries.release(from)
-	app, ok := s.cfg.AppAt(ctx, from)
+	app, client, ok := s.cfg.AppAt(ctx, from)
 	if !ok {
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
 	known := s.names.Load()
-	m := known.answerCopy(app, from, query)
+	m := known.answerCopy(app, client, from, query)
 	if m.Rcode == dns.RcodeRefused { // a name of another zone
 		if m = s.passOn(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
 			m = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
@@ -131,10 +132,10 @@ func (s *CopyServer) passOn(ctx context.Context, asker member, from netip.Addr, 
 }
 
 // answerCopy is Zone.Answer with the bare names of an app's networks, and the reverse names of copies.
-func (n *copyNames) answerCopy(app string, from netip.Addr, query *dns.Msg) *dns.Msg {
+func (n *copyNames) answerCopy(app string, client bool, from netip.Addr, query *dns.Msg) *dns.Msg {
 	return n.answer(query, func(name string) (apex string, records []dns.RR, exists bool) {
 		if b, ok := n.sets.find(app, strings.TrimSuffix(name, ".")); ok {
-			return name, []dns.RR{address(cmp.Or(n.sets.addrOf(app, b), from), ttlBare)}, true
+			return name, []dns.RR{address(cmp.Or(n.sets.addrOf(app, client, b), from), ttlBare)}, true
 		}
 		if addr := reversed(name); n.ofCopy(addr) { // databases look up their clients, and no other server knows these
 			records = n.reverseOfCopy(addr)

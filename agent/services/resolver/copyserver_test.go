@@ -48,13 +48,13 @@ func TestAnswersForCopies(t *testing.T) {
 		"job PTR 3.1.199.10.in-addr.arpa.":      "REFUSED",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, sets}).answerCopy(q[0], netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, sets}).answerCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want || len(m.Answer) > 0 && dns.CountLabel(q[2]) == 1 && m.Answer[0].Header().Ttl != 600 {
 			t.Errorf("%s: got %s, want %s\n%v", question, got, want, m)
 		}
 	}
 	for app, want := range map[string]string{"job": "dns.main.internal web web.main.internal", "dns": "dns dns.main.internal", "new": ""} {
-		if got := strings.Join(slices.Sorted(maps.Keys(sets.Neighbours(app))), " "); got != want {
+		if got := strings.Join(slices.Sorted(maps.Keys(sets.Neighbours(app, false))), " "); got != want {
 			t.Errorf("the hosts file of %s has %q, want %q", app, got, want)
 		}
 	}
@@ -94,7 +94,7 @@ func TestPassesOtherNamesOn(t *testing.T) {
 		zone, sets := testSets()
 		s, err := ListenForCopies(t.Context(), CopyConfig{
 			Addr: netip.MustParseAddrPort("127.0.0.1:0"), Block: netip.MustParsePrefix("127.0.0.0/30"), Upstream: upstream,
-			AppAt: func(_ context.Context, addr netip.Addr) (string, bool) { return "job", addr.As4()[3] != 2 },
+			AppAt: func(_ context.Context, addr netip.Addr) (string, bool, bool) { return "job", false, addr.As4()[3] != 2 },
 		}, zone, sets)
 		if err != nil {
 			t.Fatal(err)

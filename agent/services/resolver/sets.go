@@ -92,8 +92,9 @@ func (s Sets) find(app, name string) (bearer, bool) {
 
 // addrOf returns the address of a bare name in the copies of an app. It is the zero Addr for the
 // copy's own address: as under Docker, a service may bind to its name, and reach it before it is ready.
-func (s Sets) addrOf(app string, b bearer) netip.Addr {
-	if b.app == app && s.apps[app].Service != "" {
+// A client is a one-off command, which finds the copies of its app by that name.
+func (s Sets) addrOf(app string, client bool, b bearer) netip.Addr {
+	if b.app == app && !client && s.apps[app].Service != "" {
 		return netip.Addr{}
 	}
 	return s.apps[b.app].addr
@@ -102,7 +103,7 @@ func (s Sets) addrOf(app string, b bearer) netip.Addr {
 // Neighbours returns the names for the hosts file of an app's copies: the bare and full names of
 // the apps in its networks, and the full names of the apps that it refers to. The zero Addr stands
 // for the copy's own address.
-func (s Sets) Neighbours(app string) map[string]netip.Addr {
+func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 	asker, known := s.apps[app]
 	if !known {
 		return nil
@@ -111,7 +112,7 @@ func (s Sets) Neighbours(app string) map[string]netip.Addr {
 	for _, id := range asker.Joined() {
 		for name, bearers := range s.bare[id] {
 			b, _ := s.find(app, name)
-			addrs[b.name] = s.addrOf(app, b)
+			addrs[b.name] = s.addrOf(app, client, b)
 			for _, other := range bearers {
 				addrs[other.app+"."+s.zone] = s.apps[other.app].addr
 			}

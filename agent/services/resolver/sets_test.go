@@ -35,7 +35,10 @@ func TestNamesInNetworks(t *testing.T) {
 			t.Errorf("%s: %q, want %q", question, got.app, want)
 		}
 	}
-	hosts := sets.Neighbours("b-web")
+	if got := sets.Neighbours("b-web", true)["Web"]; got.String() != "198.19.0.2" {
+		t.Errorf("a one-off finds its app at %v", got)
+	}
+	hosts := sets.Neighbours("b-web", false)
 	if own, ok := hosts["Web"]; !ok || own.IsValid() || hosts["b-web.main.internal"].String() != "198.19.0.2" {
 		t.Errorf("the hosts file of b-web: %v", hosts)
 	}
