@@ -5,15 +5,19 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/packages"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/workload/appfiles"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
@@ -125,6 +129,10 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer f.Close()
+	if onlyReads(r) && isSourceWithEnvFile(r.Context(), f) {
+		api.WriteError(w, envFileDenied(d))
+		return
+	}
 	if info, err := f.Stat(); err == nil {
 		most := time.Minute + time.Duration(info.Size()/slowest)*time.Second
 		http.NewResponseController(w).SetWriteDeadline(time.Now().Add(most)) //nolint:errcheck // the deadline is best effort
@@ -132,6 +140,20 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Etag", `"`+string(d)+`"`)
 	http.ServeContent(frameWriter{w}, r, "", time.Time{}, f)
+}
+
+func onlyReads(r *http.Request) bool { return !rightsOf(r).Allows(topology.CanWrite) }
+
+// isSourceWithEnvFile reports whether a package is the source of a file or a volume, and has an env
+// file. The directory of a Compose project has one, with the passwords that its apps get as secrets.
+func isSourceWithEnvFile(ctx context.Context, f *os.File) bool {
+	files, _ := artifact.Files(ctx, f) // a source is a tar, and the limit is that of Compose's directories
+	_, source := files[appfiles.ListName]
+	return source && slices.ContainsFunc(slices.Collect(maps.Keys(files)), appfiles.IsEnvFile)
+}
+
+func envFileDenied(d artifact.Digest) error {
+	return api.Errorf(api.CodeDenied, "read package %s: its env files may hold passwords; ask for a token that can write", d.Short())
 }
 
 // frameWriter copies in whole frames of the bulk connections. io.Copy would send half frames.
@@ -154,6 +176,9 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	texts := r.URL.Query()["text"]
 	if len(texts) > maxTexts {
 		return nil, api.Errorf(api.CodeInvalid, "read files of package %s: %d names; at most %d are allowed", d.Short(), len(texts), maxTexts)
+	}
+	if onlyReads(r) && slices.ContainsFunc(texts, appfiles.IsEnvFile) {
+		return nil, envFileDenied(d)
 	}
 	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
 		for host, list := range s.localLists(r.Context()) {

@@ -72,8 +72,7 @@ func packEntry(tw *tar.Writer, file, name string, d fs.DirEntry) (Entry, error) 
 		e.Mode = 0
 		e.Target, err = os.Readlink(file)
 	case File:
-		base := info.Name()
-		e.Size, e.Private = info.Size(), e.Mode&0o004 == 0 || strings.HasPrefix(base, ".env") || strings.HasSuffix(base, ".env")
+		e.Size, e.Private = info.Size(), e.Mode&0o004 == 0 || IsEnvFile(info.Name())
 		e.Sum, err = packContent(tw, file, e)
 	}
 	if err == nil && !utf8.ValidString(name+e.Target) {
@@ -112,4 +111,9 @@ func kindOf(info fs.FileInfo) Kind {
 		return Link
 	}
 	return other
+}
+
+// IsEnvFile reports whether a file is named as those with variables and passwords are.
+func IsEnvFile(name string) bool {
+	return strings.HasPrefix(filepath.Base(name), ".env") || strings.HasSuffix(name, ".env")
 }
