@@ -1,12 +1,16 @@
 package agent
 
 import (
+	"slices"
+
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // survivor returns this host's assignments, copies and transfers, for a recovery of the quorum.
 func (m *member) survivor() topology.Survivor {
 	s := topology.Survivor{Assignments: m.assignments.Current()}
+	s.Assignments.OneOffs = nil // they were never placed, so the recovery must not adopt them
+	s.Assignments.Assignments = slices.DeleteFunc(slices.Clone(s.Assignments.Assignments), func(a topology.Assignment) bool { return a.Standby })
 	table, _ := m.names.Latest()
 	for name, app := range table.Apps { // order does not matter
 		if app.Slot != 0 {
