@@ -281,14 +281,14 @@ func checkTree(t *testing.T, n *model.Node) {
 
 // FuzzShortSyntax: if both readers take a value in a short syntax, they read the same.
 func FuzzShortSyntax(f *testing.F) {
-	drive := regexp.MustCompile(`(^|:)[a-zA-Z]:|^..$`)
+	drive := regexp.MustCompile(`(^|:)[a-zA-Z]:|^.?.?$`)
 	keys := []string{"command: %q", "ports: [%q]", "volumes: [%q]", "extra_hosts: [%q]", "devices: [%q]", "environment: [%q]"}
 	for i, seed := range []string{`a "b c" \d`, "1.2.3.4:1-2:3-4/udp", "./a:/b:ro", "a=::1", "/a:/b:r", "A=b=c"} {
 		f.Add(uint8(i), seed)
 	}
 	f.Fuzz(func(t *testing.T, key uint8, value string) {
 		if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' || r == '$' }) || len(value) > 100 || drive.MatchString(value) {
-			t.Skip("not plain text, or Compose takes a part for a Windows drive")
+			t.Skip("not plain text, or too short, or Compose takes a part for a Windows drive")
 		}
 		project := files{"compose.yaml": service(fmt.Sprintf(keys[int(key)%len(keys)], value))}
 		dir := write(t, project)

@@ -93,14 +93,14 @@ func absolute(dir, name string) string {
 
 // plain converts a tree to the maps and slices of compose-go, with absolute paths.
 func plain(n *model.Node, dir, parent string) any {
-	number, notNumber := strconv.Atoi(n.Text)
+	number, notNumber := strconv.ParseInt(n.Text, 0, 64)
 	switch isPath := slices.Contains([]string{"source", "context", "file", "device"}, n.Key) || parent == "additional_contexts"; {
 	case n.Null:
 		return nil
 	case n.Scalar && isPath && parent != "environment" && n.Text != "" && strings.ContainsAny(n.Text[:1], ".~"):
 		return absolute(dir, n.Text)
 	case notNumber == nil && slices.Contains(strings.Fields("ulimits/ ports healthcheck tmpfs update_config rollback_config restart_policy placement networks/"), parent) && n.Key != "published":
-		return number
+		return int(number)
 	case n.Scalar && n.Key == "external":
 		return n.True()
 	case n.Scalar:

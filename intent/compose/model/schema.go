@@ -119,7 +119,7 @@ var schema = sync.OnceValue(func() *shape {
 		"read_only": boolean,
 		"bind":      recordOf("propagation recursive selinux", fields{"create_host_path": boolean}),
 		"volume":    recordOf("subpath", fields{"labels": pairs, "nocopy": boolean}),
-		"tmpfs":     recordOf("size", fields{"mode": integer}),
+		"tmpfs":     recordOf("size mode", nil),
 		"image":     recordOf("subpath", nil),
 	}).short((*document).shortVolume).then((*document).volume)
 	port := recordOf("name mode host_ip published protocol app_protocol", fields{"target": integer}).then((*document).port)
