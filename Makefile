@@ -14,11 +14,12 @@ SEED     ?= 1
 SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
+PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects docker firewalls qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects compose docker firewalls qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak docker firewalls qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak compose docker firewalls qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -116,6 +117,12 @@ images: deps
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
 	$(GO) test -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
+
+# Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
+# real mesh with stand-in images. TESTFLAGS may have -only PATTERN and -hosts N.
+compose: deps
+	$(GO) test -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
+	$(GO) test -count=1 -v -run '^TestProjects$$' -parallel 6 -timeout 0 ./integration/standin -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker:

@@ -24,7 +24,7 @@ import (
 var projectsDir = flag.String("projects", "", "a directory of Compose projects to compare with compose-go")
 
 func TestReadsADirectoryOfProjectsAsComposeGoDoes(t *testing.T) {
-	dirs, _ := filepath.Glob(filepath.Join(cmp.Or(*projectsDir, "../../../integration/projects/testdata"), "*"))
+	dirs, _ := filepath.Glob(filepath.Join(cmp.Or(*projectsDir, "../../../integration/standin/testdata"), "*"))
 	for _, dir := range dirs {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			continue

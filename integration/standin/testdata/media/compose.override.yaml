@@ -1,0 +1,4 @@
+services:
+  player:
+    ports: !override ["${PORT}:80"]
+    working_dir: /music
