@@ -89,6 +89,8 @@ func TestRefusalsNameTheLineAndNoSecret(t *testing.T) {
 	}
 	for want, project := range map[string]files{
 		"the directory has no compose.yaml":                         {},
+		"compose.yaml:1: invalid YAML: the line is a code fence":    {"compose.yaml": "```yaml\n" + service("") + "```"},
+		"compose.yaml:3: invalid YAML: the line has a non-break":    {"compose.yaml": "services:\n  a:\n    image:\u00a0x\n    user: a"},
 		"compose.yaml:2: invalid YAML":                              {"compose.yaml": "services:\n\ta: {}"},
 		"compose.yaml:2: the file is not UTF-8":                     {"compose.yaml": service("user: caf\xe9")},
 		"compose.yaml:1: this is not a Compose file":                {"compose.yaml": "[a]"},

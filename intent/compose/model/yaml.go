@@ -25,7 +25,7 @@ func (r *report) parse(file, text string) []*Node {
 		if err := dec.Decode(&doc); errors.Is(err, io.EOF) {
 			return docs
 		} else if err != nil {
-			r.syntaxError(file, err)
+			r.syntaxError(file, text, err)
 			break
 		}
 		switch root := r.resolve(file, doc.Content[0], 0); {
@@ -38,16 +38,26 @@ func (r *report) parse(file, text string) []*Node {
 	return nil
 }
 
-var yamlLine = pattern(`^yaml: (?:line (\d+): )?`)
+var (
+	yamlLine = pattern(`^yaml: (?:line (\d+): )?`)
+	// pasted matches what a web page leaves in a copied file: a code fence, or a non-breaking space
+	// where YAML needs a plain one.
+	pasted = pattern("(?m)^```|^[ -]*(?:[\\w.-]+:)?\u00a0")
+)
 
-func (r *report) syntaxError(file string, err error) {
+func (r *report) syntaxError(file, src string, err error) {
 	text, at := err.Error(), Pos{File: file}
 	if m := yamlLine().FindStringSubmatch(text); m != nil {
 		at.Line, _ = strconv.Atoi(m[1]) // 0 without a line
 		text = text[len(m[0]):]
 	}
 	text = clip(text)
-	if strings.Contains(text, "cannot start any token") || strings.Contains(text, "tab character") {
+	if m := pasted().FindStringIndex(src); m != nil {
+		at.Line, text = 1+strings.Count(src[:m[0]], "\n"), "the line has a non-breaking space; write a plain space"
+		if src[m[0]] == '`' {
+			text = "the line is a code fence of Markdown; remove it"
+		}
+	} else if strings.Contains(text, "cannot start any token") || strings.Contains(text, "tab character") {
 		text += "; indent with spaces, and quote a value that begins with @, % or `"
 	}
 	r.fail(at, "invalid YAML: %s", text)
