@@ -81,7 +81,7 @@ func printTable(outcomes map[string]string) {
 		fmt.Printf("%-40s %-8s %.170s\n", name, kind, detail)
 		count[kind]++
 	}
-	fmt.Printf("%d passed, %d refused, %d failed, %d invalid for Compose\n", count["passed"], count["refused"], count["failed"], count["invalid"])
+	fmt.Printf("%d passed, %d refused, %d failed, %d skipped\n", count["passed"], count["refused"], count["failed"], count["skipped"])
 }
 
 // deployment is one project on its mesh.
@@ -111,7 +111,7 @@ func (d *deployment) run() {
 		if *projectsDir == "testdata" {
 			d.must(err)
 		}
-		d.outcome = "invalid: " + err.Error()
+		d.outcome = "skipped: Compose refuses it: " + err.Error()
 		return
 	}
 	d.start(d.makeFiles())
@@ -120,14 +120,17 @@ func (d *deployment) run() {
 	d.readApps()
 	want, _ := os.ReadFile(filepath.Join(d.dir, "REFUSED.txt")) // it is optional
 	cause := cmp.Or(strings.TrimSpace(string(want)), d.needsDocker())
-	switch line := withLine.FindString(fmt.Sprint(err)); {
+	switch line := refusal.FindStringSubmatch(fmt.Sprint(err)); {
 	case err == nil && cause != "":
 		d.must(fmt.Errorf("apply succeeds, want a refusal for %s", cause))
 	case err == nil:
-	case len(d.apps) > 0, line == "", !strings.Contains(err.Error(), cause), cause == "" && *projectsDir == "testdata":
+	case lacksCapability.MatchString(err.Error()):
+		d.outcome = "skipped: this machine cannot " + lacksCapability.FindStringSubmatch(err.Error())[1]
+		return
+	case len(d.apps) > 0, line == nil, !strings.Contains(err.Error(), cause), cause == "" && *projectsDir == "testdata":
 		d.must(err)
 	default:
-		d.outcome = "refused: " + line
+		d.outcome = "refused: " + line[1]
 		return
 	}
 	d.stores = map[string]string{}
@@ -137,7 +140,10 @@ func (d *deployment) run() {
 	d.outcome = fmt.Sprintf("passed: %d services", len(d.services()))
 }
 
-var withLine = regexp.MustCompile(`[\w./-]+:[0-9]+: .*`)
+var (
+	refusal         = regexp.MustCompile(`^apply: exit status 2: .*?([\w./-]+:[0-9]+: .*)`)
+	lacksCapability = regexp.MustCompile(`(give the capability \w+): the agent does not have it`)
+)
 
 // each repeats a check of each service until it passes. Names and ports follow a start after a moment.
 func (d *deployment) each(check func(service) error) {

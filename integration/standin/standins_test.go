@@ -56,6 +56,11 @@ func (d *deployment) makeFiles() (hostPaths []string) {
 		if b := s.Build; b != nil && path.IsAbs(b.Context) && b.DockerfileInline == "" {
 			d.makeStandIn(path.Join(b.Context, b.Dockerfile))
 		}
+		for _, f := range d.files(s) {
+			if strings.HasPrefix(f.File, d.dir) {
+				d.makeStandIn(f.File)
+			}
+		}
 		for _, v := range s.Volumes {
 			local := strings.HasPrefix(v.Source, os.Getenv(privateRoot)) || strings.HasPrefix(v.Source, os.Getenv("HOME"))
 			if v.Type != types.VolumeTypeBind || local || path.Ext(v.Source) == ".sock" {
