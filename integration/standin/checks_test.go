@@ -326,6 +326,7 @@ func (d *deployment) checkPorts(s service) error {
 	for _, p := range s.Ports {
 		first, _, _ := strings.Cut(p.Published, "-")
 		switch ip := net.ParseIP(p.HostIP); {
+		case d.internal(s): // Docker publishes nothing
 		case first == "" || first == "0": // Docker chooses the port
 			open[fmt.Sprint(p.Protocol, p.Target)] = true
 		case ip == nil || ip.IsUnspecified():

@@ -168,6 +168,16 @@ func (r reading) owner(s service) service {
 	return s
 }
 
+// internal reports whether s is only in internal networks.
+func (r reading) internal(s service) bool {
+	for name := range s.Networks {
+		if !r.Networks[name].Internal {
+			return false
+		}
+	}
+	return len(s.Networks) > 0
+}
+
 // names returns the names under which from reaches to. Without any, from must not reach it.
 func (r reading) names(from, to service) (names []string) {
 	for network, joined := range to.Networks {

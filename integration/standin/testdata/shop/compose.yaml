@@ -33,6 +33,7 @@ services:
     entrypoint: [bin/worker]
     user: shop
     volumes: ["uploads:/Up loads"]
+    ports: ["127.0.0.1:9100:9100"]
   migrate:
     <<: *app
     command: migrate
