@@ -121,6 +121,10 @@ func (r reading) mounts(s service) []mount {
 	}
 	for _, v := range s.Volumes {
 		m := mount{ServiceVolumeConfig: v, store: path.Clean(v.Source)}
+		// Unlike Docker, ganglion mounts the scripts of a database read-only, so that all users can read them.
+		if v.Type == types.VolumeTypeBind && strings.HasPrefix(v.Source, r.WorkingDir) && strings.Contains(v.Target, "initdb.d") {
+			m.ReadOnly = true
+		}
 		switch {
 		case v.Source == "":
 			m.store = s.Name + ":" + v.Target
