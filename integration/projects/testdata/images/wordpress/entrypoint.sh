@@ -1,8 +1,7 @@
 #!/bin/sh
 set -eu
 if [ "$1" = apache2 ] && [ ! -e .copied ]; then
-	cp -r /usr/src/wordpress/. .
-	chown -R www-data:www-data .
+	cp -a /usr/src/wordpress/. .
 	touch .copied
 fi
 rm -f /run/apache2.pid
