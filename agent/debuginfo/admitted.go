@@ -45,7 +45,6 @@ var admitted = map[string]string{
 	"topology.Lease":           "App Host HostID Boot",
 	"topology.MirrorOrder":     "Home Volumes",
 	"topology.MirrorStatus":    "Host",
-	"topology.OneOff":          "App Host",
 	"topology.Orphan":          "App Host",
 	"topology.Package":         "Digest Kind",
 	"topology.Placement":       "App Host Version Tried",

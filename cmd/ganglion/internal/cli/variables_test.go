@@ -14,8 +14,8 @@ func TestOneFileForTwoStages(t *testing.T) {
 			"app \"web\" {\n name = \"web-${var.env}\"\n count = var.n\n run { command = [\"web\"] }\n}\n"
 		values := writeFile(t, filepath.Join(t.TempDir(), "prod.vars"), "env = \"prod\"\nn = 3\n")
 		expect(t, m, exitUsage, "standard input:1:10: variable env has no value", file, "validate -")
-		expect(t, m, 0, "+ app web-test", file, "apply - --var env=test")
-		expect(t, m, 0, "+ app web-prod", file, "apply - --var n=2 --var-file "+values)
+		expect(t, m, 0, "+ app web-test", file, "apply - --detach --var env=test")
+		expect(t, m, 0, "+ app web-prod", file, "apply - --detach --var n=2 --var-file "+values)
 		expect(t, m, 0, "count = 2", "", "show web-prod")
 		expect(t, m, 0, "nothing to change", file, "plan - --var env=test")
 		expect(t, m, exitUsage, "write NAME=VALUE", file, "apply - --var env")
