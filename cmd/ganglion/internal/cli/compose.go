@@ -16,10 +16,10 @@ the current directory.
 
 Everything that is left out is a comment above its app, and a line on standard error.
 apply, plan and validate also take a Compose file as it is. Convert it to add what
-Compose cannot say, such as secrets and reflexes.
+Compose cannot say, such as backups and reflexes.
 
 Variables come from the environment, .env and env_file. Values from there that look
-like secrets are left out, unless you give --secrets.`
+like passwords become secrets that you have to set, unless you give --secrets.`
 
 // composeVerbs are the commands of docker compose that people type here.
 var composeVerbs = []string{"up", "down", "ps", "logs", "build", "pull", "run", "exec", "start", "stop", "restart", "config", "convert"}
@@ -39,6 +39,7 @@ func composeCommand(c *cli) *cobra.Command {
 	}
 	source.addTo(cmd)
 	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
+	cmd.Flags().BoolVar(&source.earlier, "earlier", false, "print the apps as earlier releases did: named after the services, on the host's network")
 	cmd.RunE = func(_ *cobra.Command, words []string) error {
 		path, err := source.path("compose", words)
 		if err != nil {
