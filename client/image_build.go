@@ -190,7 +190,7 @@ func (s *imageSet) readBuilt(ctx context.Context, b builder, tag string, archs [
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir) // the source keeps the file open
+	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory; the source keeps its file open
 	file := filepath.Join(dir, "image.tar")
 	if err := b.save(ctx, tag, file); err != nil {
 		return nil, err

@@ -151,8 +151,10 @@ func (g *Guard) resolveRules() rules {
 	}
 	if g.cfg.Socket != "" {
 		socket, _, _ := resolve(g.cfg.Socket)
-		dir := filepath.Dir(socket)
-		r.closed, r.hidden[dir] = append(r.closed, socket), r.hidden[dir]
+		r.closed = append(r.closed, socket)
+		if _, hidden := r.hidden[filepath.Dir(socket)]; !hidden {
+			r.hidden[filepath.Dir(socket)] = 0
+		}
 	}
 	return r
 }

@@ -74,7 +74,7 @@ func (l Listening) equal(o Listening) bool {
 
 func (a App) equal(o App) bool {
 	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
-		a.Reach.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
+		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 
 func (c Copy) same(o Copy) bool {

@@ -231,22 +231,22 @@ func TestRefusalNamesEveryCause(t *testing.T) {
 	const src = `services:
   a:
     image: x
-    enviroment: {A: b}
+    environmentt: {A: b}
     volumes: [/var/run/docker.sock:/var/run/docker.sock]
     tty: true
     logging: {driver: none}
 `
 	_, err := convert(t, src, Options{Direct: true})
-	const want = `compose.yaml:4: myshop-a: enviroment is no key of Compose; did you mean environment?
+	const want = `compose.yaml:4: myshop-a: environmentt is no key of Compose; did you mean environment?
 compose.yaml:5: myshop-a: "/var/run/docker.sock" needs Docker: no Docker engine runs the copies, so the program would not find them there
-to run the project with these differences, add --accept docker.sock,enviroment`
+to run the project with these differences, add --accept docker.sock,environmentt`
 	if fmt.Sprint(err) != want {
 		t.Errorf("%v", err)
 	}
 	if _, err := convert(t, src, Options{Direct: true, Accept: []string{"docker.sock"}}); strings.Count(fmt.Sprint(err), "\n") != 1 {
 		t.Errorf("one key accepted: %v", err)
 	}
-	for _, o := range []Options{{Accept: []string{"docker.sock", "enviroment"}}, {Accept: []string{AcceptAll}}} {
+	for _, o := range []Options{{Accept: []string{"docker.sock", "environmentt"}}, {Accept: []string{AcceptAll}}} {
 		o.Direct = true
 		if notes := must(t, src, o).Notes; len(notes) != 3 || notes[0].String() != "these keys have no effect: logging, tty" {
 			t.Errorf("%v: %v", o.Accept, notes)

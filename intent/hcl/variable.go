@@ -331,14 +331,14 @@ func (r *filler) lookup(e *hclsyntax.ScopeTraversalExpr) (v value, ok bool) {
 
 // expression returns v as if it were written at a place.
 func (v value) expression(at hcl.Range) hclsyntax.Expression {
-	switch {
-	case v.kind == kindList:
+	switch v.kind {
+	case kindList:
 		list := &hclsyntax.TupleConsExpr{SrcRange: at, OpenRange: at}
 		for _, item := range v.items {
 			list.Exprs = append(list.Exprs, textAt(item, at))
 		}
 		return list
-	case v.kind == kindMap:
+	case kindMap:
 		object := &hclsyntax.ObjectConsExpr{SrcRange: at, OpenRange: at}
 		for i, key := range v.keys {
 			object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: textAt(key, at)}, ValueExpr: textAt(v.items[i], at)})

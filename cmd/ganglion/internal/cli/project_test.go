@@ -187,10 +187,10 @@ func TestDeleteProjectAsOperatorOfApps(t *testing.T) {
 func TestComposeOptions(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 3, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		dir := composeDir(t, "shop", service("web", `environment: {MODE: "${MODE:-none}"}`)+service("tool", "profiles: [admin]"),
-			"more.yaml", "services:\n"+service("cache", "enviroment: {}"), "prod.env", "MODE=prod", "web.hcl", "")
+			"more.yaml", "services:\n"+service("cache", "environmentt: {}"), "prod.env", "MODE=prod", "web.hcl", "")
 		first, more := filepath.Join(dir, "compose.yaml"), filepath.Join(dir, "more.yaml")
-		expect(t, m, exitUsage, "add --accept enviroment", "", "apply "+first+" "+more)
-		expect(t, m, 0, `"prod"`, "", "apply -f "+first+" -f "+more+" --accept enviroment --profile admin --env-file "+dir+"/prod.env")
+		expect(t, m, exitUsage, "add --accept environmentt", "", "apply "+first+" "+more)
+		expect(t, m, 0, `"prod"`, "", "apply -f "+first+" -f "+more+" --accept environmentt --profile admin --env-file "+dir+"/prod.env")
 		expect(t, m, 0, "apply --prune removes them: shop-cache\n", "", "apply "+first)
 		expect(t, m, exitChanges, "- app shop-cache", "", "plan --prune "+first)
 		expect(t, m, 0, "- app shop-cache", "", "apply --prune "+first)
