@@ -29,26 +29,40 @@ func (g *Group) String() string {
 // Group returns the group of an app, or nil. The members of a group get the same pointer.
 func (s *State) Group(app string) *Group { return s.groups[app] }
 
-// Partners returns the apps that tie an app to its host. During a trial those of the stable version
-// count too, because its copies still run, and may come back.
+// Partners returns the apps that tie an app to its host. Until its version is proved, those of the
+// versions before it count too, because their copies may still run, or come back.
 func (a *App) Partners() []string {
 	names := a.Spec.Partners()
-	if a.OnTrial() {
-		stable := a.Versions[a.Stable]
-		stable.Place = intent.Place{} // not part of a version
-		names = append(names, stable.Partners()...)
+	for _, earlier := range a.lingering() {
+		names = append(names, earlier.Partners()...)
 	}
 	return names
 }
 
 // grouped reports whether the app's own declaration puts it into a group.
 func (a *App) grouped() bool {
-	if a.Spec.Grouped() || !a.OnTrial() {
-		return a.Spec.Grouped()
+	return a.Spec.Grouped() || slices.ContainsFunc(a.lingering(), intent.App.Grouped)
+}
+
+// lingering returns the stable version and those that followed it, except the present one.
+func (a *App) lingering() (list []intent.App) {
+	if a.Stable == a.Version {
+		return nil
 	}
-	stable := a.Versions[a.Stable]
-	stable.Place = intent.Place{}
-	return stable.Grouped()
+	versions := []string{a.Stable}
+	for _, h := range slices.Backward(a.History) {
+		if h.Version == a.Stable {
+			break
+		}
+		versions = append(versions, h.Version)
+	}
+	for _, version := range versions {
+		if made, ok := a.Versions[version]; ok && version != a.Version {
+			made.Place = intent.Place{} // not part of a version
+			list = append(list, made)
+		}
+	}
+	return list
 }
 
 // findGroups returns the group of each app that has one, or nil if none has.

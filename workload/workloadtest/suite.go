@@ -274,7 +274,10 @@ func testSignal(t *testing.T, b *bench) {
 
 func testEnvironment(t *testing.T, b *bench) {
 	s := b.spec("web", 2, b.p.Sleep)
-	s.Env = map[string]string{"PORT_HTTP": "20001", "MODE": "a b=c", "GANGLION_APP": "other", "STATE_DIR": "/etc"}
+	s.Env = map[string]string{"PORT_HTTP": "20001", "MODE": "a b=c", "GANGLION_APP": "other"}
+	if s.Container == nil { // an image may have its own
+		s.Env["STATE_DIR"] = "/etc"
+	}
 	h := b.start(s, 7)
 	defer b.stop(h, 0)
 	out, err := b.d.Exec(b.ctx(), s, b.p.Environ)
