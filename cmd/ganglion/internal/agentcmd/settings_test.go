@@ -67,6 +67,7 @@ allow_run   = true
 allow_reboot = true
 allow_upgrade = true
 reflex_addresses = { "10.0.0.0/24" = "eth0", "fd00::/64" = "br0" }
+host_paths = ["/srv/music", "/mnt:ro"]
 reflex_units = ["nginx.service", "a@b.timer"]
 artifact_cache = "2GiB"
 artifact_rate  = "20MiB"
@@ -84,6 +85,7 @@ func TestEveryKeyParses(t *testing.T) {
 		Ports: agent.Ports{Gossip: 1, Mesh: 0, NATS: 4222, NATSCluster: 6222}, PortRange: [2]int{100, 200},
 		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
+		HostPaths:       []string{"/srv/music", "/mnt:ro"},
 		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980",
 	}
 	if !reflect.DeepEqual(cfg, wanted) {
