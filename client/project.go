@@ -41,7 +41,7 @@ func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 	return sets, knownRoute(err)
 }
 
-// meshFor reads what the conversion of a project has to know.
+// meshFor reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
 func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
 	if lacksRoute(err) {

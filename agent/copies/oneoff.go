@@ -257,7 +257,7 @@ func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error 
 	}
 }
 
-// clearOneOff kills what is left of a one-off, and removes all that the host has made for it.
+// clearOneOff kills the remaining processes of a one-off, and removes its resources from the host.
 func (r *runner) clearOneOff(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffEnd)
 	defer cancel()

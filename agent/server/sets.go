@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// getSets lists the apps with their sets. With ?able=true it adds what the mesh can run.
+// getSets lists the apps with their sets. With ?able=true it adds the capabilities of the mesh.
 func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 	if r.URL.Query().Get("able") != "true" {
 		state, err := s.raft.Settled(r.Context())

@@ -26,14 +26,14 @@ type Spec struct {
 // Key identifies a command.
 func Key(argv []string) string { return strings.Join(argv, "\x00") }
 
-// Question lists what the probe is to do, in this order.
+// Question lists the probe's tasks, in this order.
 type Question struct {
 	Create []string // files
 	Read   []string // files and directories
 	Dial   []string // "tcp db:80"
 }
 
-// Answer is what the probe sees.
+// Answer holds the probe's observations.
 type Answer struct {
 	Args, Env     []string
 	Dir, Hostname string

@@ -132,7 +132,7 @@ func (p *project) each(steps ...func(*service)) {
 	}
 }
 
-// readTop reports what the reader has found, and the top-level keys that no service refers to.
+// readTop reports the reader's warnings, the unknown keys and the inactive services.
 func (p *project) readTop() {
 	for _, w := range p.model.Warnings {
 		p.add(finding{Note: Note{Pos: w.Pos}}, "%s", w.Text)

@@ -58,7 +58,7 @@ func (o ProjectOptions) used() string {
 	return ""
 }
 
-// Mesh is what the conversion of a project has to know of the mesh.
+// Mesh is the state of the mesh that the conversion of a project needs.
 type Mesh struct {
 	Apps       []compose.Declared
 	SecretSets map[string]string // nil: not known
