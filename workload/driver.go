@@ -24,6 +24,16 @@ type CopyID struct {
 
 func (id CopyID) String() string { return id.App + "/" + strconv.Itoa(id.N) }
 
+// IngressApp stands for a host's ingress in a CopyID. Drivers run the ingress as they run a copy.
+// No app can have this name.
+const IngressApp = "_ingress"
+
+// Valid reports whether id can be part of the name of a file or a unit.
+func (id CopyID) Valid() bool {
+	named := id.App != "" && len(id.App) <= 63 && id.App[0] != '-' && strings.Trim(id.App, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+	return id.N >= 0 && (named || id.App == IngressApp)
+}
+
 // Compare orders copies by app and number.
 func (id CopyID) Compare(other CopyID) int {
 	return cmp.Or(cmp.Compare(id.App, other.App), cmp.Compare(id.N, other.N))

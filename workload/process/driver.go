@@ -245,7 +245,7 @@ func (d *Driver) release() error {
 var ErrClosed = errors.New("process driver is closed")
 
 func (d *Driver) slot(id workload.CopyID) (*slot, error) {
-	if !validID(id) {
+	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
 	d.mu.Lock()
@@ -270,17 +270,5 @@ func (d *Driver) spawn(f func()) bool {
 		return false
 	}
 	d.wg.Go(f)
-	return true
-}
-
-func validID(id workload.CopyID) bool {
-	if id.N < 0 || len(id.App) == 0 || len(id.App) > 63 || id.App[0] == '-' {
-		return false
-	}
-	for _, c := range []byte(id.App) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
-			return false
-		}
-	}
 	return true
 }

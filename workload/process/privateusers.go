@@ -75,7 +75,7 @@ func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*user
 		return nil, fmt.Errorf("read user ids: %w", err)
 	}
 	for _, app := range slices.Sorted(maps.Keys(recorded)) {
-		if validID(workload.CopyID{App: app}) { // an older release keeps the file's header as an app
+		if (workload.CopyID{App: app}).Valid() { // an older release keeps the file's header as an app
 			u.claimLocked(app, recorded[app])
 		}
 	}

@@ -72,7 +72,7 @@ func parseCopyName(s string) (workload.CopyID, bool) {
 	app, n, ok := strings.Cut(s, ".")
 	num, err := strconv.Atoi(n)
 	id := workload.CopyID{App: app, N: num}
-	return id, ok && err == nil && validID(id) && copyName(id) == s
+	return id, ok && err == nil && id.Valid() && copyName(id) == s
 }
 
 func (d dirs) recordDir(id workload.CopyID) string {

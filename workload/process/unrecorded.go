@@ -40,7 +40,7 @@ func (a *adoption) unrecorded(group []marked) {
 func (m marked) copy() (workload.CopyID, bool) {
 	n, err := strconv.Atoi(m.get("GANGLION_COPY"))
 	id := workload.CopyID{App: m.get("GANGLION_APP"), N: n}
-	return id, err == nil && validID(id)
+	return id, err == nil && id.Valid()
 }
 
 // knows reports whether a mark is that of an adopted copy.

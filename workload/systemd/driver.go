@@ -207,7 +207,7 @@ func (d *Driver) slots() []*slot {
 }
 
 func (d *Driver) slot(id workload.CopyID) (*slot, error) {
-	if !validID(id) {
+	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
 	d.mu.Lock()

@@ -62,7 +62,7 @@ func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 	n, err := strconv.Atoi(parts[end])
 	id = workload.CopyID{App: strings.Join(parts[:end], "-"), N: n}
 	incarnation := parts[end+2]
-	if err != nil || !validID(id) || len(incarnation) != tagLen+nonceLen || !strings.HasPrefix(incarnation, tag) {
+	if err != nil || !id.Valid() || len(incarnation) != tagLen+nonceLen || !strings.HasPrefix(incarnation, tag) {
 		return workload.CopyID{}, false
 	}
 	return id, true
@@ -119,18 +119,6 @@ func parseDescription(s string) (spec workload.Spec, n int, ok bool) {
 	}
 	spec.ID, err = workload.ParseCopyID(id)
 	return spec, n, err == nil
-}
-
-func validID(id workload.CopyID) bool {
-	if id.N < 0 || len(id.App) == 0 || len(id.App) > 63 || id.App[0] == '-' {
-		return false
-	}
-	for _, c := range []byte(id.App) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' {
-			return false
-		}
-	}
-	return true
 }
 
 // objectPath returns a unit's path on the bus. Bytes other than letters and digits
