@@ -50,7 +50,7 @@ func (in Intents) Normalize() Intents {
 		in.Apps[i] = in.Apps[i].WithDefaults()
 	}
 	in.Reflexes, in.Senses = normalReflexes(in.Reflexes), normalSenses(in.Senses)
-	in.BackupTargets = normalTargets(in.BackupTargets)
+	in.BackupTargets, in.Ingress = normalTargets(in.BackupTargets), mapped(in.Ingress, Ingress.WithDefaults)
 	return in
 }
 
@@ -97,7 +97,7 @@ func (a App) WithDefaults() App {
 	}
 	orElse(&a.Stop.Grace, 10*Second)
 	a.Reflexes = normalReflexes(a.Reflexes)
-	a.Mounts = normalMounts(a.Mounts)
+	a.Mounts, a.Routes = normalMounts(a.Mounts), a.mapRoutes(Route.withDefaults)
 	return a
 }
 

@@ -21,7 +21,8 @@ const (
 	ChangeLive   = "live" // a live program, in the changes of a restore
 
 	ChangeBackupTarget = "backup_target"
-	ChangeSecret       = "secret" // a secret that travels with an apply; it has no fields
+	ChangeIngress      = "ingress" // its name is IngressName
+	ChangeSecret       = "secret"  // a secret that travels with an apply; it has no fields
 )
 
 // Change is the difference in one intent.
@@ -40,7 +41,7 @@ type FieldChange struct {
 }
 
 // Diff lists the changes from old to new: apps, reflexes, senses and backup targets, each by
-// name. Both sides are compared with their defaults filled, so that writing a default
+// name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
 // out changes nothing.
 func Diff(old, new Intents) []Change {
 	apps := diffNamed(ChangeApp, old.Normalize().Apps, new.Normalize().Apps,
@@ -57,7 +58,10 @@ func Diff(old, new Intents) []Change {
 	targets := diffNamed(ChangeBackupTarget, normalTargets(old.BackupTargets), normalTargets(new.BackupTargets),
 		func(t BackupTarget) string { return t.Name },
 		func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name, Check: defaultTargetCheck} })
-	return append(apps, slices.Concat(reflexes, senses, targets)...)
+	ingress := diffNamed(ChangeIngress, listed(mapped(old.Ingress, Ingress.WithDefaults)), listed(mapped(new.Ingress, Ingress.WithDefaults)),
+		func(Ingress) string { return IngressName },
+		func(Ingress) Ingress { return Ingress{}.WithDefaults() })
+	return append(apps, slices.Concat(reflexes, senses, targets, ingress)...)
 }
 
 // diffNamed compares two lists by name. An added item is compared with the result of

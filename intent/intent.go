@@ -7,11 +7,12 @@ type Intents struct {
 	Senses   []Sense  `json:"senses,omitempty"`
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
+	Ingress       *Ingress       `json:"ingress,omitempty"`
 }
 
 // Empty reports whether in declares nothing.
 func (in Intents) Empty() bool {
-	return len(in.Apps)+len(in.Reflexes)+len(in.Senses)+len(in.BackupTargets) == 0
+	return len(in.Apps)+len(in.Reflexes)+len(in.Senses)+len(in.BackupTargets) == 0 && in.Ingress == nil
 }
 
 // App declares one application: what to run, how many copies, where, and how to
@@ -50,6 +51,7 @@ type App struct {
 	Files    map[string]File    `json:"files,omitempty"`    // by the path in the copy
 	Mounts   map[string]Mount   `json:"mounts,omitempty"`   // by the path in the copy
 	Networks map[string]Network `json:"networks,omitempty"` // that it joins, with NetworkOwn; default: DefaultNetwork
+	Routes   []Route            `json:"routes,omitempty"`
 }
 
 // Run is the process of a copy.
@@ -190,6 +192,9 @@ type Update struct {
 	HealthyFor Duration `json:"healthy_for,omitempty"` // ready for so long before the next; default 5s
 	Deadline   Duration `json:"deadline,omitempty"`    // a copy not ready by then has failed; default 2m
 	OnFailure  string   `json:"on_failure,omitempty"`  // default rollback
+	// MaxErrorRate fails a version whose copies answer a higher share of the requests through the
+	// ingress with 5xx: 0.05. Zero: no limit.
+	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
 }
 
 // The disconnect policies.

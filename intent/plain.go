@@ -14,7 +14,7 @@ func (in Intents) WithoutDefaults() Intents {
 		in.Apps[i] = in.Apps[i].withoutDefaults()
 	}
 	in.Reflexes, in.BackupTargets = plainReflexes(in.Reflexes), plainTargets(in.BackupTargets)
-	in.Senses = slices.Clone(in.Senses)
+	in.Senses, in.Ingress = slices.Clone(in.Senses), mapped(in.Ingress, Ingress.withoutDefaults)
 	for i := range in.Senses {
 		s := &in.Senses[i]
 		plain := normalSenses([]Sense{{Command: s.Command, Every: s.Every}})[0]
@@ -58,7 +58,7 @@ func (a App) withoutDefaults() App {
 		unless(&a.Stop.Signal, plain.Stop.Signal)
 	}
 	unless(&a.Stop.Grace, plain.Stop.Grace)
-	a.Reflexes = plainReflexes(a.Reflexes)
+	a.Reflexes, a.Routes = plainReflexes(a.Reflexes), a.mapRoutes(Route.withoutDefaults)
 	return a
 }
 

@@ -56,7 +56,7 @@ func normalPorts(ports map[string]Port) map[string]Port {
 
 // WithPortsOf returns a with the ports of the version made. Service numbers, scrape paths and
 // published ports belong to no version, so they stay as a has them. If either has no network of
-// its own, the published ports and the networks are those of made.
+// its own, the published ports and the networks are those of made. Each route keeps a port of made.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
 		if now, ok := a.Ports[name]; ok {
@@ -77,6 +77,7 @@ func (a App) WithPortsOf(made App) App {
 	if !a.Run.OwnNetwork() || !made.Run.OwnNetwork() {
 		a.Networks = made.Networks
 	}
+	a.Routes = a.routesAt(made)
 	return a
 }
 

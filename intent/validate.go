@@ -102,6 +102,11 @@ func (in Intents) problems() []located {
 	for _, p := range append(senseProblems(in.Senses), targetProblems(in.BackupTargets)...) {
 		out = append(out, located{p, -1, -1})
 	}
+	if in.Ingress != nil {
+		for _, p := range prefixed(ChangeIngress, in.Ingress.problems()) {
+			out = append(out, located{p, -1, -1})
+		}
+	}
 	if len(out) == 0 {
 		if n := jsonSize(in); n > MaxIntents {
 			out = append(out, located{Problem{"", fmt.Sprintf("%d bytes in all; at most %d are allowed at once", n, MaxIntents)}, -1, -1})

@@ -44,6 +44,7 @@ func (a App) check(f field) {
 	a.checkSecrets(f)
 	a.checkFiles(f)
 	a.checkLife(f)
+	a.checkRoutes(f)
 	a.checkAfter(f)
 	checkJob(f, a)
 	checkReflexes(f.at("reflexes"), a.Reflexes)

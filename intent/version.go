@@ -10,7 +10,7 @@ import (
 // embodies: its process, ports, resources, checks, restart.on, the paths of its volumes and the
 // versions of its secrets, with defaults filled. Two
 // apps with equal versions can take over each other's copies as they are.
-// Count, place, update, the limits of restart, stop, disconnect, after, reflexes, the timeout of a job and
+// Count, place, update, the limits of restart, stop, disconnect, after, reflexes, routes, the timeout of a job and
 // the service numbers, scrape paths and published ports are left out: to change them restarts nothing.
 //
 // The app must be valid.

@@ -7,6 +7,7 @@ func (in Intents) Warnings() []Problem {
 		var s scope
 		warnOfGrace(s.root(), a.WithDefaults())
 		warnOfNetwork(s.root(), a)
+		warnOfErrorRate(s.root(), a)
 		out = append(out, prefixed(appPath(i, a), s.problems)...)
 	}
 	return out

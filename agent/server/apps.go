@@ -123,6 +123,9 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 		key := topology.BackupTargetKey(t.Name)
 		put.Expect[key] = state.ModifiedOf(key)
 	}
+	if in.Ingress != nil {
+		put.Expect[topology.IngressKey] = state.ModifiedOf(topology.IngressKey)
+	}
 	put.Differs = topology.DiffersIn(changes)
 	cmd := topology.Command{PutIntents: &put}
 	// An unchanged declaration can still change its set, or retry a halted rollout.

@@ -2,6 +2,7 @@ package live
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -15,6 +16,9 @@ import (
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
 	if len(in.BackupTargets) > 0 {
 		return in, fmt.Errorf("a live program cannot declare backup target %s; apply it from a file", topology.Clip(in.BackupTargets[0].Name))
+	}
+	if in.Ingress != nil {
+		return in, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
 	}
 	in = sorted(in)
 	source := func(source string, _ bool) (string, error) {

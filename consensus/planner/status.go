@@ -44,7 +44,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		sb.addData(a, st)
 		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
-		st.Needs = slices.Clone(a.Spec.After)
+		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
 		for _, ref := range a.Spec.References() {
 			if ref.App != st.App && !slices.Contains(st.Needs, ref.App) {
 				st.Needs = append(st.Needs, ref.App)

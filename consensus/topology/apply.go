@@ -100,6 +100,9 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.network.follow(s); r != nil {
 		return refuse(r)
 	}
+	if r := editors.ingress.follow(s, c); r != nil {
+		return refuse(r)
+	}
 	editors.oneOffs.follow()
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
@@ -135,6 +138,7 @@ type editors struct {
 	jobs       *jobEditor
 	senses     *senseEditor
 	targets    *targetEditor
+	ingress    *ingressEditor
 	stages     *stageEditor
 	reflexes   *reflexEditor
 	actions    *actionEditor
@@ -164,6 +168,7 @@ func newEditors(t *txn) *editors {
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
 	ed.targets = &targetEditor{t.state, t}
+	ed.ingress = &ingressEditor{t.state, t}
 	ed.stages = &stageEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
 	ed.actions = &actionEditor{t.state, t, ed.stages}
@@ -171,12 +176,12 @@ func newEditors(t *txn) *editors {
 	ed.tokens = &tokenEditor{t.state, t}
 	ed.maintenance = &maintenanceEditor{t.state, t}
 	ed.hosts = &hostEditor{t.state, t, ed.homes, ed.actions, ed.tokens}
-	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.targets, ed.stages, ed.reflexes}
+	ed.apps = &appEditor{t.state, t, ed.homes, ed.senses, ed.targets, ed.ingress, ed.stages, ed.reflexes}
 	ed.rollouts = &rolloutEditor{t.state, t, ed.homes}
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
 	ed.secrets = &secretEditor{t.state, t, ed.apps, ed.targets}
 	ed.programs = &programEditor{t.state, t, ed.apps}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets}
+	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress}
 	return ed
 }
 
@@ -289,6 +294,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.programs.set(*c.SetProgram)
 	case c.DeleteTarget != nil:
 		return ed.targets.delete(*c.DeleteTarget)
+	case c.DeleteIngress != nil:
+		return ed.ingress.delete()
 	case c.RecordChore != nil:
 		return ed.targets.record(*c.RecordChore)
 	case c.BeginMaintenance != nil:

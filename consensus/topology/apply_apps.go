@@ -17,6 +17,7 @@ type appEditor struct {
 	homes    *homeEditor
 	senses   *senseEditor
 	targets  *targetEditor
+	ingress  *ingressEditor
 	stages   *stageEditor
 	reflexes *reflexEditor
 }
@@ -52,6 +53,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := ed.reflexes.store(c); r != nil {
 		return r
 	}
+	ed.ingress.store(c)
 	ed.stages.restage(apps, reflexes, c)
 	return nil
 }
@@ -86,6 +88,9 @@ func (s *State) ModifiedOf(key string) uint64 {
 	if name, ok := strings.CutPrefix(key, BackupTargetKey("")); ok {
 		t, _ := s.BackupTarget(name)
 		return t.Modified
+	}
+	if key == IngressKey && s.ingress != nil {
+		return s.ingress.Modified
 	}
 	if e, ok := s.apps.Get([]byte(key)); ok {
 		return e.Modified

@@ -56,6 +56,8 @@ type HostAssignments struct {
 	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
 	Targets   []TargetOrder   `json:"targets,omitempty"`   // that the host backs up to or restores from, by name
 
+	Ingress *IngressOrder `json:"ingress,omitempty"` // set if the host is to run the ingress
+
 	Level      uint   `json:"level,omitempty"`       // of the mesh, from AccessLevel on
 	GossipStep uint64 `json:"gossip_step,omitempty"` // see GossipRotation; a host that is behind fetches the keys
 
@@ -93,7 +95,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		out.Assignments = append(out.Assignments, as)
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
-	out.Mirrors, out.Targets = s.mirrors.of(host), share.targets()
+	out.Mirrors, out.Targets, out.Ingress = s.mirrors.of(host), share.targets(), share.ingress()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out

@@ -85,9 +85,6 @@ type TargetOrder struct {
 // BackupTargetKey is the key of a target in PutIntents.Expect, beside the names of apps.
 func BackupTargetKey(name string) string { return KeyOf(intent.ChangeBackupTarget, name) }
 
-// isTargetKey reports whether a key names a backup target. No live program owns one.
-func isTargetKey(key string) bool { return strings.HasPrefix(key, BackupTargetKey("")) }
-
 // BackupTargets returns all backup targets, by name; nil if there are none.
 func (s *State) BackupTargets() (list []BackupTarget) {
 	for t := range values(s.targets) {

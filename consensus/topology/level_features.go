@@ -219,6 +219,11 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "a one-off command", Fields: []string{"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.image.OneOffs"}},
 	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
+	{Level: RetentionLevel, Name: "a route", Fields: []string{"intent.App.Routes"}},
+	{Level: RetentionLevel, Name: "update.max_error_rate", Fields: []string{"intent.Update.MaxErrorRate"}},
+	{Level: RetentionLevel, Name: "the ingress", Fields: []string{
+		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.image.Ingress",
+	}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

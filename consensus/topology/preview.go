@@ -223,6 +223,9 @@ func Changes(s *State, put PutIntents) []intent.Change {
 			old.BackupTargets = append(old.BackupTargets, t.Spec)
 		}
 	}
+	if in := s.ingress; in != nil && (put.Intents.Ingress != nil || put.Prune && put.Set != "" && in.Set == put.Set) {
+		old.Ingress = in.spec()
+	}
 	return append(intent.Diff(old, put.Intents), secretChanges(s, put)...)
 }
 

@@ -128,6 +128,9 @@ func (s *State) SetOf(key string) (set string, exists bool) {
 		t, ok := s.BackupTarget(name)
 		return t.Set, ok
 	}
+	if key == IngressKey && s.ingress != nil {
+		return s.ingress.Set, true
+	}
 	a, ok := s.App(key)
 	return a.Set, ok
 }
@@ -138,6 +141,11 @@ func KeyOf(kind, name string) string {
 		return name
 	}
 	return kind + "/" + name
+}
+
+// neverLive reports whether a key names a backup target or the ingress. No live program owns one.
+func neverLive(key string) bool {
+	return strings.HasPrefix(key, BackupTargetKey("")) || key == IngressKey
 }
 
 // KeysOf returns the keys of all intents.
@@ -153,6 +161,9 @@ func KeysOf(in intent.Intents) (keys []string) {
 	}
 	for _, t := range in.BackupTargets {
 		keys = append(keys, BackupTargetKey(t.Name))
+	}
+	if in.Ingress != nil {
+		keys = append(keys, IngressKey)
 	}
 	return keys
 }
@@ -179,6 +190,9 @@ func (s *State) Declared(set string) (in intent.Intents) {
 			in.BackupTargets = append(in.BackupTargets, t.Spec)
 		}
 	}
+	if s.ingress != nil && (set == "" || s.ingress.Set == set) {
+		in.Ingress = s.ingress.spec()
+	}
 	return in
 }
 
@@ -191,7 +205,7 @@ func (s *State) CheckOwner(verb, set string, keys ...string) *Rejected {
 	}
 	const advice = "change the program and run ganglion apply --live, or take over with ganglion live pause "
 	for _, key := range keys {
-		if set, _ := s.SetOf(key); owned(set) && !isTargetKey(key) {
+		if set, _ := s.SetOf(key); owned(set) && !neverLive(key) {
 			return reject(RejectConflict, "%s %s: the live program %s owns it; %s%[3]s", verb, key, set, advice)
 		}
 	}

@@ -77,7 +77,7 @@ func (ed *programEditor) store(p Program) {
 }
 
 func (ed *programEditor) adopt(key, set string) {
-	if now, ok := ed.state.SetOf(key); !ok || now != "" || isTargetKey(key) {
+	if now, ok := ed.state.SetOf(key); !ok || now != "" || neverLive(key) {
 		return
 	}
 	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
@@ -155,7 +155,7 @@ func (ed *programEditor) decide(c PutIntents) *Rejected {
 		return reject(RejectLimit, "run live program %s: the record of its decision is too large", p.Set)
 	}
 	for _, key := range slices.Concat(KeysOf(c.Intents), step.Remove) {
-		if set, exists := ed.state.SetOf(key); exists && set != p.Set || isTargetKey(key) {
+		if set, exists := ed.state.SetOf(key); exists && set != p.Set || neverLive(key) {
 			return reject(RejectConflict, "run live program %s: %s is not in its set", p.Set, Clip(key))
 		}
 	}

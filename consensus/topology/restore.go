@@ -36,11 +36,12 @@ type Restore struct {
 	Differs    Differs     `json:"differs,omitempty"`
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
+	Ingress       *Ingress       `json:"ingress,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets()}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -105,6 +106,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 		saved.Senses = append(saved.Senses, x.Spec)
 	}
 	old.BackupTargets, saved.BackupTargets = targetSpecs(s.BackupTargets()), targetSpecs(c.BackupTargets)
+	old.Ingress, saved.Ingress = s.ingress.spec(), c.Ingress.spec()
 	return append(intent.Diff(old, saved), programChanges(s, c.Programs)...)
 }
 
@@ -121,6 +123,7 @@ type restorer struct {
 	secrets    *secretEditor
 	programs   *programEditor
 	targets    *targetEditor
+	ingress    *ingressEditor
 }
 
 func (ed *restorer) restore(c Restore) *Rejected {
@@ -180,6 +183,7 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	if r := ed.programs.restore(c.Programs); r != nil {
 		return r
 	}
+	ed.ingress.restore(c.Ingress)
 	ed.stages.restore(c.Stages)
 	ed.state.era = max(ed.state.era, c.Era) + 1
 	ed.tx.touchAll() // assignments name the era

@@ -62,6 +62,7 @@ type image struct {
 	Programs []Program `json:"programs,omitempty"`
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
+	Ingress       *Ingress       `json:"ingress,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -121,7 +122,7 @@ func (s *State) image() image {
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
-		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs,
+		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -205,7 +206,7 @@ func (im image) state() (*State, error) {
 		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
 		s.mirrors.replace(nil, a.mirrorOrders())
 	}
-	s.groups = s.findGroups()
+	s.groups, s.routes, s.ingress = s.findGroups(), s.findRoutes(), im.Ingress
 	for _, t := range im.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)
 	}

@@ -59,6 +59,9 @@ type State struct {
 	programs *iradix.Tree[*Program]      // by set
 	targets  *iradix.Tree[*BackupTarget] // by name
 
+	ingress *Ingress   // nil if none is declared; replaced, never changed
+	routes  []AppRoute // of all apps, by name and path; replaced, never changed
+
 	keyring keyring
 	secrets Secrets
 	images  Images

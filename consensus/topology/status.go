@@ -62,6 +62,8 @@ type AppStatus struct {
 
 	// Service is the app's fixed address; nil for an app on the host's network without ports.
 	Service *ServiceStatus `json:"service,omitempty"`
+	// Routes are the ways in through the ingress.
+	Routes []RouteStatus `json:"routes,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
 	Notes []string `json:"notes,omitempty"`
 

@@ -10,8 +10,8 @@ import (
 func decodeApp(b top) intent.App {
 	b.read(b.body,
 		[]string{"service", "count", "per_host", "singleton", "schedule", "once", "ttl_after_finished", "after", "after_timeout"},
-		[]string{"run", "port", "volume", "secret", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex", "file", "mount", "network"},
-		"port", "volume", "secret", "check", "reflex", "file", "mount", "network")
+		[]string{"run", "port", "volume", "secret", "resources", "place", "check", "restart", "update", "disconnect", "stop", "reflex", "file", "mount", "network", "route"},
+		"port", "volume", "secret", "check", "reflex", "file", "mount", "network", "route")
 	a := intent.App{Name: b.name}
 	b.str("service", &a.Service)
 	if b.attrs["count"] != nil {
@@ -29,6 +29,7 @@ func decodeApp(b top) intent.App {
 	decodeSecrets(b.block, &a)
 	decodeFiles(b.block, &a)
 	decodeNetworks(b.block, &a)
+	decodeRoutes(b.block, &a)
 	decodeKeeping(b.block, &a)
 	b.listed("check", "checks", func(c *block, body hcl.Body) {
 		a.Checks = append(a.Checks, decodeCheck(c, body))
@@ -186,13 +187,14 @@ func decodeKeeping(b *block, a *intent.App) {
 		c.span("backoff_max", &a.Restart.BackoffMax)
 	})
 	b.one("update", func(c *block, body hcl.Body) {
-		c.read(body, []string{"strategy", "parallel", "canary", "healthy_for", "deadline", "on_failure"}, nil)
+		c.read(body, []string{"strategy", "parallel", "canary", "healthy_for", "deadline", "on_failure", "max_error_rate"}, nil)
 		c.str("strategy", &a.Update.Strategy)
 		c.whole("parallel", &a.Update.Parallel, true)
 		c.whole("canary", &a.Update.Canary, false)
 		c.span("healthy_for", &a.Update.HealthyFor)
 		c.span("deadline", &a.Update.Deadline)
 		c.str("on_failure", &a.Update.OnFailure)
+		c.share("max_error_rate", &a.Update.MaxErrorRate)
 	})
 	b.one("disconnect", func(c *block, body hcl.Body) {
 		c.read(body, []string{"policy", "grace"}, nil)

@@ -2,6 +2,7 @@ package hcl
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -127,6 +128,7 @@ func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 			all.Reflexes = append(all.Reflexes, in.Reflexes...)
 			all.Senses = append(all.Senses, in.Senses...)
 			all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
+			all.Ingress = cmp.Or(all.Ingress, in.Ingress)
 		}
 		_ = f.err() // sorts
 		problems = append(problems, f.list...)
@@ -187,11 +189,11 @@ func read(name string) ([]byte, error) {
 
 // names remembers where the intents of each kind were declared.
 type names struct {
-	apps, reflexes, senses, targets map[string]hcl.Range
+	apps, reflexes, senses, targets, ingress map[string]hcl.Range
 }
 
 func newNames() *names {
-	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
+	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
 }
 
 // claim reports a second declaration of a name.
@@ -233,7 +235,7 @@ func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.
 	f, start := file.faults, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	root := &block{faults: f, places: map[string]hcl.Range{}, header: start}
 	kinds := []string{"app", "reflex", "sense", "backup_target", "variable"}
-	root.read(file.body, nil, kinds, kinds...)
+	root.read(file.body, nil, append(kinds, "ingress"), kinds...)
 	var in intent.Intents
 	for _, b := range root.named("app") {
 		app := decodeApp(b)
@@ -263,6 +265,11 @@ func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.
 		claim(f, seen.targets, "backup_target", target.Name, b.label)
 		check(b.block, target.Validate(), nil)
 		in.BackupTargets = append(in.BackupTargets, target)
+	}
+	for _, b := range root.named("ingress") {
+		in.Ingress = new(decodeIngress(b))
+		claim(f, seen.ingress, "ingress", intent.IngressName, b.label)
+		check(b.block, in.Ingress.Validate(), nil)
 	}
 	return in
 }

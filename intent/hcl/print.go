@@ -35,6 +35,9 @@ func Print(in intent.Intents) ([]byte, error) {
 	for _, t := range plain.BackupTargets {
 		root.entry("backup_target", t.Name, func(s section) { s.backupTarget(t) })
 	}
+	if plain.Ingress != nil {
+		root.entry("ingress", "", func(s section) { s.ingress(*plain.Ingress) })
+	}
 	text := emptyBlock.ReplaceAll(hclwrite.Format(file.Bytes()), []byte("{}"))
 	back, err := Parse("declaration", text)
 	if err != nil {
@@ -59,12 +62,16 @@ var emptyBlock = regexp.MustCompile(`\{\n\s*\}`)
 // section is a block that is being written.
 type section struct{ body *hclwrite.Body }
 
-// entry appends a declaration, apart from the one before it.
+// entry appends a declaration, apart from the one before it. The ingress has no name.
 func (s section) entry(kind, name string, fill func(section)) {
 	if len(s.body.Blocks()) > 0 {
 		s.body.AppendNewline()
 	}
-	fill(section{s.body.AppendNewBlock(kind, []string{name}).Body()})
+	labels := []string{name}
+	if kind == "ingress" {
+		labels = nil
+	}
+	fill(section{s.body.AppendNewBlock(kind, labels).Body()})
 }
 
 // labelled appends a block with a label, even if the block is empty.

@@ -63,6 +63,7 @@ func (s section) app(a intent.App) {
 			s.flag("external", a.Networks[name].External)
 		})
 	}
+	s.routes(a.Routes)
 	s.files(a)
 	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
 		s.labelled("volume", name, func(s section) { s.volume(a.Volumes[name]) })
@@ -140,6 +141,7 @@ func (s section) keeping(a intent.App) {
 		s.span("healthy_for", a.Update.HealthyFor)
 		s.span("deadline", a.Update.Deadline)
 		s.text("on_failure", a.Update.OnFailure)
+		s.float("max_error_rate", a.Update.MaxErrorRate)
 	})
 	s.block("disconnect", func(s section) {
 		s.text("policy", a.Disconnect.Policy)

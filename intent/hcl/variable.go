@@ -196,7 +196,7 @@ type filler struct {
 
 // renamable are the blocks that take their name from a name attribute with a variable, because HCL
 // allows none in a label.
-var renamable = []string{"app", "reflex", "sense", "backup_target", "secret"}
+var renamable = []string{"app", "reflex", "sense", "backup_target", "secret", "route"}
 
 // rename gives the blocks of a body their names, and notes them in renamed.
 func (r *filler) rename(body *hclsyntax.Body) {
@@ -229,6 +229,7 @@ func (r *filler) fillBody(body *hclsyntax.Body) {
 	for _, b := range body.Blocks {
 		if b.Type == "app" {
 			delete(r.renamed, "secret") // of the app before
+			delete(r.renamed, "route")
 			r.rename(b.Body)
 		}
 		if b.Type != "variable" {

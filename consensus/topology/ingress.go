@@ -1,0 +1,141 @@
+package topology
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// MaxRoutes limits the routes of a mesh. Each name takes one of the MaxSecrets.
+const MaxRoutes = 2048
+
+// IngressKey is the key of the ingress in PutIntents.Expect, beside the names of apps.
+const IngressKey = intent.ChangeIngress + "/" + intent.IngressName
+
+// Ingress is the declared ingress as stored.
+type Ingress struct {
+	Spec     intent.Ingress `json:"spec"`
+	Set      string         `json:"set,omitempty"`
+	Modified uint64         `json:"modified"` // index of the last change of Spec or Set
+}
+
+// DeleteIngress takes the ingress back to its defaults.
+type DeleteIngress struct{}
+
+// AppRoute is a route with its app.
+type AppRoute struct {
+	App string `json:"app"`
+	intent.Route
+}
+
+// IngressOrder is what a host needs to run the ingress.
+type IngressOrder struct {
+	Spec   intent.Ingress `json:"spec"`
+	Routes []AppRoute     `json:"routes"` // by name and path
+	// Certificates holds the secret with the chain and the key of each name that has them.
+	Certificates map[string]SecretRef `json:"certificates,omitempty"`
+	// Thumbprint is that of the mesh's ACME account. The ingress answers HTTP-01 with it.
+	Thumbprint string `json:"thumbprint,omitempty"`
+}
+
+// RouteStatus is a route as users reach it.
+type RouteStatus struct {
+	intent.Route
+	URL   string `json:"url"`
+	Until int64  `json:"until,omitempty"` // the end of its certificate, in Unix seconds; 0: it has none
+	Why   string `json:"why,omitempty"`   // why no certificate, or no new one, has come
+}
+
+// IngressOf returns the settings of the ingress with all defaults, also if none is declared.
+func IngressOf(s *State) intent.Ingress {
+	var spec intent.Ingress
+	if s.ingress != nil {
+		spec = s.ingress.Spec
+	}
+	if spec = spec.WithDefaults(); len(spec.Zones) == 0 {
+		spec.Zones = []string{ServiceZone(s.meshName)}
+	}
+	return spec
+}
+
+// RoutesOf returns the routes of all apps by name and path. The caller must not change the list.
+func RoutesOf(s *State) []AppRoute { return s.routes }
+
+// RoutesNamed returns the routes of one name by path. The caller must not change the list.
+func RoutesNamed(s *State, name string) []AppRoute {
+	first, _ := slices.BinarySearchFunc(s.routes, name, func(r AppRoute, name string) int { return strings.Compare(r.Name, name) })
+	end := first
+	for end < len(s.routes) && s.routes[end].Name == name {
+		end++
+	}
+	return s.routes[first:end]
+}
+
+// IngressHosts returns the hosts that are to run the ingress, by name; nil without a route.
+func IngressHosts(s *State) (names []string) {
+	if len(s.routes) == 0 {
+		return nil
+	}
+	spec := IngressOf(s)
+	for e := range values(s.hosts) {
+		if spec.RunsOn(e.Name) {
+			names = append(names, e.Name)
+		}
+	}
+	return names
+}
+
+// RouteStatuses returns the status of each route of an app.
+func RouteStatuses(s *State, app intent.App) (list []RouteStatus) {
+	for _, r := range app.Routes {
+		list = append(list, routeStatus(s, r))
+	}
+	return list
+}
+
+func routeStatus(s *State, r intent.Route) RouteStatus {
+	spec := IngressOf(s)
+	scheme, port, usual := "https", spec.HTTPSPort, 443
+	if r.TLS == intent.TLSOff {
+		scheme, port, usual = "http", spec.HTTPPort, 80
+	}
+	host := r.Name
+	if port != usual {
+		host = net.JoinHostPort(host, strconv.Itoa(port))
+	}
+	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}
+}
+
+// ingress returns the order of an ingress host, and nil for other hosts.
+func (h hostShare) ingress() *IngressOrder {
+	if len(h.state.routes) == 0 {
+		return nil
+	}
+	spec := IngressOf(h.state)
+	if _, member := h.state.hosts.Get([]byte(h.host)); !member || !spec.RunsOn(h.host) {
+		return nil
+	}
+	return &IngressOrder{Spec: spec, Routes: h.state.routes}
+}
+
+// spec returns the declaration, or nil if there is none.
+func (in *Ingress) spec() *intent.Ingress {
+	if in == nil {
+		return nil
+	}
+	return new(in.Spec)
+}
+
+// findRoutes returns the value of State.routes.
+func (s *State) findRoutes() (list []AppRoute) {
+	for e := range values(s.apps) {
+		for _, r := range e.Spec.Routes {
+			list = append(list, AppRoute{e.Spec.Name, r})
+		}
+	}
+	slices.SortStableFunc(list, func(a, b AppRoute) int { return a.Compare(b.Route) })
+	return list
+}

@@ -1,0 +1,144 @@
+package topology
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// ingressEditor stores the ingress, and keeps the routes of all apps consistent with it.
+type ingressEditor struct {
+	state *State
+	tx    *txn
+}
+
+// store stores the ingress of an apply, or prunes it.
+func (ed *ingressEditor) store(c PutIntents) {
+	switch old := ed.state.ingress; {
+	case c.Intents.Ingress != nil:
+		ed.put(*c.Intents.Ingress, c.Set)
+	case old != nil && c.Prune && old.Set == c.Set:
+		ed.drop()
+	}
+}
+
+func (ed *ingressEditor) put(spec intent.Ingress, set string) {
+	old := ed.state.ingress
+	if old != nil && set == "" {
+		set = old.Set
+	}
+	if old == nil || old.Set != set || !sameStored(old.Spec, spec) {
+		ed.state.ingress, ed.tx.changed = &Ingress{spec, set, ed.tx.index}, true
+	}
+}
+
+func (ed *ingressEditor) delete() *Rejected {
+	if ed.state.ingress == nil {
+		return reject(RejectUnknown, "delete ingress: none is declared; the ingress ends with the last route")
+	}
+	ed.drop()
+	return nil
+}
+
+func (ed *ingressEditor) drop() { ed.state.ingress, ed.tx.changed = nil, true }
+
+func (ed *ingressEditor) restore(saved *Ingress) {
+	if saved == nil {
+		ed.drop()
+	} else {
+		ed.put(saved.Spec, saved.Set)
+	}
+}
+
+// follow updates the routes after any command, and rejects a user's command that leaves a route
+// which cannot work.
+func (ed *ingressEditor) follow(before *State, c Command) *Rejected {
+	changed := ed.state.ingress != before.ingress
+	for name := range ed.tx.dirty { // order does not matter
+		was, _ := before.App(name)
+		is, _ := ed.state.App(name)
+		changed = changed || !slices.Equal(was.Spec.Routes, is.Spec.Routes)
+	}
+	if changed {
+		ed.state.routes = ed.state.findRoutes()
+		if len(before.routes)+len(ed.state.routes) > 0 {
+			ed.tx.touchAll()
+		}
+	}
+	if c.PutIntents == nil && c.Restore == nil && c.DeleteIngress == nil {
+		return nil
+	}
+	if changed {
+		if r := checkIngress(ed.state); r != nil {
+			return r
+		}
+	}
+	return checkIngressPorts(ed.state, before)
+}
+
+func checkIngress(s *State) *Rejected {
+	if len(s.routes) > MaxRoutes {
+		return reject(RejectLimit, "apply: the mesh would have %d routes, the limit is %d", len(s.routes), MaxRoutes)
+	}
+	spec := IngressOf(s)
+	for _, name := range spec.SecretNames() {
+		if _, ok := s.secrets.Get(name); !ok {
+			return reject(RejectUnknown, "declare ingress: its DNS hook needs the secret %q, and there is none; run ganglion secret set %[1]s", Clip(name))
+		}
+	}
+	for i, r := range s.routes {
+		if why := checkCertifiable(s, spec, r); why != nil {
+			return why
+		}
+		if i == 0 || s.routes[i-1].Name != r.Name {
+			continue
+		}
+		if o := s.routes[i-1]; o.Path == r.Path {
+			return reject(RejectConflict, "apps %s and %s both have the route %v; give one of them another name or path, or move the route in one apply; nothing was changed", o.App, r.App, r.Route)
+		} else if o.TLS != r.TLS {
+			return reject(RejectConflict, "route %v of app %s has tls = %q, and route %v of app %s has tls = %q; a name has one certificate, so write the same in both", o.Route, o.App, o.TLS, r.Route, r.App, r.TLS)
+		}
+	}
+	return nil
+}
+
+// checkCertifiable rejects a route whose certificate cannot come.
+func checkCertifiable(s *State, spec intent.Ingress, r AppRoute) *Rejected {
+	refuse := func(kind RejectKind, format string, args ...any) *Rejected {
+		return reject(kind, "route %v of app %s: "+format, append([]any{r.Route, r.App}, args...)...)
+	}
+	_, stored := s.secrets.Get(r.Secret())
+	switch {
+	case r.Secret() != "" && !stored:
+		return refuse(RejectUnknown, "tls is not auto, mesh or off, and there is no secret %q; run cat CHAIN KEY | ganglion secret set %[3]s", r.Secret())
+	case r.TLS == intent.TLSMesh && !r.Within(spec.Zones):
+		return refuse(RejectConflict, "the mesh's authority certifies only names in %s; add a zone of the name to ingress { zones = [...] }, or write tls = \"off\"", Clip(strings.Join(spec.Zones, ", ")))
+	case r.TLS == intent.TLSAuto && r.Private() && spec.Authority == intent.DefaultAuthority:
+		return refuse(RejectConflict, "no public authority certifies a private name; write tls = \"mesh\"")
+	case r.TLS == intent.TLSAuto && r.Wildcard() && spec.DNSHook == nil:
+		return refuse(RejectConflict, "the authority certifies a wildcard only after a proof by DNS; declare ingress { dns_hook {...} }, or give tls a secret")
+	}
+	return nil
+}
+
+// checkIngressPorts rejects a change after which an app and the ingress need one port of a host.
+func checkIngressPorts(s, before *State) *Rejected {
+	if len(s.routes) == 0 {
+		return nil
+	}
+	spec, fresh := IngressOf(s), len(before.routes) == 0 || s.ingress != before.ingress
+	for e := range values(s.apps) {
+		if !fresh && e.Modified == before.ModifiedOf(e.Spec.Name) {
+			continue
+		}
+		for _, c := range declaredClaims(&e.App) {
+			has := func(port int) bool { return port >= c.first && port < c.first+c.port.Numbers() }
+			// With ingress.hosts, an app on the host's network may have the port on other hosts.
+			if c.port.TCP() && (has(spec.HTTPPort) || has(spec.HTTPSPort)) && (c.published || len(spec.Hosts) == 0) {
+				return reject(RejectConflict, "%v, and the ingress needs the ports %d and %d for route %v; give that app a route instead, or set ingress { http_port, https_port }; nothing was changed", c, spec.HTTPPort, spec.HTTPSPort, s.routes[0].Route)
+			}
+		}
+	}
+	return nil
+}

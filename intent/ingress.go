@@ -1,0 +1,178 @@
+package intent
+
+import (
+	"crypto/x509"
+	"net/mail"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+// IngressName names the ingress of a mesh in changes, events and commands. A mesh has only one.
+const IngressName = "default"
+
+// DefaultAuthority is the ACME directory of Let's Encrypt.
+const DefaultAuthority = "https://acme-v02.api.letsencrypt.org/directory"
+
+// maxIngressList limits the trusted proxies and the zones.
+const maxIngressList = 128
+
+// Ingress holds the settings of the proxy that serves all routes. Routes work without it.
+type Ingress struct {
+	Address   string   `json:"address,omitempty"`    // that one working ingress host holds: 10.0.0.10/24
+	Hosts     []string `json:"hosts,omitempty"`      // default: all
+	HTTPPort  int      `json:"http_port,omitempty"`  // default 80
+	HTTPSPort int      `json:"https_port,omitempty"` // default 443
+	// TrustedProxies lists the addresses and networks whose forwarded headers are passed on.
+	TrustedProxies []string `json:"trusted_proxies,omitempty"`
+
+	// Zones limits the names that the mesh's own authority certifies. Default: MESH.internal.
+	Zones         []string `json:"zones,omitempty"`
+	Email         string   `json:"email,omitempty"`          // of the ACME account
+	Authority     string   `json:"authority,omitempty"`      // URL of an ACME directory; default DefaultAuthority
+	AuthorityRoot string   `json:"authority_root,omitempty"` // PEM roots for the TLS of Authority; default: the host's
+	DNSHook       *DNSHook `json:"dns_hook,omitempty"`
+}
+
+// DNSHook is a program on the voters that sets the DNS records with which the mesh proves a name.
+type DNSHook struct {
+	Command []string          `json:"command"`
+	Secrets map[string]string `json:"secrets,omitempty"` // names of secrets, by environment variable
+	Wait    Duration          `json:"wait,omitempty"`    // after the command, for the record to spread
+}
+
+// WithDefaults returns in with all defaults but that of Zones, which depends on the mesh.
+func (in Ingress) WithDefaults() Ingress {
+	orElse(&in.HTTPPort, 80)
+	orElse(&in.HTTPSPort, 443)
+	orElse(&in.Authority, DefaultAuthority)
+	in.Zones = slices.Clone(in.Zones)
+	for i, zone := range in.Zones {
+		in.Zones[i] = normalDNSName(zone)
+	}
+	return in
+}
+
+func (in Ingress) withoutDefaults() Ingress {
+	plain := Ingress{}.WithDefaults()
+	unless(&in.HTTPPort, plain.HTTPPort)
+	unless(&in.HTTPSPort, plain.HTTPSPort)
+	unless(&in.Authority, plain.Authority)
+	return in
+}
+
+// RunsOn reports whether a host is an ingress host.
+func (in Ingress) RunsOn(host string) bool {
+	return len(in.Hosts) == 0 || slices.Contains(in.Hosts, host)
+}
+
+// Trusted returns the valid entries of TrustedProxies.
+func (in Ingress) Trusted() (list []netip.Prefix) {
+	for _, s := range in.TrustedProxies {
+		if p, ok := parseNetwork(s); ok {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// parseNetwork reads a prefix or a single address.
+func parseNetwork(s string) (netip.Prefix, bool) {
+	if addr, err := netip.ParseAddr(s); err == nil {
+		return netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen()), true
+	}
+	p, err := netip.ParsePrefix(s)
+	return p.Masked(), err == nil
+}
+
+// SecretNames returns the secrets of the DNS hook, sorted.
+func (in Ingress) SecretNames() (names []string) {
+	if in.DNSHook != nil {
+		for _, name := range in.DNSHook.Secrets {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Validate returns the problems of in; the paths are relative to it.
+func (in Ingress) Validate() error { return asError(in.problems()) }
+
+func (in Ingress) problems() []Problem {
+	var s scope
+	f := s.root()
+	if in = in.WithDefaults(); in.Address != "" {
+		_, err := ParseAddress(in.Address)
+		f.at("address").failIf(err)
+	}
+	Place{Hosts: in.Hosts}.checkNames(f, "")
+	f.at("http_port").port(in.HTTPPort)
+	f.at("https_port").port(in.HTTPSPort)
+	if in.HTTPPort == in.HTTPSPort {
+		f.at("https_port").fail("%d is the http_port too; choose another", in.HTTPPort)
+	}
+	if n := max(len(in.TrustedProxies), len(in.Zones)); n > maxIngressList {
+		f.fail("%d trusted proxies or zones; at most %d are allowed", n, maxIngressList)
+		return s.problems
+	}
+	for i, p := range in.TrustedProxies {
+		if _, ok := parseNetwork(p); !ok {
+			f.at("trusted_proxies").item(i).fail("%s is not an IP address or a network, such as 10.0.0.0/24", quote(p))
+		}
+	}
+	for i, zone := range in.Zones {
+		f.at("zones").item(i).failIf(checkDNSName(zone))
+	}
+	in.checkAuthority(f)
+	if in.DNSHook != nil {
+		in.DNSHook.check(f.at("dns_hook"))
+	}
+	return s.problems
+}
+
+func (in Ingress) checkAuthority(f field) {
+	if addr, err := mail.ParseAddress(in.Email); in.Email != "" && (err != nil || addr.Address != in.Email || len(in.Email) > MaxText) {
+		f.at("email").fail("%s is not a mail address such as ops@example.com", quote(in.Email))
+	}
+	if u, err := url.Parse(in.Authority); err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || len(in.Authority) > MaxText {
+		f.at("authority").fail("want the https:// URL of an ACME directory, without a password")
+	}
+	switch root := in.AuthorityRoot; {
+	case len(root) > MaxWord:
+		f.at("authority_root").fail("%d bytes; at most %d are allowed", len(root), MaxWord)
+	case strings.Contains(root, "PRIVATE KEY"):
+		f.at("authority_root").fail("the text holds a private key; write only the root's certificate")
+	case root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(root)):
+		f.at("authority_root").fail("want the text of a certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")
+	}
+}
+
+func (h DNSHook) check(f field) {
+	if len(h.Command) == 0 {
+		f.at("command").fail("a command is required, as in command = [\"/usr/local/bin/dns-hook\"]")
+	} else {
+		Sense{Command: h.Command}.checkCommand(f)
+	}
+	if h.Wait < 0 || h.Wait > Hour {
+		f.at("wait").fail("%v is out of bounds; want at most 1h", h.Wait)
+	}
+	if len(h.Secrets) > MaxRules {
+		f.at("secrets").fail("%d secrets; at most %d are allowed", len(h.Secrets), MaxRules)
+		return
+	}
+	for _, name := range sortedKeys(h.Secrets) {
+		if at := f.at("secrets").key(name); at.envName(name, Run{}) {
+			at.secretName(h.Secrets[name])
+		}
+	}
+}
+
+// listed returns the value of p as a list of at most one.
+func listed[T any](p *T) []T {
+	if p == nil {
+		return nil
+	}
+	return []T{*p}
+}

@@ -1,0 +1,198 @@
+package intent
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// MaxRoutes limits the routes of an app.
+const MaxRoutes = 256
+
+// The values of Route.TLS, besides the name of a secret.
+const (
+	TLSAuto = "auto" // a certificate from an ACME authority
+	TLSMesh = "mesh" // a certificate from the mesh's own authority
+	TLSOff  = "off"  // plain HTTP
+)
+
+// Route leads the HTTP requests for a DNS name and a path to the ready copies of an app. It is
+// not part of the app's version.
+type Route struct {
+	Name string `json:"name"`           // app.example.com, or *.example.com for one more label
+	Path string `json:"path,omitempty"` // a prefix of whole segments; default /
+	Port string `json:"port,omitempty"` // name of a port; default: the only one
+	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
+	// in PEM. The default is TLSMesh for a Private name, and else TLSAuto.
+	TLS string `json:"tls,omitempty"`
+}
+
+// String returns the name, followed by the path unless that is the root.
+func (r Route) String() string { return r.Name + strings.TrimSuffix(r.Path, "/") }
+
+// Secret returns the secret that holds the route's certificate, or "".
+func (r Route) Secret() string {
+	if r.TLS == TLSAuto || r.TLS == TLSMesh || r.TLS == TLSOff {
+		return ""
+	}
+	return r.TLS
+}
+
+// Wildcard reports whether the route's name begins with *.
+func (r Route) Wildcard() bool { return strings.HasPrefix(r.Name, "*.") }
+
+// privateZones are reserved for local use, or are used so and are not delegated.
+var privateZones = []string{"internal", "local", "localhost", "home.arpa", "test", "invalid", "lan", "home", "corp"}
+
+// Private reports whether no public authority certifies the route's name.
+func (r Route) Private() bool { return !strings.Contains(r.Name, ".") || r.Within(privateZones) }
+
+// Within reports whether the route's name is one of the zones, or lies below one.
+func (r Route) Within(zones []string) bool {
+	return slices.ContainsFunc(zones, func(zone string) bool { return r.Name == zone || strings.HasSuffix(r.Name, "."+zone) })
+}
+
+// Compare orders routes by name and path.
+func (r Route) Compare(o Route) int {
+	return cmp.Or(cmp.Compare(r.Name, o.Name), cmp.Compare(r.Path, o.Path))
+}
+
+func normalDNSName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+
+func (r Route) withDefaults(onlyPort string) Route {
+	r.Name, r.Path = normalDNSName(r.Name), cmp.Or(strings.TrimSuffix(r.Path, "/"), "/")
+	orElse(&r.Port, onlyPort)
+	if r.Private() {
+		orElse(&r.TLS, TLSMesh)
+	}
+	orElse(&r.TLS, TLSAuto)
+	return r
+}
+
+func (r Route) withoutDefaults(onlyPort string) Route {
+	plain := Route{Name: r.Name}.withDefaults(onlyPort)
+	unless(&r.Path, plain.Path)
+	unless(&r.Port, plain.Port)
+	unless(&r.TLS, plain.TLS)
+	return r
+}
+
+// mapRoutes returns the routes of a, each changed by a function of itself and the app's only port.
+func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
+	for _, r := range a.Routes {
+		routes = append(routes, change(r, onlyPort(a.Ports)))
+	}
+	return routes
+}
+
+// routesAt returns the routes of a for the ports of the version made. A route whose port that
+// version lacks gets the port that it had then, or else the only one, or is left out.
+func (a App) routesAt(made App) (routes []Route) {
+	for _, r := range a.Routes {
+		if p, ok := made.Ports[r.Port]; !ok || !p.TCP() {
+			r.Port = onlyPort(made.Ports)
+			if i := slices.IndexFunc(made.Routes, func(o Route) bool { return o.Compare(r) == 0 }); i >= 0 {
+				r.Port = made.Routes[i].Port
+			}
+		}
+		if p, ok := made.Ports[r.Port]; ok && p.TCP() {
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+var (
+	dnsLabelForm  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
+	routePathForm = regexp.MustCompile(`^/[A-Za-z0-9._~!&'()+,=:@/-]*$`)
+)
+
+// checkDNSName reports why a name in lower case is not a DNS name.
+func checkDNSName(name string) error {
+	const maxDNSName = 253
+	_, notAddr := netip.ParseAddr(strings.Trim(name, "[]"))
+	switch {
+	case len(name) > maxDNSName:
+		return fmt.Errorf("the name has %d characters; at most %d are allowed", len(name), maxDNSName)
+	case notAddr == nil:
+		return fmt.Errorf("%s is an IP address; write a DNS name, such as app.example.com", quote(name))
+	case strings.ContainsAny(name, "/:"):
+		return fmt.Errorf("%s is more than a DNS name; leave out the scheme, the port and the path", quote(name))
+	case strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }):
+		return fmt.Errorf("%s is not ASCII; write the name in the form that begins with xn--", quote(name))
+	case slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return !dnsLabelForm.MatchString(label) }):
+		return fmt.Errorf("%s is not a DNS name such as app.example.com: use a-z, 0-9 and '-' between the dots", quote(name))
+	}
+	return nil
+}
+
+// checkRoutes validates the routes of an app with defaults.
+func (a App) checkRoutes(f field) {
+	if rate := a.Update.MaxErrorRate; !(rate >= 0 && rate < 1) {
+		f.at("update.max_error_rate").fail("%v is not a share below 1; for five requests in a hundred, write 0.05 or \"5%%\"", rate)
+	}
+	routes := f.at("routes")
+	switch {
+	case len(a.Routes) == 0:
+		return
+	case len(a.Routes) > MaxRoutes:
+		routes.fail("%d routes; at most %d are allowed", len(a.Routes), MaxRoutes)
+		return
+	case a.Once || a.Schedule != "":
+		routes.item(0).fail("a job gets no requests; leave out the route, or once and schedule")
+	case a.Run.Network == NetworkNone:
+		routes.item(0).fail("the ingress cannot reach a copy with network = %q; write network = %q", NetworkNone, NetworkOwn)
+	case Internal(a.Networks):
+		routes.item(0).fail("all networks of the app are internal; add network %q {}", DefaultNetwork)
+	}
+	for i, r := range a.Routes {
+		r.check(routes.item(i), a)
+		for _, o := range a.Routes[:i] {
+			if o.Compare(r) == 0 {
+				routes.item(i).fail("%s is declared twice", quote(r.String()))
+				break
+			} else if o.Name == r.Name && o.TLS != r.TLS {
+				routes.item(i).at("tls").fail("another route of %s has another tls; a name has one certificate, so write the same in both", quote(r.Name))
+				break
+			}
+		}
+	}
+}
+
+func (r Route) check(f field, a App) {
+	f.at("name").failIf(checkDNSName(strings.TrimPrefix(r.Name, "*.")))
+	if r.Wildcard() && strings.Count(r.Name, ".") < 2 {
+		f.at("name").fail("clients accept no wildcard for %s; write one such as *.apps.example.com", quote(r.Name))
+	}
+	if len(r.Path) > MaxText || !routePathForm.MatchString(r.Path) || path.Clean(r.Path) != r.Path {
+		f.at("path").fail("%s is not a plain path such as /api; a path covers all below it, and has no pattern, query or escape", quote(r.Path))
+	}
+	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || CheckName(r.TLS) != nil {
+		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
+	}
+	port := f.at("port")
+	p, known := a.Ports[r.Port]
+	switch {
+	case len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose one
+	case len(a.Ports) == 0:
+		port.fail("the route needs a port, but the app declares none; add port \"http\" {}")
+	case r.Port == "":
+		port.fail("the app has %d ports; name the one that gets the requests: %s", len(a.Ports), strings.Join(sortedKeys(a.Ports), ", "))
+	case !known:
+		port.fail("%s is not a port of the app: %s", quote(r.Port), oneOf(r.Port, sortedKeys(a.Ports)))
+	case !p.TCP():
+		port.fail("port %s is UDP, and a route needs TCP", quote(r.Port))
+	}
+}
+
+// warnOfErrorRate reports a limit on errors that no request can reach.
+func warnOfErrorRate(f field, a App) {
+	if a.Update.MaxErrorRate > 0 && len(a.Routes) == 0 {
+		f.at("update.max_error_rate").fail("only requests through the ingress count, and the app has no route")
+	}
+}
