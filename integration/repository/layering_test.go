@@ -121,6 +121,7 @@ var house = map[string]room{
 	"agent/services/rtnl":           {why: "converts the types of netlink; knows no agent"},
 	"agent/services/forward":        {may: []string{"intent"}, why: "a process of its own, which must stay small; knows no agent"},
 	"agent/services/resolver":       {may: []string{"agent/names", "intent", "internal/durable", "internal/inotify"}, why: "gives a view names; knows no agent"},
+	"agent/ingress/proxy":           {why: "serves requests by a table that it is given; knows no agent and no file"},
 	"agent/reach":                   {pure: true, why: "who tries which port of whom, and what follows: stepped in virtual time"},
 	"agent/api":                     {may: []string{"intent", "intent/expr", "intent/cron", "consensus/topology", "events", "reflexes", "agent/names", "agent/reach"}, why: "what travels between agents and clients, and what of it is refused: no machinery"},
 	"agent/mirrors":                 {may: []string{"agent/backups", "consensus/topology", "intent/cron", "workload", "workload/program", "workload/removed", "workload/restic", "workload/transfer", "internal/"}, why: "the mirrors and backups that a host makes; it knows no copy, driver or connection"},

@@ -1,0 +1,120 @@
+package proxy
+
+import (
+	"bufio"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// connections are the open connections of clients, including those that net/http has handed over.
+type connections struct {
+	mu   sync.Mutex
+	open map[*conn]struct{}
+	none chan struct{} // closed with the last connection, once allClosed was called
+}
+
+func (cs *connections) add(c *conn) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.open == nil {
+		cs.open = map[*conn]struct{}{}
+	}
+	cs.open[c] = struct{}{}
+}
+
+func (cs *connections) remove(c *conn) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	delete(cs.open, c)
+	if len(cs.open) == 0 && cs.none != nil {
+		close(cs.none)
+		cs.none = nil
+	}
+}
+
+// allClosed returns a channel that is closed when no connection is open. None may be added later.
+func (cs *connections) allClosed() <-chan struct{} {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	none := make(chan struct{})
+	if len(cs.open) == 0 {
+		close(none)
+	} else {
+		cs.none = none
+	}
+	return none
+}
+
+func (cs *connections) closeAll() {
+	cs.mu.Lock()
+	open := slices.Collect(maps.Keys(cs.open))
+	cs.mu.Unlock()
+	for _, c := range open {
+		c.Close()
+	}
+}
+
+type listener struct {
+	net.Listener
+	open *connections
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	accepted, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c := &conn{Conn: accepted, open: l.open}
+	c.stalled = time.AfterFunc(writeTime, func() { c.Close() })
+	c.stalled.Stop()
+	l.open.add(c)
+	return c, nil
+}
+
+// conn is the connection of a client. It closes itself when a write takes longer than writeTime.
+// It uses a timer for that, because net/http and crypto/tls set and clear the deadlines.
+type conn struct {
+	net.Conn
+	open    *connections
+	stalled *time.Timer
+}
+
+func (c *conn) Write(p []byte) (int, error) {
+	c.stalled.Reset(writeTime)
+	defer c.stalled.Stop()
+	return c.Conn.Write(p)
+}
+
+func (c *conn) Close() error {
+	defer c.open.remove(c)
+	return c.Conn.Close()
+}
+
+func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }
+
+// upgraded is a connection after a switch of protocols. It first returns the bytes that arrived
+// with the request, which httputil.ReverseProxy would drop.
+type upgraded struct {
+	net.Conn
+	early *bufio.Reader
+}
+
+func (u upgraded) Read(p []byte) (int, error) {
+	if u.early.Buffered() > 0 {
+		return u.early.Read(p)
+	}
+	return u.Conn.Read(p)
+}
+
+func (u upgraded) CloseWrite() error { return closeWrite(u.Conn) }
+
+func closeWrite(c net.Conn) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}

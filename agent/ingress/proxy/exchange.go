@@ -1,0 +1,276 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	holdTime   = 5 * time.Second        // how long a request waits for a copy
+	redialTime = 250 * time.Millisecond // how often it tries the copies that refused
+	bufferSize = 32 << 10
+)
+
+var (
+	errNoCopy   = errors.New("no copy of the app is ready")
+	errNoGRPC   = errors.New("the app did not answer in HTTP/2, which gRPC needs")
+	errNoAnswer = errors.New("the copy closed the connection without an answer")
+)
+
+// exchange is one request on its way to a copy, and the answer on its way back.
+type exchange struct {
+	server *Server
+	in     *http.Request
+	client client
+	peer   peer
+	table  *routing
+	begun  time.Time
+
+	target appPort
+	grpc   bool
+	asked  *backend // the copy that the outcome counts against; nil if there is none
+	sends  int      // how often the Transport began to send in this try
+
+	code     int // of the copy's answer, until it is counted
+	took     time.Duration
+	answer   answerBody
+	endWatch func() bool // for a stream
+}
+
+type exchangeKey struct{}
+
+func (x *exchange) forward(target appPort) {
+	x.target = target
+	x.grpc = x.in.ProtoMajor == 2 && hasType(x.in.Header, "application/grpc")
+	defer x.finish() // ReverseProxy panics to cut an answer that broke off
+	proxy := httputil.ReverseProxy{
+		Rewrite: x.rewrite, Transport: x, ModifyResponse: x.answered, ErrorHandler: x.failed,
+		BufferPool: buffers{}, ErrorLog: x.server.httpLog,
+	}
+	proxy.ServeHTTP(&x.client, x.in.WithContext(context.WithValue(x.in.Context(), exchangeKey{}, x)))
+}
+
+// hasType reports whether the content type is mediaType, with any suffix or parameters.
+func hasType(h http.Header, mediaType string) bool {
+	rest, ok := strings.CutPrefix(h.Get("Content-Type"), mediaType)
+	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
+}
+
+func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+	r.Out.URL.Scheme = "http"
+	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops parameters with ";"
+	x.peer.setForwarded(r.Out.Header, r.In, x.table.trusted)
+	// After a switch to HTTP/2 the client's requests would reach the copy unseen.
+	if strings.Contains(strings.ToLower(r.Out.Header.Get("Upgrade")), "h2") {
+		r.Out.Header.Del("Upgrade")
+		r.Out.Header.Del("Connection")
+	}
+}
+
+// RoundTrip chooses a copy and holds the request while there is none. After a failed dial any
+// request goes to the next copy. A request that was sent is repeated only by retry.
+func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
+	var tried []*endpoint
+	failure := errNoCopy
+	for table := x.table; ; table = x.server.routing.Load() {
+		b := table.pools[x.target].pick(tried)
+		if b == nil {
+			if !x.hold(table, len(tried) > 0) {
+				return nil, failure
+			}
+			tried = tried[:0]
+			continue
+		}
+		x.asked = b
+		resp, err := x.send(r, b)
+		if err == nil || r.Context().Err() != nil {
+			return resp, err
+		}
+		tried, failure = append(tried, b.endpoint), err
+		_, bodyRead, _ := x.client.bodyState()
+		switch {
+		case isDialError(err) && !bodyRead:
+		case x.sends == 0:
+			x.asked = nil // the Transport refused the request
+			return nil, err
+		case x.grpc && !b.speaksGRPC.Load():
+			x.asked = nil // or any client could make a plain HTTP app look broken
+			return nil, errNoGRPC
+		case !bodyRead && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+			return x.retry(r, tried, err)
+		default:
+			return nil, err
+		}
+	}
+}
+
+// retry sends a request a second and last time: to another copy if one accepts a connection, or
+// else to the same.
+func (x *exchange) retry(r *http.Request, tried []*endpoint, failure error) (*http.Response, error) {
+	first := x.asked
+	first.http1.CloseIdleConnections() // they may be as dead as the one that failed
+	for {
+		b := x.server.routing.Load().pools[x.target].pick(tried)
+		if b == nil {
+			b = first
+		}
+		resp, err := x.send(r, b)
+		if !isDialError(err) {
+			x.asked = b
+			return resp, err
+		}
+		if b == first {
+			return nil, failure
+		}
+		tried = append(tried, b.endpoint)
+	}
+}
+
+func isDialError(err error) bool {
+	_, ok := errors.AsType[dialError](err)
+	return ok
+}
+
+// hold waits for the next table, or for the time to dial again. It reports whether to go on.
+func (x *exchange) hold(table *routing, redial bool) bool {
+	wait := holdTime - time.Since(x.begun)
+	if wait <= 0 {
+		return false
+	}
+	if redial {
+		wait = min(wait, redialTime)
+	}
+	select {
+	case <-table.replaced:
+	case <-time.After(wait):
+	case <-x.in.Context().Done():
+		return false
+	}
+	return true
+}
+
+func (x *exchange) send(r *http.Request, b *backend) (*http.Response, error) {
+	if r.URL.Host != "" {
+		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
+	}
+	r.URL.Host, x.sends = b.addr, 0
+	// With a body, even an empty one, the Transport of HTTP/2 repeats no request that it has sent.
+	if r.Body != nil || x.grpc {
+		r.Body = &body{client: &x.client, limited: !x.grpc}
+	}
+	if !x.grpc {
+		return b.http1.RoundTrip(r)
+	}
+	resp, err := b.grpc.RoundTrip(r)
+	if err == nil {
+		b.speaksGRPC.Store(true)
+		b.avoidUntil.Store(nil)
+	}
+	return resp, err
+}
+
+// beforeSending is the Proxy function of the Transports, which call it before each try of their
+// own. It refuses all but the first. When a kept connection dies, net/http would repeat a GET on
+// each other kept connection, and also a POST that has an Idempotency-Key.
+func beforeSending(r *http.Request) (*url.URL, error) {
+	x := r.Context().Value(exchangeKey{}).(*exchange)
+	if x.sends++; x.sends > 1 && !x.grpc {
+		return nil, errNoAnswer
+	}
+	return nil, nil
+}
+
+// answered runs when the header of the copy's answer has arrived.
+func (x *exchange) answered(resp *http.Response) error {
+	x.code, x.took = resp.StatusCode, time.Since(x.begun)
+	if x.code < http.StatusContinue {
+		return errors.New("the copy answered with an invalid status")
+	}
+	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasType(resp.Header, "text/event-stream") {
+		x.answer.ReadCloser, resp.Body = resp.Body, &x.answer
+		return nil
+	}
+	// A stream counts now, because it may last for days, and may end with its copy.
+	x.count(x.code)
+	stream := resp.Body
+	x.endWatch = context.AfterFunc(x.server.streams, func() { stream.Close() })
+	return nil
+}
+
+// failed answers a request for which no copy's answer can be passed on.
+func (x *exchange) failed(w http.ResponseWriter, _ *http.Request, err error) {
+	code, text := http.StatusBadGateway, "the app did not answer"
+	_, _, bodyErr := x.client.bodyState()
+	switch {
+	case errors.Is(bodyErr, errSlowBody):
+		code, text = http.StatusRequestTimeout, bodyErr.Error()
+	case x.in.Context().Err() != nil:
+		code, text = StatusClientLeft, "the client closed the connection"
+	case errors.Is(err, errNoCopy):
+		code, text = http.StatusServiceUnavailable, err.Error()
+		w.Header().Set("Retry-After", "5")
+	case errors.Is(err, errNoGRPC):
+		text = err.Error()
+	case bodyErr != nil || x.asked == nil:
+		code, text = http.StatusBadRequest, "the request is malformed"
+	default:
+		x.server.failures.Do(func() {
+			x.server.log.Warn("a request to a copy failed", "app", x.target.app, "copy", x.asked.addr, "error", err)
+		})
+	}
+	if x.endWatch == nil { // a stream has been counted
+		x.took = time.Since(x.begun)
+		x.count(code)
+	}
+	http.Error(w, text, code)
+}
+
+// finish counts an answer that was passed on. One that the copy broke off counts as 502.
+func (x *exchange) finish() {
+	if x.endWatch != nil {
+		x.endWatch()
+	}
+	if x.code == 0 {
+		return
+	}
+	if _, _, bodyErr := x.client.bodyState(); x.answer.broken && bodyErr == nil && x.in.Context().Err() == nil {
+		x.code = http.StatusBadGateway
+	}
+	x.count(x.code)
+}
+
+func (x *exchange) count(code int) {
+	counter := x.table.pools[x.target].unasked
+	if x.asked != nil {
+		counter = x.asked.counter
+	}
+	counter.count(code, x.took)
+	x.code = 0
+}
+
+// answerBody notes whether the copy broke off its answer.
+type answerBody struct {
+	io.ReadCloser
+	broken bool
+}
+
+func (a *answerBody) Read(p []byte) (int, error) {
+	n, err := a.ReadCloser.Read(p)
+	a.broken = err != nil && err != io.EOF
+	return n, err
+}
+
+var bufferPool = sync.Pool{New: func() any { return new([bufferSize]byte) }}
+
+// buffers spares ReverseProxy a new buffer for each answer.
+type buffers struct{}
+
+func (buffers) Get() []byte  { return bufferPool.Get().(*[bufferSize]byte)[:] }
+func (buffers) Put(b []byte) { bufferPool.Put((*[bufferSize]byte)(b)) }

@@ -1,0 +1,208 @@
+// Package proxy is the HTTP server of the ingress. It ends TLS, finds the route of a request in a
+// Table, and passes the request to a ready copy. It reads no file and knows no agent: its caller
+// provides the sockets, the table and the certificates.
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// The limits against slow clients.
+const (
+	headerTime     = 10 * time.Second // for the TLS handshake, and again for the header of a request
+	maxHeaderBytes = 64 << 10
+	idleTime       = 2 * time.Minute
+	bodyTime       = 30 * time.Second // the longest wait for the next bytes of a body
+	minBodyRate    = 100              // bytes a second
+	writeTime      = time.Minute      // the longest wait for a client to read
+)
+
+// The times of a soft end, from the end of Serve's context.
+const (
+	// closingTime is how long kept connections still take a request. To close an idle
+	// connection at once would lose the request that is on its way.
+	closingTime = 2 * time.Second
+	// streamTime is when WebSockets, event streams and gRPC streams are cut.
+	streamTime = 20 * time.Second
+	// EndsWithin is when all other requests are cut and Serve returns.
+	EndsWithin = time.Minute
+)
+
+// Server routes requests. Its methods may be called from any goroutine, Serve only once.
+type Server struct {
+	log      *slog.Logger
+	httpLog  *log.Logger
+	failures rate.Sometimes // limits the log of failed requests
+	dial     func(ctx context.Context, network, address string) (net.Conn, error)
+
+	routing      atomic.Pointer[routing]
+	certificates atomic.Pointer[certificates]
+
+	mu        sync.Mutex
+	counters  counters
+	endpoints map[netip.AddrPort]*endpoint
+
+	ending     atomic.Bool
+	streams    context.Context // ends when streams are to be cut
+	cutStreams context.CancelFunc
+	handlers   sync.RWMutex // each request holds a read lock, so that Serve can wait for all
+}
+
+// routing is a Table prepared for lookups. It is not modified once it is in use.
+type routing struct {
+	sites      map[string]*site
+	pools      map[appPort]*pool
+	trusted    []netip.Prefix
+	httpsPort  int
+	thumbprint string
+	replaced   chan struct{} // closed by the next table
+}
+
+type appPort struct{ app, port string }
+
+// New returns a Server without routes and certificates.
+func New(logger *slog.Logger) *Server {
+	s := &Server{
+		log:      logger,
+		httpLog:  log.New(httpLog{logger}, "", 0),
+		failures: rate.Sometimes{Interval: time.Second},
+		dial:     (&net.Dialer{Control: limitSilence}).DialContext,
+		counters: counters{},
+	}
+	s.streams, s.cutStreams = context.WithCancel(context.Background())
+	s.routing.Store(&routing{replaced: make(chan struct{})})
+	s.certificates.Store(&certificates{})
+	return s
+}
+
+// SetTable replaces the table. Requests that a copy already has go on, and held requests try the
+// new table. The caller must not modify t afterwards.
+func (s *Server) SetTable(t Table) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := &routing{
+		sites: map[string]*site{}, pools: map[appPort]*pool{}, replaced: make(chan struct{}),
+		trusted: t.Trusted, httpsPort: t.HTTPSPort, thumbprint: t.Thumbprint,
+	}
+	before := s.endpoints
+	s.endpoints = map[netip.AddrPort]*endpoint{}
+	s.counters.release()
+	for _, r := range t.Routes {
+		name := tableName(r.Name)
+		if next.sites[name] == nil {
+			next.sites[name] = &site{}
+		}
+		next.sites[name].add(r)
+		if key := (appPort{r.App, r.Port}); next.pools[key] == nil {
+			next.pools[key] = s.newPool(r.App, t.Backends[r.Target()], before)
+		}
+	}
+	close(s.routing.Swap(next).replaced)
+	for addr, e := range before {
+		if s.endpoints[addr] == nil {
+			e.closeIdle()
+		}
+	}
+}
+
+// Serve answers HTTP on plain and HTTPS on secure until ctx ends or a listener fails. A listener
+// may be nil. Then Serve closes both and ends softly: it returns when the last connection has
+// closed, and after EndsWithin at the latest.
+func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
+	var open connections
+	var listeners []net.Listener
+	if plain != nil {
+		listeners = append(listeners, listener{plain, &open})
+	}
+	if secure != nil {
+		config := &tls.Config{GetCertificate: s.certificate, NextProtos: []string{"h2", "http/1.1"}}
+		listeners = append(listeners, tls.NewListener(listener{secure, &open}, config))
+	}
+	server := &http.Server{
+		Handler:           http.HandlerFunc(s.handle),
+		ReadHeaderTimeout: headerTime,
+		IdleTimeout:       idleTime,
+		MaxHeaderBytes:    maxHeaderBytes,
+		ErrorLog:          s.httpLog,
+		Protocols:         new(http.Protocols),
+		HTTP2:             &http.HTTP2Config{MaxReadFrameSize: bufferSize},
+		// Its handler would read a body without a limit of time.
+		DisableGeneralOptionsHandler: true,
+	}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.Protocols.SetUnencryptedHTTP2(true) // for gRPC on a plain route
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	errs := make([]error, len(listeners))
+	var accepting sync.WaitGroup
+	for i, l := range listeners {
+		accepting.Go(func() {
+			if err := server.Serve(l); ctx.Err() == nil {
+				errs[i] = fmt.Errorf("accept connections on %s: %w", l.Addr(), err)
+				stop()
+			}
+		})
+	}
+	<-ctx.Done()
+	s.ending.Store(true)
+	for _, l := range listeners {
+		l.Close()
+	}
+	accepting.Wait()
+	s.end(server, &open)
+	return errors.Join(errs...)
+}
+
+// end is the soft end of a server that accepts no more connections.
+func (s *Server) end(server *http.Server, open *connections) {
+	last, cancel := context.WithTimeout(context.Background(), EndsWithin)
+	defer cancel()
+	defer time.AfterFunc(streamTime, s.cutStreams).Stop()
+	closed := open.allClosed()
+	select {
+	case <-closed:
+	case <-time.After(closingTime):
+	}
+	_ = server.Shutdown(last) // the connections that outlast it are closed below
+	select {
+	case <-closed: // Shutdown does not wait for WebSockets
+	case <-last.Done():
+	}
+	s.cutStreams()
+	open.closeAll()
+	s.handlers.Lock()
+	defer s.handlers.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.endpoints {
+		e.closeIdle()
+	}
+}
+
+// httpLog takes the messages of net/http. Any client can cause them, so only a panic is an error.
+type httpLog struct{ log *slog.Logger }
+
+func (l httpLog) Write(p []byte) (int, error) {
+	level, text := slog.LevelDebug, strings.TrimSpace(string(p))
+	if strings.HasPrefix(text, "http: panic") || strings.HasPrefix(text, "http2: panic") {
+		level = slog.LevelError
+	}
+	l.log.Log(context.Background(), level, text)
+	return len(p), nil
+}

@@ -1,0 +1,35 @@
+package proxy
+
+import "net/netip"
+
+// Table is all that a Server needs to route requests. It is stored as JSON.
+type Table struct {
+	HTTPPort  int `json:"http_port"`
+	HTTPSPort int `json:"https_port"` // the port that redirects name
+	// Trusted are the proxies in front of the ingress, whose forwarded headers are passed on.
+	Trusted []netip.Prefix `json:"trusted,omitempty"`
+	// Thumbprint is that of the mesh's ACME account. Without it no challenge is answered.
+	Thumbprint string  `json:"thumbprint,omitempty"`
+	Routes     []Route `json:"routes,omitempty"`
+	// Backends are the ready copies, by Route.Target.
+	Backends map[string][]Backend `json:"backends,omitempty"`
+}
+
+// Route sends the requests for a name and a path to a port of an app.
+type Route struct {
+	Name  string `json:"name"` // a leading "*." stands for exactly one label
+	Path  string `json:"path"` // a prefix by whole segments
+	App   string `json:"app"`
+	Port  string `json:"port"`
+	Plain bool   `json:"plain,omitempty"` // served on the HTTP port instead of redirected
+	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
+}
+
+// Target returns the key of the route's copies in Table.Backends.
+func (r Route) Target() string { return r.App + ":" + r.Port }
+
+// Backend is the port of one ready copy.
+type Backend struct {
+	Addr    netip.AddrPort `json:"addr"`
+	Version string         `json:"version,omitempty"`
+}

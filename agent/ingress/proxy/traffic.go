@@ -1,0 +1,123 @@
+package proxy
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+)
+
+// StatusClientLeft is the code under which a request counts if its client left before the
+// answer began. It is the number that nginx uses.
+const StatusClientLeft = 499
+
+// keepCounts is how long the counts of a version or an app outlive its last place in the table.
+const keepCounts = 10 * time.Minute
+
+// Traffic counts the requests to one version of an app since the Server first knew that version.
+type Traffic struct {
+	App       string         `json:"app"`
+	Version   string         `json:"version,omitempty"` // empty if no copy was asked
+	Codes     map[int]uint64 `json:"codes"`
+	Durations Histogram      `json:"durations"` // until the header of the answer
+}
+
+// Add adds the counts of other to t.
+func (t *Traffic) Add(other Traffic) {
+	if t.Codes == nil {
+		t.Codes = make(map[int]uint64, len(other.Codes))
+	}
+	for code, n := range other.Codes {
+		t.Codes[code] += n
+	}
+	for i, n := range other.Durations.Counts {
+		t.Durations.Counts[i] += n
+	}
+	t.Durations.Sum += other.Durations.Sum
+}
+
+// Bounds are the inclusive upper bounds of the buckets of a Histogram.
+var Bounds = [...]time.Duration{
+	time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
+	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
+	time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
+}
+
+// Histogram counts each duration in one bucket. The last bucket has those above all Bounds.
+type Histogram struct {
+	Counts [len(Bounds) + 1]uint64 `json:"counts"`
+	Sum    float64                 `json:"sum"` // seconds
+}
+
+// Traffic returns the counts by app and version, without versions that had no request. The counts
+// of a version only grow, and are dropped ten minutes after its last copy left the table.
+func (s *Server) Traffic() []Traffic {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.counters.expire()
+	var all []Traffic
+	for key, c := range s.counters {
+		c.mu.Lock()
+		if len(c.counts.Codes) > 0 {
+			t := Traffic{App: key.app, Version: key.version}
+			t.Add(c.counts)
+			all = append(all, t)
+		}
+		c.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b Traffic) int {
+		return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.Version, b.Version))
+	})
+	return all
+}
+
+type counter struct {
+	left time.Time // when the version left the table; guarded by Server.mu
+
+	mu     sync.Mutex
+	counts Traffic
+}
+
+func (c *counter) count(code int, took time.Duration) {
+	bucket, _ := slices.BinarySearch(Bounds[:], took)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.counts.Codes == nil {
+		c.counts.Codes = map[int]uint64{}
+	}
+	c.counts.Codes[code]++
+	c.counts.Durations.Counts[bucket]++
+	c.counts.Durations.Sum += took.Seconds()
+}
+
+type appVersion struct{ app, version string }
+
+type counters map[appVersion]*counter
+
+// release marks all counters as gone from the table. A new table then claims its own with use.
+func (cs counters) release() {
+	cs.expire()
+	now := time.Now()
+	for _, c := range cs {
+		if c.left.IsZero() {
+			c.left = now
+		}
+	}
+}
+
+func (cs counters) use(app, version string) *counter {
+	key := appVersion{app, version}
+	if cs[key] == nil {
+		cs[key] = &counter{}
+	}
+	cs[key].left = time.Time{}
+	return cs[key]
+}
+
+func (cs counters) expire() {
+	for key, c := range cs {
+		if !c.left.IsZero() && time.Since(c.left) > keepCounts {
+			delete(cs, key)
+		}
+	}
+}
