@@ -129,13 +129,27 @@ func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
 		if h, _ := state.Host(r.Host); err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
 			continue // with index 0, a starting agent does not know its copies yet
 		}
+		var one names.Reported
 		if r.Services == nil {
-			out[r.Host] = withDone(names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r)), state, r)
+			one = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
 		} else {
-			out[r.Host] = withDone(names.NewReported(addr.Unmap(), r.Services.Ready), state, r)
+			one = names.NewReported(addr.Unmap(), r.Services.Ready)
 		}
+		one.Version = versionsOf(r.Copies)
+		out[r.Host] = withDone(one, state, r)
 	}
 	return out
+}
+
+// versionsOf returns names.Reported.Version for the copies of a report.
+func versionsOf(copies []api.CopyReport) func(topology.CopyKey) string {
+	return func(key topology.CopyKey) string {
+		id := key.String()
+		if i := slices.IndexFunc(copies, func(c api.CopyReport) bool { return c.ID == id }); i >= 0 {
+			return copies[i].Version
+		}
+		return ""
+	}
 }
 
 // withDone adds the copies of r that have ended with success.

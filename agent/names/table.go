@@ -29,6 +29,7 @@ type App struct {
 	Copies []Copy                 `json:"copies,omitempty"` // that may get requests once they are ready, by number
 	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for, or an app with a copy that is done
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
+	Routed bool                   `json:"routed,omitempty"` // the app has routes, so its copies have Version
 
 	Reach
 }
@@ -39,6 +40,8 @@ type Copy struct {
 	Host  string     `json:"host"`
 	Ready bool       `json:"ready,omitempty"`
 	Addr  netip.Addr `json:"addr,omitzero"`
+	// Version is that of the process, which lags behind the placement in an update. See App.Routed.
+	Version string `json:"version,omitempty"`
 	Listening
 }
 
@@ -73,12 +76,12 @@ func (l Listening) equal(o Listening) bool {
 }
 
 func (a App) equal(o App) bool {
-	return a.Slot == o.Slot && a.Done == o.Done && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
+	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
 		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 
 func (c Copy) same(o Copy) bool {
-	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.equal(o.Listening)
+	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.Version == o.Version && c.equal(o.Listening)
 }
 
 // Copy returns the entry of a copy, if the table has the copy on that host.
@@ -96,6 +99,15 @@ type Reported struct {
 	Addr  netip.Addr
 	Ready map[topology.CopyKey]Listening
 	Done  []topology.CopyKey // the copies that have ended with success
+	// Version returns the version that a copy runs, or "" if the host does not know it. It may be nil.
+	Version func(topology.CopyKey) string
+}
+
+func (r Reported) version(key topology.CopyKey) string {
+	if r.Version == nil {
+		return ""
+	}
+	return r.Version(key)
 }
 
 // NewReported indexes the ready copies of the host at addr.
@@ -131,10 +143,10 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		// The planner places no new version before its jobs have succeeded. So a placed copy, also
 		// of a rollback, has no job to wait for.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
-		entry.Scrape = scrapePaths(a)
+		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
-				entry.Copies = append(entry.Copies, placed(p, reports, previous))
+				entry.Copies = append(entry.Copies, placed(p, entry.Routed, reports, previous))
 				r, reported := reports[p.Host]
 				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.Restart.On != "" && previous.Apps[name].Done
 			}
@@ -158,12 +170,15 @@ func scrapePaths(a topology.App) (paths map[string]string) {
 	return paths
 }
 
-func placed(p topology.Placement, reports map[string]Reported, previous Table) Copy {
+func placed(p topology.Placement, routed bool, reports map[string]Reported, previous Table) Copy {
 	r, reported := reports[p.Host]
 	if l, ok := r.Ready[p.Key()]; ok {
 		c := Copy{N: p.N, Host: p.Host, Ready: !l.Unready, Listening: l}
 		if !l.Own.IsValid() {
 			c.Addr = r.Addr
+		}
+		if routed {
+			c.Version = r.version(p.Key())
 		}
 		return c
 	}

@@ -72,6 +72,8 @@ type Backend struct {
 	N    int            `json:"n"`
 	Host string         `json:"host"`
 	Addr netip.AddrPort `json:"addr"`
+	// Version is the version that the copy runs. Only an app with routes has it.
+	Version string `json:"version,omitempty"`
 }
 
 // View returns the services with their backends. The observer's own copies count as it sees
@@ -144,9 +146,13 @@ func (o Observer) running(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
 		if c.Host == o.Name {
+			key := topology.CopyKey{App: name, N: c.N}
 			c.Addr = o.Addr
-			c.Listening, c.Ready = o.Ready[topology.CopyKey{App: name, N: c.N}]
+			c.Listening, c.Ready = o.Ready[key]
 			c.Ready = c.Ready && !c.Unready
+			if a.Routed {
+				c.Version = cmp.Or(o.version(key), c.Version) // a starting agent does not know its copies yet
+			}
 		}
 		if c.Ready || c.Unready && a.Service != "" {
 			out = append(out, c)
@@ -172,7 +178,7 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 func (o Observer) backends(ready []Copy, address func(Copy) netip.AddrPort) []Backend {
 	up, down := make([]Backend, 0, len(ready)), []Backend{}
 	for _, c := range ready {
-		b := Backend{c.N, c.Host, address(c)}
+		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
 			continue
 		}

@@ -165,6 +165,7 @@ func (k *Keeper) step() *snapshot {
 	running, index := k.cfg.Copies.Survey()
 	self := ownAddr(k.cfg.Mesh.Self)
 	s.observer = names.Observer{Name: k.cfg.Mesh.Self.Name, Reported: names.NewReported(k.provider.localAddr(self), k.own.ready(running, index))}
+	s.observer.Version = versionsOf(running)
 	s.hosts, s.observer.Down = observeHosts(k.cfg.Mesh.Pool)
 	s.table.Network = k.link.provide(s, k.provider.idle().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)

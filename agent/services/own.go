@@ -86,6 +86,16 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 	return out
 }
 
+// versionsOf returns names.Reported.Version for the result of copies.Manager.Survey.
+func versionsOf(running []copies.CopyReport) func(topology.CopyKey) string {
+	return func(key topology.CopyKey) string {
+		if i := slices.IndexFunc(running, func(c copies.CopyReport) bool { return topology.CopyKey(c.ID) == key }); i >= 0 {
+			return running[i].Version
+		}
+		return ""
+	}
+}
+
 // look inspects a copy if that is due, and returns its ports on loopback. It is called with mu held.
 func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners) map[string]netip.Addr {
 	if !o.inspect || len(c.Ports) == 0 {

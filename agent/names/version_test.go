@@ -1,0 +1,54 @@
+package names
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func routed(a *intent.App) {
+	a.Routes = []intent.Route{{Name: "app.example.com", Port: "http", TLS: intent.TLSOff}}
+}
+
+func running(r Reported, version string) Reported {
+	r.Version = func(topology.CopyKey) string { return version }
+	return r
+}
+
+func TestABackendHasTheVersionOfItsProcess(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", routed, "h1", "h2")
+	m.declare("plain", nil, "h1", "h2")
+	reports := m.reports("h1", "h2")
+	own := reports["h1"]
+	reports["h1"], reports["h2"] = running(own, "old"), running(reports["h2"], "old")
+	before := Build(m.state, reports, Table{})
+	reports["h2"] = running(reports["h2"], "new")
+	journal := NewJournal("j", before)
+	at := journal.Cursor()
+	journal.Set(Build(m.state, reports, before))
+	after := before.Apply(journal.Answer(Read{At: at, Patch: true}))
+	for name, c := range map[string]struct {
+		table     Table
+		own       Reported
+		app, want string
+	}{
+		"the placements have another version": {before, reports["h1"], "web", "[old old]"},
+		"only the version has changed":        {after, reports["h1"], "web", "[old new]"},
+		"the own copy is ahead of the table":  {before, running(own, "new"), "web", "[new old]"},
+		"the agent has just started":          {before, own, "web", "[old old]"},
+		"a new leader has no reports":         {Build(m.state, nil, after), reports["h1"], "web", "[old new]"},
+		"the app has no route":                {after, reports["h1"], "plain", "[ ]"},
+	} {
+		s, _ := c.table.View(observer("h1", c.own)).Service(c.app)
+		var got []string
+		for _, b := range s.Ports[0].Backends {
+			got = append(got, b.Version)
+		}
+		if fmt.Sprint(got) != c.want {
+			t.Errorf("%s: got %v, want %s", name, got, c.want)
+		}
+	}
+}
