@@ -17,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
@@ -121,6 +122,9 @@ type Seams struct {
 	Fault func(part string, input any)
 	// Sample replaces the measuring of metrics, CPU, memory and senses for live programs.
 	Sample func(api.SampleRequest) api.Samples
+	// Traffic counts the requests to the ingress of a host with Network or Driver, where no ingress
+	// process runs. It gets the host's table.
+	Traffic func(proxy.Table) []proxy.Traffic
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
 	Reboot, Upgrade MaintenanceFunc
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -39,6 +40,7 @@ type decommission struct {
 	assignments *assignmentStore
 	leader      *leader.Leader
 	copies      *copies.Manager
+	ingress     *ingress.Keeper
 	data        *data.Keeper
 	driver      hostDriver
 	log         *slog.Logger
@@ -97,7 +99,7 @@ func (c *decommission) step(ctx context.Context) (pending bool) {
 	if !sl.Removing && sl.Gone == nil {
 		return false
 	}
-	if len(sl.Assignments) > 0 || len(c.copies.Reports()) > 0 {
+	if len(sl.Assignments) > 0 || len(c.copies.Reports()) > 0 || c.ingress.Runs() {
 		return true
 	}
 	if sl.Gone != nil && sl.Gone.Left {

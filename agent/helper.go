@@ -3,8 +3,10 @@ package agent
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"sync/atomic"
 
+	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 	"github.com/ganglion-mesh/ganglion/agent/upgrade"
 	"github.com/ganglion-mesh/ganglion/internal/resident"
@@ -28,11 +30,12 @@ var runsHelpers atomic.Bool
 //	PROGRAM enter FILE      starts the copy of an image in a systemd unit
 //	PROGRAM pause-guard     pauses a copy for a mirror, and resumes it in time
 //	PROGRAM forwarder DIR   provides service addresses where the kernel does not
+//	PROGRAM ingress DIR     serves the routes
 //	PROGRAM collector DIR   collects the output of copies
 //	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
 // An agent never starts a program that has not called RunHelper. A copy that needs one of the
-// first four helpers then does not start or is not paused, and the reason names this function. For
+// first five helpers then does not start or is not paused, and the reason names this function. For
 // the collector, see Config.Collector.
 func RunHelper() {
 	var err error
@@ -48,6 +51,9 @@ func RunHelper() {
 		if forward.Run(args[2], os.Stdout) != nil { // Run has written the reason
 			os.Exit(1)
 		}
+	case len(args) == 3 && args[1] == ingress.Command && filepath.IsAbs(args[2]):
+		resident.UnmapProgram()
+		err = ingress.Run(args[2])
 	case len(args) == 3 && args[1] == output.Command:
 		resident.UnmapProgram()
 		err = output.RunCollector(args[2])

@@ -55,8 +55,11 @@ func (c *decommission) forceLeave(ctx context.Context) error {
 	return nil
 }
 
-// depart leaves gossip, and lets the agent forget the mesh.
+// depart ends the ingress, leaves gossip, and lets the agent forget the mesh.
 func (c *decommission) depart(ctx context.Context) {
+	if err := c.ingress.End(context.WithoutCancel(ctx)); err != nil {
+		c.log.Warn("leave the mesh", "error", err)
+	}
 	if err := c.pool.Leave(ctx); err != nil {
 		c.log.Warn("leave gossip", "error", err)
 	}

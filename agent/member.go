@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
+	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -47,6 +48,7 @@ const (
 	dirApps     = "apps"   // of copies' directories
 	dirOutput   = "output" // of copies
 
+	dirIngress    = "ingress"
 	dirArtifacts  = "artifacts"
 	dirUpgrade    = "upgrade"
 	dirRestic     = "restic"      // the cache of restic
@@ -99,6 +101,7 @@ type member struct {
 	usage        usageMeter
 	names        *services.Replica
 	services     *services.Keeper
+	ingress      *ingress.Keeper
 	leaseHolder  *leaseHolder
 	decommission *decommission
 	maintainer   *maintainer
@@ -195,7 +198,7 @@ func (m *member) run(ctx context.Context) error {
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
 			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
@@ -230,6 +233,7 @@ func (m *member) run(ctx context.Context) error {
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
+		{"ingress", m.ingress.Run},
 		{"decommission", m.decommission.run},
 		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},
@@ -308,6 +312,7 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 		m.data.Set(now)
 		m.copies.Set(now)
 		m.services.Wake()
+		m.ingress.Set(now)
 		m.reflexes.Assigned(now)
 	})
 	m.decommission.wake()

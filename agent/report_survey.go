@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
+	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
@@ -32,6 +33,7 @@ type hostSurvey struct {
 	reflexes     *reflexer.Runtime
 	copies       *copies.Manager
 	services     *services.Keeper
+	ingress      *ingress.Keeper
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	stored       *data.Meter
@@ -76,6 +78,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
 	rep.Maintenance = r.maintainer.report()
+	rep.Ingress = r.ingress.Report()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()

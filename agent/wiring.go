@@ -108,7 +108,7 @@ func (m *member) openWork() error {
 	if err := m.openData(); err != nil {
 		return err
 	}
-	m.paths = m.newPathGuard()
+	m.paths, m.ingress = m.newPathGuard(), m.newIngress(directory)
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
@@ -139,6 +139,7 @@ func (m *member) openWork() error {
 			m.mirrors.Set(stored)
 			m.data.Set(stored)
 			m.copies.Resume(stored)
+			m.ingress.Set(stored)
 		})
 	}
 	return nil
@@ -148,7 +149,7 @@ func (m *member) openWork() error {
 func (m *member) openAPI() {
 	m.decommission = &decommission{
 		self: m.self, pool: m.pool, links: m.links, raft: m.raft, router: m.router, store: m.store, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, data: m.data, driver: m.driver, log: m.log,
+		leader: m.leader, copies: m.copies, ingress: m.ingress, data: m.data, driver: m.driver, log: m.log,
 		reportNow: m.reportNow, kick: make(chan struct{}, 1), left: make(chan struct{}, 1),
 	}
 	m.guard = &identityGuard{
@@ -207,7 +208,7 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
 		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
-		Volumes: sharedVolumes{m.driver.dirs, m.data, m.clearCopy}, HostPath: m.paths.Bind,
+		Volumes: sharedVolumes{m.driver.dirs, m.data, m.clearCopy}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},

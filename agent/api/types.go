@@ -143,6 +143,8 @@ type Host struct {
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
 	// Maintenance is set while a reboot or an upgrade is at this host, or has failed there.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
+	// Ingress is set for the hosts that are to run the ingress.
+	Ingress *IngressReport `json:"ingress,omitempty"`
 	// Data lists the data of apps on the host; only with ?data=true.
 	Data []topology.AppData `json:"data,omitempty"`
 
@@ -408,6 +410,8 @@ type Report struct {
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths
 
 	Services *ServicesReport `json:"services,omitempty"` // null: the agent knows no service addresses
+
+	Ingress *IngressReport `json:"ingress,omitempty"` // null: it is no ingress host
 
 	Removed string        `json:"removed,omitempty"` // where data of removed apps is kept for some days
 	Reach   *reach.Result `json:"reach,omitempty"`   // ports of other hosts that it cannot reach; null: the agent does not test them

@@ -7,6 +7,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
+// passIngress hands the processes of the ingress on, and returns the copies.
+func (m *Manager) passIngress(adopted []workload.Handle) (rest []workload.Handle) {
+	var ingress []workload.Handle
+	for _, h := range adopted {
+		if h.Instance().Spec.ID.App == workload.IngressApp {
+			ingress = append(ingress, h)
+		} else {
+			rest = append(rest, h)
+		}
+	}
+	if m.cfg.Ingress != nil {
+		m.cfg.Ingress(ingress)
+	}
+	return rest
+}
+
 // newest returns the highest generation of the adopted copies. A copy whose record is lost
 // has no known generation and counts as newer than any assignments.
 func newest(adopted []workload.Handle) (generation uint64) {

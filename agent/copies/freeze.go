@@ -11,7 +11,9 @@ import (
 const freezeRetry = time.Second
 
 // frozenHard reports whether a freeze forbids all restarts of an app's copies.
-func (m *Manager) frozenHard(app string) bool { return m.cfg.Frozen(app).Hard }
+func (m *Manager) frozenHard(app string) bool {
+	return app != workload.IngressApp && m.cfg.Frozen(app).Hard
+}
 
 // freezeDriver passes each change of the hard freeze to the driver, until ctx ends. PID 1
 // restarts copies without asking the agent.

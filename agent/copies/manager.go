@@ -74,7 +74,9 @@ type Config struct {
 	// LastOutput returns the line of a copy's output that explains its exit (see
 	// workload.Cause). It becomes part of a failed copy's reason. Optional.
 	LastOutput func(workload.CopyID) string
-	Logger     *slog.Logger // default: none
+	// Ingress gets the adopted processes of workload.IngressApp, which are not copies. Optional.
+	Ingress func([]workload.Handle)
+	Logger  *slog.Logger // default: none
 }
 
 func (c *Config) validate() error {
@@ -273,7 +275,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 	close(m.adopted)
 	m.takeEnds()
-	m.newest, m.secrets = newest(adopted), adoptSecrets(ctx, &m.cfg, adopted)
+	m.secrets = adoptSecrets(ctx, &m.cfg, adopted)
+	adopted = m.passIngress(adopted)
+	m.newest = newest(adopted)
 	m.findDisplaced(adopted)
 	m.nets = adoptNetworks(m.cfg.Networks, adopted)
 	defer m.wg.Wait()

@@ -50,11 +50,14 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	all := s.pool.Members()
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
 	maintenance := planner.DescribeMaintenance(state, obs)
-	out := []api.Host{}
+	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if ports := mesh.JoinNotes(closed[h.Name]); ports != "" && line.Status != statusJoining {
 			line.Note = strings.TrimSuffix(ports+"; "+line.Note, "; ")
+		}
+		if _, is := slices.BinarySearch(ingress, h.Name); is {
+			line.Ingress = s.ingressAt(h.Name, line.Status == statusJoining, now)
 		}
 		if maintenance.Open() && maintenance.Host == h.Name {
 			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
@@ -67,6 +70,20 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 		out = append(out, line)
 	}
 	return out, nil
+}
+
+// ingressAt returns the state of the ingress on a host that is to run it.
+func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.IngressReport {
+	r, age, ok := s.reports.Last(host, now)
+	switch {
+	case joining:
+		return &api.IngressReport{Why: api.IngressStarts}
+	case !ok || age > mesh.MissedReport:
+		return &api.IngressReport{Why: "the host does not report to the leader"}
+	case r.Ingress == nil:
+		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
+	}
+	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinNotes([]string{r.Ingress.Why})}
 }
 
 // The values of api.Host.Status besides those of gossip.

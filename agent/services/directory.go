@@ -49,7 +49,13 @@ func (d *Directory) watch() (*snapshot, <-chan struct{}) {
 	return d.now, d.changed
 }
 
-// Changed returns a channel that is closed when Addr, Fault or Up may answer differently.
+// View returns the services with their backends, or false if this host has no names table yet.
+func (d *Directory) View() (names.View, bool) {
+	s, _ := d.watch()
+	return s.view, s.view.Services != nil
+}
+
+// Changed returns a channel that is closed when View, Addr, Fault or Up may answer differently.
 func (d *Directory) Changed() <-chan struct{} {
 	_, changed := d.watch()
 	return changed

@@ -121,6 +121,7 @@ var house = map[string]room{
 	"agent/services/rtnl":           {why: "converts the types of netlink; knows no agent"},
 	"agent/services/forward":        {may: []string{"intent"}, why: "a process of its own, which must stay small; knows no agent"},
 	"agent/services/resolver":       {may: []string{"agent/names", "intent", "internal/durable", "internal/inotify"}, why: "gives a view names; knows no agent"},
+	"agent/ingress":                 {may: []string{"agent/api", "agent/ingress/proxy", "agent/names", "consensus/topology", "intent", "workload", "internal/"}, why: "the table and the process of one host; it knows drivers only by their contract"},
 	"agent/ingress/proxy":           {why: "serves requests by a table that it is given; knows no agent and no file"},
 	"agent/reach":                   {pure: true, why: "who tries which port of whom, and what follows: stepped in virtual time"},
 	"agent/api":                     {may: []string{"intent", "intent/expr", "intent/cron", "consensus/topology", "events", "reflexes", "agent/names", "agent/reach"}, why: "what travels between agents and clients, and what of it is refused: no machinery"},

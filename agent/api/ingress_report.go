@@ -1,0 +1,11 @@
+package api
+
+// IngressReport is the state of the ingress on one host.
+type IngressReport struct {
+	Ready bool `json:"ready"` // it accepts connections
+	// Why is the reason why it is not ready. With Ready, it is why its process cannot be replaced.
+	Why string `json:"why,omitempty"`
+}
+
+// IngressStarts is the IngressReport.Why of an ingress that has met no fault yet.
+const IngressStarts = "the ingress starts"

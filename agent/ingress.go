@@ -1,0 +1,34 @@
+package agent
+
+import (
+	"net"
+
+	"github.com/ganglion-mesh/ganglion/agent/ingress"
+	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// newIngress builds the keeper of this host's ingress.
+func (m *member) newIngress(directory *services.Directory) *ingress.Keeper {
+	cfg := ingress.Config{
+		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
+		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,
+		Reported: func(fault string) {
+			m.notes.Set("ingress", fault)
+			m.decommission.wake()
+			notify.Send(m.reportNow)
+		},
+	}
+	if net.ParseIP(m.cfg.Bind).IsLoopback() {
+		cfg.Bind = m.cfg.Bind
+	}
+	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Network == nil && m.cfg.Seams.Driver == nil {
+		cfg.Driver, cfg.Files = m.driver.driver, d.SecretFiles()
+		cfg.LogFile = func(id workload.CopyID) string {
+			_, stderr := m.driver.outputs.Paths(id)
+			return stderr
+		}
+	}
+	return ingress.New(cfg)
+}

@@ -1,0 +1,126 @@
+package ingress
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// opener gets the listening sockets of a process.
+type opener struct {
+	dir   string
+	other int // the slot of the predecessor
+	bind  string
+	ports ports
+
+	socket, holder string // the last socket that was in the way, and its process
+}
+
+// open returns a listener for each port, or none. It shares the sockets of the predecessor, so
+// that no waiting connection is lost.
+func (o *opener) open(ctx context.Context) ([]net.Listener, error) {
+	earlier, _ := ask(ctx, o.dir, o.other, request{Sockets: true}) // usually there is no predecessor
+	unused, out := earlier.sockets, []net.Listener{}
+	defer func() {
+		for _, l := range unused {
+			l.Close()
+		}
+	}()
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false)
+	if o.bind != "" {
+		plain.Control = sharePort
+	}
+	for i, port := range o.ports {
+		if at := slices.IndexFunc(unused, func(l net.Listener) bool {
+			addr, ok := l.Addr().(*net.TCPAddr)
+			return ok && addr.Port == port
+		}); at >= 0 {
+			out = append(out, unused[at])
+			unused = slices.Delete(unused, at, at+1)
+			continue
+		}
+		l, err := plain.Listen(ctx, "tcp", net.JoinHostPort(o.bind, strconv.Itoa(port)))
+		if err != nil {
+			unused = append(unused, out...)
+			return nil, o.explain(port, portKeys[i], err)
+		}
+		out = append(out, l)
+	}
+	return out, nil
+}
+
+// sharePort lets the other hosts of this machine, as in ganglion dev, listen at the same port.
+func sharePort(_, _ string, socket syscall.RawConn) (err error) {
+	closed := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
+	return errors.Join(closed, err)
+}
+
+func (o *opener) explain(port int, key string, err error) error {
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		if socket := socketAt(port); socket != o.socket || o.holder == "" { // the search reads all of /proc
+			o.socket, o.holder = socket, holderOf(socket)
+		}
+		return fmt.Errorf("%s has port %d, which the ingress needs: stop that program, or set %s in the ingress block", o.holder, port, key)
+	case errors.Is(err, syscall.EACCES):
+		return fmt.Errorf("the ingress may not open port %d: run the agent as root, or set %s in the ingress block to 1024 or more", port, key)
+	}
+	return fmt.Errorf("the ingress cannot open port %d: %w", port, err)
+}
+
+// socketAt returns the name that /proc gives the socket that listens at a port; empty if there is none.
+func socketAt(port int) string {
+	for _, path := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {
+		f, err := os.Open(path)
+		if err != nil {
+			continue
+		}
+		inode := listenerIn(f, port)
+		if f.Close(); inode != "" {
+			return "socket:[" + inode + "]"
+		}
+	}
+	return ""
+}
+
+// listenerIn returns the inode of a port's listener in a table of sockets. The kernel lists
+// listeners first, so the connections of a busy host are not read.
+func listenerIn(table io.Reader, port int) string {
+	const local, state, inode, listens = 1, 3, 9, "0A"
+	lines := bufio.NewScanner(table)
+	for lines.Scan(); lines.Scan(); { // after the heading
+		f := strings.Fields(lines.Text())
+		if len(f) <= inode || f[state] != listens {
+			break
+		}
+		if strings.HasSuffix(f[local], fmt.Sprintf(":%04X", port)) {
+			return f[inode]
+		}
+	}
+	return ""
+}
+
+// holderOf names a process that has a socket open.
+func holderOf(socket string) string {
+	descriptors, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is valid
+	for _, path := range descriptors {
+		if target, err := os.Readlink(path); err == nil && target == socket {
+			dir := filepath.Dir(filepath.Dir(path))
+			name, _ := os.ReadFile(dir + "/comm") // it may just have ended
+			return fmt.Sprintf("process %s (%+q)", filepath.Base(dir), strings.TrimSpace(string(name)))
+		}
+	}
+	return "another program"
+}

@@ -1,0 +1,174 @@
+package ingress
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// Command is the first argument of the ingress process. The second is Config.Dir.
+const Command = "ingress"
+
+// The variables of the process. Its driver sets the first.
+const (
+	envSlot         = "GANGLION_COPY"
+	envHTTP         = "PORT_HTTP"
+	envHTTPS        = "PORT_HTTPS"
+	envBind         = "BIND"
+	envCertificates = "CERTIFICATES"
+)
+
+// The users of a process that root has started. The first lies just above the private users of
+// apps. The second is for a container that lacks such ids.
+const (
+	ownUser = 2_100_065_536
+	nobody  = 65534
+)
+
+// listenRetry is the pause after a port could not be opened.
+const listenRetry = time.Second
+
+// process is the state of the ingress process.
+type process struct {
+	server *proxy.Server
+	log    *slog.Logger
+
+	loaded   chan struct{} // closed when the server has a table and certificates
+	setReady func()
+
+	mu    sync.Mutex
+	state answer
+}
+
+// Run is the ingress process of the directory dir. It serves until SIGTERM, and then ends softly.
+func Run(dir string) error {
+	slot, err1 := strconv.Atoi(os.Getenv(envSlot))
+	plain, err2 := strconv.Atoi(os.Getenv(envHTTP))
+	secure, err3 := strconv.Atoi(os.Getenv(envHTTPS))
+	if errors.Join(err1, err2, err3) != nil {
+		return errors.New("run the ingress: only an agent starts it; give an app a route")
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	_ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: workload.NoCoreLimit, Max: workload.NoCoreLimit}) // fails if it is 0
+	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	p := &process{server: proxy.New(log), log: log, loaded: make(chan struct{})}
+	p.setReady = sync.OnceFunc(func() { close(p.loaded) })
+	p.load(dir)
+	control, err := listenControl(dir, slot)
+	if err != nil {
+		return err
+	}
+	var obeying sync.WaitGroup
+	defer obeying.Wait()
+	defer control.Close()
+	obeying.Go(func() { p.obey(control) })
+	return p.serve(ctx, &opener{dir: dir, other: 1 - slot, bind: os.Getenv(envBind), ports: ports{plain, secure}})
+}
+
+// load reads the files, with which the process works while no agent runs.
+func (p *process) load(dir string) {
+	table, err1 := readTable(dir)
+	certs, err2 := readCertificates(os.Getenv(envCertificates))
+	if err := errors.Join(err1, err2); err != nil {
+		p.log.Warn("the ingress waits for its agent", "error", err)
+		return
+	}
+	p.handle(request{Table: &table, Certificates: certs})
+}
+
+func (p *process) serve(ctx context.Context, o *opener) error {
+	select {
+	case <-p.loaded: // earlier, it would take connections from its predecessor and refuse them
+	case <-ctx.Done():
+		return nil
+	}
+	sockets, err := o.open(ctx)
+	for ; err != nil; sockets, err = o.open(ctx) {
+		if p.set(answer{Why: err.Error()}).Why != err.Error() {
+			p.log.Error(err.Error())
+		}
+		if !pause.For(ctx, listenRetry) {
+			return nil
+		}
+	}
+	if err := dropPrivileges(); err != nil {
+		return fmt.Errorf("give up the privileges of root: %w", err)
+	}
+	p.set(answer{Ports: o.ports, sockets: sockets})
+	defer context.AfterFunc(ctx, func() { p.set(answer{}) })()
+	p.log.Info("the ingress listens", "http", sockets[0].Addr(), "https", sockets[1].Addr())
+	return p.server.Serve(ctx, sockets[0], sockets[1])
+}
+
+func (p *process) set(state answer) (before answer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, p.state = p.state, state
+	return before
+}
+
+// obey answers requests, one at a time, until control is closed.
+func (p *process) obey(control *net.UnixListener) {
+	for {
+		conn, err := control.AcceptUnix()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		}
+		if err != nil { // for example, no descriptor is free
+			pause.For(context.Background(), firstRetry)
+		} else if err := reply(conn, p.handle); err != nil {
+			p.log.Warn("answer the agent", "error", err)
+		}
+	}
+}
+
+func (p *process) handle(r request) answer {
+	if r.Certificates != nil {
+		if err := p.server.SetCertificates(r.Certificates); err != nil {
+			p.log.Error("load certificates", "error", err)
+		}
+	}
+	if r.Table != nil {
+		p.server.SetTable(*r.Table)
+		p.setReady()
+	}
+	p.mu.Lock()
+	a := p.state
+	p.mu.Unlock()
+	if r.Traffic {
+		a.Traffic = p.server.Traffic()
+	}
+	if !r.Sockets {
+		a.sockets = nil
+	}
+	return a
+}
+
+// dropPrivileges changes the user of all threads, if it is root. Other processes of the new user
+// cannot trace this one.
+func dropPrivileges() error {
+	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0) // fails in a program with cgo
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	id := ownUser
+	if errors.Is(syscall.Setgid(id), syscall.EINVAL) {
+		id = nobody
+	}
+	return errors.Join(syscall.Setgroups(nil), syscall.Setgid(id), syscall.Setuid(id))
+}

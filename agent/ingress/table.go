@@ -1,0 +1,102 @@
+package ingress
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// ports are those of HTTP and of HTTPS.
+type ports [2]int
+
+// portKeys name the ports in the ingress block.
+var portKeys = [...]string{"http_port", "https_port"}
+
+func portsOf(o *topology.IngressOrder) ports { return ports{o.Spec.HTTPPort, o.Spec.HTTPSPort} }
+
+// buildTable joins the routes with the ready copies that this host reaches.
+func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
+	t := proxy.Table{
+		HTTPPort: o.Spec.HTTPPort, HTTPSPort: o.Spec.HTTPSPort, Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
+		Backends: map[string][]proxy.Backend{},
+	}
+	for _, r := range o.Routes {
+		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
+		t.Routes = append(t.Routes, route)
+		service, _ := view.Service(r.App)
+		if service.Unready || t.Backends[route.Target()] != nil {
+			continue
+		}
+		port, _ := service.Port(r.Port)
+		for _, b := range port.Backends {
+			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version})
+		}
+	}
+	return t
+}
+
+// certificates has the chain and the key of each name, as PEM.
+type certificates map[string][]byte
+
+// pickCertificates returns the certificates of an order. A name keeps its earlier certificate
+// while get lacks the later one.
+func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(name string, version int) ([]byte, error)) certificates {
+	out := certificates{}
+	for name, ref := range o.Certificates {
+		if value, _ := get(ref.Name, ref.Version); value != nil { // a lost value is a missing one
+			out[name] = value
+		} else if earlier[name] != nil {
+			out[name] = earlier[name]
+		}
+	}
+	return out
+}
+
+// appOnPorts describes an app that has one of the ports on this host, if there is one. An ingress
+// that waited for such a port would take it during a restart of the app.
+func appOnPorts(want ports, assigned []topology.Assignment, view names.View) string {
+	for i, port := range want {
+		taken := func(app string) string {
+			return fmt.Sprintf("app %s has port %d, which the ingress needs: give the app another port and a route, or set %s in the ingress block", app, port, portKeys[i])
+		}
+		for _, a := range assigned {
+			for _, p := range a.Spec.Ports {
+				if p.Static == port && p.TCP() && a.Spec.Run.HostNetwork() && !a.Placement.Stopped {
+					return taken(a.Placement.App)
+				}
+			}
+		}
+		for _, s := range view.Services {
+			if slices.ContainsFunc(s.Ports, func(p names.Port) bool { return int(p.Publish.Port()) == port && p.Port().TCP() && !p.IsRange() }) {
+				return taken(s.App)
+			}
+		}
+	}
+	return ""
+}
+
+// choose returns the slot whose process is to have a version. The other slot's process is the
+// predecessor, so a process that serves is replaced in its own slot only if both do.
+func choose(version string, slots [2]status) int {
+	rank := func(s status) int {
+		switch {
+		case s.version == version && s.serves():
+			return 0
+		case s.version == version:
+			return 1
+		case !s.busy:
+			return 2
+		case !s.serves():
+			return 3
+		}
+		return 4
+	}
+	if rank(slots[1]) < rank(slots[0]) {
+		return 1
+	}
+	return 0
+}
