@@ -73,13 +73,13 @@ func TestClaimNeedsItsLeaseAndNoToken(t *testing.T) {
 	if len(c.told) != 1 || c.told[0].Reason != ReasonLease || c.told[0].Detail != "h2 has it" {
 		t.Errorf("a host that stands by says so once: %+v", c.told)
 	}
-	for what, a := range map[string]Authority{"frozen": {Frozen: true, Leased: true}, "gate": {GateShut: true, Leased: true}} {
+	for what, a := range map[string]Authority{"frozen": {Frozen: true, Leased: true}} {
 		if acted, unleased := c.step(true, a); acted || unleased {
 			t.Errorf("%s: acted %v, wants a lease %v", what, acted, unleased)
 		}
 	}
 	c.Leased(c.now, "vip", up0)
-	if acted, _ := c.step(true, Authority{Leased: true, SameRule: 5}); !acted {
+	if acted, _ := c.step(true, Authority{Leased: true, SameRule: 5, GateShut: true}); !acted {
 		t.Fatal("with its lease it does not act")
 	}
 }
@@ -99,15 +99,15 @@ func TestRulesAboutPeers(t *testing.T) {
 	}
 	c := newClaimant(t, rule(`claim("10.0.0.10/24")`))
 	gw1 := Fact{Var: PeerState, Target: Target{ScopePeer, "gw1"}, Value: Text("failed")}
-	for _, a := range []Authority{{}, {Leased: true}} {
+	for _, a := range []Authority{{}, {Leased: true, GateShut: true}, {Leased: true}} {
 		c.now += 2 * time.Second
 		gw1.At = c.now
 		firings, _ := c.Step(c.now, []Fact{gw1})
 		if len(firings) != 1 {
 			t.Fatalf("%d firings; told %+v", len(firings), c.TakeOutcomes())
 		}
-		if _, ok := c.Permit(c.now, firings[0], a); ok != a.Leased || c.Unleased() == ok {
-			t.Errorf("with the lease %v: acts %v", a.Leased, ok)
+		if _, ok := c.Permit(c.now, firings[0], a); ok != (a.Leased && !a.GateShut) || c.Unleased() == a.Leased {
+			t.Errorf("with the lease %v and the gate shut %v: acts %v", a.Leased, a.GateShut, ok)
 		}
 	}
 	compiler, err := NewCompiler()
@@ -260,7 +260,8 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 	}
 }
 
-// In a round of reboots, all hosts that could take an address have just booted.
+// In a round of reboots, all hosts that could take an address have just booted. A busy
+// boot may also pause the agent.
 func TestClaimAfterABootNeedsOnlyItsLease(t *testing.T) {
 	snap, err := newClaimant(t, claimRule).Snapshot()
 	if err != nil {
@@ -275,7 +276,7 @@ func TestClaimAfterABootNeedsOnlyItsLease(t *testing.T) {
 		if paused {
 			c.Step(0, []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
 		}
-		if acted, _ := c.step(true, Authority{Leased: true}); acted == paused {
+		if acted, _ := c.step(true, Authority{Leased: true}); !acted {
 			t.Errorf("paused since the boot: %t; claimed: %t", paused, acted)
 		}
 	}

@@ -10,7 +10,6 @@ type guard struct {
 	pressure    [len(pressureVars)]*cell
 	peerReaders []*instance // instances that read variables about peers
 	doubtUntil  Boot
-	booted      bool // a boot is the only cause of the doubt, so a lease from the leader outweighs it
 }
 
 // Pressure thresholds above which the timeout of a check is ignored.
@@ -27,7 +26,7 @@ func (g *guard) doubt(now Boot) {
 			g.agenda.mark(in)
 		}
 	}
-	g.doubtUntil, g.booted = now+doubtFor, false
+	g.doubtUntil = now + doubtFor
 }
 
 // mistrusts reports whether the value of c may be the host's own fault.

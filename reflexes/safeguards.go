@@ -75,9 +75,9 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 		return ReasonListening
 	case rung.op.class == ClassA:
 		return ReasonNone
-	case now < sg.guard.doubtUntil && !(sg.guard.booted && rung.op.leased):
+	case now < sg.guard.doubtUntil && !in.needsOnlyLease():
 		return ReasonDoubt
-	case a.GateShut:
+	case a.GateShut && !in.needsOnlyLease():
 		return ReasonGate
 	case a.Needless:
 		return ReasonNeedless
@@ -90,6 +90,13 @@ func (sg *safeguards) checkMesh(now Boot, in *instance, a Authority) Reason {
 		return ReasonListening
 	}
 	return checkPermit(a)
+}
+
+// needsOnlyLease reports whether the action is leased, by a rule that reads nothing about other
+// hosts. Self-doubt and the failure gate guard against a wrong view of those, and the lease proves
+// that the address is free.
+func (in *instance) needsOnlyLease() bool {
+	return in.rung().op.leased && !slices.ContainsFunc(in.rule.reads, aboutPeers)
 }
 
 // checkLease checks the lease that an action needs, which also counts as a fresh permit. It

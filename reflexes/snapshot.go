@@ -164,7 +164,6 @@ func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
 		e.restoreBoot(now, s)
 	} else if data != nil {
 		e.guard.doubt(now)
-		e.guard.booted = failed == nil
 	}
 	e.replayJournal(now, s.Acts, journal, s.Flights)
 	return failed
