@@ -16,10 +16,10 @@ HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects compose docker firewalls qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects compose docker address firewalls qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak compose docker firewalls qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak compose docker address firewalls qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -101,6 +101,10 @@ scale: deps
 # All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
 daemons: deps
 	$(GO) test -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
+
+# How fast the address of the ingress, and one of a rule, move at a shutdown and return after a power cut.
+address: deps
+	$(GO) test -count=1 -v -run '^TestAddressOverShutdownsAndBoots$$' -timeout 0 $(TESTFLAGS) ./integration/install -address
 
 # Own networks beside dockerd, ufw and firewalld of Debian 12 and 13. The first run installs Docker into two images.
 firewalls: deps

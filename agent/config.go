@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
@@ -105,6 +106,8 @@ type Seams struct {
 	Lead  func(leads bool) // called when this host gains or loses leadership
 	// BootClock returns the kernel's boot id and the uptime, including suspension.
 	BootClock func() (boot string, up time.Duration)
+	// Interfaces gets the claimed addresses, in place of the kernel.
+	Interfaces addresses.Kernel
 	// HostStops reports whether the host shuts down, in place of PID 1.
 	HostStops func() bool
 	NoNATS    bool // no embedded server and no publisher

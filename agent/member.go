@@ -192,6 +192,7 @@ func (m *member) run(ctx context.Context) error {
 	m.keys = newKeyKeeper(m, watch.accept)
 	down := &shutdown{
 		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.frozen, reportNow: m.reportNow, log: m.log,
+		raft: m.raft,
 	}
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
@@ -234,6 +235,7 @@ func (m *member) run(ctx context.Context) error {
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
 		{"ingress", m.ingress.Run},
+		{"address of the ingress", m.followIngress},
 		{"decommission", m.decommission.run},
 		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},

@@ -89,6 +89,7 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 			if s.Mesh != nil {
 				s.Mesh.LiveHeld = m.programs.Held(state)
 				s.Mesh.BackupChores = m.backups.Chores()
+				s.Mesh.Addresses = m.leader.Addresses(state)
 			}
 		}
 	}

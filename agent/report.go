@@ -174,6 +174,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	if !ack.Relayed {
 		r.checkClock(ack.Clock)
 	}
+	r.survey.shutdown.reported.Store(rep.Kernel == "")
 	r.keys.Acknowledged(ack)
 	r.held(ack.Holder)
 	if ack.Paths != nil {

@@ -86,6 +86,7 @@ func (r *hostSurvey) report() api.Report {
 		rep.Kernel, _ = r.self.Clock()
 	}
 	rep.Stages, rep.Notes = r.reflexes.Stages(), append(r.notes.List(), scratchNotes(rep.Disk, rep.Stored)...)
+	r.addAddress(&rep)
 	rep.Copies = make([]api.CopyReport, 0, len(all))
 	for _, c := range all {
 		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -21,6 +22,7 @@ const (
 	shutdownAsk    = 2 * time.Second  // for PID 1 to say whether the host shuts down
 	shutdownStop   = 20 * time.Second // for the singletons to end
 	shutdownReport = 3 * time.Second  // for a leader to take the leases back
+	shutdownMove   = time.Second      // for addresses to reach their next holders
 	shutdownPoll   = 20 * time.Millisecond
 )
 
@@ -29,13 +31,15 @@ const (
 type shutdown struct {
 	cfg         *Config
 	assignments *assignmentStore
+	raft        *mesh.RaftSlot
 	copies      *copies.Manager
 	addresses   *addresses.Keeper
 	frozen      func(app string) workload.Freeze
 	reportNow   chan struct{}
 	log         *slog.Logger
 
-	begun atomic.Bool // the host takes no new lease
+	begun    atomic.Bool // the host takes no new lease
+	reported atomic.Bool // a leader knows that
 }
 
 // run acts when ctx ends. It must be stopped before the parts that report and renew.
@@ -43,7 +47,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
 	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
-	if len(assigned()) == 0 || !s.hostStops(ctx) {
+	if len(assigned()) == 0 && !s.addresses.Any() || !s.hostStops(ctx) {
 		return nil
 	}
 	s.begun.Store(true)
@@ -56,7 +60,20 @@ func (s *shutdown) run(ctx context.Context) error {
 	} else {
 		s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 	}
+	ctx, cancel := context.WithTimeout(ctx, shutdownMove)
+	defer cancel()
+	for (!s.reported.Load() || s.moving()) && pause.For(ctx, shutdownPoll) {
+	}
 	return nil
+}
+
+// moving reports whether this host leads, and an address has a new lease that has yet to be renewed.
+// Its next holder cannot use it before, and a change of leader would delay that.
+func (s *shutdown) moving() bool {
+	node := s.raft.Node()
+	return node != nil && node.Status().Leader && slices.ContainsFunc(node.State().Leases(), func(l topology.Lease) bool {
+		return topology.IsAddress(l.App) && l.Renewed == l.Token
+	})
 }
 
 // await reports whether list became empty in time. It ignores frozen apps, which keep their leases.

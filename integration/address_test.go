@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -22,7 +21,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
-	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
@@ -159,41 +157,20 @@ func (m *addressMesh) all(state string) {
 	}
 }
 
-// A move takes the grace of the lease, and some seconds if the leader was lost too.
-const longestMove = addressGrace + 13*time.Second
-
-// doubting reports whether all hosts except from are in self-doubt. A host that was starved
-// for two seconds claims nothing for a minute, as promised.
-func (m *addressMesh) doubting(from *rig.Host) bool {
-	for _, h := range m.Hosts[:3] {
-		var rules []api.LocalReflex
-		if h != from && (h.Get("/v1/local/reflexes", &rules) != nil || len(rules) != 1 ||
-			!slices.ContainsFunc(rules[0].Targets, func(t api.ReflexTarget) bool { return t.Why == reflexes.ReasonDoubt.String() })) {
-			return false
-		}
-	}
-	return true
-}
-
 // heardWithin is less than a neighbour needs without an announcement: it trusts its table for
 // at least fifteen seconds.
 const heardWithin = 5 * time.Second
 
-// moves waits until another host has the address and the bystander reaches it there. The
-// deadline is extended only while all candidates are in self-doubt.
+// moves waits until another host has the address and the bystander reaches it there.
 func (m *addressMesh) moves(what string, from *rig.Host) (to *rig.Host) {
 	m.t.Helper()
 	begun := time.Now()
-	able := begun // since when some host might take it
-	for to = m.eyes.holder(); to == nil || to == from; to = m.eyes.holder() {
-		switch late := time.Since(able); {
-		case late > longestMove:
-			m.t.Fatalf("%s: not within %s the address is on %s", what, longestMove, nameOf(to))
-		case late > longestMove/2 && m.doubting(from):
-			able = time.Now().Add(-longestMove / 2)
+	waittest.For(m.t, what, func() error {
+		if to = m.eyes.holder(); to == nil || to == from {
+			return fmt.Errorf("the address is on %s", nameOf(to))
 		}
-		time.Sleep(20 * time.Millisecond) // the poll's pace, not a synchronisation
-	}
+		return nil
+	})
 	took := time.Since(begun)
 	heard := waittest.Within(m.t, heardWithin, "the address answers", func() error {
 		name, err := m.eyes.dial(m.user, m.addr.Addr())

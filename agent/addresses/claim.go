@@ -17,15 +17,52 @@ import (
 func (k *Keeper) Claim(o Owner, a netip.Prefix) (said string, err error) {
 	k.work.Lock()
 	defer k.work.Unlock()
+	return k.claim(o, a)
+}
+
+func (k *Keeper) claim(o Owner, a netip.Prefix) (said string, err error) {
 	h, err := k.take(o, a)
-	k.state.mu.Lock()
-	delete(k.state.pending[a.Addr()], o) // after a failure too, so that another host can get the lease
-	k.state.mu.Unlock()
-	ring(k.news) // after a success too: an earlier failure may have stopped the renewals
+	k.forget(o, a.Addr()) // after a failure too, so that another host can get the lease
+	ring(k.news)          // after a success too: an earlier failure may have stopped the renewals
 	if err != nil {
 		return "", err
 	}
 	return Held{h.Address, h.Device, h.Token, true}.String(), nil
+}
+
+// forget drops a pending claim.
+func (k *Keeper) forget(o Owner, addr netip.Addr) {
+	k.state.mu.Lock()
+	defer k.state.mu.Unlock()
+	if k.state.pending[addr][o] != nil {
+		delete(k.state.pending[addr], o)
+		ring(k.news)
+	}
+}
+
+// device returns the interface for an owner's address. A rule needs the consent of the host's
+// configuration. The ingress also takes the interface that is in the address's network.
+func (k *Keeper) device(o Owner, a netip.Prefix) (string, error) {
+	device, err := k.cfg.Device(a.Addr())
+	if err != nil && o == ingressOwner {
+		return k.network.nearest(a, k.state.has)
+	}
+	return device, err
+}
+
+// obstacle returns why an owner cannot have an address on this host, or nil.
+func (k *Keeper) obstacle(o Owner, a netip.Prefix) error {
+	device, err := k.device(o, a)
+	if err != nil {
+		return err
+	}
+	k.state.mu.Lock()
+	denied, held := k.state.denied, k.state.held[a.Addr()] != nil
+	k.state.mu.Unlock()
+	if denied != nil || held {
+		return denied
+	}
+	return k.network.free(device, a, k.state.has)
 }
 
 func (k *Keeper) take(o Owner, a netip.Prefix) (*holding, error) {
@@ -43,7 +80,7 @@ func (k *Keeper) take(o Owner, a netip.Prefix) (*holding, error) {
 			return nil, err
 		}
 	}
-	device, err := k.cfg.Device(a.Addr())
+	device, err := k.device(o, a)
 	if err == nil {
 		err = k.network.free(device, a, k.state.has)
 	}
@@ -104,9 +141,13 @@ func (k *Keeper) refresh(h *holding) error {
 	k.state.mu.Unlock()
 	ok, err := k.network.put(h, until)
 	if err != nil {
+		if !there {
+			h.missing = err
+			ring(k.bell)
+		}
 		return err
 	}
-	if !ok {
+	if h.missing = nil; !ok {
 		k.takeOff(h)
 		return fmt.Errorf("%s on %s: the remaining lease is too short", h.Address, h.Device)
 	}
@@ -116,7 +157,7 @@ func (k *Keeper) refresh(h *holding) error {
 	if !there {
 		_, now := k.cfg.Clock()
 		h.since, h.announced = now, 0
-		k.log.Info("a reflex has an address on this host", "address", h.Address, "device", h.Device, "token", h.Token, "reflex", h.Owners[0].Rule)
+		k.log.Info("this host has claimed an address", "address", h.Address, "device", h.Device, "token", h.Token, "for", h.Owners[0].Rule)
 		k.network.announce(h, now)
 		ring(k.bell)
 	}
@@ -146,7 +187,7 @@ func (k *Keeper) end(h *holding) error {
 	delete(k.state.held, h.Address.Addr())
 	k.state.mu.Unlock()
 	ring(k.news)
-	k.log.Info("this host no longer has an address that a reflex had taken over", "address", h.Address, "device", h.Device, "token", h.Token)
+	k.log.Info("this host has given up a claimed address", "address", h.Address, "device", h.Device, "token", h.Token)
 	return k.state.save()
 }
 
@@ -178,7 +219,11 @@ func (k *Keeper) Extend(address string, token uint64, until time.Duration) error
 		return k.refresh(h)
 	}
 	for _, o := range waiting {
-		k.cfg.Leased(o)
+		if o == ingressOwner {
+			ring(k.bell)
+		} else {
+			k.cfg.Leased(o)
+		}
 	}
 	return nil
 }
@@ -197,18 +242,22 @@ func (k *Keeper) Fence() {
 	}
 }
 
-// Retain drops the owners for which has returns false, with their pending claims, and
+// Retain drops the rules for which has returns false, with their pending claims, and
 // removes the addresses that have no owner left. has must not block.
 func (k *Keeper) Retain(has func(Owner) bool) {
 	k.work.Lock()
 	defer k.work.Unlock()
+	k.retain(func(o Owner, _ netip.Prefix) bool { return o == ingressOwner || has(o) })
+}
+
+func (k *Keeper) retain(has func(Owner, netip.Prefix) bool) {
 	k.state.mu.Lock()
 	for _, of := range k.state.pending {
-		maps.DeleteFunc(of, func(o Owner, _ *pendingClaim) bool { return !has(o) })
+		maps.DeleteFunc(of, func(o Owner, w *pendingClaim) bool { return !has(o, w.address) })
 	}
 	k.state.mu.Unlock()
 	for _, h := range k.state.all() {
-		left := slices.DeleteFunc(slices.Clone(h.Owners), func(o Owner) bool { return !has(o) })
+		left := slices.DeleteFunc(slices.Clone(h.Owners), func(o Owner) bool { return !has(o, h.Address) })
 		switch {
 		case len(left) == len(h.Owners):
 			continue

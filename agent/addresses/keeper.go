@@ -1,4 +1,4 @@
-// Package addresses keeps the addresses that this host's reflexes have claimed, each
+// Package addresses keeps the addresses that this host's reflexes and its ingress have claimed, each
 // only while the host holds its lease. The kernel expires an address before the lease
 // ends, so an agent that hangs or dies cannot keep one too long. A claim is saved before
 // it is made, so that a restarted agent continues or ends it. The caller requests the
@@ -29,9 +29,11 @@ type Kernel interface {
 	Put(device string, a netip.Prefix, life time.Duration) error
 	Remove(device string, a netip.Prefix) error
 	Announce(device string, addr netip.Addr) error
+	// Busy reports whether a request to addr waits for its answer.
+	Busy(addr netip.Addr) bool
 }
 
-// Config of a Keeper. All but Logger is required.
+// Config of a Keeper. All but Damaged, Frozen and Logger is required.
 type Config struct {
 	// Load returns the record that Save stored last, or nothing. The record must survive a
 	// restart of the agent, but need not survive a reboot.
@@ -44,6 +46,8 @@ type Config struct {
 	Kernel Kernel
 	// Device returns the interface on which this host may have an address.
 	Device func(netip.Addr) (string, error)
+	// Frozen reports whether the whole mesh is frozen. It concerns only the ingress.
+	Frozen func() bool
 	// Leased notifies a waiting owner that the lease is valid, and Lost notifies an owner
 	// that its address is gone. They must not block or call the Keeper.
 	Leased, Lost func(Owner)
@@ -87,6 +91,7 @@ func New(cfg Config) (*Keeper, error) {
 			pending: map[netip.Addr]map[Owner]*pendingClaim{}, held: map[netip.Addr]*holding{},
 		},
 	}
+	_, k.state.ingress.since = cfg.Clock()
 	return k, k.state.load(cfg.Load, cfg.Damaged)
 }
 
@@ -103,10 +108,12 @@ func ring(c chan struct{}) {
 	}
 }
 
-// Set replaces the leases with those in the host's assignments. It does not block.
+// Set takes the leases and the address of the ingress from the host's assignments. It does not block.
 func (k *Keeper) Set(sl topology.HostAssignments) {
+	_, now := k.cfg.Clock()
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
+	k.state.ingress.follow(sl.Ingress, now)
 	next := map[netip.Addr]topology.HeldLease{}
 	for _, l := range sl.Leases {
 		if a, err := netip.ParseAddr(l.App); err == nil && topology.IsAddress(l.App) {
@@ -283,7 +290,7 @@ func (k *Keeper) Of(o Owner) (list []Held) {
 	return list
 }
 
-// Has reports whether reflexes hold an address on this host, even if it is taken off for
+// Has reports whether this host has claimed an address, even if it is taken off for
 // now. It does not block.
 func (k *Keeper) Has(a netip.Addr) bool { return k.state.has(a) }
 

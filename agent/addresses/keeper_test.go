@@ -31,6 +31,7 @@ type kernel struct {
 	fail      error         // of Remove
 	refuse    error         // of Put
 	deaf      int           // how many of the next lists fail
+	busy      bool          // a request is open
 }
 
 func (k *kernel) List() (list []vip.Present, err error) {
@@ -70,6 +71,8 @@ func (k *kernel) Remove(device string, a netip.Prefix) error {
 
 func (k *kernel) Announce(string, netip.Addr) error { k.announced++; return nil }
 
+func (k *kernel) Busy(netip.Addr) bool { return k.busy }
+
 // host is one host with a Keeper, whose agent can restart.
 type host struct {
 	*Keeper
@@ -79,6 +82,7 @@ type host struct {
 	kernel       *kernel
 	full         error // of Save
 	leased, lost int
+	frozen       bool
 	slice        topology.HostAssignments
 }
 
@@ -107,6 +111,7 @@ func (h *host) begin() {
 			return "eth0", nil
 		},
 		Leased: func(Owner) { h.leased++ }, Lost: func(Owner) { h.lost++ },
+		Frozen: func() bool { return h.frozen },
 	})
 	if err != nil {
 		h.t.Fatal(err)

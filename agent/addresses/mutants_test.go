@@ -27,7 +27,10 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a lease is renewed for longer than it is good", File: "agent/leases/leases.go", Old: "return s.at + hold, s.life == h.life", New: "return s.at + hold + hold/2, s.life == h.life"},
 	{Name: "it is granted while another has it", File: "consensus/planner/address.go", Old: "		case l.live:\n			p.draft.wake(l.left)\n			continue\n", New: ""},
 	{Name: "it lapses before its grace is over", File: "consensus/planner/lease.go", Old: "o.Age >= l.Timers.Grace:", New: "o.Age >= l.Timers.Grace/2:"},
-	{Name: "it is granted in a freeze", File: "consensus/planner/address.go", Old: "case p.view.obs.Freeze.All, p.gate.shut,", New: "case p.gate.shut,"},
+	{Name: "it is granted in a freeze", File: "consensus/planner/address.go", Old: "case p.view.obs.Freeze.All, p.owned(addr):", New: "case p.owned(addr):"},
+	{Name: "the failure gate holds a free address back", File: "consensus/planner/address.go", Old: "case p.view.obs.Freeze.All,", New: "case p.view.obs.Freeze.All, p.draft.gate.shut,"},
+	{Name: "it stays for as long as requests are open", File: "agent/addresses/step.go", Old: "now-h.leaving < longest &&", New: "longest > 0 &&"},
+	{Name: "it stays with an ingress that does not answer", File: "agent/addresses/ingress.go", Old: "(c.ready || frozen || patience > 0)", New: "(true || frozen)"},
 	{Name: "the book counts from before the office", File: "agent/leases/leases.go", Old: "func (b *Book) TakeOffice() { b.seen = nil }", New: "func (b *Book) TakeOffice() {}"},
 }
 

@@ -22,6 +22,9 @@ const putMargin = 250 * time.Millisecond
 // errList means that listing the host's addresses failed. It implies nothing about any address.
 var errList = errors.New("the addresses of this host are not known")
 
+// errOwn means that an address was put on this host outside ganglion.
+var errOwn = errors.New("this host has it already by itself")
+
 // network checks, adds and announces addresses on the host's interfaces. It knows no
 // leases and takes no lock.
 type network struct {
@@ -53,7 +56,7 @@ func (n *network) free(device string, a netip.Prefix, claimed func(netip.Addr) b
 	second := !a.Addr().Is4() || a.Bits() == a.Addr().BitLen()
 	for _, p := range all {
 		if p.Address.Addr() == a.Addr() {
-			return fmt.Errorf("claim %s: this host has it already by itself, on %s, and it is left alone", a, p.Device)
+			return fmt.Errorf("claim %s: %w, on %s, and it is left alone", a, errOwn, p.Device)
 		}
 		second = second || p.Device == device && p.Address.Masked() == a.Masked() && !claimed(p.Address.Addr())
 	}
@@ -61,6 +64,28 @@ func (n *network) free(device string, a netip.Prefix, claimed func(netip.Addr) b
 		return fmt.Errorf("claim %s: %s has no address of its own in %s; give it one, or claim %s/32", a, device, a.Masked(), a.Addr())
 	}
 	return nil
+}
+
+// nearest returns the interface that has an address of its own in the network of a. Among several,
+// one with the same network comes first.
+func (n *network) nearest(a netip.Prefix, claimed func(netip.Addr) bool) (device string, err error) {
+	all, err := n.list()
+	if err != nil {
+		return "", fmt.Errorf("claim %s: %w", a, err)
+	}
+	for _, p := range all {
+		switch {
+		case claimed(p.Address.Addr()) || !p.Address.Overlaps(a):
+		case p.Address.Masked() == a.Masked():
+			return p.Device, nil
+		case device == "":
+			device = p.Device
+		}
+	}
+	if device == "" {
+		return "", fmt.Errorf("claim %s: no interface has an address in %s; give one such an address, or leave this host out of the hosts of the ingress", a, a.Masked())
+	}
+	return device, nil
 }
 
 // absent reports whether the kernel says that an address is not on this host.

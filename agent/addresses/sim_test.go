@@ -33,6 +33,9 @@ type sim struct {
 	rnd    *rand.Rand
 	bug    mutant
 	timers topology.Timers
+	// ingress makes the ingress stand in for the first rule of each host: it answers while the
+	// condition of that rule holds.
+	ingress bool
 
 	now    time.Duration // true time
 	events []event       // by time, latest first
@@ -49,13 +52,14 @@ type sim struct {
 	kicked    bool   // a decision is due
 	calm      bool   // nothing is delayed for long
 	epoch     int    // of freezes: odd while one stands
+	gateShut  bool   // it never opens again
 	mistakes  []string
 	figures   figures
 	log       []string
 }
 
 type figures struct {
-	elections, grants, puts, paused, stalls, killedAtWork, given, held int
+	elections, grants, puts, paused, stalls, killedAtWork, given, held, lingered int
 }
 
 type event struct {
@@ -72,7 +76,7 @@ type waiting struct {
 var owners = []Owner{{Rule: "vip", Target: reflexes.Host()}, {Rule: "vip2", Target: reflexes.Host()}}
 
 func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
-	s := &sim{rnd: rand.New(rand.NewPCG(seed, 7)), bug: bug, timers: timers, state: topology.New()}
+	s := &sim{rnd: rand.New(rand.NewPCG(seed, 7)), bug: bug, timers: timers, ingress: seed%4 >= 2, state: topology.New()}
 	s.commit(topology.Command{Found: &topology.Found{MeshID: "m", Name: "main"}})
 	for i := range 4 {
 		h := newSimHost(s, fmt.Sprintf("h%d", i+1))
@@ -196,7 +200,7 @@ func (s *sim) delay() time.Duration {
 // toLeader sends a message from a host to the leader at the time of arrival. The message is lost
 // if there is no leader or the network is cut.
 func (s *sim) toLeader(from *simHost, do func()) {
-	if from.cut {
+	if from.cut || s.now < from.mute {
 		return
 	}
 	s.at(s.delay(), func() {
@@ -279,7 +283,7 @@ func (s *sim) decide() {
 	}
 	frozen := s.leader.frozen
 	d := planner.Decide(s.state, s.observe())
-	if !s.majority() {
+	if s.gateShut = d.GateShut; !s.majority() {
 		return
 	}
 	for _, c := range d.Commands {
@@ -296,7 +300,7 @@ func (s *sim) decide() {
 
 func (s *sim) observe() topology.Observations {
 	obs := topology.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]topology.HostObs{}, Timers: s.timers}
-	obs.Freeze.All = s.leader.frozen
+	obs.Freeze.All, obs.GateShut = s.leader.frozen, s.gateShut
 	obs.Leases = s.book.Look(s.state.Leases(), s.leader.clock())
 	l, ok := s.lease()
 	if o := obs.Leases[l.App]; ok && s.bug == noWait && o.Renewed == s.inherited {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/leases"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
@@ -27,10 +28,12 @@ type simHost struct {
 	frozen       bool // on disk
 	epoch        int
 	slow         time.Duration // until when its renewals are answered late, true time
+	mute         time.Duration // until when its messages to the leader are lost, true time
 	absent       []string      // rules that are not in force here yet
 	on           netip.Prefix
 	until        time.Duration // when the kernel ends it, true time
 	broken, full time.Duration // until when addresses cannot be removed, and the disk not written, true time
+	unplugged    time.Duration // until when the interface is gone, true time
 
 	// state of the agent's current run
 	life    int
@@ -147,7 +150,7 @@ func (h *simHost) begin() {
 	h.keeper, err = New(Config{
 		Load: func() ([]byte, error) { return h.disk, nil }, Save: h.save,
 		Clock: func() (string, time.Duration) { return h.boot, h.clock() }, Kernel: h,
-		Device: func(netip.Addr) (string, error) { return "eth0", nil },
+		Device: func(netip.Addr) (string, error) { return "eth0", nil }, Frozen: func() bool { return h.frozen },
 		Leased: told(func(*simRule) { h.engine() }),
 		Lost:   told(func(r *simRule) { r.has = false }),
 	})
@@ -155,6 +158,7 @@ func (h *simHost) begin() {
 		panic(err)
 	}
 	h.keeper.Set(h.slice)
+	h.after(time.Duration(h.rnd.IntN(1000))*time.Millisecond, h.probe)
 	h.after(time.Duration(h.rnd.IntN(300))*time.Millisecond, h.reporting)
 	h.after(time.Duration(h.rnd.IntN(300))*time.Millisecond, h.evaluating)
 	h.awake(func() {})
@@ -179,6 +183,20 @@ func (h *simHost) reboot() {
 		h.rules[i].has = false
 	}
 	h.begin()
+}
+
+// probe passes the readiness of the ingress to the Keeper.
+func (h *simHost) probe() { h.keeper.IngressReady(h.ingress && h.rules[0].matter) }
+
+// shutDown reboots the host in order. The agent may not live to give its lease back.
+func (h *simHost) shutDown() {
+	h.awake(h.keeper.Halt)
+	life := h.life
+	h.at(time.Duration(h.rnd.IntN(2500))*time.Millisecond, func() {
+		if h.life == life {
+			h.reboot()
+		}
+	})
 }
 
 // heed handles the Keeper's notifications.
@@ -313,6 +331,9 @@ func (h *simHost) Put(_ string, a netip.Prefix, life time.Duration) error {
 		h.at(0, h.end)
 		panic(errKilled)
 	}
+	if h.now < h.unplugged {
+		return errors.New("no such device")
+	}
 	if !h.has() {
 		h.figures.puts++
 		h.say("%s has it for %s", h.name, life)
@@ -345,6 +366,13 @@ func (h *simHost) Remove(string, netip.Prefix) error {
 }
 
 func (h *simHost) Announce(string, netip.Addr) error { return nil }
+
+// Busy finds a request open at most instants, on every second host at all.
+func (h *simHost) Busy(netip.Addr) bool {
+	h.step(forever)
+	h.figures.lingered++
+	return slices.Index(h.hosts, h)%2 == 0 || h.rnd.IntN(20) > 0
+}
 
 // has reports whether the kernel has the address.
 func (h *simHost) has() bool { return h.on.IsValid() && h.now < h.until }
@@ -388,7 +416,7 @@ func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent lease
 		h.batch = append(h.batch, waiting{ref, func() {
 			d := h.delay()
 			if h.now < h.slow {
-				d += time.Duration(1500+h.rnd.IntN(3500)) * time.Millisecond
+				d += time.Duration(1500+h.rnd.IntN(5000)) * time.Millisecond
 			}
 			h.at(d, func() {
 				if h.life == life && !h.cut {
@@ -470,7 +498,7 @@ func (h *simHost) set(rule int, matter bool) {
 	h.say("%s: matter of %s %v", h.name, owners[rule].Rule, matter)
 	if !h.dead {
 		h.awake(func() {
-			if !matter {
+			if h.probe(); !matter {
 				h.rules[rule].has = false
 				h.look()
 				return
@@ -489,7 +517,7 @@ func (h *simHost) evaluating() {
 func (h *simHost) engine() {
 	for i := range h.rules {
 		r, o := &h.rules[i], owners[i]
-		if !r.matter || r.has || r.claiming || !h.declared(o) || h.now-h.began < 200*time.Millisecond || h.frozen || slices.Contains(h.absent, o.Rule) {
+		if h.ingress && i == 0 || !r.matter || r.has || r.claiming || !h.declared(o) || h.now-h.began < 200*time.Millisecond || h.frozen || slices.Contains(h.absent, o.Rule) {
 			continue
 		}
 		if leased, _, _ := h.keeper.May(o, shared.Addr()); !leased {
@@ -521,6 +549,9 @@ func (h *simHost) fetch() {
 		return
 	}
 	slice := h.state.AssignmentsOf(h.name)
+	if h.ingress {
+		slice.Ingress = &topology.IngressOrder{Spec: intent.Ingress{Address: shared.String()}}
+	}
 	if slice.Index <= h.fetching {
 		return
 	}

@@ -24,7 +24,7 @@ func (s *sim) trouble() {
 	if l, ok := s.lease(); ok && s.rnd.IntN(3) > 0 { // the holder more often than others
 		h = s.hosts[slices.IndexFunc(s.hosts, func(h *simHost) bool { return h.name == l.Host })]
 	}
-	what := s.rnd.IntN(30)
+	what := s.rnd.IntN(34)
 	s.say("trouble %d at %s", what, h.name)
 	switch what {
 	case 0, 1:
@@ -57,6 +57,14 @@ func (s *sim) trouble() {
 		h.broken = s.now + time.Duration(s.rnd.IntN(8000))*time.Millisecond
 	case 16:
 		h.full = s.now + time.Duration(s.rnd.IntN(8000))*time.Millisecond
+	case 30, 31:
+		h.shutDown()
+	case 32:
+		for _, h := range s.hosts { // a power cut
+			h.reboot()
+		}
+	case 33:
+		h.on, h.unplugged = netip.Prefix{}, s.now+time.Duration(s.rnd.IntN(20000))*time.Millisecond
 	default:
 		s.user(what, h)
 	}
@@ -85,7 +93,13 @@ func (s *sim) user(what int, h *simHost) {
 	case 28, 29: // its last renewals are answered late
 		h.slow = s.now + 10*time.Second
 		s.hosts[s.rnd.IntN(len(s.hosts))].set(0, true)
-		s.at(time.Duration(3000+s.rnd.IntN(5000))*time.Millisecond, func() { h.cut = !s.calm })
+		s.at(time.Duration(3000+s.rnd.IntN(5000))*time.Millisecond, func() {
+			if what == 28 {
+				h.cut = !s.calm
+			} else if !s.calm { // the answers still arrive
+				h.mute = s.now + 12*time.Second
+			}
+		})
 	case 26, 27:
 		s.flap(h)
 	case 17, 24, 25:
@@ -121,7 +135,7 @@ func (s *sim) user(what int, h *simHost) {
 func (s *sim) heal() {
 	s.calm = true
 	for _, h := range s.hosts {
-		h.cut, h.broken, h.full, h.slow, h.absent = false, 0, 0, 0, nil
+		h.cut, h.broken, h.full, h.slow, h.mute, h.unplugged, h.absent = false, 0, 0, 0, 0, 0, nil
 		h.paused = min(h.paused, s.now)
 		h.resume()
 		h.release(h.at_)
@@ -140,10 +154,8 @@ func (s *sim) heal() {
 // having is the host that has the address, and whose rule knows that it has.
 func (s *sim) having() *simHost {
 	for _, h := range s.hosts {
-		for _, r := range h.rules {
-			if h.has() && r.has {
-				return h
-			}
+		if h.has() && (h.rules[0].has || h.rules[1].has || len(h.keeper.Of(ingressOwner)) > 0) {
+			return h
 		}
 	}
 	return nil
@@ -206,6 +218,7 @@ func torment(seed uint64, bug mutant, timers topology.Timers) *sim {
 		}
 	}
 	s.heal()
+	s.wait(3 * time.Second) // a host that shuts down has booted
 	s.hosts[s.rnd.IntN(4)].set(s.rnd.IntN(2), true)
 	if s.demand("one that wants it has it after all trouble", longestWait, func() bool { h := s.having(); return h != nil && slices.Contains(s.wanting(), h) }) {
 		s.aftermath()
@@ -226,10 +239,17 @@ func (s *sim) aftermath() {
 		s.mistake("it went from who has it though nothing happened")
 		return
 	}
-	how := ""
-	switch s.rnd.IntN(3) {
+	how, cleared := "", promptly
+	if s.ingress {
+		cleared += unreadyFor
+	}
+	within := cleared
+	switch s.rnd.IntN(4) {
+	case 3:
+		how, within = "its host shuts down", 2*time.Second
+		first.awake(first.keeper.Halt)
 	case 0:
-		how = "its host is drained"
+		how, within = "its host is drained", promptly+lingerAtDrain
 		s.commit(topology.Command{SetDrain: &topology.SetDrain{Host: first.name, Drain: topology.DrainDraining}})
 	case 1:
 		how = "its matter is over"
@@ -240,7 +260,7 @@ func (s *sim) aftermath() {
 			return
 		}
 	}
-	if !s.demand(how+": another has it", promptly, func() bool { h := s.having(); return h != nil && h != first }) {
+	if !s.demand(how+": another has it", within, func() bool { h := s.having(); return h != nil && h != first }) {
 		return
 	}
 	if how == "its host is drained" && !s.demand("it is drained", promptly, func() bool { h, _ := s.state.Host(first.name); return h.Drain == topology.DrainDrained }) {
@@ -250,7 +270,7 @@ func (s *sim) aftermath() {
 		h.set(0, false)
 		h.set(1, false)
 	}
-	s.demand("nobody wants it, and nobody has it", promptly, s.nobody)
+	s.demand("nobody wants it, and nobody has it", cleared, s.nobody)
 }
 
 // frost clears the holder's condition during a freeze. Until the thaw, which takes longer than a
@@ -296,7 +316,7 @@ func TestOneHostHasTheAddressAtAnyInstant(t *testing.T) {
 	t.Logf("%d histories: %+v", n, sum)
 	// Histories in which nothing happens prove nothing.
 	if sum.elections < n || sum.grants < 2*n || sum.puts < 2*n || sum.paused < n/4 || sum.stalls < n || sum.killedAtWork < n/20 ||
-		sum.given < n || sum.held < n/5 {
+		sum.given < n || sum.held < n/8 || sum.lingered < n {
 		t.Errorf("the faults did not bite: %+v", sum)
 	}
 }
@@ -310,6 +330,7 @@ func (f *figures) add(g figures) {
 	f.killedAtWork += g.killedAtWork
 	f.given += g.given
 	f.held += g.held
+	f.lingered += g.lingered
 }
 
 // Every part of the mechanism is needed: without it the same checks fail.

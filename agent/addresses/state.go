@@ -24,6 +24,7 @@ type state struct {
 	ended   map[netip.Addr]uint64        // the highest token of each address that was given back
 	pending map[netip.Addr]map[Owner]*pendingClaim
 	held    map[netip.Addr]*holding
+	ingress ingressClaim
 }
 
 // pendingClaim is a rule's request for an address whose lease is missing.
@@ -48,6 +49,8 @@ type holding struct {
 	since     time.Duration // when it was put there
 	announced int           // announcements since then
 	ending    bool          // removal failed: it is retried, and the lease is left to expire
+	missing   error         // why it is gone from the interface and could not be put back
+	leaving   time.Duration // since when it stays only for open requests; 0: it does not
 }
 
 // good returns the lease of an address if this host may use it. It is called with mu

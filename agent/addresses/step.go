@@ -2,18 +2,27 @@ package addresses
 
 import (
 	"errors"
+	"net/netip"
+	"slices"
 	"time"
 )
 
 // LongestStep is the longest time between two calls of Step.
 const LongestStep = 5 * time.Second
 
+// The longest times for which an address that leaves this host stays for open requests.
+const (
+	lingerAtDrain    = 3 * time.Second
+	lingerAtShutdown = 500 * time.Millisecond
+	lingerPoll       = 20 * time.Millisecond
+)
+
 // Step does the work that is due. It returns the time until the next call, unless Bell
 // signals earlier.
 func (k *Keeper) Step() time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
-	wake := k.check()
+	wake := min(k.tendIngress(), k.check())
 	for _, h := range k.state.all() {
 		if !k.tend(h) {
 			continue
@@ -21,6 +30,9 @@ func (k *Keeper) Step() time.Duration {
 		_, now := k.cfg.Clock()
 		if next := k.network.announce(h, now); next > 0 {
 			wake = min(wake, next)
+		}
+		if h.leaving != 0 {
+			wake = min(wake, lingerPoll)
 		}
 		k.state.mu.Lock()
 		if until := k.state.until[h.Address.Addr()]; h.on && until > now {
@@ -37,18 +49,23 @@ func (k *Keeper) tend(h *holding) bool {
 	_, now := k.cfg.Clock()
 	addr := h.Address.Addr()
 	device, err := k.cfg.Device(addr)
+	if err != nil && slices.Contains(h.Owners, ingressOwner) {
+		device, err = h.Device, nil
+	}
 	k.state.mu.Lock()
 	l, good := k.state.good(addr)
 	until, away, halted := k.state.until[addr], k.state.away, k.state.halted
 	k.state.mu.Unlock()
-	why := ""
+	lingers, why := k.lingers(h, away, halted, now), ""
 	switch {
 	case h.ending:
 		why = "it could not be removed before"
-	case halted:
+	case halted && !lingers:
 		why = "this host shuts down"
-	case away:
+	case away && !lingers:
 		why = "this host is being emptied"
+	case h.missing != nil:
+		why = h.missing.Error()
 	case err != nil:
 		why = err.Error()
 	case device != h.Device:
@@ -68,20 +85,41 @@ func (k *Keeper) tend(h *holding) bool {
 	k.drop(h)
 	for _, o := range h.Owners {
 		if !h.ending && !away && err == nil {
-			k.wantAgain(o, h)
+			k.wantChecked(o, h.Address) // a new lease may already have arrived
 		}
-		k.cfg.Lost(o)
+		if o != ingressOwner {
+			k.cfg.Lost(o)
+		}
 	}
 	return false
 }
 
-// wantAgain makes a lost address pending until its owner requests it again, because a new
-// lease may already have arrived.
-func (k *Keeper) wantAgain(o Owner, h *holding) {
-	k.Want(o, h.Address)
+// lingers reports whether an address stays a moment longer on a host that is away. Its removal
+// breaks all connections, so it waits for an instant at which no request is open.
+func (k *Keeper) lingers(h *holding, away, halted bool, now time.Duration) bool {
+	if !away {
+		h.leaving = 0
+		return false
+	}
+	if h.leaving == 0 {
+		h.leaving = now
+	}
+	longest := lingerAtDrain
+	if halted {
+		longest = lingerAtShutdown
+	}
+	return h.on && now-h.leaving < longest && k.cfg.Kernel.Busy(h.Address.Addr())
+}
+
+// wantChecked is Want for an address that this host is known to be able to have.
+func (k *Keeper) wantChecked(o Owner, a netip.Prefix) {
+	k.Want(o, a)
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()
-	k.state.pending[h.Address.Addr()][o].checked = true
+	if w := k.state.pending[a.Addr()][o]; !w.checked {
+		w.checked = true
+		ring(k.news)
+	}
 }
 
 // check tests whether this host can have the pending addresses, and drops expired
@@ -95,7 +133,6 @@ func (k *Keeper) check() time.Duration {
 	}
 	var open []asked
 	k.state.mu.Lock()
-	denied := k.state.denied
 	for addr, of := range k.state.pending {
 		for o, w := range of {
 			if now-w.at >= pendingFor {
@@ -104,7 +141,7 @@ func (k *Keeper) check() time.Duration {
 				continue
 			}
 			wake = min(wake, time.Second)
-			if k.state.held[addr] == nil {
+			if k.state.held[addr] == nil && o != ingressOwner { // which tendIngress has tested
 				open = append(open, asked{o, *w})
 			}
 		}
@@ -115,13 +152,7 @@ func (k *Keeper) check() time.Duration {
 	k.state.mu.Unlock()
 	for _, x := range open {
 		blocked := ""
-		device, err := k.cfg.Device(x.w.address.Addr())
-		if err == nil {
-			err = denied
-		}
-		if err == nil {
-			err = k.network.free(device, x.w.address, k.state.has)
-		}
+		err := k.obstacle(x.o, x.w.address)
 		if errors.Is(err, errList) {
 			k.log.Warn("cannot check whether an address is free; retrying in a second", "address", x.w.address, "error", err)
 			continue

@@ -63,6 +63,8 @@ type Mesh struct {
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
 
+	Addresses []MeshAddress `json:"addresses,omitempty"` // an operator of named apps gets only that of the ingress
+
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
 }
 
@@ -405,6 +407,8 @@ type Report struct {
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
 
 	Mirrors []topology.MirrorObs `json:"mirrors,omitempty"` // that the host holds
+
+	Address *AddressReport `json:"address,omitempty"` // null: nothing keeps the host from holding the address of the ingress
 
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths

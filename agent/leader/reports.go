@@ -408,6 +408,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		ho.NoNetwork = topology.NoNetwork(topology.Clip(r.Services.Link.Why))
 	}
 	ho.Wants = r.Wants[:min(len(r.Wants), topology.MaxAddresses)]
+	ho.OwnsAddress = r.Address != nil && r.Address.Own
 	for _, t := range r.Transfers {
 		if ho.Transfers == nil {
 			ho.Transfers = make(map[uint64]topology.TransferObs)

@@ -43,6 +43,7 @@ const (
 	hostAlive
 	voters
 	gateClosed
+	addressHeld
 	choreTrouble
 	choreDone
 	appWanted
@@ -88,6 +89,8 @@ var families = [...]struct {
 
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
+
+	addressHeld: {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
 
 	mirrorLate:  {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
 	mirrorTaken: {"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time up to which the newest mirror on another host has all writes of the copy."},
@@ -202,6 +205,9 @@ func collectMesh(put sink, m *Mesh) {
 	put(voters, float64(m.HealthyVoters), "healthy")
 	put(voters, float64(m.UnhealthyVoters), "unhealthy")
 	put(gateClosed, oneIf(m.GateClosed))
+	for _, a := range m.Addresses {
+		put(addressHeld, oneIf(a.Host != ""), a.Address)
+	}
 	for _, c := range m.BackupChores {
 		put(choreTrouble, oneIf(c.Trouble()), c.Target, string(c.Kind))
 		if !c.Done.IsZero() {

@@ -48,6 +48,7 @@ func leading() *Snapshot {
 		HasLeader: true, Leader: true, Voter: true,
 		Mesh: &Mesh{
 			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1, LiveHeld: map[string]bool{"infra": true},
+			Addresses:    []api.MeshAddress{{Address: "10.0.0.10", Host: "h1"}, {Address: "10.0.0.11"}},
 			BackupChores: []api.BackupChore{{Target: "nas", Kind: topology.ChoreCheck, Done: time.Unix(1000, 0)}, {Target: "nas", Kind: topology.ChoreMesh, Late: true}},
 			Apps: []topology.AppStatus{
 				{App: "db", State: topology.AppRolling, Want: 1, Rollout: topology.Rollout{Version: "v2"}, Data: []topology.CopyData{

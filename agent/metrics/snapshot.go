@@ -36,6 +36,7 @@ type Mesh struct {
 	GateClosed      bool
 	LiveHeld        map[string]bool // whether the live program of each set has a trouble
 	BackupChores    []api.BackupChore
+	Addresses       []api.MeshAddress
 }
 
 // Copy is a copy on this host.

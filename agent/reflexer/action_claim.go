@@ -87,7 +87,10 @@ func (c *addressClaims) check(_ *reflexes.Rule, do intent.Action) error {
 }
 
 // open resumes the claims of an earlier run of the agent.
-func (c *addressClaims) open(file string) (err error) {
+func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
+	if kernel == nil {
+		kernel = vip.Kernel{}
+	}
 	const then = "the kernel removes the addresses that reflexes took over when their leases end, unless they are claimed again"
 	c.addresses, err = addresses.New(addresses.Config{
 		Load: func() ([]byte, error) {
@@ -103,7 +106,8 @@ func (c *addressClaims) open(file string) (err error) {
 			return durable.Swap(file, data, 0o600)
 		},
 		Damaged: func(cause error) error { return durable.SetAside(file, cause, c.log, then) },
-		Clock:   c.self.Clock, Kernel: vip.Kernel{}, Device: c.addressDevice,
+		Clock:   c.self.Clock, Kernel: kernel, Device: c.addressDevice,
+		Frozen: func() bool { return c.freeze.View().Whole() },
 		Leased: func(o addresses.Owner) { c.loop.Leased(o.Rule, o.Target) },
 		Lost:   func(o addresses.Owner) { c.loop.Lapsed(o.Rule, o.Target) },
 		Logger: c.log,

@@ -57,6 +57,8 @@ type Config struct {
 	AllowRun bool              // whether hooks and senses may run commands
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
+
+	Interfaces addresses.Kernel // in place of those of the kernel
 }
 
 // Copies runs the copies of this host.
@@ -177,7 +179,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 		log:      cfg.Logger,
 		networks: cfg.Networks, changed: cfg.AddressesChanged, since: r.throttles.since, bell: make(chan struct{}, 1),
 	}
-	if err := r.claims.open(filepath.Join(cfg.DataDir, Dir, AddressesFile)); err != nil {
+	if err := r.claims.open(filepath.Join(cfg.DataDir, Dir, AddressesFile), cfg.Interfaces); err != nil {
 		return err
 	}
 	gate := &failureGate{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked}
@@ -287,5 +289,5 @@ func (r *Runtime) Cause(id workload.CopyID) (chain, event string) {
 // Stages returns this host's report on staged rules.
 func (r *Runtime) Stages() []topology.StageObs { return r.staging.report() }
 
-// Addresses returns the keeper of the addresses that reflexes have claimed.
+// Addresses returns the keeper of the addresses that reflexes and the ingress have claimed.
 func (r *Runtime) Addresses() *addresses.Keeper { return r.claims.addresses }

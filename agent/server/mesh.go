@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -56,8 +57,9 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	if d := s.leader.Decision(); d != nil {
 		m.Held, m.GateShut, m.Balance = heldWhy(*d), d.GateShut, d.Balance
 	}
-	if rightsOf(r).Scoped() {
+	if m.Addresses = s.leader.Addresses(state); rightsOf(r).Scoped() {
 		m.Balance = "" // it names the copy that moves
+		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
 		m.BackupChores = s.backups.Chores()
 	}

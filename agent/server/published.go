@@ -21,8 +21,8 @@ type agentPort struct {
 	port intent.Port // Publish holds its address
 }
 
-// CheckPublished refuses intents that publish a port of ganglion itself. Each host may have other
-// ports, so only gossip knows them.
+// CheckPublished refuses intents that publish a port of ganglion itself, or that give the ingress
+// an address with another use. Each host may have other ports, so only gossip knows them.
 func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
 	var used []agentPort
 	for _, app := range in.Apps {
@@ -44,7 +44,7 @@ func CheckPublished(state *topology.State, members func() []gossip.Member, in in
 			}
 		}
 	}
-	return nil
+	return checkIngressAddress(state, members, in)
 }
 
 // agentPorts returns each port of ganglion once, with the first host that has it.

@@ -104,6 +104,8 @@ type Leader interface {
 	// Decision returns the last decision of this term, nil before the first.
 	Decision() *planner.Decision
 	ClosedPorts(members []gossip.Member, now time.Time) map[string][]string
+	// Addresses returns the claimed addresses that have a holder, or should have one.
+	Addresses(*topology.State) []api.MeshAddress
 	// AskForPaths has the hosts report on paths that an app is about to mount.
 	AskForPaths(paths []string)
 	// Retire takes a host out of the quorum.

@@ -11,12 +11,12 @@ import (
 // addressPlanner grants the leases of claimed addresses.
 type addressPlanner struct {
 	view  *meshView
-	gate  *failureGate
 	draft *draft
 }
 
 // plan grants each free address to one of the hosts that want it. A grant disrupts nothing and
-// so costs no token. It requires an open failure gate (S9) and no freeze.
+// so costs no token. The failure gate (S9) does not hold it back: a free address is on no host,
+// whatever the leader believes about them.
 func (p *addressPlanner) plan() {
 	wanted := p.wanted()
 	if len(wanted) == 0 {
@@ -31,7 +31,7 @@ func (p *addressPlanner) plan() {
 		case l.live:
 			p.draft.wake(l.left)
 			continue
-		case p.view.obs.Freeze.All, p.gate.shut, l.lapsed && p.gate.wary:
+		case p.view.obs.Freeze.All, p.owned(addr):
 			continue
 		}
 		h := chooseAddressHost(wanted[addr], l.Host)
@@ -41,6 +41,11 @@ func (p *addressPlanner) plan() {
 		p.draft.granted[addr] = true
 		h.addresses++
 	}
+}
+
+// owned reports whether a host has an address as its own, outside any lease.
+func (p *addressPlanner) owned(addr string) bool {
+	return slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool { return h.fresh && h.obs.OwnsAddress }) && addr == topology.IngressAddress(p.view.state)
 }
 
 // wanted lists the hosts that would take an address now, by address.

@@ -97,15 +97,12 @@ func TestAddressMovesOnlyWhenItsLeaseIsOver(t *testing.T) {
 	gone.Alive, gone.Wants = false, nil
 	l.obs.Hosts["h1"] = gone
 	l.know(grace, false)
-	shut := l.obs
-	shut.GateShut, shut.CalmFor = true, 0
-	for what, obs := range map[string]Observations{"shut gate": shut, "freeze": frozen(l.obs)} {
-		for _, c := range Decide(l.State, obs).Commands {
-			if c.GrantAddress != nil {
-				t.Errorf("%s: granted to %s", what, c.GrantAddress.Host)
-			}
+	for _, c := range Decide(l.State, frozen(l.obs)).Commands {
+		if c.GrantAddress != nil {
+			t.Errorf("granted to %s in a freeze", c.GrantAddress.Host)
 		}
 	}
+	l.obs.GateShut, l.obs.CalmFor = true, 0 // which holds no free address back
 	l.decide()
 	second, token := l.has()
 	if second != "h2" || token <= first {
@@ -115,6 +112,7 @@ func TestAddressMovesOnlyWhenItsLeaseIsOver(t *testing.T) {
 		t.Error("h1 is still told that it has it")
 	}
 
+	l.obs.GateShut = false
 	l.want("h2")
 	l.want("h3", vip)
 	l.know(0, true) // given back

@@ -54,7 +54,7 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	sc, d := &scheduler{view, gate}, newDraft(view, gate)
 	p := &planner{view: view, scheduler: sc, draft: d}
 	p.stages = &stagePlanner{view, gate, d}
-	p.addresses = &addressPlanner{view, gate, d}
+	p.addresses = &addressPlanner{view, d}
 	p.transfers = &transferPlanner{view, d}
 	p.avoids = &avoidPlanner{view, sc, d}
 	p.recoveries = &recoveryPlanner{view, gate, sc, d}

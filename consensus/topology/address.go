@@ -1,7 +1,10 @@
 package topology
 
 import (
+	"net/netip"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // MaxAddresses bounds the addresses that are leased at a time, and those that one
@@ -33,22 +36,53 @@ func (s *State) HeldAddresses() (list []HeldAddress) {
 	return list
 }
 
-// ClaimedAddresses returns the addresses that some reflex claims.
-func (s *State) ClaimedAddresses() map[string]bool {
-	rules := reflexSpecs(s.reflexes)
-	for e := range values(s.apps) {
-		rules = append(rules, e.Spec.Reflexes...)
+// IngressAddress returns the address of the ingress as its lease names it, or "" if none is declared.
+func IngressAddress(s *State) string {
+	if p, err := netip.ParsePrefix(IngressOf(s).Address); err == nil {
+		return p.Addr().String()
 	}
-	claimed := map[string]bool{}
+	return ""
+}
+
+// Claim is a rule that claims an address.
+type Claim struct {
+	Address string // as its lease names it
+	App     string // in which the rule is declared; empty: outside of apps
+	Rule    intent.Reflex
+}
+
+// ClaimsIn lists the claims of rules that are declared in an app, or outside of apps for "".
+func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 	for _, r := range rules {
 		for _, a := range r.Act {
 			if a.Op != "claim" {
 				continue
 			}
 			if p, err := a.Address(); err == nil {
-				claimed[p.Addr().String()] = true
+				list = append(list, Claim{p.Addr().String(), app, r})
 			}
 		}
+	}
+	return list
+}
+
+// ClaimsOf lists the claims of all rules.
+func ClaimsOf(s *State) []Claim {
+	list := ClaimsIn("", reflexSpecs(s.reflexes))
+	for e := range values(s.apps) {
+		list = append(list, ClaimsIn(e.Spec.Name, e.Spec.Reflexes)...)
+	}
+	return list
+}
+
+// ClaimedAddresses returns the addresses that the ingress or some reflex claims.
+func (s *State) ClaimedAddresses() map[string]bool {
+	claimed := map[string]bool{}
+	if addr := IngressAddress(s); addr != "" {
+		claimed[addr] = true
+	}
+	for _, c := range ClaimsOf(s) {
+		claimed[c.Address] = true
 	}
 	return claimed
 }

@@ -103,6 +103,8 @@ type HostObs struct {
 	Slice   uint64     // index of the assignments that the last report is based on
 	Stages  []StageObs // of staged reflexes that it has
 	Wants   []string   // addresses that it would take over, as leases name them
+	// OwnsAddress says that the host has the address of the ingress as its own.
+	OwnsAddress bool `json:"-"`
 	// Copies is every copy the host has, from its first report on: one that is
 	// missing here has no process there.
 	Copies map[CopyKey]CopyObs

@@ -118,7 +118,7 @@ func (in Input) Calm() bool {
 		}
 	}
 	n := countApps(in.Apps)
-	return in.Fault == nil && in.Mesh.Held == "" && in.Mesh.Frozen == nil && n.well > 0 && n.unwell+n.changing == 0
+	return in.Fault == nil && in.Mesh.Held == "" && in.Mesh.Frozen == nil && AddressTroubles(in.Mesh) == nil && n.well > 0 && n.unwell+n.changing == 0
 }
 
 // appCounts counts apps by their condition.
@@ -141,12 +141,14 @@ func countApps(apps []topology.AppStatus) (n appCounts) {
 }
 
 func headline(in Input) string {
-	n, all := countApps(in.Apps), len(in.Apps)
+	n, all, unheld := countApps(in.Apps), len(in.Apps), AddressTroubles(in.Mesh)
 	switch {
 	case in.leaderless() != nil:
 		return "The mesh has no leader. " + Printable(in.leaderless().Source())
 	case in.Fault != nil:
 		return "The state of the apps is not known."
+	case len(unheld) > 0 && n.unwell == 0:
+		return unheld[0].Text
 	case all == 0:
 		return "No app is declared."
 	case n.well == all:

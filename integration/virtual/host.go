@@ -47,6 +47,7 @@ type Host struct {
 	program []string // replaces the command of each copy, for apps that name real programs
 	boot    int
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
+	links   *interfaces        // of that kernel
 	life    *life              // the current or last run of its agent
 }
 
@@ -207,6 +208,7 @@ func (h *Host) switchOn() {
 	h.boot++
 	boot := h.boot
 	h.kernel = workloadtest.NewHost(h.Name)
+	h.links = h.mesh.segment.plug(h)
 	h.kernel.Watch(func(inst workload.Instance, exit *workload.Exit) {
 		if exit == nil {
 			h.mesh.ledger.began(h.Name, boot, inst)
@@ -229,6 +231,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
 		Seeds: h.seeds, Voter: h.voter, TokenFile: cmp.Or(h.token, "none"),
 		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease, HostPaths: h.mesh.cfg.HostPaths[h.Name],
+		ReflexAddresses: h.mesh.cfg.ReflexAddresses,
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),
@@ -241,6 +244,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
 			BootClock: h.bootClock(),
 			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load,
+			Interfaces: lifeInterfaces{h.links, l.driver.gone},
 
 			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
 		},
@@ -334,6 +338,7 @@ func (h *Host) Crash() {
 	h.mesh.ledger.died(h.Name)
 	h.kernel.Watch(nil)
 	h.kernel = nil
+	h.mesh.segment.unplug(h.Name)
 	if h.Up() {
 		h.drop(powerOff)
 	} else {

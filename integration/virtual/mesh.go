@@ -55,6 +55,8 @@ type Config struct {
 
 	HostPaths map[string][]string // by host
 
+	ReflexAddresses map[string]string // of all hosts
+
 	// Live holds the highest count of each app that a live program declares (S5).
 	Live map[string]int
 	// RunProgram and Sample are the agent.Seams of a host; each may be nil.
@@ -92,6 +94,7 @@ type Mesh struct {
 	t         *testing.T
 	cfg       Config
 	ledger    *ledger
+	segment   segment
 	freshness *freshness
 	log       *logbook
 	token     string
@@ -175,6 +178,9 @@ func (m *Mesh) end() {
 
 // check verifies the invariants of every history.
 func (m *Mesh) check() {
+	for _, twice := range m.segment.conflicts() {
+		m.t.Errorf("one host with an address (S4): %s", twice)
+	}
 	m.t.Helper()
 	h := m.History()
 	for what, found := range map[string][]string{

@@ -35,6 +35,18 @@ groups:
         annotations:
           summary: 'No copy of {{ $labels.app }} is ready. See: ganglion why {{ $labels.app }}'
 
+      - alert: GanglionAddressNotHeld
+        expr: |
+          max by (mesh, address) (
+            ganglion_address_held == 0
+            or ALERTS{alertname="GanglionAddressNotHeld"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 30s # longer than the move from a lost host
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No host holds the address {{ $labels.address }}. See: ganglion status'
+
       - alert: GanglionAppNotStarting
         expr: |
           max by (mesh, app) (

@@ -147,6 +147,25 @@ func (Kernel) Announce(device string, addr netip.Addr) error {
 	return nil
 }
 
+// Busy reports whether a TCP connection to addr is in the middle of a request: the client has sent
+// last, or data is on its way. It reports false if the kernel does not list its sockets.
+func (Kernel) Busy(addr netip.Addr) bool {
+	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // an IPv6 socket also takes IPv4
+		sockets, _ := netlink.SocketDiagTCPInfo(family)
+		for _, s := range sockets {
+			sock, info := s.InetDiagMsg, s.TCPInfo
+			local, _ := netip.AddrFromSlice(sock.ID.Source)
+			if local.Unmap() != addr || sock.State != netlink.TCP_ESTABLISHED || info == nil {
+				continue
+			}
+			if sock.RQueue > 0 || sock.WQueue > 0 || info.Bytes_acked == 0 || info.Last_data_recv < info.Last_data_sent {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // linkByName finds an interface. On kernels that cannot look for a name it lists all.
 func linkByName(device string) (netlink.Link, error) {
 	return whole(func() (netlink.Link, error) { return netlink.LinkByName(device) })

@@ -3,10 +3,15 @@ package vip
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
+	"net/netip"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 func TestInterruptedListIsRepeated(t *testing.T) {
@@ -46,5 +51,43 @@ func TestWatchEnds(t *testing.T) {
 		}
 	case <-time.After(20 * time.Second):
 		t.Fatal("it does not end")
+	}
+}
+
+// A connection is busy from a request to its answer, and not while it is merely kept alive.
+func TestBusyFollowsRequests(t *testing.T) {
+	addr := netip.MustParseAddr("127.88.0.201") // no other test has connections there
+	l, err := net.Listen("tcp", addr.String()+":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	client, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	server, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.Close()
+	if !(Kernel{}).Busy(addr) || (Kernel{}).Busy(addr.Next()) {
+		t.Error("want a new connection to be busy, at its own address alone")
+	}
+	for range 2 {
+		for _, from := range []net.Conn{client, server} {
+			to := map[net.Conn]net.Conn{client: server, server: client}[from]
+			sent := false
+			waittest.Until(t, "busy only after the client's turn", func() bool {
+				if sent && (Kernel{}).Busy(addr) == (from == client) {
+					return true
+				}
+				from.Write([]byte{1}) // again, because the kernel's clock has ticks of milliseconds
+				_, err := io.ReadFull(to, make([]byte, 1))
+				sent = err == nil
+				return false
+			})
+		}
 	}
 }

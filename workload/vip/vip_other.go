@@ -28,3 +28,6 @@ func (Kernel) Remove(string, netip.Prefix) error { return nil }
 
 // Announce announces nothing.
 func (Kernel) Announce(string, netip.Addr) error { return errLinux }
+
+// Busy reports false.
+func (Kernel) Busy(netip.Addr) bool { return false }

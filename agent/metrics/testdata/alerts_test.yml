@@ -197,6 +197,8 @@ tests:
       - {series: 'ganglion_events_unsent{mesh="m", host="h1"}', values: '3x120'}
       - {series: 'ganglion_live_held{mesh="m", host="h1", set="infra"}', values: '1x120'}
       - {series: 'ganglion_live_held{mesh="m", host="h1", set="well"}', values: '0x120'}
+      - {series: 'ganglion_address_held{mesh="m", host="h1", address="10.0.0.10"}', values: '1 0x119'}
+      - {series: 'ganglion_address_held{mesh="m", host="h1", address="10.0.0.11"}', values: '1 0 1x118'}
       - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="check"}', values: '1x120'}
       - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="mesh"}', values: '0x120'}
       - {series: 'ganglion_certificate_expiry_timestamp_seconds{mesh="m", host="h1"}', values: '2592600x120'}
@@ -217,6 +219,12 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, set: infra, severity: warning}
             exp_annotations: {summary: 'Live program infra is held. See: ganglion live show infra'}
+      - {eval_time: 30s, alertname: GanglionAddressNotHeld}
+      - eval_time: 2m
+        alertname: GanglionAddressNotHeld
+        exp_alerts:
+          - exp_labels: {mesh: m, address: 10.0.0.10, severity: critical}
+            exp_annotations: {summary: 'No host holds the address 10.0.0.10. See: ganglion status'}
       - {eval_time: 29m, alertname: GanglionBackupChoreFailing}
       - eval_time: 30m
         alertname: GanglionBackupChoreFailing

@@ -108,6 +108,10 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 		defer cancel()
 		st, _ := v.cli.mesh().Maintenance(ctx) // the status stands without it
 		printMaintenance(v.cli, st)
+		about, _ := v.cli.mesh().Mesh(ctx)
+		for _, t := range overview.AddressTroubles(about) {
+			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, red, textfile.OneLine(t.Text+" "+t.Why)))
+		}
 	}
 	return nil
 }

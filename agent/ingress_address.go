@@ -1,0 +1,28 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// followIngress passes the readiness of this host's ingress to the keeper of its address, until ctx ends.
+func (m *member) followIngress(ctx context.Context) error {
+	for {
+		changed := m.ingress.Changed()
+		m.reflexes.Addresses().IngressReady(m.ingress.Ready())
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+// addAddress adds to a report why this host cannot hold the address of the ingress.
+func (r *hostSurvey) addAddress(rep *api.Report) {
+	if why, own := r.reflexes.Addresses().IngressObstacle(); why != "" {
+		rep.Address = &api.AddressReport{Why: why, Own: own}
+		rep.Notes = append(rep.Notes, "cannot hold the address of the ingress: "+why)
+	}
+}

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// checkIngressAddress refuses an address for the ingress that has another use, and a rule that
+// claims the address of the ingress.
+func checkIngressAddress(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
+	declared := topology.IngressOf(state).Address
+	if in.Ingress != nil {
+		declared = in.Ingress.Address
+	}
+	p, err := netip.ParsePrefix(declared)
+	if err != nil {
+		return nil // there is none
+	}
+	addr := p.Addr()
+	for _, c := range claimsToCheck(state, in) {
+		if c.Address == addr.String() {
+			return api.Invalidf("ingress.address: reflex %s claims %s too; delete that reflex first, or give one of the two another address", c.Rule.Name, addr)
+		}
+	}
+	if in.Ingress == nil {
+		return nil
+	}
+	for _, m := range members() {
+		_, enrolled := state.Host(m.Name)
+		if own, _ := netip.ParseAddr(m.Addr); enrolled && own.Unmap() == addr {
+			return api.Invalidf("ingress.address: %s is the address of host %s; declare a spare address of its network", addr, m.Name)
+		}
+	}
+	copies, _ := netip.ParsePrefix(state.Network().Range)
+	if state.Services().Range().Contains(addr) || state.NetworkInUse() && copies.Contains(addr) {
+		return api.Invalidf("ingress.address: %s is in the service_range or copy_range of the mesh; declare a spare address of the network of the hosts", addr)
+	}
+	return nil
+}
+
+// claimsToCheck returns the claims in the intents. If they declare the ingress, it adds the stored
+// claims that they do not replace.
+func claimsToCheck(state *topology.State, in intent.Intents) []topology.Claim {
+	claims := topology.ClaimsIn("", in.Reflexes)
+	for _, app := range in.Apps {
+		claims = append(claims, topology.ClaimsIn(app.Name, app.Reflexes)...)
+	}
+	if in.Ingress == nil {
+		return claims
+	}
+	return append(claims, slices.DeleteFunc(topology.ClaimsOf(state), func(c topology.Claim) bool {
+		if c.App != "" {
+			return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == c.App })
+		}
+		return slices.ContainsFunc(in.Reflexes, func(r intent.Reflex) bool { return r.Name == c.Rule.Name })
+	})...)
+}
