@@ -16,7 +16,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a common cause is no reason for class A", File: "reflexes/safeguards.go", Old: "case a.SameRule >= correlated && !rung.op.leased:", New: "case a.SameRule >= correlated && rung.op.class == ClassB && !rung.op.leased:"},
 	{Name: "the last ready copy is taken", File: "reflexes/safeguards.go", Old: "case a.Scarce:", New: "case a.Scarce && rung.op.class == ClassB:"},
 	{Name: "a host does not doubt itself", File: "reflexes/safeguards.go", Old: "case now < sg.guard.doubtUntil && !in.needsOnlyLease():", New: "case false:"},
-	{Name: "the gate is not looked at", File: "reflexes/safeguards.go", Old: "case a.GateShut:", New: "case false:"},
+	{Name: "the gate is not looked at", File: "reflexes/safeguards.go", Old: "case a.GateShut && !in.needsOnlyLease():", New: "case false:"},
 	{Name: "nobody listens before what reaches further", File: "reflexes/safeguards.go", Old: "if now < in.shared.since+listen {", New: "if false {"},
 	{Name: "no leader is needed", File: "reflexes/safeguards.go", Old: "	return ReasonDeadMan\n", New: "	return ReasonNone\n"},
 	{Name: "no token is needed", File: "reflexes/safeguards.go", Old: "	case a.Permitted:", New: "	case a.Permitted, a.NoToken:"},
