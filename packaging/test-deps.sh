@@ -2,7 +2,7 @@
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
 # registry, what users sign packages with, restic and an S3 server; with the argument
-# "bench" also the supervisors, the container runtime and rsync, which benchmarks are
+# "bench" also the supervisors, the container runtime, rsync and the proxies, which benchmarks are
 # set beside; with "qemu" also the emulator; with "docker" also dockerd.
 # Does nothing where it may not, or where everything is there; the tests
 # that need more than there is skip by name.
@@ -12,8 +12,10 @@ want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap system
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
 want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
 want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3 buildah:buildah"
+want="$want curl:curl"
+/usr/bin/python3 -c 'import grpc' 2>/dev/null || want="$want python3-grpcio:python3-grpcio"
 if [ "${1-}" = bench ]; then
-	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync"
+	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
 elif [ "${1-}" = docker ]; then
 	want="$want dockerd:docker.io"
 elif [ "${1-}" = qemu ]; then

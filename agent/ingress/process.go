@@ -112,6 +112,11 @@ func (p *process) serve(ctx context.Context, o *opener) error {
 	p.set(answer{Ports: o.ports, sockets: sockets})
 	defer context.AfterFunc(ctx, func() { p.set(answer{}) })()
 	p.log.Info("the ingress listens", "http", sockets[0].Addr(), "https", sockets[1].Addr())
+	ctx, stop := context.WithCancel(ctx)
+	var releasing sync.WaitGroup
+	defer releasing.Wait()
+	defer stop()
+	releasing.Go(func() { proxy.ReleaseMemory(ctx) })
 	return p.server.Serve(ctx, sockets[0], sockets[1])
 }
 

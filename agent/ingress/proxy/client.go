@@ -21,7 +21,7 @@ var errSlowBody = errors.New("the body of the request arrived too slowly")
 var past = time.Unix(1, 0)
 
 // client is the client's side of one request: the ResponseWriter and the body, with the limits
-// that net/http lacks. Timers and the goroutines of a Transport may outlive the handler, and must
+// that net/http lacks. Timers and the goroutine that sends the body may outlive the handler, and must
 // not use the ResponseWriter then.
 type client struct {
 	http.ResponseWriter
@@ -39,7 +39,6 @@ type client struct {
 	mu       sync.Mutex
 	ended    bool  // the handler has returned
 	bodyLeft bool  // the body was not read to its end
-	bodyRead bool  // a read of the body has begun
 	inRead   bool  // a read of the body is waiting
 	bodyErr  error // the client's fault
 }
@@ -79,7 +78,7 @@ func (c *client) WriteHeader(code int) {
 		}
 		// On a kept connection net/http would discard a body that the copy is still reading.
 		// In HTTP/2 this header becomes a GOAWAY.
-		if left, _, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.ending.Load() {
+		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.ending.Load() {
 			h.Set("Connection", "close")
 		}
 	}
@@ -125,10 +124,10 @@ func (c *client) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return upgraded{conn, buffered.Reader}, buffered, nil
 }
 
-func (c *client) bodyState() (left, read bool, err error) {
+func (c *client) bodyState() (left bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.bodyLeft, c.bodyRead, c.bodyErr
+	return c.bodyLeft, c.bodyErr
 }
 
 // body is the body of a request for one try at one copy. Closing it leaves the client's body
@@ -171,7 +170,7 @@ func (b *body) beginRead() error {
 	case b.closed || b.ended:
 		return http.ErrBodyReadAfterClose
 	}
-	b.bodyRead, b.inRead = true, true
+	b.inRead = true
 	return nil
 }
 

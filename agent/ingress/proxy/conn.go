@@ -2,11 +2,14 @@ package proxy
 
 import (
 	"bufio"
+	"context"
+	"crypto/tls"
 	"errors"
 	"maps"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -61,6 +64,7 @@ func (cs *connections) closeAll() {
 type listener struct {
 	net.Listener
 	open *connections
+	tls  *tls.Config // nil on the HTTP port
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -72,15 +76,38 @@ func (l listener) Accept() (net.Conn, error) {
 	c.stalled = time.AfterFunc(writeTime, func() { c.Close() })
 	c.stalled.Stop()
 	l.open.add(c)
-	return c, nil
+	if l.tls == nil {
+		return c, nil
+	}
+	secure := tls.Server(c, l.tls)
+	c.unshaken.Store(secure)
+	return secure, nil
 }
 
 // conn is the connection of a client. It closes itself when a write takes longer than writeTime.
 // It uses a timer for that, because net/http and crypto/tls set and clear the deadlines.
 type conn struct {
 	net.Conn
-	open    *connections
-	stalled *time.Timer
+	open     *connections
+	stalled  *time.Timer
+	unshaken atomic.Pointer[tls.Conn] // set until the handshake begins
+}
+
+// RemoteAddr is the first call in the goroutine that net/http starts for a connection. It runs
+// the TLS handshake in another goroutine. Else the handshake would double the stack that an idle
+// HTTP/2 connection keeps, which is a fifth of its memory.
+func (c *conn) RemoteAddr() net.Addr {
+	if secure := c.unshaken.Swap(nil); secure != nil {
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			ctx, cancel := context.WithTimeout(context.Background(), headerTime)
+			defer cancel()
+			_ = secure.HandshakeContext(ctx) // net/http asks again, and gets the same result
+		}()
+		<-done
+	}
+	return c.Conn.RemoteAddr()
 }
 
 func (c *conn) Write(p []byte) (int, error) {
@@ -97,7 +124,7 @@ func (c *conn) Close() error {
 func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }
 
 // upgraded is a connection after a switch of protocols. It first returns the bytes that arrived
-// with the request, which httputil.ReverseProxy would drop.
+// with the header, which httputil.ReverseProxy would drop.
 type upgraded struct {
 	net.Conn
 	early *bufio.Reader

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httputil"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -19,9 +18,9 @@ const (
 )
 
 var (
-	errNoCopy   = errors.New("no copy of the app is ready")
-	errNoGRPC   = errors.New("the app did not answer in HTTP/2, which gRPC needs")
-	errNoAnswer = errors.New("the copy closed the connection without an answer")
+	errNoCopy = errors.New("no copy of the app is ready")
+	errStatus = errors.New("the status of the answer is invalid")
+	errNoGRPC = errors.New("the app did not answer in HTTP/2, which gRPC needs")
 )
 
 // exchange is one request on its way to a copy, and the answer on its way back.
@@ -36,15 +35,12 @@ type exchange struct {
 	target appPort
 	grpc   bool
 	asked  *backend // the copy that the outcome counts against; nil if there is none
-	sends  int      // how often the Transport began to send in this try
 
 	code     int // of the copy's answer, until it is counted
 	took     time.Duration
 	answer   answerBody
 	endWatch func() bool // for a stream
 }
-
-type exchangeKey struct{}
 
 func (x *exchange) forward(target appPort) {
 	x.target = target
@@ -54,7 +50,7 @@ func (x *exchange) forward(target appPort) {
 		Rewrite: x.rewrite, Transport: x, ModifyResponse: x.answered, ErrorHandler: x.failed,
 		BufferPool: buffers{}, ErrorLog: x.server.httpLog,
 	}
-	proxy.ServeHTTP(&x.client, x.in.WithContext(context.WithValue(x.in.Context(), exchangeKey{}, x)))
+	proxy.ServeHTTP(&x.client, x.in)
 }
 
 // hasType reports whether the content type is mediaType, with any suffix or parameters.
@@ -64,11 +60,13 @@ func hasType(h http.Header, mediaType string) bool {
 }
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
-	r.Out.URL.Scheme = "http"
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops parameters with ";"
 	x.peer.setForwarded(r.Out.Header, r.In, x.table.trusted)
-	// After a switch to HTTP/2 the client's requests would reach the copy unseen.
-	if strings.Contains(strings.ToLower(r.Out.Header.Get("Upgrade")), "h2") {
+	r.Out.Trailer = nil            // ReverseProxy would announce the trailers of a request, but not send them
+	delete(r.Out.Header, "Expect") // net/http answers it when the body is first read
+	// After a switch to HTTP/2 the client's requests would reach the copy unseen. A body would
+	// still be read while the connection is handed over.
+	if to := r.Out.Header.Get("Upgrade"); to != "" && (r.Out.Body != nil || strings.Contains(strings.ToLower(to), "h2")) {
 		r.Out.Header.Del("Upgrade")
 		r.Out.Header.Del("Connection")
 	}
@@ -94,16 +92,12 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			return resp, err
 		}
 		tried, failure = append(tried, b.endpoint), err
-		_, bodyRead, _ := x.client.bodyState()
 		switch {
-		case isDialError(err) && !bodyRead:
-		case x.sends == 0:
-			x.asked = nil // the Transport refused the request
-			return nil, err
+		case isDialError(err):
 		case x.grpc && !b.speaksGRPC.Load():
 			x.asked = nil // or any client could make a plain HTTP app look broken
 			return nil, errNoGRPC
-		case !bodyRead && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		case r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 			return x.retry(r, tried, err)
 		default:
 			return nil, err
@@ -115,7 +109,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 // else to the same.
 func (x *exchange) retry(r *http.Request, tried []*endpoint, failure error) (*http.Response, error) {
 	first := x.asked
-	first.http1.CloseIdleConnections() // they may be as dead as the one that failed
+	first.idle.closeAll(false) // they may be as dead as the one that failed
 	for {
 		b := x.server.routing.Load().pools[x.target].pick(tried)
 		if b == nil {
@@ -157,41 +151,22 @@ func (x *exchange) hold(table *routing, redial bool) bool {
 }
 
 func (x *exchange) send(r *http.Request, b *backend) (*http.Response, error) {
-	if r.URL.Host != "" {
+	if x.grpc {
 		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
+		r.Body = &body{client: &x.client}
+		return b.sendGRPC(r)
 	}
-	r.URL.Host, x.sends = b.addr, 0
-	// With a body, even an empty one, the Transport of HTTP/2 repeats no request that it has sent.
-	if r.Body != nil || x.grpc {
-		r.Body = &body{client: &x.client, limited: !x.grpc}
+	if r.Body != nil {
+		r.Body = &body{client: &x.client, limited: true}
 	}
-	if !x.grpc {
-		return b.http1.RoundTrip(r)
-	}
-	resp, err := b.grpc.RoundTrip(r)
-	if err == nil {
-		b.speaksGRPC.Store(true)
-		b.avoidUntil.Store(nil)
-	}
-	return resp, err
-}
-
-// beforeSending is the Proxy function of the Transports, which call it before each try of their
-// own. It refuses all but the first. When a kept connection dies, net/http would repeat a GET on
-// each other kept connection, and also a POST that has an Idempotency-Key.
-func beforeSending(r *http.Request) (*url.URL, error) {
-	x := r.Context().Value(exchangeKey{}).(*exchange)
-	if x.sends++; x.sends > 1 && !x.grpc {
-		return nil, errNoAnswer
-	}
-	return nil, nil
+	return b.send(r)
 }
 
 // answered runs when the header of the copy's answer has arrived.
 func (x *exchange) answered(resp *http.Response) error {
 	x.code, x.took = resp.StatusCode, time.Since(x.begun)
-	if x.code < http.StatusContinue {
-		return errors.New("the copy answered with an invalid status")
+	if x.code < http.StatusContinue || x.code > 999 { // only in HTTP/2; WriteHeader would panic
+		return errStatus
 	}
 	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasType(resp.Header, "text/event-stream") {
 		x.answer.ReadCloser, resp.Body = resp.Body, &x.answer
@@ -207,7 +182,7 @@ func (x *exchange) answered(resp *http.Response) error {
 // failed answers a request for which no copy's answer can be passed on.
 func (x *exchange) failed(w http.ResponseWriter, _ *http.Request, err error) {
 	code, text := http.StatusBadGateway, "the app did not answer"
-	_, _, bodyErr := x.client.bodyState()
+	_, bodyErr := x.client.bodyState()
 	switch {
 	case errors.Is(bodyErr, errSlowBody):
 		code, text = http.StatusRequestTimeout, bodyErr.Error()
@@ -240,7 +215,7 @@ func (x *exchange) finish() {
 	if x.code == 0 {
 		return
 	}
-	if _, _, bodyErr := x.client.bodyState(); x.answer.broken && bodyErr == nil && x.in.Context().Err() == nil {
+	if _, bodyErr := x.client.bodyState(); x.answer.broken && bodyErr == nil && x.in.Context().Err() == nil {
 		x.code = http.StatusBadGateway
 	}
 	x.count(x.code)

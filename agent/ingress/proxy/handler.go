@@ -28,9 +28,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no route has this name", http.StatusMisdirectedRequest)
 		return
 	}
-	// HTTP/2 lets a space into the query, where it would end the target of an HTTP/1 request.
-	if r.Method == http.MethodConnect || !strings.HasPrefix(path, "/") || strings.Contains(r.URL.RawQuery, " ") {
-		http.Error(w, "the target of the request is not a valid path", http.StatusBadRequest)
+	// HTTP/2 lets a space into the method and the query, which would split the line of HTTP/1.
+	if r.Method == http.MethodConnect || strings.ContainsFunc(r.Method, notBase64URL) || !strings.HasPrefix(path, "/") || strings.Contains(r.URL.RawQuery, " ") {
+		http.Error(w, "the method or the target of the request is invalid", http.StatusBadRequest)
 		return
 	}
 	if token, ok := strings.CutPrefix(path, challengePath); ok && site.acme {
@@ -58,7 +58,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 // answerChallenge answers HTTP-01 without knowing the order: the answer to any token is valid
 // only for the mesh's account (RFC 8555, section 8.3).
 func answerChallenge(w http.ResponseWriter, token, thumbprint string) {
-	if thumbprint == "" || token == "" || len(token) > maxTokenLength || strings.ContainsFunc(token, func(r rune) bool { return !isBase64URL(r) }) {
+	if thumbprint == "" || token == "" || len(token) > maxTokenLength || strings.ContainsFunc(token, notBase64URL) {
 		http.Error(w, "no such challenge", http.StatusNotFound)
 		return
 	}

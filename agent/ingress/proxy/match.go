@@ -105,14 +105,14 @@ func unescape(s string) string {
 func hostName(host string) string {
 	name, port, _ := strings.Cut(host, ":")
 	if strings.ContainsFunc(port, func(r rune) bool { return r < '0' || r > '9' }) ||
-		strings.ContainsFunc(name, func(r rune) bool { return r != '.' && !isBase64URL(r) }) {
+		strings.ContainsFunc(name, func(r rune) bool { return r != '.' && notBase64URL(r) }) {
 		return ""
 	}
 	return strings.ToLower(strings.TrimSuffix(name, "."))
 }
 
-func isBase64URL(r rune) bool {
-	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_'
+func notBase64URL(r rune) bool {
+	return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '-' || r == '_')
 }
 
 // byName returns the entry of a name, or else that of the wildcard which covers the name.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -81,41 +82,67 @@ func (p *pool) pick(tried []*endpoint) *backend {
 
 // endpoint holds the connections to one address. It lasts as long as tables list the address.
 type endpoint struct {
-	addr        string
-	http1, grpc *http.Transport
-	avoidUntil  atomic.Pointer[time.Time] // nil unless the last dial failed
-	speaksGRPC  atomic.Bool
+	server     *Server
+	addr       string
+	idle       links
+	grpc       *http.Transport
+	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
+	speaksGRPC atomic.Bool
 }
 
 // dialError means that no byte of the request was sent.
 type dialError struct{ error }
 
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
-	e := &endpoint{addr: addr.String()}
-	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		limited, cancel := context.WithTimeout(ctx, dialTime)
-		defer cancel()
-		c, err := s.dial(limited, network, address)
-		if err != nil {
-			if ctx.Err() == nil {
-				e.avoidUntil.Store(new(time.Now().Add(avoidTime)))
-			}
-			return nil, dialError{err}
-		}
-		e.avoidUntil.Store(nil)
-		return c, nil
+	e := &endpoint{server: s, addr: addr.String()}
+	e.grpc = &http.Transport{
+		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
+		DisableCompression: true, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
+		Protocols: new(http.Protocols),
 	}
-	transport := func(keep time.Duration) *http.Transport {
-		return &http.Transport{
-			DialContext: dial, Proxy: beforeSending, DisableCompression: true,
-			IdleConnTimeout: keep, MaxIdleConnsPerHost: 1024,
-			ExpectContinueTimeout: time.Second, MaxResponseHeaderBytes: 1 << 20,
-		}
-	}
-	e.http1, e.grpc = transport(keepTime), transport(idleTime)
-	e.grpc.Protocols = new(http.Protocols)
 	e.grpc.Protocols.SetUnencryptedHTTP2(true)
 	return e
+}
+
+// dial goes on when the client leaves, or impatient clients would never find a host dead.
+func (e *endpoint) dial() (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), dialTime)
+	defer cancel()
+	c, err := e.server.dial(ctx, "tcp", e.addr)
+	if err != nil {
+		e.avoidUntil.Store(new(time.Now().Add(avoidTime)))
+		return nil, dialError{err}
+	}
+	e.avoidUntil.Store(nil)
+	return c, nil
+}
+
+// send sends r once over HTTP/1.
+func (e *endpoint) send(r *http.Request) (*http.Response, error) {
+	l := e.idle.take()
+	for ; l != nil && !l.silent(); l = e.idle.take() {
+		l.conn.Close()
+	}
+	if l == nil {
+		conn, err := e.dial()
+		if err != nil {
+			return nil, err
+		}
+		l = newLink(conn)
+	}
+	return l.roundTrip(r, &e.idle)
+}
+
+// sendGRPC sends r once over HTTP/2. The request must have a body, if only an empty one: without
+// it the Transport repeats a request after some errors.
+func (e *endpoint) sendGRPC(r *http.Request) (*http.Response, error) {
+	r.URL.Scheme, r.URL.Host = "http", e.addr
+	resp, err := e.grpc.RoundTrip(r)
+	if err == nil {
+		e.speaksGRPC.Store(true)
+		e.avoidUntil.Store(nil)
+	}
+	return resp, err
 }
 
 // admit reports whether the endpoint may get a request. After avoidTime it admits one request as
@@ -125,9 +152,68 @@ func (e *endpoint) admit() bool {
 	return until == nil || time.Now().After(*until) && e.avoidUntil.CompareAndSwap(until, new(time.Now().Add(avoidTime)))
 }
 
-func (e *endpoint) closeIdle() {
-	e.http1.CloseIdleConnections()
+// retire closes the idle connections. Links that are in use are closed after their request.
+func (e *endpoint) retire() {
+	e.idle.closeAll(true)
 	e.grpc.CloseIdleConnections()
+}
+
+// links are the idle links to one address.
+type links struct {
+	mu       sync.Mutex
+	idle     []*link // the oldest first
+	expiring bool    // a timer will call expire
+	retired  bool
+}
+
+// take returns the newest link, or nil.
+func (ls *links) take() *link {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	n := len(ls.idle)
+	if n == 0 {
+		return nil
+	}
+	l := ls.idle[n-1]
+	ls.idle = slices.Delete(ls.idle, n-1, n)
+	return l
+}
+
+func (ls *links) put(l *link) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.retired {
+		l.conn.Close()
+		return
+	}
+	l.idleSince = time.Now()
+	ls.idle = append(ls.idle, l)
+	if !ls.expiring {
+		ls.expiring = true
+		time.AfterFunc(keepTime, ls.expire)
+	}
+}
+
+func (ls *links) expire() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	n := 0
+	for ; n < len(ls.idle) && time.Since(ls.idle[n].idleSince) >= keepTime; n++ {
+		ls.idle[n].conn.Close()
+	}
+	ls.idle = slices.Delete(ls.idle, 0, n)
+	if ls.expiring = len(ls.idle) > 0; ls.expiring {
+		time.AfterFunc(keepTime-time.Since(ls.idle[0].idleSince), ls.expire)
+	}
+}
+
+func (ls *links) closeAll(retire bool) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, l := range ls.idle {
+		l.conn.Close()
+	}
+	ls.idle, ls.retired = nil, ls.retired || retire
 }
 
 // limitSilence makes the kernel end a connection to a dead host after silenceTime. By default

@@ -114,7 +114,7 @@ func (s *Server) SetTable(t Table) {
 	close(s.routing.Swap(next).replaced)
 	for addr, e := range before {
 		if s.endpoints[addr] == nil {
-			e.closeIdle()
+			e.retire()
 		}
 	}
 }
@@ -126,11 +126,11 @@ func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 	var open connections
 	var listeners []net.Listener
 	if plain != nil {
-		listeners = append(listeners, listener{plain, &open})
+		listeners = append(listeners, listener{plain, &open, nil})
 	}
 	if secure != nil {
 		config := &tls.Config{GetCertificate: s.certificate, NextProtos: []string{"h2", "http/1.1"}}
-		listeners = append(listeners, tls.NewListener(listener{secure, &open}, config))
+		listeners = append(listeners, listener{secure, &open, config})
 	}
 	server := &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
@@ -191,7 +191,7 @@ func (s *Server) end(server *http.Server, open *connections) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range s.endpoints {
-		e.closeIdle()
+		e.retire()
 	}
 }
 

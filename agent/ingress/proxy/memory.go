@@ -1,0 +1,46 @@
+package proxy
+
+import (
+	"context"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"time"
+)
+
+const (
+	// quietTime is the period in which a quiet process allocates less than quietBytes.
+	quietTime  = 5 * time.Second
+	quietBytes = 1 << 20
+	// releaseBytes is how much a process must have allocated for a release to be worth its time.
+	releaseBytes = 8 << 20
+)
+
+// ReleaseMemory returns the free memory of the whole process to the kernel each time that load
+// has ended, until ctx ends. By itself the runtime keeps the garbage of handshakes and requests.
+func ReleaseMemory(ctx context.Context) {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	allocated := func() uint64 {
+		metrics.Read(sample)
+		return sample[0].Value.Uint64()
+	}
+	releaseWhenQuiet(ctx, allocated, func() {
+		runtime.GC() // pools are emptied only by the second collection, and each one halves a stack
+		debug.FreeOSMemory()
+	})
+}
+
+func releaseWhenQuiet(ctx context.Context, allocated func() uint64, release func()) {
+	for released := allocated(); ; {
+		before := allocated()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(quietTime):
+		}
+		if now := allocated(); now-before < quietBytes && now-released >= releaseBytes {
+			release()
+			released = now
+		}
+	}
+}
