@@ -115,7 +115,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	// A step needs the results of the steps before it for all services.
 	p.each(readImage, readNetworkMode, readService, readDependencies, readRun, finishLife, readVolumesFrom)
 	p.declareMounts()
-	p.each(finishNetwork)
+	p.each(finishNetwork, readRoutes)
 	if p.searched > intent.MaxSpec {
 		return Result{}, tooLarge()
 	}

@@ -1,0 +1,81 @@
+package compose
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+)
+
+// routeKey declares the routes of a service: one, or a list.
+const routeKey = "x-ganglion-route"
+
+// route is a route as a Compose file has it.
+type route struct {
+	intent.Route
+	number int // the port of the container; 0: its only one
+}
+
+// readRoutes declares the routes of a service. Without any, it offers those of its labels.
+func readRoutes(s *service) {
+	n := s.source.Get(routeKey)
+	switch {
+	case n.Empty():
+		offerRoutes(s)
+	case len(n.Items) > intent.MaxRoutes:
+		s.lack(n.Pos, "%s: %d routes; at most %d are allowed", routeKey, len(n.Items), intent.MaxRoutes)
+	case len(n.Items) > 0:
+		for _, item := range n.Items {
+			readRoute(s, item)
+		}
+	default:
+		readRoute(s, n)
+	}
+}
+
+// readRoute reads NAME[/PATH], or a mapping.
+func readRoute(s *service, n *model.Node) {
+	var r route
+	r.Name = cmp.Or(n.Get("name"), n).Text
+	if name, path, ok := strings.Cut(r.Name, "/"); ok && !strings.HasSuffix(name, ":") {
+		r.Name, r.Path = name, "/"+path
+	}
+	for _, e := range n.Entries {
+		switch {
+		case !e.Scalar:
+			s.lack(e.Pos, "%s: %s takes one value", routeKey, quote(e.Key))
+			return
+		case e.Key == "name":
+		case e.Key == "path" && r.Path == "":
+			r.Path = e.Text
+		case e.Key == "tls":
+			r.TLS = e.Text
+		case e.Key == "port" && portNumber(e.Text) > 0:
+			r.number = portNumber(e.Text)
+		default:
+			s.lack(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
+			return
+		}
+	}
+	if err := s.change(func(a *intent.App) { r.addTo(s, a) }); err != nil {
+		s.lack(n.Pos, "%s: %s", routeKey, reason(err))
+	}
+}
+
+// addTo adds the route to the app of s, and its port if the app lacks it.
+func (r route) addTo(s *service, a *intent.App) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(a.Ports)), func(name string) bool {
+		return !a.Ports[name].TCP() || r.number != 0 && a.Ports[name].Static != r.number
+	})
+	switch {
+	case len(names) == 0 && r.number != 0:
+		r.Port = portName(s, mapping{target: r.number})
+		put(&a.Ports, r.Port, intent.Port{Static: r.number})
+	case len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return a.Ports[name].Static != a.Ports[names[0]].Static }):
+		r.Port = names[0]
+	}
+	a.Routes = append(slices.Clip(a.Routes), r.Route)
+}
