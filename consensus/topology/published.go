@@ -8,8 +8,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// PublishedPorts returns the ports of the hosts that apps publish; nil if there is none.
+// PublishedPorts returns the ports of the hosts that apps publish, and those of the ingress; nil if
+// there is none.
 func (s *State) PublishedPorts() (ports map[int]bool) {
+	if len(s.routes) > 0 {
+		spec := IngressOf(s)
+		ports = map[int]bool{spec.HTTPPort: true, spec.HTTPSPort: true}
+	}
 	for x := range values(s.services) {
 		for _, p := range x.Ports {
 			if !p.Publish.IsValid() {

@@ -128,6 +128,11 @@ app "web" {
     static = 8080
     scrape = "/metrics"
   }
+  route "*.example.org" {
+    path = "/api"
+    port = "http"
+    tls  = "wildcard"
+  }
   resources {
     cpu    = 0.1
     memory = "256MiB"
@@ -166,12 +171,13 @@ app "web" {
     backoff_max = "2m"
   }
   update {
-    strategy    = "blue-green"
-    parallel    = 2
-    canary      = 1
-    healthy_for = "10s"
-    deadline    = "5m"
-    on_failure  = "hold"
+    strategy       = "blue-green"
+    parallel       = 2
+    canary         = 1
+    healthy_for    = "10s"
+    deadline       = "5m"
+    on_failure     = "hold"
+    max_error_rate = 0.05
   }
   disconnect {
     policy = "keep"
@@ -346,7 +352,28 @@ backup_target "nas" {
     }
   }
 }
+
+ingress {
+  address         = "10.0.0.10/24"
+  hosts           = ["h1", "h2"]
+  http_port       = 8080
+  https_port      = 8443
+  trusted_proxies = ["10.0.0.1", "fd00::/8"]
+  zones           = ["home.arpa"]
+  email           = "ops@example.org"
+  authority       = "https://ca.example.org/acme"
+  authority_root  = "` + rootPEM + `"
+  dns_hook {
+    command = ["/usr/local/bin/hook", "-q"]
+    secrets = {
+      TOKEN = "dns-token"
+    }
+    wait = "30s"
+  }
+}
 `
+
+const rootPEM = `-----BEGIN CERTIFICATE-----\nMIIBLDCB36ADAgECAhRp9Xvca9hZlrjHMOUAZaO7i4kARzAFBgMrZXAwDDEKMAgG\nA1UEAwwBcjAeFw0yNjEyMjkxMzUyMTZaFw0yNjEyMzAxMzUyMTZaMAwxCjAIBgNV\nBAMMAXIwKjAFBgMrZXADIQDsgY++3cKvCI//6vO40tW+eEPqo59udNsymN4VkcBo\nP6NTMFEwHQYDVR0OBBYEFO1OslmwCBpEdyKyxi84Dnxqd9oYMB8GA1UdIwQYMBaA\nFO1OslmwCBpEdyKyxi84Dnxqd9oYMA8GA1UdEwEB/wQFMAMBAf8wBQYDK2VwA0EA\nMKoRAvCWy7zOBbuGh6T7eKSe8/bXaK+eUa+JXw8PJHtCqshMqX0WpgmPv7yf7uip\n+IInKzqxcg4gtpsBP3sKBA==\n-----END CERTIFICATE-----\n`
 
 // TestPrintIsComplete: the output equals the input exactly, and contains every field of a
 // declaration, including fields that are added later.
