@@ -126,6 +126,7 @@ var endpoints = []struct {
 	{"DELETE /v1/senses/{name}", "/v1/senses/none", nil, anyMember},
 	{"GET /v1/backups", "", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/check", "/v1/backup-targets/none/check", nil, anyMember},
+	{"DELETE /v1/ingress", "/v1/ingress", nil, anyMember},
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},
 	{"GET /v1/local/reflexes/vars", "", nil, anyMember},

@@ -12,12 +12,8 @@ import (
 // neither the mesh nor in has.
 func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
 	const most = 20 // warnings; the search for a similar name reads all hosts
-	for _, a := range in.Apps {
-		key := "hosts"
-		if a.Place.Host != "" {
-			key = "host"
-		}
-		for _, name := range a.Place.NamedHosts() {
+	hosts := func(path string, names []string) {
+		for _, name := range names {
 			if _, ok := s.Host(name); ok || len(out) == most {
 				continue
 			}
@@ -29,8 +25,18 @@ func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
 			if near := intent.Nearest(name, known); near != "" {
 				hint = fmt.Sprintf("did you mean %q?", near)
 			}
-			out = append(out, fmt.Sprintf("app.%s.place.%s: the mesh has no host %q; %s", a.Name, key, name, hint))
+			out = append(out, fmt.Sprintf("%s: the mesh has no host %q; %s", path, name, hint))
 		}
+	}
+	if in.Ingress != nil {
+		hosts("ingress.hosts", in.Ingress.Hosts)
+	}
+	for _, a := range in.Apps {
+		key := "hosts"
+		if a.Place.Host != "" {
+			key = "host"
+		}
+		hosts("app."+a.Name+".place."+key, a.Place.NamedHosts())
 		for _, name := range a.Place.Avoid {
 			if _, ok := s.AppEntry(name); !ok && len(out) < most && !slices.ContainsFunc(in.Apps, func(b intent.App) bool { return b.Name == name }) {
 				out = append(out, fmt.Sprintf("app.%s.place.avoid: app %q is not declared, so the rule has no effect until it is", a.Name, name))

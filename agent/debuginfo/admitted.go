@@ -21,6 +21,7 @@ var admitted = map[string]string{
 	"intent.Port":         "Protocol Publish",
 	"intent.Reflex":       "Name Limit Scope Mode",
 	"intent.Restart":      "On",
+	"intent.Route":        "Port",
 	"intent.Run":          "Digest User Umask Capabilities DropCapabilities PID Network Seccomp",
 	"intent.Secret":       "Env OnChange",
 	"intent.Sense":        "Name User",

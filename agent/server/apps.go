@@ -361,6 +361,9 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 		}
 		return nil, mesh.Rejection(topology.UnknownBackupTarget("find", target))
 	}
+	if name == topology.IngressKey {
+		return intent.Intents{Ingress: new(topology.IngressOf(state))}, nil
+	}
 	app, ok := state.App(name)
 	if !ok {
 		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, state.MeshName())

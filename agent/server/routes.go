@@ -28,6 +28,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.or(apps.getIntents, s.stale.getIntents))
 	s.mux.HandleFunc("GET /v1/sets", readAny, s.stale.or(apps.getSets, s.stale.getSets))
 	s.mux.HandleFunc("DELETE /v1/apps/{app}", writeApp, to.atLeader(apps.deleteApp))
+	s.mux.HandleFunc("DELETE /v1/ingress", writeMesh, to.atLeader(apps.deleteIngress))
 	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, to.atLeader(apps.getHistory))
 	s.mux.HandleFunc("POST /v1/apps/{app}/rollback", writeApp, to.atLeader(apps.postRollback))
 	s.mux.HandleFunc("POST /v1/apps/{app}/move", writeApp, to.atLeader(apps.postMove))

@@ -94,6 +94,9 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 				return denied(op, "add app "+app.Name+" to the external network "+name)
 			}
 		}
+		if err := permitRoutes(op, state, app); err != nil {
+			return err
+		}
 		if err := permitGroup(op, state, app); err != nil {
 			return err
 		}

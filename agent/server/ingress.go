@@ -1,0 +1,42 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// deleteIngress takes the ingress back to its defaults.
+func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
+	res, err := commit(r, s.raft, topology.Command{DeleteIngress: &topology.DeleteIngress{}})
+	if err != nil {
+		return nil, err
+	}
+	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeIngress, Name: intent.IngressName}
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
+}
+
+// permitRoutes refuses an operator of named apps a new route that would take requests from another
+// app, or that would present the certificate in a secret.
+func permitRoutes(op api.Operator, state *topology.State, app intent.App) error {
+	for _, r := range app.Routes {
+		named := topology.RoutesNamed(state, r.Name)
+		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.App == app.Name && o.Path == r.Path && o.TLS == r.TLS }) {
+			continue
+		}
+		if r.Secret() != "" && !slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.TLS == r.TLS }) {
+			return denied(op, "give route "+r.String()+" the secret "+r.Secret())
+		}
+		if _, zone, ok := strings.Cut(r.Name, "."); ok && len(named) == 0 {
+			named = topology.RoutesNamed(state, "*."+zone)
+		}
+		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return !op.Covers(o.App) }) {
+			return denied(op, "give app "+app.Name+" the route "+r.String()+", whose name another app serves")
+		}
+	}
+	return nil
+}
