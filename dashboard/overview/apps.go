@@ -26,7 +26,7 @@ type App struct {
 	Ready   int    `json:"ready"`
 	Want    int    `json:"want"`
 	Usage
-	Address Address `json:"address,omitzero"`  // of one ready copy
+	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
 	Copies  []Copy  `json:"copies"`
 }
@@ -80,6 +80,11 @@ func (v Verdicts) apps(now time.Time) []App {
 		if s := st.Service; s != nil {
 			if a.Service = s.Name; len(s.Ports) > 0 {
 				a.Service = fmt.Sprintf("%s:%d", s.Name, s.Ports[mainPort(s.Ports)])
+			}
+		}
+		if len(st.Routes) > 0 {
+			if a.Address.Text = st.Routes[0].String(); !st.Routes[0].Wildcard() {
+				a.Address.URL = st.Routes[0].URL
 			}
 		}
 		for _, cs := range st.Copies {

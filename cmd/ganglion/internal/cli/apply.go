@@ -178,6 +178,7 @@ func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyRe
 	}
 	if !a.format.json() {
 		printPublished(a.cli, result.Apps)
+		printURLs(ctx, a.cli, result.Apps)
 	}
 	return nil
 }

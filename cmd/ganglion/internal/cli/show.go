@@ -80,10 +80,10 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 	return err
 }
 
-// find resolves an app, and checks reflex/NAME, sense/NAME and backup_target/NAME. For a project it
+// find resolves an app, and checks the name of another intent, such as reflex/NAME. For a project it
 // selects the set, and returns no name.
 func (s *showCmd) find(ctx context.Context, name string) (string, error) {
-	for _, kind := range []string{"reflex/", "sense/", "backup_target/"} {
+	for _, kind := range []string{"reflex/", "sense/", "backup_target/", "ingress/"} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
 			return name, checkName("show", rest)
 		}

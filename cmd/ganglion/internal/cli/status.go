@@ -102,6 +102,9 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 	}
 	if v.project != "" && !v.format.json() {
 		printPublished(v.cli, list)
+		for _, st := range list {
+			printRoutes(v.cli.out, st)
+		}
 	}
 	if v.app == "" && !v.local && (len(list) == 0 || !list[0].Stale) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -218,6 +221,7 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	if st.Service != nil {
 		fmt.Fprintln(v.cli.out, serviceLine(st))
 	}
+	printRoutes(v.cli.out, st)
 	if st.Live != nil {
 		fmt.Fprintln(v.cli.out, textfile.OneLine(overview.LiveLine(st.Live)))
 		printHolds(v.cli, st.Live.Holds)

@@ -57,5 +57,8 @@ func countOf(in intent.Intents) string {
 	add(len(in.Reflexes), "reflex", "reflexes")
 	add(len(in.Senses), "sense", "senses")
 	add(len(in.BackupTargets), "backup target", "backup targets")
+	if in.Ingress != nil {
+		parts = append(parts, "the ingress")
+	}
 	return orElse(strings.Join(parts, ", "), "nothing")
 }

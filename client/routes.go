@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// routesPatience is how long AwaitRoutes waits. An order that works takes a few seconds.
+const routesPatience = 20 * time.Second
+
+// AwaitRoutes waits for a short time until an ingress runs, and each route of the apps has its
+// certificate or a reason why not. It returns the latest status of those apps. The error says why no
+// ingress runs.
+func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStatus, fault error) {
+	apps = slices.DeleteFunc(slices.Clone(apps), func(st AppStatus) bool { return len(st.Routes) == 0 })
+	if len(apps) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, routesPatience)
+	defer cancel()
+	defer c.progress("")
+	fault = errors.New("no ingress host is up (ganglion hosts)")
+	for {
+		if hosts, err := c.Hosts(ctx); err == nil {
+			fault = ingressFault(hosts, fault)
+		}
+		if fault == nil && !slices.ContainsFunc(apps, awaitsCertificate) {
+			return apps, nil
+		}
+		if c.progress("waiting for the ingress and its certificates"); !pause.For(ctx, retryPause) {
+			return apps, fault
+		}
+		if all, err := c.Apps(ctx); err == nil {
+			apps = slices.DeleteFunc(all, func(now AppStatus) bool {
+				return !slices.ContainsFunc(apps, func(st AppStatus) bool { return st.App == now.App })
+			})
+		}
+	}
+}
+
+// ingressFault returns nil if the ingress of some host answers. Else it returns the reason that a
+// host gives, or otherwise.
+func ingressFault(hosts []api.Host, otherwise error) error {
+	for _, h := range hosts {
+		if h.Ingress != nil && h.Ingress.Ready {
+			return nil
+		} else if h.Ingress != nil && h.Ingress.Why != "" {
+			otherwise = fmt.Errorf("host %s: %s", h.Name, h.Ingress.Why)
+		}
+	}
+	return otherwise
+}
+
+func awaitsCertificate(st AppStatus) bool {
+	return slices.ContainsFunc(st.Routes, func(r topology.RouteStatus) bool { return r.TLS != intent.TLSOff && r.Until == 0 && r.Why == "" })
+}
+
+// DeleteIngress takes the ingress back to its default settings.
+func (c *Client) DeleteIngress(ctx context.Context) error {
+	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/ingress")))
+}

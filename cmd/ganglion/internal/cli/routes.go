@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// appRoute is a line of ganglion routes.
+type appRoute struct {
+	App string `json:"app"`
+	topology.RouteStatus
+}
+
+func routesCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{Use: "routes", Short: "List the URLs that the ingress serves, with their apps and certificates", Args: args(cobra.NoArgs)}
+	f := formatFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		apps, _, err := c.mesh().Stale().Apps(cmd.Context(), "")
+		if err != nil {
+			return err
+		}
+		list := []appRoute{}
+		for _, st := range apps {
+			for _, r := range st.Routes {
+				list = append(list, appRoute{st.App, r})
+			}
+		}
+		slices.SortFunc(list, func(a, b appRoute) int { return a.Compare(b.Route) })
+		switch {
+		case f.json():
+			return c.printJSON(list)
+		case len(list) == 0:
+			fmt.Fprintln(c.errs, `No app has a route; add route "app.example.com" {} to one.`)
+			return nil
+		}
+		t := newTable("URL", "APP", "PORT", "TLS", "UNTIL", "WHY")
+		t.whole = f.wide()
+		for _, r := range list {
+			t.row(r.URL, r.App, r.Port, r.TLS, orDash(certificateEnd(r.RouteStatus)), textfile.OneLine(r.Why))
+		}
+		c.printTable(t)
+		return nil
+	}
+	return cmd
+}
+
+// certificateEnd returns the last day of a route's certificate, or "" if it has none.
+func certificateEnd(r topology.RouteStatus) string {
+	if r.Until == 0 {
+		return ""
+	}
+	return time.Unix(r.Until, 0).UTC().Format(time.DateOnly)
+}
+
+// printRoutes prints the routes of an app for status.
+func printRoutes(out io.Writer, st topology.AppStatus) {
+	for _, r := range st.Routes {
+		line := fmt.Sprintf("Route: %s to port %s", r.URL, r.Port)
+		if r.Until != 0 {
+			line += "; certificate until " + certificateEnd(r)
+		} else if r.TLS != intent.TLSOff {
+			line += "; no certificate yet"
+		}
+		if r.Why != "" {
+			line += ": " + textfile.OneLine(r.Why)
+		}
+		fmt.Fprintln(out, line)
+	}
+}
+
+// printURLs prints the routes of ready apps. A route that cannot answer yet gets the cause.
+func printURLs(ctx context.Context, c *cli, apps []topology.AppStatus) {
+	apps, fault := c.mesh().AwaitRoutes(ctx, apps)
+	for _, st := range apps {
+		for _, r := range st.Routes {
+			switch {
+			case fault != nil:
+				fmt.Fprintf(c.out, "%s does not answer at %s yet: %s\n", st.App, r.URL, textfile.OneLine(fault.Error()))
+			case r.TLS != intent.TLSOff && r.Until == 0:
+				fmt.Fprintf(c.out, "%s has no certificate for %s yet: %s\n", st.App, r.URL, orElse(textfile.OneLine(r.Why), "the order is under way (ganglion routes)"))
+			case st.Ready > 0:
+				fmt.Fprintf(c.out, "%s answers at %s\n", st.App, r.URL)
+			}
+		}
+	}
+}
+
+func deleteIngress(ctx context.Context, c *cli, name string, yes bool) error {
+	if name != intent.IngressName {
+		return usagef("delete ingress %q: a mesh has one ingress; write %s", name, topology.IngressKey)
+	}
+	if err := c.confirm(yes, "delete "+topology.IngressKey, "Take the ingress back to its defaults, without its address? Routes stay."); err != nil {
+		return err
+	}
+	if err := c.mesh().DeleteIngress(ctx); err != nil {
+		return err
+	}
+	fmt.Fprintln(c.out, topology.IngressKey+": deleted")
+	return nil
+}
