@@ -12,7 +12,7 @@ type RolloutStarted struct {
 // RolloutProgressed: one more step of a rollout is done.
 type RolloutProgressed struct {
 	Version string `json:"version"`         // new version
-	Phase   string `json:"phase,omitempty"` // canary, rolling, beside, smoke or removing
+	Phase   string `json:"phase,omitempty"` // canary, rolling, beside, smoke, serving or removing
 	Updated int    `json:"updated"`         // copies that run it
 	Ready   int    `json:"ready"`           // of these, how many pass their checks
 	Want    int    `json:"want"`            // copies wanted in all

@@ -30,8 +30,16 @@ type App struct {
 	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for, or an app with a copy that is done
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 	Routed bool                   `json:"routed,omitempty"` // the app has routes, so its copies have Version
+	Trial  Trial                  `json:"trial,omitzero"`
 
 	Reach
+}
+
+// Trial is an attempt with a version whose requests the ingress hosts count. It is zero unless
+// topology.App.CountsErrors holds.
+type Trial struct {
+	Version string `json:"version"`
+	Started uint64 `json:"started"` // of the rollout
 }
 
 // Copy is a placed copy. Only a ready copy has Addr, and only a ready or an Unready one has Listening.
@@ -76,7 +84,7 @@ func (l Listening) equal(o Listening) bool {
 }
 
 func (a App) equal(o App) bool {
-	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
+	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
 		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 
@@ -144,6 +152,9 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		// of a rollback, has no job to wait for.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
+		if a.CountsErrors() {
+			entry.Trial = Trial{a.Version, a.Rollout.Started}
+		}
 		for _, p := range state.PlacementsOf(name) {
 			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
 				entry.Copies = append(entry.Copies, placed(p, entry.Routed, reports, previous))

@@ -12,6 +12,9 @@ func (c *copyPlan) observe() {
 	c.seen = c.known && c.obs.Generation == c.Generation
 	c.ready = c.host.fresh && c.seen && c.obs.Ready && !c.Stopped
 	c.settled = c.ready && c.obs.ReadyFor >= c.app.healthy
+	if c.app.traffic != nil && c.settled && c.Version == c.app.Version && !c.app.BlueGreen() {
+		c.settled = c.app.servedWell(c.obs.ReadyFor)
+	}
 	if c.done = !c.app.IsJob() && !c.Stopped && c.obs.Completed(c.Generation); c.done {
 		c.ready, c.settled = c.host.fresh, c.host.fresh
 	}

@@ -44,8 +44,9 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 	for name, o := range sim.obs.Hosts {
 		if responsive(o) { // ignore a slightly late report
 			o.ReportAge, o.Suspect, o.WellFor = 0, false, longAgo
-			sim.obs.Hosts[name] = o
 		}
+		o.Ingress = false // no update waits for its counts
+		sim.obs.Hosts[name] = o
 	}
 	return sim
 }

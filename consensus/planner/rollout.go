@@ -75,7 +75,12 @@ func (p *rolloutPlanner) watch(a *appPlan) {
 	if !a.changing() || a.Stopped || a.rollingBack() {
 		return // a rollback is never abandoned; wait for its copies
 	}
-	failing := false
+	failing := a.tooManyErrors()
+	if failing {
+		if p.fail(a, a.errorsFailure()); a.halted {
+			return
+		}
+	}
 	for _, c := range a.all() {
 		switch {
 		case c.outdated() || c.Stopped:
@@ -184,6 +189,12 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 		}
 	case topology.PhaseSmoke:
 		p.smoke(a)
+	case topology.PhaseServing:
+		if !a.secondSetProved() {
+			p.setPhase(a, topology.PhaseBeside) // the first set serves until the second one is whole again
+		} else if a.servedWell(longAgo) {
+			p.exchangeSets(a)
+		}
 	case topology.PhaseRemoving:
 		if len(a.surge) == 0 {
 			p.end(a)
@@ -203,10 +214,18 @@ func (p *rolloutPlanner) proved(a *appPlan) {
 		p.setPhase(a, topology.PhaseSmoke)
 		return
 	}
-	if !a.usesSecondSet() {
+	switch {
+	case !a.usesSecondSet():
 		p.end(a)
-		return
+	case a.LimitsErrors():
+		p.setPhase(a, topology.PhaseServing)
+	default:
+		p.exchangeSets(a)
 	}
+}
+
+// exchangeSets makes the second set the regular one, and its version stable.
+func (p *rolloutPlanner) exchangeSets(a *appPlan) {
 	r := a.Rollout
 	r.Phase, r.SmokeN, r.SmokeID, r.Waits = topology.PhaseRemoving, 0, 0, 0
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r, Flip: true})

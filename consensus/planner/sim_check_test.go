@@ -239,7 +239,7 @@ func (s *sim) checkBadVersions(c *Place) {
 			continue
 		}
 		switch a.Spec.Run.Env["GOES"] {
-		case "bad", "hang", "flap":
+		case "bad", "hang", "flap", "errs":
 		default:
 			continue
 		}

@@ -31,7 +31,7 @@ type trial struct {
 }
 
 // versions lists the versions to roll out, and whether each should succeed.
-var versions = map[string]bool{"well": true, "slow": true, "bad": false, "hang": false, "flap": false, "late": false, "dies": false}
+var versions = map[string]bool{"well": true, "slow": true, "bad": false, "hang": false, "flap": false, "late": false, "dies": false, "errs": false}
 
 func newTrial(t *testing.T, seed int, ends map[string]int) *trial {
 	tr := &trial{
@@ -61,6 +61,9 @@ func newTrial(t *testing.T, seed int, ends map[string]int) *trial {
 // bringOut applies the next version, waits for the end of the rollout, and checks the result.
 func (tr *trial) bringOut() {
 	goes := []string{"well", "well", "slow", "bad", "hang", "flap", "late", "dies"}[tr.rnd.IntN(8)]
+	if tr.ingress != nil && tr.rnd.IntN(2) == 0 {
+		goes = "errs"
+	}
 	a := tr.spec
 	u := &a.Update
 	u.Parallel, u.Canary = 1+tr.rnd.IntN(3), tr.rnd.IntN(3)

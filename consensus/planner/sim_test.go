@@ -36,6 +36,7 @@ type sim struct {
 	waits    map[uint64]int  // when any leader first saw each wait for room
 	data     *dataWatch      // nil: no app has volumes
 	groups   *groupWatch     // nil: no app is in a group
+	ingress  *simIngress     // nil: no app gets requests
 	lostWith map[string]bool // versions that a host had when it was missing
 	mistakes []string
 	log      []string
@@ -243,6 +244,9 @@ func (s *sim) observe() Observations {
 		if s.networks && name == hostWithoutNetwork {
 			o.NoNetwork = NoNetworkIPv6
 		}
+		if s.ingress != nil {
+			s.ingress.observe(s, h, &o)
+		}
 		o.Transfers = h.transfers()
 		o.WellFor = s.balance.wellFor(s, name, o)
 		obs.Hosts[name] = o
@@ -339,6 +343,9 @@ func (s *sim) tick() {
 	}
 	if s.groups != nil {
 		s.groups.work(s)
+	}
+	if s.ingress != nil {
+		s.ingress.work(s)
 	}
 	s.checkMesh()
 }

@@ -217,7 +217,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	case a.rollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failsVersion):
 		return topology.AppDegraded, a.rollingWhy(outdated, short) + "; copies of version " + a.Version + " fail too"
 	case a.changing() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
-		return topology.AppRolling, a.rollingWhy(outdated, short)
+		return topology.AppRolling, strings.TrimPrefix(a.rollingWhy(outdated, short)+a.countsWhy(), "; ")
 	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.all()) || outdated > 0:
 		return topology.AppDegraded, short
 	case a.changing():
@@ -247,6 +247,8 @@ func (a *appPlan) rollingWhy(outdated int, short string) string {
 		return fmt.Sprintf("a second set of %s proves the version", copiesText(len(a.surge), "copy", "copies"))
 	case topology.PhaseSmoke:
 		return "the smoke checks run"
+	case topology.PhaseServing:
+		return "the second set gets the requests; the first one stands by"
 	case topology.PhaseRemoving:
 		return "the second set has taken over; the first one is stopped"
 	}

@@ -70,6 +70,8 @@ type appPlan struct {
 	noRoom       bool        // no host takes a needed surge copy
 	want         int         // copies there should be, without surge copies
 
+	traffic *trialTraffic // nil: max_error_rate does not apply now
+
 	awaited   *appPlan // the job that must succeed before any copy gets the version
 	afterRead bool     // findAwaitedJob has seen the app
 
@@ -139,7 +141,7 @@ type copyPlan struct {
 	known   bool // its host reports it, of whatever generation
 	seen    bool // its host reports this generation
 	ready   bool
-	settled bool   // ready for healthy_for
+	settled bool   // ready for healthy_for; in a rolling trial, see servedWell too
 	done    bool   // it has exited with 0 under restart.on = "failure", and counts as settled
 	touched bool   // changed by this decision
 	spent   bool   // its run is over: it takes no room
@@ -189,7 +191,7 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		grace:    or(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
 		replace:  e.Spec.Disconnect.Policy != intent.DisconnectKeep,
 	}
-	a.frozen = v.obs.Freeze.Covers(e.Spec.Name)
+	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trafficOf(a)
 	if rule := e.Spec.Place.HostRule(); rule != "" {
 		a.unnamed = &fit{refused: rule}
 	}

@@ -40,6 +40,7 @@ const (
 	PhaseRolling  Phase = "rolling"  // the copies are changed, a few at a time
 	PhaseBeside   Phase = "beside"   // blue-green: a second set of copies has to prove the version
 	PhaseSmoke    Phase = "smoke"    // the copies are healthy, the smoke checks run
+	PhaseServing  Phase = "serving"  // blue-green with max_error_rate: the second set gets the requests, the first one stands by
 	PhaseRemoving Phase = "removing" // blue-green: the second set has taken over, the first one goes
 )
 

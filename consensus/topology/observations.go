@@ -97,6 +97,10 @@ type HostObs struct {
 	Checkpoints []CopyCheckpoint `json:"-"`
 	// Mirrors are those that the host holds.
 	Mirrors map[CopyKey]MirrorObs `json:"-"`
+	// Ingress reports whether its ingress answers.
+	Ingress bool `json:"-"`
+	// Trials holds the counts of its ingress for each app with App.CountsErrors.
+	Trials map[string]TrialObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
 	WellFor time.Duration

@@ -70,4 +70,7 @@ func runningReferrers(s *State) []string {
 
 // Standby reports whether a copy belongs to the idle set of a blue-green update, which gets no
 // requests.
-func (a App) Standby(p Placement) bool { return p.Surge && p.Relief == nil && a.BlueGreen() }
+func (a App) Standby(p Placement) bool {
+	secondServes := a.Rollout.Phase == PhaseServing && a.Rollout.Outcome == ""
+	return p.Surge != secondServes && p.Relief == nil && a.BlueGreen()
+}
