@@ -27,6 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/server"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/trials"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -102,6 +103,7 @@ type member struct {
 	names        *services.Replica
 	services     *services.Keeper
 	ingress      *ingress.Keeper
+	trials       *trials.Counter
 	leaseHolder  *leaseHolder
 	decommission *decommission
 	maintainer   *maintainer
@@ -199,7 +201,7 @@ func (m *member) run(ctx context.Context) error {
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
 			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
@@ -236,6 +238,7 @@ func (m *member) run(ctx context.Context) error {
 		{"service addresses", m.services.Run},
 		{"ingress", m.ingress.Run},
 		{"address of the ingress", m.followIngress},
+		{"requests to versions on trial", m.trials.Run},
 		{"decommission", m.decommission.run},
 		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},

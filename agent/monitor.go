@@ -68,7 +68,7 @@ func (o *monitor) Targets() []api.TargetGroup {
 	return nil
 }
 
-// Snapshot implements metrics.Host. It reads memory and the kernel's files, and sends nothing.
+// Snapshot implements metrics.Host. It asks no other host.
 func (o *monitor) Snapshot() *metrics.Snapshot {
 	m := o.member.Load()
 	if m == nil {
@@ -93,6 +93,7 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 			}
 		}
 	}
+	s.Traffic, _ = m.traffic(context.Background())   // the series pause while the ingress does not answer
 	s.Reflexes = reflexesOf(m.assignments.Current()) // last: the counts of all others are dropped
 	return s
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/agent/trials"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -34,6 +35,7 @@ type hostSurvey struct {
 	copies       *copies.Manager
 	services     *services.Keeper
 	ingress      *ingress.Keeper
+	trials       *trials.Counter
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	stored       *data.Meter
@@ -78,7 +80,7 @@ func (r *hostSurvey) report() api.Report {
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
 	rep.Maintenance = r.maintainer.report()
-	rep.Ingress = r.ingress.Report()
+	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()

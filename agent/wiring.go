@@ -109,6 +109,7 @@ func (m *member) openWork() error {
 		return err
 	}
 	m.paths, m.ingress = m.newPathGuard(), m.newIngress(directory)
+	m.trials = m.trialCounter(directory.Changed)
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
@@ -166,7 +167,7 @@ func (m *member) openAPI() {
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
-		Copies: m.copies, Usage: &m.usage, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Copies: m.copies, Usage: &m.usage, Traffic: m.traffic, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir,

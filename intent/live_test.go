@@ -26,7 +26,9 @@ func someView() ViewData {
 		},
 		Apps: map[string]AppData{"queue": {
 			Wanted: 3, Ready: 2, Rollout: "degraded", CPU: []Sample{{Value: 0.25}, {Value: 0.75}},
-			Metrics: map[string][]Sample{"jobs": {sample("h1", "b", 900, new(2.5)), sample("h2", "a", 12, nil), sample("h2", "b", 0, new(1.0))}},
+			Metrics:  map[string][]Sample{"jobs": {sample("h1", "b", 900, new(2.5)), sample("h2", "a", 12, nil), sample("h2", "b", 0, new(1.0))}},
+			Requests: []Sample{{Labels: map[string]string{"code": "2xx"}, Value: 9}, {Labels: map[string]string{"code": "5xx"}, Value: 1}},
+			Latency:  []Sample{{Labels: map[string]string{"percentile": "50"}, Value: 0.01}, {Labels: map[string]string{"percentile": "95"}, Value: 0.2}},
 		}},
 		Senses: map[string][]Sample{"heat": {sample("h1", "", 40, nil), {Labels: map[string]string{"host": "h2"}, Text: "cold"}}},
 	}
@@ -66,6 +68,9 @@ func TestViewReturnsAndNotesValues(t *testing.T) {
 		{func(v View) any { return queue(v).Metric("jobs").Where("tenant", "c").Sum() }, nil, jobs},
 		{func(v View) any { return queue(v).Metric("jobs").Labels("tenant") }, []string{"a", "b"}, jobs},
 		{func(v View) any { return queue(v).Rate("jobs").Sum() }, 3.5, Read{Topic: TopicRate, App: "queue", Name: "jobs"}},
+		{func(v View) any { return queue(v).Requests().Sum() }, 10.0, Read{Topic: TopicRequests, App: "queue"}},
+		{func(v View) any { return v.App("none").Requests().Sum() }, nil, Read{Topic: TopicRequests, App: "none"}},
+		{func(v View) any { return queue(v).Latency(P95).Max() }, 0.2, Read{Topic: TopicLatency, App: "queue"}},
 	} {
 		var got any
 		out, err := Eval(func(_ *Mesh, now View) { got = c.get(now) }, someView())

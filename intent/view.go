@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -173,6 +174,30 @@ func (a AppView) Rate(name string) Metric {
 	return m
 }
 
+// Requests returns the requests a second that reach the app through its routes. There is one value
+// for each label code from "1xx" to "5xx", also if it is zero.
+func (a AppView) Requests() Metric {
+	return Metric{e: a.e, read: Read{Topic: TopicRequests, App: a.Name}, samples: a.e.view.Apps[a.Name].Requests}
+}
+
+// Percentile is a share of the requests, in percent.
+type Percentile int
+
+// The percentiles that AppView.Latency knows.
+const (
+	P50 Percentile = 50
+	P90 Percentile = 90
+	P95 Percentile = 95
+	P99 Percentile = 99
+)
+
+// Latency returns one value: the seconds within which that share of the requests was answered. It is
+// missing while the app gets no requests.
+func (a AppView) Latency(p Percentile) Metric {
+	all := Metric{e: a.e, read: Read{Topic: TopicLatency, App: a.Name}, samples: a.e.view.Apps[a.Name].Latency}
+	return all.Where("percentile", strconv.Itoa(int(p)))
+}
+
 // Metric is a list of measured values. A Metric without any is missing.
 type Metric struct {
 	e       *evaluation
@@ -249,7 +274,9 @@ func (m Metric) reduce(how string, reduce func([]float64) float64) float64 {
 	switch m.read.Topic {
 	case TopicRate:
 		name = "rate of " + name
-	case TopicCPU, TopicMemory:
+	case TopicRequests:
+		name = "rate of requests to " + m.read.App
+	case TopicCPU, TopicMemory, TopicLatency:
 		name = string(m.read.Topic) + " of " + m.read.App
 	default:
 	}

@@ -52,10 +52,13 @@ type AppData struct {
 	CPU     []Sample            `json:"cpu,omitempty"`    // cores, for each ready copy
 	Memory  []Sample            `json:"memory,omitempty"` // bytes, for each ready copy
 	Metrics map[string][]Sample `json:"metrics,omitempty"`
+
+	Requests []Sample `json:"requests,omitempty"` // in a second, by the label code
+	Latency  []Sample `json:"latency,omitempty"`  // seconds, by the label percentile
 }
 
 // Sample is one measured value. Its labels are "host", for an app also "copy", and for a metric
-// also those of its series.
+// also those of its series. Requests and latency have only a label of their own.
 type Sample struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Value  float64           `json:"value"`
@@ -91,6 +94,9 @@ const (
 	TopicMemory  Topic = "memory"  // App
 	TopicMetric  Topic = "metric"  // App, Name
 	TopicRate    Topic = "rate"    // App, Name
+
+	TopicRequests Topic = "requests" // App
+	TopicLatency  Topic = "latency"  // App
 )
 
 // Read names a part of a view that a live program has used. The program runs again when that part
@@ -106,8 +112,11 @@ type Read struct {
 
 // Measured reports whether hosts collect the value only while some program reads it.
 func (r Read) Measured() bool {
-	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate
+	return r.Topic == TopicSense || r.Topic == TopicCPU || r.Topic == TopicMemory || r.Topic == TopicMetric || r.Topic == TopicRate || r.OfIngress()
 }
+
+// OfIngress reports whether the ingress hosts measure the value. It needs no ready copy.
+func (r Read) OfIngress() bool { return r.Topic == TopicRequests || r.Topic == TopicLatency }
 
 // String names the value, as in "metric jobs_waiting of app queue".
 func (r Read) String() string {
@@ -133,7 +142,7 @@ func (r Read) Validate() error { return CheckReads([]Read{r}) }
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
 func (r Read) check(f field) {
-	f.at("topic").word(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate")
+	f.at("topic").word(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
 	if r.Host != "" {
 		f.at("host").failIf(CheckName(r.Host))
 	}

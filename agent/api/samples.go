@@ -8,7 +8,7 @@ import (
 
 // SampleRequest is the body of POST /v1/local/samples.
 type SampleRequest struct {
-	// Reads have the topics sense, cpu, memory and metric. The host ignores others.
+	// Reads have the topics sense, cpu, memory, metric and requests. The host ignores others.
 	Reads []intent.Read `json:"reads"`
 	// KeepMS is how long the named senses keep running after this request.
 	KeepMS int64 `json:"keep_ms,omitempty"`
@@ -19,6 +19,9 @@ type Samples struct {
 	Host   string                 `json:"host,omitempty"`
 	Copies map[string]CopySamples `json:"copies,omitempty"` // the ready copies of the named apps, by id, as in "queue/0"
 	Senses map[string]SenseSample `json:"senses,omitempty"` // by name; a sense that awaits its first reading is left out
+
+	Traffic       []Traffic `json:"traffic,omitempty"`        // of the named apps
+	TrafficFailed string    `json:"traffic_failed,omitempty"` // why the ingress could not be read
 }
 
 // CopySamples is what a host has measured of one copy.

@@ -410,6 +410,8 @@ type Report struct {
 
 	Address *AddressReport `json:"address,omitempty"` // null: nothing keeps the host from holding the address of the ingress
 
+	Trials []TrialReport `json:"trials,omitempty"` // requests to versions on trial, by app
+
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths
 

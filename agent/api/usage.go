@@ -5,6 +5,8 @@ package api
 type HostUsage struct {
 	Host   string      `json:"host"`
 	Copies []CopyUsage `json:"copies"` // those that run
+	// Traffic is empty unless the ingress of the host answers. It then has an entry for each app with a route.
+	Traffic []Traffic `json:"traffic,omitempty"`
 }
 
 // CopyUsage is the consumption of all processes of one copy.

@@ -193,6 +193,7 @@ func sameReport(a, b api.Report) bool {
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		slices.Equal(a.Paths, b.Paths) &&
+		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
 			y.ReadyMS, y.AgeMS, y.UnreadyMS, y.BestMS = 0, 0, 0, 0
@@ -421,6 +422,13 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		}
 		m.Why, m.Backup.Why, m.Backup.Snapshot = topology.Clip(m.Why), topology.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
 		ho.Mirrors[m.Copy] = m
+	}
+	ho.Ingress = r.Ingress != nil && r.Ingress.Ready
+	for _, t := range r.Trials {
+		if ho.Trials == nil {
+			ho.Trials = make(map[string]topology.TrialObs)
+		}
+		ho.Trials[t.App] = t.Obs(age)
 	}
 	ho.Copies = make(map[topology.CopyKey]topology.CopyObs, len(r.Copies))
 	for _, c := range r.Copies {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -34,6 +35,9 @@ const (
 	copyStart
 	copyCPU
 	copyMemory
+
+	requests
+	requestDuration
 
 	mirrorLate
 	mirrorTaken
@@ -86,6 +90,9 @@ var families = [...]struct {
 	copyStart:    {"ganglion_copy_start_time_seconds", gauge, []string{"app", "copy"}, "Unix time at which the running copy started."},
 	copyCPU:      {"ganglion_copy_cpu_seconds_total", counter, []string{"app", "copy"}, "CPU time of all processes of the copy."},
 	copyMemory:   {"ganglion_copy_memory_bytes", gauge, []string{"app", "copy"}, "Memory of all processes of the copy."},
+
+	requests:        {"ganglion_ingress_requests_total", counter, []string{"app", "version", "code"}, "Requests that the ingress of this host has answered."},
+	requestDuration: {name: "ganglion_ingress_request_duration_seconds", labels: []string{"app", "version"}, help: "Duration of those requests."}, // a histogram
 
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
@@ -159,6 +166,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	for _, one := range s.Copies {
 		collectCopy(put, one)
 	}
+	for _, t := range s.Traffic {
+		c.collectTraffic(ch, put, t)
+	}
 	if s.Mesh != nil {
 		collectMesh(put, s.Mesh)
 	}
@@ -196,6 +206,24 @@ func collectCopy(put sink, c Copy) {
 		put(copyCPU, c.CPUSeconds, labels...)
 		put(copyMemory, float64(c.Memory), labels...)
 	}
+}
+
+func (c *collector) collectTraffic(ch chan<- prometheus.Metric, put sink, t api.Traffic) {
+	for code, n := range t.Codes {
+		put(requests, float64(n), t.App, t.Version, strconv.Itoa(code))
+	}
+	if t.Timed == 0 {
+		return
+	}
+	buckets := make(map[float64]uint64, len(t.Durations))
+	for _, b := range t.Durations {
+		buckets[b.LE] = b.Count
+	}
+	m, err := prometheus.NewConstHistogram(c.descs[requestDuration], t.Timed, t.Seconds, buckets, t.App, t.Version)
+	if err != nil {
+		m = prometheus.NewInvalidMetric(c.descs[requestDuration], err)
+	}
+	ch <- m
 }
 
 func collectMesh(put sink, m *Mesh) {

@@ -64,6 +64,10 @@ func leading() *Snapshot {
 			{App: "web", N: 1, Restarts: 7},
 		},
 		Leases: map[string]time.Duration{"db": 8 * time.Second}, Reflexes: []Reflex{{"web", "leak"}, {"web", "leak"}, {"", "disk"}},
+		Traffic: []api.Traffic{
+			{App: "web", Version: "v1", Codes: map[int]uint64{200: 9, 502: 1}, Durations: []api.Bucket{{LE: 0.1, Count: 8}}, Timed: 10, Seconds: 1.5},
+			{App: "idle"},
+		},
 		FrozenApps: 2, CertExpires: time.Unix(9000, 0), UnsentEvents: 3, Slowdown: 1,
 	}
 }

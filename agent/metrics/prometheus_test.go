@@ -97,8 +97,8 @@ func loopback6() string {
 	return "[::1]"
 }
 
-// checkDashboard runs every query of the dashboard. Each must have a result, except that of
-// leases: agents in a test's process can run no singleton.
+// checkDashboard runs every query of the dashboard. Each must have a result, except those of
+// leases and requests: agents in a test's process can run no singleton and no ingress.
 func checkDashboard(t *testing.T, p prometheus) {
 	var dashboard struct {
 		Panels []struct {
@@ -114,7 +114,7 @@ func checkDashboard(t *testing.T, p prometheus) {
 		for _, target := range panel.Targets {
 			waittest.For(t, "panel "+panel.Title, func() error {
 				series, err := p.query(variables.Replace(target.Expr))
-				if err == nil && len(series) == 0 && panel.Title != "Lease time left" {
+				if err == nil && len(series) == 0 && panel.Title != "Lease time left" && !strings.HasPrefix(panel.Title, "Requests") {
 					err = fmt.Errorf("%s has no result", target.Expr)
 				}
 				return err

@@ -19,6 +19,7 @@ type Snapshot struct {
 	Copies   []Copy
 	Leases   map[string]time.Duration // time left, by app
 	Reflexes []Reflex
+	Traffic  []api.Traffic // of this host's ingress
 
 	Frozen       bool // the whole mesh
 	FrozenApps   int  // by name

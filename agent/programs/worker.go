@@ -275,7 +275,9 @@ func (w *worker) awaited(obs topology.Observations, rights topology.Rights) (rea
 	for _, r := range permitted(w.last.Output.Reads, rights) {
 		since, known := before[r]
 		if _, declared := state.Sense(r.Name); !known {
-			if r.Topic == intent.TopicSense && !declared || r.Topic != intent.TopicSense && !ready()[r.App] {
+			app, _ := state.App(r.App)
+			routed := r.OfIngress() && len(app.Spec.Routes) > 0
+			if r.Topic == intent.TopicSense && !declared || r.Topic != intent.TopicSense && !routed && !ready()[r.App] {
 				continue
 			}
 			since = time.Now()

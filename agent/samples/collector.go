@@ -133,6 +133,8 @@ func locate(reads []intent.Read, state *topology.State, obs topology.Observation
 			continue
 		case read.Topic == intent.TopicSense:
 			list, reason = senseSources(read, state, obs)
+		case read.OfIngress():
+			list, reason = trafficSources(read, state, obs)
 		default:
 			list, reason = appSources(read, state, ready()[read.App])
 		}

@@ -19,7 +19,7 @@ const (
 	mebibyte  = 1 << 20
 )
 
-// source is one value at one place: a sense on a host, or a metric, the CPU or the memory of a copy.
+// source is one value at one place: a sense or an app's traffic on a host, or a metric, the CPU or the memory of a copy.
 type source struct {
 	read   intent.Read // as the host is asked: without Host, and a metric in place of its rate
 	host   string
@@ -47,6 +47,7 @@ type reading struct {
 	samples []intent.Sample
 	empty   string             // why there are no samples
 	points  map[string][]point // the recent values of each series, if rated
+	traffic trafficWindow
 }
 
 type point struct {
@@ -65,6 +66,11 @@ func (r *reading) record(answer api.Samples, err error, now time.Time, span time
 		r.failure = fmt.Sprintf("host %s runs an earlier release; upgrade it", r.host)
 	case err != nil, cmp.Or(answer.Host, r.host) != r.host: // another host may have taken over the address
 		r.failure = fmt.Sprintf("host %s does not answer", r.host)
+	case topic == intent.TopicRequests && answer.TrafficFailed != "":
+		r.failure = fmt.Sprintf("the ingress on %s: %s", r.host, answer.TrafficFailed)
+	case topic == intent.TopicRequests:
+		r.recordTraffic(answer.Traffic, now, now.Add(-span))
+		return
 	case topic == intent.TopicSense && !sensed:
 		r.failure = fmt.Sprintf("%s has no reading yet", r.source)
 	case topic == intent.TopicSense && sense.Failed != "":
@@ -128,15 +134,17 @@ func extend(points []point, p point, oldest time.Time) (_ []point, rate *float64
 		points = points[1:]
 	}
 	points = append(points, p)
-	exact := (p.value - points[0].value) / p.at.Sub(points[0].at).Seconds() // NaN with one point
-	if rounded, err := strconv.ParseFloat(strconv.FormatFloat(exact, 'g', 4, 64), 64); err == nil && finite(rounded) {
-		rate = &rounded
+	if growth := rounded((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); finite(growth) { // NaN with one point
+		rate = &growth
 	}
 	return points, rate
 }
 
 // combine returns the value of a read, or why it is missing. Readings before oldest are stale.
 func combine(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
+	if read.OfIngress() {
+		return combineTraffic(read, sources, readings, oldest)
+	}
 	found, rated := false, false
 	for _, from := range sources {
 		r := readings[from]

@@ -1,5 +1,5 @@
-// Package samples measures the values that live programs read: metrics, CPU and memory of apps,
-// and the senses of users. A Sampler measures on each host, and only on request. A Collector asks
+// Package samples measures the values that live programs read: metrics, CPU, memory and requests of
+// apps, and the senses of users. A Sampler measures on each host, and only on request. A Collector asks
 // the hosts from the leader and keeps their readings.
 package samples
 
@@ -21,6 +21,7 @@ type Sampler struct {
 	Assignments func() topology.HostAssignments
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
+	Traffic     func(context.Context) ([]api.Traffic, error) // of the ingress
 	// Senses returns the readings of senses, and keeps those senses running for a time.
 	Senses func(names []string, keep time.Duration) map[string]api.SenseSample
 }
@@ -28,7 +29,7 @@ type Sampler struct {
 // Sample measures what req names. It returns within about scrapeTimeout.
 func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples {
 	var senses []string
-	metrics, metered := map[string][]string{}, map[string]bool{} // by app
+	metrics, metered, routed := map[string][]string{}, map[string]bool{}, map[string]bool{} // by app
 	for _, r := range req.Reads {
 		switch r.Topic {
 		case intent.TopicSense:
@@ -37,6 +38,8 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 			metered[r.App] = true
 		case intent.TopicMetric:
 			metrics[r.App] = append(metrics[r.App], r.Name)
+		case intent.TopicRequests:
+			routed[r.App] = true
 		default:
 		}
 	}
@@ -60,6 +63,14 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 	addrs := slices.Compact([]string{s.HostAddr(), "127.0.0.1", "::1"}) // as checks try them
 	var mu sync.Mutex
 	var scraping sync.WaitGroup
+	if len(routed) > 0 {
+		scraping.Go(func() {
+			all, err := s.Traffic(ctx)
+			if out.Traffic = slices.DeleteFunc(all, func(t api.Traffic) bool { return !routed[t.App] }); err != nil {
+				out.TrafficFailed = err.Error()
+			}
+		})
+	}
 	for _, r := range reports {
 		app := r.ID.App
 		if !r.Ready || !metered[app] && metrics[app] == nil {

@@ -135,7 +135,7 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/reach", readMesh, to.here(local.getReach))
 	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, to.here(local.postLocalVerb))
 
-	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage}
+	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage, traffic: cfg.Traffic}
 	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
 	s.mux.HandleFunc("GET /v1/local/usage", readAny, to.here(usage.getLocalUsage))
 	samples := &samplesAPI{host: cfg.Mesh.Self.Name, sample: cfg.Sample}

@@ -182,6 +182,7 @@ func visibleData(r *http.Request, list []topology.AppData) []topology.AppData {
 
 func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
 	u.Copies = visible(r, u.Copies, func(c api.CopyUsage) string { return c.ID })
+	u.Traffic = visible(r, u.Traffic, func(t api.Traffic) string { return t.App })
 	return u
 }
 

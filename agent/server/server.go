@@ -55,6 +55,7 @@ type Config struct {
 
 	Copies    Copies
 	Usage     Usage
+	Traffic   func(context.Context) ([]api.Traffic, error)         // of this host's ingress
 	Sample    func(context.Context, api.SampleRequest) api.Samples // measures for live programs
 	Outputs   *output.Store                                        // nil: the driver keeps no output
 	Data      *data.Keeper

@@ -18,22 +18,25 @@ const (
 	usageAtOnce  = 32              // hosts that are asked at the same time
 )
 
-// usageAPI answers with the CPU time and the memory of copies. It needs no leader.
+// usageAPI answers with the CPU time and the memory of copies, and the traffic of the ingress. It
+// needs no leader.
 type usageAPI struct {
-	self   *mesh.Self
-	pool   *gossip.Pool
-	links  *mesh.Links
-	copies Copies
-	usage  Usage
+	self    *mesh.Self
+	pool    *gossip.Pool
+	links   *mesh.Links
+	copies  Copies
+	usage   Usage
+	traffic func(context.Context) ([]api.Traffic, error)
 }
 
-func (s *usageAPI) local() api.HostUsage {
-	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports())}
+func (s *usageAPI) local(ctx context.Context) api.HostUsage {
+	traffic, _ := s.traffic(ctx) // the status names an ingress that does not answer
+	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports()), Traffic: traffic}
 }
 
 // getLocalUsage measures the copies of this host.
 func (s *usageAPI) getLocalUsage(r *http.Request, _ []byte) (any, error) {
-	return visibleUsage(r, s.local()), nil
+	return visibleUsage(r, s.local(r.Context())), nil
 }
 
 // getUsage asks every host that gossip calls alive.
@@ -48,7 +51,7 @@ func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 	for _, host := range missing {
 		w.Header().Add(api.HeaderMissing, host)
 	}
-	all = append(all, s.local())
+	all = append(all, s.local(r.Context()))
 	for i, u := range all {
 		all[i] = visibleUsage(r, u)
 	}

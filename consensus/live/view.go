@@ -52,8 +52,8 @@ func View(src Source) intent.ViewData {
 	return view
 }
 
-// AddTo puts the values into a view. Those of an app without a ready copy, and those of a lost
-// host, stay out.
+// AddTo puts the values into a view. Those of the copies of an app without a ready one, and those of
+// a lost host, stay out.
 func (m Measured) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}
 	for r, samples := range m { // reads of one series have the same samples
@@ -82,7 +82,7 @@ func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) 
 		return
 	}
 	app, ok := view.Apps[r.App]
-	if !ok || app.Ready == 0 {
+	if !ok || app.Ready == 0 && !r.OfIngress() {
 		return
 	}
 	if app.Metrics == nil {
@@ -94,6 +94,10 @@ func addMeasured(view *intent.ViewData, r intent.Read, samples []intent.Sample) 
 		app.CPU = samples
 	case r.Topic == intent.TopicMemory:
 		app.Memory = samples
+	case r.Topic == intent.TopicRequests:
+		app.Requests = samples
+	case r.Topic == intent.TopicLatency:
+		app.Latency = samples
 	case r.Topic == intent.TopicRate || app.Metrics[r.Name] == nil:
 		app.Metrics[r.Name] = samples
 	}
@@ -188,6 +192,10 @@ func withAppValue(to, from intent.AppData, r intent.Read, read map[intent.Read]b
 		to.CPU = from.CPU
 	case intent.TopicMemory:
 		to.Memory = from.Memory
+	case intent.TopicRequests:
+		to.Requests = from.Requests
+	case intent.TopicLatency:
+		to.Latency = from.Latency
 	case intent.TopicMetric, intent.TopicRate:
 		samples := slices.Clone(from.Metrics[r.Name])
 		for i := range samples {

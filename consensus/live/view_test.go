@@ -29,9 +29,11 @@ func TestViewHasStatesAndKeepsToRights(t *testing.T) {
 		{Topic: intent.TopicSense, Name: "s"}:             {on("h1"), on("h3")},
 		{Topic: intent.TopicSense, Name: "s", Host: "h1"}: {on("h1")},
 		{Topic: intent.TopicCPU, App: "mine"}:             {on("h1")},
+		{Topic: intent.TopicRequests, App: "mine"}:        {{Value: 7}}, // needs no ready copy
+		{Topic: intent.TopicRequests, App: "other"}:       {{Value: 8}},
 	}.AddTo(&view)
 	got := fmt.Sprint(view.Hosts, view.Apps, len(view.Senses["s"]))
-	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[] <nil>}] map[mine:{2 0 pending [] [] map[]}] 1"; got != want {
+	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[] <nil>}] map[mine:{2 0 pending [] [] map[] [{map[] 7 <nil> }] []}] 1"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -50,6 +52,7 @@ func randomView(rng *rand.Rand) intent.ViewData {
 		}
 		view.Apps[name] = intent.AppData{
 			Wanted: rng.IntN(2), Ready: rng.IntN(2), Rollout: fmt.Sprint(rng.IntN(2)), CPU: sample(name), Memory: sample(name), Metrics: map[string][]intent.Sample{"m": sample(name)},
+			Requests: []intent.Sample{{Value: 3}}, Latency: []intent.Sample{{Labels: map[string]string{"percentile": "95"}, Value: 0.1}},
 		}
 		view.Senses["s"] = append(view.Senses["s"], sample(name)...)
 	}
@@ -79,6 +82,8 @@ var calls = []func(intent.View) any{
 	func(v intent.View) any { return v.App("x").Metric("m").Sum() },
 	func(v intent.View) any { return v.App("x").Rate("m").Sum() },
 	func(v intent.View) any { return v.App("x").Metric("m").Samples() },
+	func(v intent.View) any { return v.App("x").Requests().Sum() },
+	func(v intent.View) any { return v.App("y").Latency(intent.P95).Max() },
 	func(v intent.View) any {
 		var out []any
 		for _, h := range v.Hosts() {

@@ -28,6 +28,7 @@ type App struct {
 	Usage
 	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
+	Traffic string  `json:"traffic,omitempty"` // of an app with routes, in words
 	Copies  []Copy  `json:"copies"`
 }
 
@@ -87,6 +88,7 @@ func (v Verdicts) apps(now time.Time) []App {
 				a.Address.URL = st.Routes[0].URL
 			}
 		}
+		a.Traffic = in.Traffic[st.App]
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			if cs.Network == intent.NetworkOwn {

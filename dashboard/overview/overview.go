@@ -23,6 +23,7 @@ type Input struct {
 	Fault *Fault
 
 	Usage   map[Place]Usage
+	Traffic map[string]string    // by app; see TrafficRates
 	Outputs map[Failure][]string // the last lines of output
 	Risks   *Risks               // nil: not known yet
 	History *History

@@ -40,8 +40,8 @@ func (w *watcher) followEvents(ctx context.Context) {
 	}
 }
 
-// followUsage reads the CPU time and memory of the copies. The second reading comes early,
-// because a rate needs two.
+// followUsage reads the CPU time and memory of the copies, and the traffic. The second reading
+// comes early, because a rate needs two.
 func (w *watcher) followUsage(ctx context.Context) {
 	var before []api.HostUsage
 	var then time.Time
@@ -50,8 +50,8 @@ func (w *watcher) followUsage(ctx context.Context) {
 		at := time.Now()
 		now, _ := w.client.Usage(reading) // an agent of an earlier release has no usage
 		cancel()
-		rates := overview.Rates(before, now, at.Sub(then))
-		w.update(func(in *overview.Input) { in.Usage = rates })
+		rates, traffic := overview.Rates(before, now, at.Sub(then)), overview.TrafficRates(before, now, at.Sub(then))
+		w.update(func(in *overview.Input) { in.Usage, in.Traffic = rates, traffic })
 		if before, then = now, at; !pause.For(ctx, wait) {
 			return
 		}

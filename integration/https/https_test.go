@@ -28,6 +28,9 @@ func TestMain(m *testing.M) {
 	if greeting := os.Getenv("HTTPS_TEST_GREETING"); greeting != "" {
 		panic(http.ListenAndServe(":"+os.Getenv("PORT_HTTP"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
+			if greeting == broken && r.URL.Path == "/page" {
+				w.WriteHeader(http.StatusInternalServerError)
+			}
 			fmt.Fprintf(w, "%s from %s/%s", greeting, os.Getenv("GANGLION_APP"), os.Getenv("GANGLION_COPY"))
 		})))
 	}

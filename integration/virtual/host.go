@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -255,6 +256,9 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	if maintain := h.mesh.cfg.Maintain; maintain != nil {
 		step := func(_ context.Context, order topology.MaintenanceOrder) error { return maintain(h.Name, order) }
 		cfg.AllowReboot, cfg.AllowUpgrade, cfg.Seams.Reboot, cfg.Seams.Upgrade = true, true, step, step
+	}
+	if count := h.mesh.cfg.Traffic; count != nil {
+		cfg.Seams.Traffic = func(t proxy.Table) []proxy.Traffic { return count(h.Name, t) }
 	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
 		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }

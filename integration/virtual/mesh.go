@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -59,9 +60,10 @@ type Config struct {
 
 	// Live holds the highest count of each app that a live program declares (S5).
 	Live map[string]int
-	// RunProgram and Sample are the agent.Seams of a host; each may be nil.
+	// RunProgram, Sample and Traffic are the agent.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req api.SampleRequest) api.Samples
+	Traffic    func(host string, table proxy.Table) []proxy.Traffic
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
 	Maintain func(host string, order topology.MaintenanceOrder) error
 	// Fault is the agent.Seams.Fault of all hosts. It is also called with "start" and the

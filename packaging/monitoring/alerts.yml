@@ -175,6 +175,17 @@ groups:
         annotations:
           summary: '{{ $labels.app }}/{{ $labels.copy }} restarts often. See: ganglion logs {{ $labels.app }}'
 
+      - alert: GanglionRequestsFailing
+        expr: |
+          sum by (mesh, app) (rate(ganglion_ingress_requests_total{code=~"5.."}[5m]))
+          > 0.05 * sum by (mesh, app) (rate(ganglion_ingress_requests_total[5m]))
+          and sum by (mesh, app) (increase(ganglion_ingress_requests_total{code=~"5.."}[5m])) >= 5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'More than 5 % of the requests to {{ $labels.app }} end with status 5xx. See: ganglion logs {{ $labels.app }}'
+
       - alert: GanglionReflexFailing
         expr: sum by (mesh, host, app, reflex) (increase(ganglion_reflex_firings_total{outcome="failed"}[15m])) > 0
         labels:

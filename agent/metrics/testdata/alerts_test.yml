@@ -248,3 +248,18 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, host: h1, severity: warning}
             exp_annotations: {summary: 'The certificate of h1 expires within 30 days.'}
+  - name: requests fail over all hosts and versions; a low share and a single error are quiet
+    interval: 1m
+    input_series:
+      - {series: 'ganglion_ingress_requests_total{mesh="m", host="h1", app="web", version="a", code="200"}', values: '0+90x10'}
+      - {series: 'ganglion_ingress_requests_total{mesh="m", host="h2", app="web", version="b", code="502"}', values: '0+10x10'}
+      - {series: 'ganglion_ingress_requests_total{mesh="m", host="h1", app="api", version="a", code="200"}', values: '0+990x10'}
+      - {series: 'ganglion_ingress_requests_total{mesh="m", host="h1", app="api", version="a", code="500"}', values: '0+10x10'}
+      - {series: 'ganglion_ingress_requests_total{mesh="m", host="h1", app="rare", version="a", code="500"}', values: '0+0.5x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: GanglionRequestsFailing}
+      - eval_time: 8m
+        alertname: GanglionRequestsFailing
+        exp_alerts:
+          - exp_labels: {mesh: m, app: web, severity: warning}
+            exp_annotations: {summary: 'More than 5 % of the requests to web end with status 5xx. See: ganglion logs web'}

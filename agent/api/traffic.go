@@ -1,0 +1,137 @@
+package api
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// Traffic counts the requests that the ingress of one host has answered for a version of an app.
+// The counts may begin again at 0 when the ingress restarts.
+type Traffic struct {
+	App     string         `json:"app"`
+	Version string         `json:"version,omitempty"` // empty: no copy was asked
+	Codes   map[int]uint64 `json:"codes"`             // requests by status
+	// Durations is a histogram without its last, unbounded bucket.
+	Durations []Bucket `json:"durations,omitempty"`
+	Timed     uint64   `json:"timed"`   // the requests in the histogram
+	Seconds   float64  `json:"seconds"` // the sum of their durations
+}
+
+// Bucket counts the requests that took at most LE seconds.
+type Bucket struct {
+	LE    float64 `json:"le"`
+	Count uint64  `json:"count"`
+}
+
+// Requests returns the number of all requests.
+func (t Traffic) Requests() (n uint64) {
+	for _, count := range t.Codes {
+		n += count
+	}
+	return n
+}
+
+// Class returns the number of requests whose status begins with a digit.
+func (t Traffic) Class(digit int) (n uint64) {
+	for code, count := range t.Codes {
+		if code/100 == digit {
+			n += count
+		}
+	}
+	return n
+}
+
+// Errors returns the number of requests with status 5xx.
+func (t Traffic) Errors() uint64 { return t.Class(5) }
+
+// Quantile estimates the duration in seconds within which a share q of the requests ended, as
+// Prometheus does. It returns false if there were none.
+func (t Traffic) Quantile(q float64) (seconds float64, ok bool) {
+	if t.Timed == 0 || len(t.Durations) == 0 {
+		return 0, false
+	}
+	rank, below := q*float64(t.Timed), Bucket{}
+	for _, b := range t.Durations {
+		if b.Count > below.Count && float64(b.Count) >= rank {
+			return below.LE + (b.LE-below.LE)*(rank-float64(below.Count))/float64(b.Count-below.Count), true
+		}
+		below = b
+	}
+	return below.LE, true
+}
+
+// Plus returns t with the counts of o added. Of two histograms with different bounds it keeps that of t.
+func (t Traffic) Plus(o Traffic) Traffic {
+	codes := make(map[int]uint64, len(t.Codes))
+	maps.Copy(codes, t.Codes)
+	for code, n := range o.Codes {
+		codes[code] += n
+	}
+	switch t.Codes = codes; {
+	case t.Durations == nil:
+		t.Durations, t.Timed, t.Seconds = o.Durations, o.Timed, o.Seconds
+	case slices.EqualFunc(t.Durations, o.Durations, func(a, b Bucket) bool { return a.LE == b.LE }):
+		t.Durations, t.Timed, t.Seconds = slices.Clone(t.Durations), t.Timed+o.Timed, t.Seconds+o.Seconds
+		for i, b := range o.Durations {
+			t.Durations[i].Count += b.Count
+		}
+	}
+	return t
+}
+
+// since returns the requests after an earlier reading. If a count has fallen, all of t is new.
+func (t Traffic) since(before Traffic) Traffic {
+	d := t
+	d.Codes, d.Durations, d.Timed, d.Seconds = maps.Clone(t.Codes), slices.Clone(t.Durations), t.Timed-before.Timed, t.Seconds-before.Seconds
+	if t.Timed < before.Timed {
+		return t
+	}
+	for code, n := range before.Codes {
+		if d.Codes[code] < n {
+			return t
+		} else if n > 0 {
+			d.Codes[code] -= n
+		}
+	}
+	for i, b := range before.Durations {
+		if i >= len(d.Durations) || d.Durations[i].LE != b.LE || d.Durations[i].Count < b.Count {
+			return t
+		}
+		d.Durations[i].Count -= b.Count
+	}
+	return d
+}
+
+// TrafficSince returns the requests between two readings of one host, for each entry of now.
+func TrafficSince(before, now []Traffic) []Traffic {
+	earlier := make(map[[2]string]Traffic, len(before))
+	for _, t := range before {
+		earlier[[2]string{t.App, t.Version}] = t
+	}
+	out := make([]Traffic, len(now))
+	for i, t := range now {
+		out[i] = t.since(earlier[[2]string{t.App, t.Version}])
+	}
+	return out
+}
+
+// TrialReport is the wire form of a topology.TrialObs.
+type TrialReport struct {
+	App       string `json:"app"`
+	Started   uint64 `json:"started"`
+	Requests  uint64 `json:"requests"`
+	Errors    uint64 `json:"errors"`
+	CountedMS int64  `json:"counted_ms"`
+	AgeMS     int64  `json:"age_ms"`
+}
+
+// Obs returns the observation, given the time since the report arrived.
+func (r TrialReport) Obs(age time.Duration) topology.TrialObs {
+	return topology.TrialObs{
+		Started: r.Started, Requests: r.Requests, Errors: r.Errors,
+		Counted: time.Duration(r.CountedMS) * time.Millisecond, Age: time.Duration(r.AgeMS)*time.Millisecond + age,
+	}
+}

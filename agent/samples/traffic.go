@@ -1,0 +1,104 @@
+package samples
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// trafficSources returns the ingress hosts. One reading serves both the requests and the latency.
+func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
+	switch app, ok := state.App(read.App); {
+	case !ok:
+		return nil, "there is no app " + read.App
+	case len(app.Spec.Routes) == 0:
+		return nil, fmt.Sprintf("app %s has no route", read.App)
+	}
+	for host := range state.EachHost() {
+		if o := obs.Hosts[host.Name]; o.Alive && o.Ingress {
+			list = append(list, source{read: intent.Read{Topic: intent.TopicRequests, App: read.App}, host: host.Name})
+		}
+	}
+	if len(list) == 0 {
+		return nil, "no host has a working ingress"
+	}
+	return list, ""
+}
+
+// trafficWindow holds the recent requests to an app through one host.
+type trafficWindow struct {
+	last  []api.Traffic
+	steps []trafficStep
+}
+
+// trafficStep holds the requests between two readings.
+type trafficStep struct {
+	from time.Time
+	api.Traffic
+}
+
+// recordTraffic takes the reading of an ingress, and keeps the steps since oldest.
+func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
+	var own []api.Traffic
+	for _, t := range all {
+		if t.App == r.read.App {
+			own = append(own, t)
+		}
+	}
+	w, step := &r.traffic, trafficStep{from: r.at}
+	for _, t := range api.TrafficSince(w.last, own) {
+		step.Traffic = step.Plus(t)
+	}
+	w.last, w.steps, r.at = own, append(w.steps, step), now
+	for len(w.steps) > maxPoints || len(w.steps) > 0 && w.steps[0].from.Before(oldest) {
+		w.steps = w.steps[1:]
+	}
+}
+
+// combineTraffic is combine for the requests or the latency of an app, over all ingress hosts.
+func combineTraffic(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
+	var all api.Traffic
+	var rates [6]float64 // by the first digit of the status
+	for _, from := range sources {
+		r := readings[from]
+		if r.at.Before(oldest) {
+			return nil, cmp.Or(r.failure, fmt.Sprintf("host %s is yet to be asked", r.host))
+		}
+		if len(r.traffic.steps) == 0 {
+			return nil, fmt.Sprintf("the ingress on %s needs a second reading", r.host)
+		}
+		var one api.Traffic
+		for _, step := range r.traffic.steps {
+			one = one.Plus(step.Traffic)
+		}
+		for digit := range rates {
+			rates[digit] += float64(one.Class(digit)) / r.at.Sub(r.traffic.steps[0].from).Seconds()
+		}
+		all = all.Plus(one)
+	}
+	if read.Topic == intent.TopicRequests {
+		for digit := 1; digit < len(rates); digit++ {
+			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: rounded(rates[digit])})
+		}
+		return list, ""
+	}
+	for _, p := range []intent.Percentile{intent.P50, intent.P90, intent.P95, intent.P99} {
+		seconds, ok := all.Quantile(float64(p) / 100)
+		if !ok {
+			return nil, fmt.Sprintf("app %s has had no request lately", read.App)
+		}
+		list = append(list, intent.Sample{Labels: map[string]string{"percentile": strconv.Itoa(int(p))}, Value: rounded(seconds)})
+	}
+	return list, ""
+}
+
+// rounded returns x with four significant digits.
+func rounded(x float64) float64 {
+	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'g', 4, 64), 64) // parses NaN and infinities too
+	return x
+}

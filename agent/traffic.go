@@ -1,0 +1,65 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/trials"
+	"github.com/ganglion-mesh/ganglion/internal/notify"
+)
+
+// trafficTimeout bounds a reading of the ingress, so that one that hangs delays no scrape for long.
+const trafficTimeout = time.Second
+
+// traffic reads the counts of this host's ingress, if it has one. It adds an empty entry for each
+// routed app without a request, so that readers can distinguish an idle app from an unknown one.
+func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
+	order := m.assignments.Current().Ingress
+	if order == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, trafficTimeout)
+	defer cancel()
+	counted, err := m.ingress.Traffic(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list, listed := make([]api.Traffic, 0, len(counted)), map[string]bool{}
+	for _, t := range counted {
+		list, listed[t.App] = append(list, wireTraffic(t)), true
+	}
+	for _, r := range order.Routes {
+		if !listed[r.App] {
+			list, listed[r.App] = append(list, api.Traffic{App: r.App, Codes: map[int]uint64{}}), true
+		}
+	}
+	return list, nil
+}
+
+func wireTraffic(t proxy.Traffic) api.Traffic {
+	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum}
+	for i, n := range t.Durations.Counts {
+		if out.Timed += n; i < len(proxy.Bounds) {
+			out.Durations = append(out.Durations, api.Bucket{LE: proxy.Bounds[i].Seconds(), Count: out.Timed})
+		}
+	}
+	return out
+}
+
+// trialCounter returns the counter of the requests to versions on trial. changed is that of the
+// services.Directory, which follows both the names table and the assignments.
+func (m *member) trialCounter(changed func() <-chan struct{}) *trials.Counter {
+	return &trials.Counter{
+		Apps: func() map[string]names.App {
+			if m.assignments.Current().Ingress == nil {
+				return nil
+			}
+			return m.names.Table().Apps
+		},
+		Changed: changed, Read: m.traffic, Counted: func() { notify.Send(m.reportNow) },
+		Every: func() time.Duration { return m.membership().Pace.Heartbeat() / 2 },
+	}
+}
