@@ -110,7 +110,9 @@ type Seams struct {
 	Interfaces addresses.Kernel
 	// HostStops reports whether the host shuts down, in place of PID 1.
 	HostStops func() bool
-	NoNATS    bool // no embedded server and no publisher
+	// AgentStops reports whether the agent is stopped and not restarted, in place of PID 1.
+	AgentStops func() bool
+	NoNATS     bool // no embedded server and no publisher
 	// NoWatch polls files instead of watching them, and turns the disk watch off. Virtual time
 	// stands still while a goroutine waits for the kernel.
 	NoWatch bool

@@ -143,6 +143,7 @@ func (r *reporter) followGossip() bool {
 // report is dropped: the next one replaces it.
 func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.Duration, ok bool) {
 	r.seq++
+	leaving := r.survey.shutdown.leaving.Load() // before the survey
 	rep, made := r.survey.report(), time.Now()
 	rep.Seq, rep.EveryMS = r.seq, r.mesh.Pace.Stretch(mesh.ReportEvery).Milliseconds()
 	rep.Keys = r.keys.Report()
@@ -174,7 +175,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	if !ack.Relayed {
 		r.checkClock(ack.Clock)
 	}
-	r.survey.shutdown.reported.Store(rep.Kernel == "")
+	r.survey.shutdown.reported.Store(leaving)
 	r.keys.Acknowledged(ack)
 	r.held(ack.Holder)
 	if ack.Paths != nil {

@@ -27,7 +27,8 @@ const (
 )
 
 // shutdown gives the leases of singletons and addresses back when the agent ends because its
-// host shuts down. If only the agent ends, it does nothing.
+// host shuts down. If the agent alone is stopped, it gives the addresses back, because they would
+// soon expire. At a restart it does nothing.
 type shutdown struct {
 	cfg         *Config
 	assignments *assignmentStore
@@ -39,6 +40,7 @@ type shutdown struct {
 	log         *slog.Logger
 
 	begun    atomic.Bool // the host takes no new lease
+	leaving  atomic.Bool // the host wants no address
 	reported atomic.Bool // a leader knows that
 }
 
@@ -47,24 +49,49 @@ func (s *shutdown) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
 	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
-	if len(assigned()) == 0 && !s.addresses.Any() || !s.hostStops(ctx) {
+	if len(assigned()) == 0 && !s.addresses.Any() {
 		return nil
 	}
-	s.begun.Store(true)
-	s.addresses.Halt()
-	s.copies.HaltSingletons()
-	notify.Send(s.reportNow)
-	inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
-	if s.await(ctx, shutdownStop, inUse) && s.await(ctx, shutdownReport, assigned) {
-		s.log.Info("this host shuts down, and has given its leases back")
-	} else {
-		s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
+	switch {
+	case s.ask(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
+		s.begun.Store(true)
+		s.haltAddresses()
+		s.copies.HaltSingletons()
+		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
+		if s.await(ctx, shutdownStop, inUse) && s.await(ctx, shutdownReport, assigned) {
+			s.log.Info("this host shuts down, and has given its leases back")
+		} else {
+			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
+		}
+	case s.addresses.Any() && !s.anyFrozen() && s.ask(ctx, s.cfg.Seams.AgentStops, pid1.UnitStops):
+		s.haltAddresses()
+		s.await(ctx, shutdownReport, func() []topology.HeldLease {
+			return slices.DeleteFunc(slices.Clone(assigned()), func(l topology.HeldLease) bool { return !topology.IsAddress(l.App) })
+		})
+	default:
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownMove)
 	defer cancel()
-	for (!s.reported.Load() || s.moving()) && pause.For(ctx, shutdownPoll) {
+	for !s.reported.Load() || s.moving() {
+		if !pause.For(ctx, shutdownPoll) {
+			break
+		}
 	}
 	return nil
+}
+
+// anyFrozen reports whether a freeze might keep all hosts from claiming an address again.
+func (s *shutdown) anyFrozen() bool {
+	return s.frozen("").Frozen || slices.ContainsFunc(s.assignments.Current().Assignments, func(a topology.Assignment) bool {
+		return s.frozen(a.Placement.App).Frozen
+	})
+}
+
+func (s *shutdown) haltAddresses() {
+	s.addresses.Halt()
+	s.leaving.Store(true)
+	notify.Send(s.reportNow)
 }
 
 // moving reports whether this host leads, and an address has a new lease that has yet to be renewed.
@@ -88,19 +115,19 @@ func (s *shutdown) await(ctx context.Context, longest time.Duration, list func()
 	return true
 }
 
-// hostStops reports whether the host reboots or powers off. Only systemd can say so.
-func (s *shutdown) hostStops(ctx context.Context) bool {
-	if stops := s.cfg.Seams.HostStops; stops != nil {
-		return stops()
+// ask asks PID 1, or the seam in its place, why the agent ends. Only systemd can say so.
+func (s *shutdown) ask(ctx context.Context, seam func() bool, question func(context.Context) (bool, error)) bool {
+	if seam != nil {
+		return seam()
 	}
 	if !isPID1Systemd() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownAsk)
 	defer cancel()
-	stops, err := pid1.Stopping(ctx)
+	stops, err := question(ctx)
 	if err != nil {
-		s.log.Debug("ask whether the host shuts down", "error", err)
+		s.log.Debug("ask why the agent ends", "error", err)
 	}
 	return stops
 }

@@ -130,8 +130,8 @@ func (k *Keeper) Set(sl topology.HostAssignments) {
 	ring(k.news)
 }
 
-// Halt gives up every address for the rest of this agent's life, because the host shuts down.
-// It does not block.
+// Halt gives up every address for the rest of this agent's life, because the host shuts down or the
+// agent is stopped. It does not block.
 func (k *Keeper) Halt() {
 	k.state.mu.Lock()
 	defer k.state.mu.Unlock()

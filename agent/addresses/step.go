@@ -61,7 +61,7 @@ func (k *Keeper) tend(h *holding) bool {
 	case h.ending:
 		why = "it could not be removed before"
 	case halted && !lingers:
-		why = "this host shuts down"
+		why = "this host or its agent shuts down"
 	case away && !lingers:
 		why = "this host is being emptied"
 	case h.missing != nil:

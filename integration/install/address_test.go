@@ -79,12 +79,24 @@ func TestAddressOverShutdownsAndBoots(t *testing.T) {
 	}
 
 	s.awaitSpareHosts()
+	from := s.awaitServed(frontAddresses[0], nil)
+	from.must("systemctl", "restart", "ganglion")
+	if s.awaitSpareHosts(); s.awaitServed(frontAddresses[0], nil) != from {
+		t.Error("a restart of the agent has moved the address")
+	}
+	begun := time.Now()
+	from.must("systemctl", "--no-block", "stop", "ganglion")
+	s.awaitServed(frontAddresses[0], from)
+	s.within(10*time.Second, begun, frontAddresses[0]+" after a stop of the agent")
+	from.must("sh", "-c", "systemctl stop ganglion; systemctl start ganglion")
+
+	s.awaitSpareHosts()
 	nspawn.CutPower(s, s.hosts[0].Host, s.hosts[1].Host, s.hosts[2].Host)
 	for _, h := range s.hosts {
 		s.unplug(h)
 		s.sh("ip -n $0 address flush dev eth0 dynamic", h.Netns) // the network of a host outlasts its power
 	}
-	begun := time.Now()
+	begun = time.Now()
 	for _, h := range s.hosts {
 		s.powerOn(h)
 	}

@@ -326,7 +326,7 @@ func (f *fleet) plainReboot() {
 		return nil
 	})
 	f.bootNext()
-	if log := from.must("journalctl", "--unit=ganglion", "--output=cat"); !strings.Contains(log, `why="this host shuts down"`) {
+	if log := from.must("journalctl", "--unit=ganglion", "--output=cat"); !strings.Contains(log, `why="this host or its agent shuts down"`) {
 		f.Errorf("%s did not give the address back:\n%s", from.Name, log)
 	}
 }

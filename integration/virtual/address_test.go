@@ -117,6 +117,29 @@ func TestAddressMovesAtAShutdown(t *testing.T) {
 	})
 }
 
+// An agent that is stopped before its host shuts down gives the address back, and leaves its singleton.
+func TestAddressMovesWhenItsAgentIsStopped(t *testing.T) {
+	eachClaimant(t, 3, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {
+		db := singleton("db")
+		db.Place.Host = holder.Name
+		m.Apply(db)
+		m.AwaitReady(20*time.Second, "db", 1)
+		before := m.History().Running("db")
+		if _, moved := during(m, func() { holder.StopForLong(); Sleep(time.Second); holder.Start() }); moved == 0 || moved > 2*time.Second {
+			t.Errorf("moved after %s", moved)
+		}
+		if after := m.History().Running("db"); fmt.Sprint(after) != fmt.Sprint(before) {
+			t.Errorf("the singleton was %v and is %v", before, after)
+		}
+		holder = m.Holder(frontAddress)
+		post(m, "/v1/freeze", nil, api.FreezeRequest{})
+		awaitFrozen(m, 10*time.Second, 3, m.Hosts...)
+		if gap, moved := during(m, func() { holder.StopForLong(); holder.Start() }); gap > 0 || moved > 0 {
+			t.Errorf("in a freeze: on no host for %s, moved after %s", gap, moved)
+		}
+	})
+}
+
 // A host that has just shut down still looks alive, and must not get the address.
 func TestAddressAvoidsAHostThatHasShutDown(t *testing.T) {
 	eachClaimant(t, 5, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {

@@ -58,6 +58,7 @@ type life struct {
 	driver *lifeDriver
 	done   chan struct{} // closed when it has ended
 	stops  atomic.Bool   // the host shuts down
+	stays  atomic.Bool   // the agent is stopped, and stays so
 	asked  bool          // the agent was asked to stop
 	mu     sync.Mutex
 
@@ -244,7 +245,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Serve:     h.mesh.freshness.serve,
 			Lead:      func(leads bool) { h.mesh.ledger.leads(h.Name, leads) },
 			BootClock: h.bootClock(),
-			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load,
+			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
 			Interfaces: lifeInterfaces{h.links, l.driver.gone},
 
 			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
@@ -300,6 +301,13 @@ func (h *Host) Stop() {
 	h.life.ask()
 	h.ended()
 	h.mesh.ledger.trouble(h.Name, "", agentDown)
+}
+
+// StopForLong is Stop for an agent that knows that no restart follows.
+func (h *Host) StopForLong() {
+	h.mesh.t.Helper()
+	h.life.stays.Store(true)
+	h.Stop()
 }
 
 // ShutDown switches the host off in order: its agent ends first, and knows why.

@@ -95,3 +95,32 @@ func Stopping(ctx context.Context) (bool, error) {
 	}
 	return state == "stopping", nil
 }
+
+// UnitStops reports whether the unit of this process is being stopped, as opposed to restarted.
+func UnitStops(ctx context.Context) (bool, error) {
+	c, err := Dial(ctx, Socket)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	if err := c.Greet(ctx); err != nil {
+		return false, err
+	}
+	var unit dbus.ObjectPath
+	var job struct {
+		ID   uint32 // 0: the unit has no job
+		Path dbus.ObjectPath
+	}
+	var kind string
+	err = c.Object(Name, Manager).CallWithContext(ctx, OfManager+"GetUnitByPID", 0, uint32(os.Getpid())).Store(&unit)
+	if err == nil {
+		err = c.Object(Name, unit).CallWithContext(ctx, Properties+"Get", 0, Unit, "Job").Store(&job)
+	}
+	if err == nil && job.ID != 0 {
+		err = c.Object(Name, job.Path).CallWithContext(ctx, Properties+"Get", 0, Name+".Job", "JobType").Store(&kind)
+	}
+	if err != nil {
+		return false, fmt.Errorf("read the job of this unit: %w", err)
+	}
+	return kind == "stop", nil
+}
