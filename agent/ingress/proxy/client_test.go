@@ -117,6 +117,8 @@ func TestClientThatDoesNotReadIsCut(t *testing.T) {
 		cut := make(chan struct{})
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, _ *http.Request) {
 			defer close(cut)
+			// Without a length, a timer of ReverseProxy may wait for a mutex, and virtual time stands still.
+			w.Header().Set("Content-Length", "1000000000")
 			io.Copy(w, zeros{})
 		})))
 		resp, err := c.Get("http://web.test/")
