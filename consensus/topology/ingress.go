@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -104,7 +103,7 @@ func routeStatus(s *State, r intent.Route) RouteStatus {
 	}
 	host := r.Name
 	if port != usual {
-		host = net.JoinHostPort(host, strconv.Itoa(port))
+		host += ":" + strconv.Itoa(port)
 	}
 	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}
 }
