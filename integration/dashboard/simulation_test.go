@@ -32,6 +32,7 @@ type simulation struct {
 	apps    []topology.AppStatus
 	writes  []string
 	version int
+	served  uint64 // requests to app-0; each reading adds some
 	changed chan struct{}
 }
 
@@ -126,6 +127,11 @@ func (s *simulation) answer(w http.ResponseWriter, r *http.Request) {
 		out.Encode(s.apps)
 	case "events":
 		s.replay(out)
+	case "usage":
+		s.served += 100
+		out.Encode([]api.HostUsage{{Host: "h1", Traffic: []api.Traffic{{
+			App: "app-0", Codes: map[int]uint64{200: s.served / 100 * 98, 500: s.served / 50}, Durations: []api.Bucket{{LE: 0.1, Count: s.served}}, Timed: s.served,
+		}}}})
 	case "logs":
 		out.Encode(api.LogChunk{Copy: "app-0/0", Data: hostile + "\n"})
 	case "apps":

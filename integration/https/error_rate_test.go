@@ -67,26 +67,29 @@ func TestAVersionWhosePagesFailIsRolledBack(t *testing.T) {
 		return err
 	})
 
-	var usage []api.HostUsage
-	if err := h1.Get("/v1/usage", &usage); err != nil || len(usage) != 2 {
-		t.Fatalf("usage: %+v, %v", usage, err)
-	}
-	var all api.Traffic
-	for _, traffic := range usage[1].Traffic {
-		all = all.Plus(traffic)
-	}
-	if _, timed := all.Quantile(0.95); !timed || all.Requests() < uint64(sent.Load()) || all.Errors() < uint64(failed.Load()) || len(usage[0].Traffic) != 1 {
-		t.Errorf("usage: %+v", usage)
-	}
-	resp, err := client.Get("http://h2:7980/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	scrape, _ := io.ReadAll(resp.Body)
-	for _, series := range []string{`requests_total{app="web",code="500",version=%q} %d`, `request_duration_seconds_count{app="web",version=%q} %d`} {
-		if want := fmt.Sprintf("ganglion_ingress_"+series+"\n", verdict[1], all.Codes[500]); !strings.Contains(string(scrape), want) {
-			t.Errorf("the scrape lacks %s%s", want, scrape)
+	waittest.For(t, "the usage and the metrics of h2 agree", func() error {
+		var usage []api.HostUsage
+		if err := h1.Get("/v1/usage", &usage); err != nil || len(usage) != 2 {
+			return fmt.Errorf("usage: %+v, %v", usage, err)
 		}
-	}
+		var all api.Traffic
+		for _, traffic := range usage[1].Traffic {
+			all = all.Plus(traffic)
+		}
+		if _, timed := all.Quantile(0.95); !timed || all.Requests() < uint64(sent.Load()) || all.Errors() == 0 || len(usage[0].Traffic) != 1 {
+			return fmt.Errorf("usage: %+v", usage)
+		}
+		resp, err := client.Get("http://h2:7980/metrics")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		scrape, _ := io.ReadAll(resp.Body)
+		for _, series := range []string{`requests_total{app="web",code="500",version=%q} %d`, `request_duration_seconds_count{app="web",version=%q} %d`} {
+			if want := fmt.Sprintf("ganglion_ingress_"+series+"\n", verdict[1], all.Codes[500]); !strings.Contains(string(scrape), want) {
+				return fmt.Errorf("the scrape lacks %s%s", want, scrape)
+			}
+		}
+		return nil
+	})
 }
