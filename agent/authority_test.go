@@ -189,6 +189,8 @@ var endpoints = []struct {
 	{"POST /v1/live/{set}/runs/{run}/replay", "/v1/live/none/runs/last/replay", nil, anyMember},
 	{"POST /v1/live-plan", "", api.LivePlanRequest{}, anyMember},
 	{"POST /v1/measure", "", []string{}, anyMember},
+	{"GET /v1/ca", "", nil, anyMember},
+	{"POST /v1/certificates/renew", "", api.RenewRequest{Names: []string{"none"}}, anyMember},
 	{"GET /v1/secrets", "", nil, anyMember},
 	{"POST /v1/secrets/{name}", "/v1/secrets/none", api.SetSecretRequest{}, anyMember},
 	{"POST /v1/secret-rollout", "", api.SecretRolloutRequest{Names: []string{"none"}}, anyMember},

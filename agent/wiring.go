@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/backups"
+	"github.com/ganglion-mesh/ganglion/agent/certificates"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
@@ -91,6 +92,7 @@ func (m *member) openWork() error {
 			var chores sync.WaitGroup
 			defer chores.Wait()
 			chores.Go(func() { m.backups.Lead(ctx, node) })
+			chores.Go(func() { certificates.Lead(ctx, m.certificatesConfig(), node) })
 			m.programs.Lead(ctx, node)
 		},
 	})

@@ -182,7 +182,7 @@ func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) err
 		for i, a := range r.restore.Apps {
 			r.restore.Apps[i].Homes = assumedHomes(a, last)
 		}
-		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(r.restore.Secrets)
+		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(topology.SecretsOf(r.saved).OfUsers())
 		apps = r.restore.Into(present).Apps
 	}
 	for _, a := range apps {

@@ -22,7 +22,7 @@ ganglion.<mesh>.reflex.<rule>.<host>.{fired,observed,suppressed,cleared,staged,r
 ganglion.<mesh>.leader.<host>.{elected,lost}
 ganglion.<mesh>.intent.<name>.{applied,removed}
 ganglion.<mesh>.freeze.<host>.{frozen,thawed}
-ganglion.<mesh>.mesh.<setting>.{changed,missed}
+ganglion.<mesh>.mesh.<setting>.{changed,missed,certificate_issued,certificate_failed}
 `
 
 func TestCatalogueIsWhatWasPromised(t *testing.T) {

@@ -65,5 +65,8 @@ func (IntentRemoved) EventType() string { return "intent.removed" }
 func (MeshChanged) EventType() string { return "mesh.changed" }
 func (MeshMissed) EventType() string  { return "mesh.missed" }
 
+func (MeshCertificateIssued) EventType() string { return "mesh.certificate_issued" }
+func (MeshCertificateFailed) EventType() string { return "mesh.certificate_failed" }
+
 func (FreezeFrozen) EventType() string { return "freeze.frozen" }
 func (FreezeThawed) EventType() string { return "freeze.thawed" }

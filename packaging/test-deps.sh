@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
-# registry, what users sign packages with, restic and an S3 server; with the argument
+# registry, what users sign packages with, restic, an S3 server and an ACME authority; with the argument
 # "bench" also the supervisors, the container runtime, rsync and the proxies, which benchmarks are
 # set beside; with "qemu" also the emulator; with "docker" also dockerd.
 # Does nothing where it may not, or where everything is there; the tests
@@ -12,7 +12,7 @@ want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap system
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
 want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
 want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3 buildah:buildah"
-want="$want curl:curl"
+want="$want curl:curl certutil:libnss3-tools"
 /usr/bin/python3 -c 'import grpc' 2>/dev/null || want="$want python3-grpcio:python3-grpcio"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
@@ -26,6 +26,12 @@ minio=$(cd "$(dirname "$0")/.." && pwd)/bin/minio
 if [ $# = 0 ] && [ ! -x "$minio/bin/minio" ] && ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
 	micromamba create -y -q -p "$minio" -c conda-forge minio-server >/dev/null ||
 		echo "test-deps: could not install minio-server; the tests that need it will skip" >&2
+fi
+# The ACME authority of agent/certificates/pebbletest. Debian's is too old to advise on renewals.
+pebble=$(dirname "$minio")/pebble
+if [ $# = 0 ] && [ ! -x "$pebble/pebble" ]; then
+	GOBIN=$pebble go install github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 ||
+		echo "test-deps: could not install pebble; the tests that need it will skip" >&2
 fi
 missing=
 for pair in $want; do

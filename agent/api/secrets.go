@@ -17,6 +17,7 @@ type Secret struct {
 	Earlier   []EarlierValue `json:"earlier,omitempty"`
 
 	BackupTargets []string `json:"backup_targets,omitempty"` // those that use its current value
+	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
 	OfSet string    `json:"of_set,omitempty"` // the set whose apply has brought its current value
 	Until time.Time `json:"until,omitzero"`   // when it goes, if it is of a set and nothing uses it

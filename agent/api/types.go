@@ -345,6 +345,10 @@ type Removal struct {
 	Secrets []SeenSecret `json:"secrets,omitempty"`
 	// WithData names, by secret of Secrets, its apps that have volumes. Their data may depend on the value.
 	WithData map[string][]string `json:"with_data,omitempty"`
+	// Certificates is set if the host could read the keys of certificates that the mesh got.
+	// CertificateKeys is set if it could read the key of the ACME account or of the mesh's authority.
+	Certificates    bool `json:"certificates,omitempty"`
+	CertificateKeys bool `json:"certificate_keys,omitempty"`
 }
 
 // Why is the answer of GET /v1/why/{name}: the events that led to the current state.

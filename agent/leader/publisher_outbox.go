@@ -77,6 +77,8 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 		return copySubject(topology.CopyKey{App: f.Run.App}), t.runEvent(*f.Run)
 	case f.Host != nil:
 		return events.HostSubject(f.Host.Name), t.hostEvent(f)
+	case f.Certificate != nil:
+		return events.MeshSubject("certificate"), certificateEvent(*f.Certificate)
 	case f.Maintenance != nil:
 		return events.HostSubject(f.Maintenance.Host), maintenanceEvent(*f.Maintenance, f.By)
 	case f.Removed.Left && !f.Removed.Lost():
@@ -84,6 +86,13 @@ func (t *publisher) event(f topology.Fact, state *topology.State) (subject strin
 	}
 	proved, unproved := mesh.Proofs(*f.Removed)
 	return events.HostSubject(f.Removed.Name), events.HostRemoved{By: f.By, ID: f.Removed.ID, Proved: proved, Unproved: unproved}
+}
+
+func certificateEvent(f topology.CertificateFact) events.Payload {
+	if f.Why != "" {
+		return events.MeshCertificateFailed{Name: f.Name, Reason: f.Why}
+	}
+	return events.MeshCertificateIssued{Name: f.Name, Issuer: f.Issuer, Until: time.Unix(f.Until, 0).UTC().Format(time.RFC3339)}
 }
 
 func maintenanceEvent(f topology.MaintenanceFact, by string) events.Payload {

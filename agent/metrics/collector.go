@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // family identifies a metric in the table families.
@@ -39,6 +40,8 @@ const (
 	requests
 	requestDuration
 
+	routeCertEnds
+	routeCertFails
 	mirrorLate
 	mirrorTaken
 	backupLate
@@ -97,7 +100,9 @@ var families = [...]struct {
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
 
-	addressHeld: {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
+	addressHeld:    {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
+	routeCertEnds:  {"ganglion_route_certificate_expiry_timestamp_seconds", gauge, []string{"name"}, "Unix time at which the certificate of the name ends; 0 if it has none."},
+	routeCertFails: {"ganglion_route_certificate_failing", gauge, []string{"name"}, "1 if the last attempt to get or check a certificate for the name has failed."},
 
 	mirrorLate:  {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
 	mirrorTaken: {"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time up to which the newest mirror on another host has all writes of the copy."},
@@ -242,6 +247,7 @@ func collectMesh(put sink, m *Mesh) {
 			put(choreDone, float64(c.Done.Unix()), c.Target, string(c.Kind))
 		}
 	}
+	collectCertificates(put, m.Apps)
 	for set, held := range m.LiveHeld {
 		put(liveHeld, oneIf(held), set)
 	}
@@ -259,6 +265,19 @@ func collectMesh(put sink, m *Mesh) {
 			put(appRollout, 1, a.App, "running")
 		default:
 			put(appRollout, 1, a.App, string(a.Rollout.Outcome))
+		}
+	}
+}
+
+func collectCertificates(put sink, apps []topology.AppStatus) {
+	seen := map[string]bool{}
+	for _, a := range apps {
+		for _, r := range a.Routes {
+			if r.TLS != intent.TLSOff && !seen[r.Name] {
+				seen[r.Name] = true
+				put(routeCertEnds, float64(r.Until), r.Name)
+				put(routeCertFails, oneIf(r.Failing != 0), r.Name)
+			}
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // fakeHost is in a mesh if it has a snapshot.
@@ -56,7 +57,10 @@ func leading() *Snapshot {
 					{Copy: "db/1", Mirror: &topology.MirrorStatus{Late: true}, Backup: &topology.BackupStatus{}},
 					{Copy: "db/2"},
 				}},
-				{App: "web", State: topology.AppDegraded, Want: 2, Ready: 1, Rollout: topology.Rollout{Outcome: topology.OutcomeDone}},
+				{App: "web", State: topology.AppDegraded, Want: 2, Ready: 1, Rollout: topology.Rollout{Outcome: topology.OutcomeDone}, Routes: []topology.RouteStatus{
+					{Route: intent.Route{Name: "a.example.com"}, Until: 3000}, {Route: intent.Route{Name: "a.example.com", Path: "/api"}, Until: 3000},
+					{Route: intent.Route{Name: "b.example.com"}, Why: "port 80 is closed", Failing: 1}, {Route: intent.Route{Name: "plain.example.com", TLS: intent.TLSOff}},
+				}},
 			},
 		},
 		Copies: []Copy{

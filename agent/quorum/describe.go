@@ -43,7 +43,7 @@ func (r *Recoverer) describe(before, after *topology.State, c topology.QuorumRec
 			plan.Leases, plan.LeaseWaitMS = append(plan.Leases, l.App), l.Timers.Grace.Milliseconds()
 		}
 	}
-	for _, x := range topology.SecretsOf(after).All() {
+	for _, x := range topology.SecretsOf(after).OfUsers() {
 		if v, _ := x.Value(x.Current); !r.cfg.Vault.Readable(v) {
 			plan.LostSecrets = append(plan.LostSecrets, x.Name)
 		}

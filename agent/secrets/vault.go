@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -28,12 +27,12 @@ type Vault struct {
 	cfg     VaultConfig
 	keys    *keyFile
 	added   chan struct{} // cap 1: a key has arrived
-	sealing sync.Mutex    // held while a key is chosen or made
+	sealing chan struct{} // cap 1: held while a key is chosen or made
 }
 
 // OpenVault loads the keys of this host. It starts nothing.
 func OpenVault(cfg VaultConfig) (*Vault, error) {
-	v := &Vault{cfg: cfg, keys: &keyFile{dir: cfg.Dir}, added: make(chan struct{}, 1)}
+	v := &Vault{cfg: cfg, keys: &keyFile{dir: cfg.Dir}, added: make(chan struct{}, 1), sealing: make(chan struct{}, 1)}
 	return v, v.keys.load(cfg.Logger)
 }
 
@@ -51,13 +50,18 @@ func (v *Vault) Readable(value topology.SecretValue) bool {
 	return find(v.keys.all(), value.Key) != nil
 }
 
+// Lost reports whether no Raft server has the wrapping key with this id.
+func (v *Vault) Lost(ctx context.Context, id string) bool {
+	return id == "" || IsLost(v.Fetch(ctx, []string{id}))
+}
+
 // Sealer encrypts values with a key that a majority of the voters has stored.
 type Sealer struct{ key key }
 
 // Sealer returns the sealer of the leader. It makes the mesh's first key.
 func (v *Vault) Sealer(ctx context.Context, state *topology.State) (Sealer, error) {
-	v.sealing.Lock()
-	defer v.sealing.Unlock()
+	v.sealing <- struct{}{}
+	defer func() { <-v.sealing }()
 	if len(v.keys.all()) == 0 {
 		_ = v.Fetch(ctx, topology.SecretsOf(state).Keys()) // new values need no old key
 	}

@@ -148,30 +148,34 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	out.Done, out.Revision = true, res.Revision
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
 	if node := s.raft.Node(); node != nil {
-		out.Secrets, out.WithData = seenSecrets(node.State(), rm.ID)
+		addSeenSecrets(&out, node.State())
 	}
 	return out, nil
 }
 
-// seenSecrets returns the secrets that a removed host could read, as far as they still exist, and
+// addSeenSecrets adds the secrets that a removed host could read, as far as they still exist, and
 // for each the apps with volumes that use it.
-func seenSecrets(state *topology.State, hostID string) (seen []api.SeenSecret, withData map[string][]string) {
-	r, _ := state.Revoked(hostID)
-	withData = map[string][]string{}
+func addSeenSecrets(out *api.Removal, state *topology.State) {
+	r, _ := state.Revoked(out.ID)
+	out.WithData = map[string][]string{}
 	for a := range state.AppEntries() {
 		for name := range a.Spec.Secrets { // order does not matter
 			if a.KeepsData() && slices.Contains(r.Secrets, name) {
-				withData[name] = append(withData[name], a.Spec.Name)
+				out.WithData[name] = append(out.WithData[name], a.Spec.Name)
 			}
 		}
 	}
 	for _, name := range r.Secrets {
-		if x, ok := topology.SecretsOf(state).Get(name); ok {
+		switch x, ok := topology.SecretsOf(state).Get(name); {
+		case name == topology.PairSecrets:
+			out.Certificates = true
+		case topology.OwnSecret(name):
+			out.CertificateKeys = true
+		case ok:
 			v, _ := x.Value(x.Current)
-			seen = append(seen, api.SeenSecret{Name: name, Generated: v.Generated})
+			out.Secrets = append(out.Secrets, api.SeenSecret{Name: name, Generated: v.Generated})
 		}
 	}
-	return seen, withData
 }
 
 // removedBefore answers for a host that is off the roster already, so that asking twice is harmless.
@@ -181,7 +185,7 @@ func removedBefore(state *topology.State, name string) (any, error) {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
-	out.Secrets, out.WithData = seenSecrets(state, r.ID)
+	addSeenSecrets(&out, state)
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }

@@ -68,6 +68,9 @@ func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
 	s.mux.HandleFunc("POST /v1/secret-values", asAgent, to.here(secrets.postValues))
 	s.mux.HandleFunc("POST /v1/secret-keys", asAgent, to.here(secrets.postKeys))
 	s.mux.HandleFunc("POST /v1/secret-keys/fetch", asAgent, to.here(secrets.postFetchKeys))
+	certificates := &certificatesAPI{raft: cfg.Mesh.Raft}
+	s.mux.HandleFunc("GET /v1/ca", readAny, to.atLeader(certificates.getCA))
+	s.mux.HandleFunc("POST /v1/certificates/renew", writeMesh, to.atLeader(certificates.postRenew))
 	return secrets
 }
 

@@ -33,7 +33,7 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 		return nil, err
 	}
 	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
-	for _, x := range topology.SecretsOf(state).All() {
+	for _, x := range topology.SecretsOf(state).OfUsers() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(), Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{}}
 		if line.OfSet = x.Owner(); x.Until != 0 {
@@ -50,7 +50,7 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 		if !rights.Scoped() {
-			line.BackupTargets = topology.TargetsUsing(state, x.Name)
+			line.BackupTargets, line.DNSHook = topology.TargetsUsing(state, x.Name), topology.HookUses(state, x.Name)
 		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
 			out = append(out, line)

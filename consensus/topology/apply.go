@@ -103,6 +103,7 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := editors.ingress.follow(s, c); r != nil {
 		return refuse(r)
 	}
+	editors.certificates.follow(c)
 	editors.oneOffs.follow()
 	if t.changed {
 		facts := factBuilder{before: s, state: t.state, tx: t}
@@ -154,6 +155,8 @@ type editors struct {
 
 	maintenance *maintenanceEditor
 	oneOffs     *oneOffEditor
+
+	certificates *certificateEditor
 }
 
 func newEditors(t *txn) *editors {
@@ -168,6 +171,7 @@ func newEditors(t *txn) *editors {
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
 	ed.targets = &targetEditor{t.state, t}
+	ed.certificates = &certificateEditor{t.state, t}
 	ed.ingress = &ingressEditor{t.state, t}
 	ed.stages = &stageEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
@@ -181,7 +185,7 @@ func newEditors(t *txn) *editors {
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
 	ed.secrets = &secretEditor{t.state, t, ed.apps, ed.targets}
 	ed.programs = &programEditor{t.state, t, ed.apps}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress}
+	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress, ed.certificates}
 	return ed
 }
 
@@ -294,6 +298,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.programs.set(*c.SetProgram)
 	case c.DeleteTarget != nil:
 		return ed.targets.delete(*c.DeleteTarget)
+	case c.PutCertificates != nil:
+		return ed.certificates.put(*c.PutCertificates)
 	case c.DeleteIngress != nil:
 		return ed.ingress.delete()
 	case c.RecordChore != nil:

@@ -65,6 +65,7 @@ type Command struct {
 	BeginOneOff      *OneOff           `json:"begin_one_off,omitempty"`
 	EndOneOff        *EndOneOff        `json:"end_one_off,omitempty"`
 	DeleteIngress    *DeleteIngress    `json:"delete_ingress,omitempty"`
+	PutCertificates  *PutCertificates  `json:"put_certificates,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

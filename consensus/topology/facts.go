@@ -15,6 +15,8 @@ const (
 	SettingEra          = "era"    // changes in a recovery of the quorum
 	SettingLive         = "live"   // To names a live program, and whether it was applied, paused, resumed or deleted
 
+	SettingAuthority = "authority" // a digest of the root of the mesh's authority
+
 	SettingCopyRange = "copy_range"
 	SettingLink      = "link"
 	SettingLinkPort  = "link_port"
@@ -48,6 +50,7 @@ type Fact struct {
 	Run     *RunFact       `json:"run,omitempty"`
 
 	Maintenance *MaintenanceFact `json:"maintenance,omitempty"`
+	Certificate *CertificateFact `json:"certificate,omitempty"`
 	// Missed is how many facts up to this one were not kept.
 	Missed uint64 `json:"missed,omitempty"`
 }
@@ -72,7 +75,7 @@ type SettingChange struct {
 
 // kinds returns the number of pointers that are set.
 func (f Fact) kinds() (n int) {
-	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil, f.Maintenance != nil} {
+	for _, set := range []bool{f.Removed != nil, f.Setting != nil, f.Staged != nil, f.Intent != nil, f.Host != nil, f.Copy != nil, f.Rollout != nil, f.Run != nil, f.Maintenance != nil, f.Certificate != nil} {
 		if set {
 			n++
 		}

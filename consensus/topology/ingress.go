@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// MaxRoutes limits the routes of a mesh. Each name takes one of the MaxSecrets.
+// MaxRoutes limits the routes of a mesh.
 const MaxRoutes = 2048
 
 // IngressKey is the key of the ingress in PutIntents.Expect, beside the names of apps.
@@ -46,6 +46,8 @@ type RouteStatus struct {
 	URL   string `json:"url"`
 	Until int64  `json:"until,omitempty"` // the end of its certificate, in Unix seconds; 0: it has none
 	Why   string `json:"why,omitempty"`   // why no certificate, or no new one, has come
+	// Failing is when the attempts to get a certificate began to fail, in Unix seconds; 0: none has.
+	Failing int64 `json:"failing,omitempty"`
 }
 
 // IngressOf returns the settings of the ingress with all defaults, also if none is declared.
@@ -105,19 +107,24 @@ func routeStatus(s *State, r intent.Route) RouteStatus {
 	if port != usual {
 		host += ":" + strconv.Itoa(port)
 	}
-	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}
+	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}.withCertificate(s)
 }
 
 // ingress returns the order of an ingress host, and nil for other hosts.
 func (h hostShare) ingress() *IngressOrder {
+	if !h.runsIngress() {
+		return nil
+	}
+	set := h.state.certificates
+	return &IngressOrder{Spec: IngressOf(h.state), Routes: h.state.routes, Certificates: set.byName(), Thumbprint: set.account.Public}
+}
+
+func (h hostShare) runsIngress() bool {
 	if len(h.state.routes) == 0 {
-		return nil
+		return false
 	}
-	spec := IngressOf(h.state)
-	if _, member := h.state.hosts.Get([]byte(h.host)); !member || !spec.RunsOn(h.host) {
-		return nil
-	}
-	return &IngressOrder{Spec: spec, Routes: h.state.routes}
+	_, member := h.state.hosts.Get([]byte(h.host))
+	return member && (h.state.ingress == nil || h.state.ingress.Spec.RunsOn(h.host))
 }
 
 // spec returns the declaration, or nil if there is none.

@@ -221,6 +221,9 @@ var features = []Feature{
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
 	{Level: RetentionLevel, Name: "a route", Fields: []string{"intent.App.Routes"}},
 	{Level: RetentionLevel, Name: "update.max_error_rate", Fields: []string{"intent.Update.MaxErrorRate"}},
+	{Level: RetentionLevel, Name: "a certificate of a route", Fields: []string{
+		"topology.Command.PutCertificates", "topology.Restore.Certificates", "topology.image.Certificates", "topology.Fact.Certificate", "topology.Host.HadPairs",
+	}},
 	{Level: RetentionLevel, Name: "the ingress", Fields: []string{
 		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.image.Ingress",
 	}},

@@ -143,7 +143,7 @@ func (ad *adopter) serviceSlots(survivors []Survivor) {
 // value keep it; no other host can get it.
 func (ad *adopter) secretRefs(refs []SecretRef) {
 	for _, ref := range refs {
-		if ad.state.secrets.keeps(ref) {
+		if ad.state.secrets.keeps(ref) || OwnSecret(ref.Name) { // the leader replaces a certificate
 			continue
 		}
 		x, _ := ad.state.secrets.Get(ref.Name)

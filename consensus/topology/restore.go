@@ -20,7 +20,7 @@ const MaxRestore = 32 << 20
 // each is an index of this log and therefore unique.
 //
 // Everything else describes the present mesh and is unchanged: hosts, drains, join tokens,
-// keys, the values of existing secrets, leases, remembered requests, the signing policy, signatures, image_root
+// keys, the values of existing secrets, existing certificates, leases, remembered requests, the signing policy, signatures, image_root
 // and the names of images.
 type Restore struct {
 	MeshID     string      `json:"mesh_id"`
@@ -37,11 +37,12 @@ type Restore struct {
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
+	Certificates  *Certificates  `json:"certificates,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved()}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -124,6 +125,8 @@ type restorer struct {
 	programs   *programEditor
 	targets    *targetEditor
 	ingress    *ingressEditor
+
+	certificates *certificateEditor
 }
 
 func (ed *restorer) restore(c Restore) *Rejected {
@@ -184,6 +187,7 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		return r
 	}
 	ed.ingress.restore(c.Ingress)
+	ed.certificates.restore(c.Certificates)
 	ed.stages.restore(c.Stages)
 	ed.state.era = max(ed.state.era, c.Era) + 1
 	ed.tx.touchAll() // assignments name the era

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
@@ -103,7 +104,7 @@ func (x Secret) Previous() int {
 
 // check verifies the invariants of a secret.
 func (x Secret) check() error {
-	if err := intent.CheckName(x.Name); err != nil {
+	if err := intent.CheckName(x.Name); err != nil && !OwnSecret(x.Name) {
 		return err
 	}
 	last := 0
@@ -135,6 +136,11 @@ func (x Secrets) Len() int { return x.tree.Len() }
 
 // All returns the secrets by name.
 func (x Secrets) All() []Secret { return listed(x.tree) }
+
+// OfUsers returns the secrets by name, without each OwnSecret.
+func (x Secrets) OfUsers() []Secret {
+	return slices.DeleteFunc(x.All(), func(secret Secret) bool { return OwnSecret(secret.Name) })
+}
 
 // Get returns a secret by name.
 func (x Secrets) Get(name string) (Secret, bool) { return found(x.tree, name) }
@@ -176,7 +182,7 @@ func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejecte
 	current := map[string]int{}
 	for _, name := range names {
 		x, ok := s.secrets.Get(name)
-		if !ok {
+		if !ok || OwnSecret(name) {
 			return in, reject(RejectUnknown, "roll out secret %q: there is no such secret (ganglion secret list)", Clip(name))
 		}
 		current[name] = x.Current
@@ -203,7 +209,7 @@ func bound(spec intent.App, to func(name string, version int) int) intent.App {
 func (x Secrets) checkBound(spec intent.App) *Rejected {
 	for _, name := range sortedKeys(spec.Secrets) {
 		secret, ok := x.Get(name)
-		if !ok {
+		if !ok || OwnSecret(name) {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
 		}
 		if version := spec.Secrets[name].Version; version != secret.Current && !x.live(name, version) {
@@ -216,7 +222,11 @@ func (x Secrets) checkBound(spec intent.App) *Rejected {
 // seenBy returns the secrets with a live value that a host could read.
 func (x Secrets) seenBy(h Host) (names []string) {
 	for secret := range values(x.tree) {
-		if h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) }) {
+		if strings.HasPrefix(secret.Name, PairSecrets) {
+			if (h.HadSecretKey || h.HadPairs) && !slices.Contains(names, PairSecrets) {
+				names = append(names, PairSecrets)
+			}
+		} else if h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) }) {
 			names = append(names, secret.Name)
 		}
 	}
@@ -234,8 +244,17 @@ func (x Secrets) keeps(r SecretRef) bool {
 	return ok && v.ID == r.ID
 }
 
-// AssignedSecrets returns the values that the copies and the backups on a host use, sorted.
-func AssignedSecrets(s *State, host string) (list []SecretRef) {
+// AssignedSecrets returns the values that the copies, the backups and the ingress on a host use, sorted.
+func AssignedSecrets(s *State, host string) []SecretRef {
+	var users, own []SecretRef
+	if (hostShare{s, host}).runsIngress() {
+		users, own = s.certificates.pairs()
+	}
+	return assignedSecrets(s, host, append(users, own...))
+}
+
+// assignedSecrets adds the values of a host's copies and backups to list.
+func assignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
 	if s.secrets.Len() == 0 {
 		return nil
 	}
@@ -256,9 +275,14 @@ func AssignedSecrets(s *State, host string) (list []SecretRef) {
 }
 
 // withSeenSecrets returns h with its assigned values added to Secrets, and without those that
-// are deleted.
-func withSeenSecrets(s *State, h Host) Host {
-	seen := AssignedSecrets(s, h.Name)
+// are deleted. pairs is certificateSet.pairs.
+func withSeenSecrets(s *State, h Host, pairs func() (users, own []SecretRef)) Host {
+	var users, own []SecretRef
+	if (hostShare{s, h.Name}).runsIngress() {
+		users, own = pairs()
+	}
+	h.HadPairs = h.HadPairs || len(own) > 0
+	seen := assignedSecrets(s, h.Name, slices.Clone(users))
 	for _, r := range h.Secrets {
 		if s.secrets.keeps(r) {
 			seen = append(seen, r)
@@ -276,7 +300,8 @@ type SecretUse struct {
 }
 
 // SecretUses returns the uses of each secret, by app and version. An app needs the values of its
-// declared version, of its stable version, and of the versions that its copies run.
+// declared version, of its stable version, and of the versions that its copies run. It also needs
+// those of its routes.
 func SecretUses(s *State) map[string][]SecretUse {
 	uses := map[string][]SecretUse{}
 	for e := range values(s.apps) {
@@ -286,6 +311,7 @@ func SecretUses(s *State) map[string][]SecretUse {
 			}
 		}
 	}
+	addRouteUses(s, uses)
 	for name, list := range uses { // order does not matter
 		slices.SortFunc(list, func(a, b SecretUse) int { return cmp.Or(cmp.Compare(a.App, b.App), cmp.Compare(a.Version, b.Version)) })
 		uses[name] = slices.Compact(list)

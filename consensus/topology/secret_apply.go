@@ -61,7 +61,7 @@ func (c PutSecret) differs() Differs {
 	return out
 }
 
-// DeleteSecret deletes a secret that no app and no backup target uses.
+// DeleteSecret deletes a secret that no app, no backup target and no DNS hook uses.
 type DeleteSecret struct {
 	Name string `json:"name"`
 }
@@ -80,6 +80,9 @@ type secretEditor struct {
 }
 
 func (ed *secretEditor) put(c PutSecret) *Rejected {
+	if err := intent.CheckName(c.Name); err != nil {
+		return reject(RejectInvalid, "set secret %q: %v", Clip(c.Name), err)
+	}
 	next, _ := ed.state.secrets.Get(c.Name)
 	if c.Value.ID != "" {
 		if c.Value.Version != next.Last+1 {
@@ -120,7 +123,9 @@ func (ed *secretEditor) store(x Secret) *Rejected {
 	}
 	before, _ := ed.state.secrets.Get(x.Name)
 	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
-	ed.tx.noteSetting(SettingSecret, before.current(), x.current())
+	if !OwnSecret(x.Name) {
+		ed.tx.noteSetting(SettingSecret, before.current(), x.current())
+	}
 	ed.tx.changed, ed.tx.secretsChanged = true, true
 	ed.targets.followSecret(x.Name)
 	return nil
@@ -132,7 +137,7 @@ func (ed *secretEditor) checkLimits() *Rejected {
 	if !ed.tx.secretsChanged {
 		return nil
 	}
-	if n, size := ed.state.secrets.Len(), ed.state.secrets.size(); n > MaxSecrets || size > maxAllSealed {
+	if n, size := len(ed.state.secrets.OfUsers()), ed.state.secrets.size(); n > MaxSecrets || size > maxAllSealed {
 		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxAllSealed)
 	}
 	return nil
@@ -140,7 +145,7 @@ func (ed *secretEditor) checkLimits() *Rejected {
 
 func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	x, ok := ed.state.secrets.Get(c.Name)
-	if !ok {
+	if !ok || OwnSecret(c.Name) {
 		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", Clip(c.Name))
 	}
 	var apps []string
@@ -152,6 +157,9 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	}
 	if targets := TargetsUsing(ed.state, c.Name); len(targets) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by backup target %s; change or delete the target first", c.Name, strings.Join(targets, ", "))
+	}
+	if HookUses(ed.state, c.Name) {
+		return reject(RejectConflict, "delete secret %s: it is used by the DNS hook; change the ingress first", c.Name)
 	}
 	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
 	ed.tx.noteSetting(SettingSecret, x.current(), "")
@@ -203,11 +211,13 @@ func (ed *secretEditor) sweep() {
 	}
 }
 
-// size returns the bytes of all ciphertext.
+// size returns the bytes of the ciphertext of users' secrets.
 func (x Secrets) size() (n int) {
 	for secret := range values(x.tree) {
 		for _, v := range secret.Values {
-			n += len(v.Sealed)
+			if !OwnSecret(secret.Name) {
+				n += len(v.Sealed)
+			}
 		}
 	}
 	return n

@@ -28,6 +28,9 @@ func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, re
 			x.Values[i] = reseal(x.Name, v)
 		}
 		if v, _ := x.Value(x.Current); v.Key == "" {
+			if OwnSecret(x.Name) { // the leader replaces it
+				continue
+			}
 			if lost = append(lost, x.Name); ok {
 				continue
 			}

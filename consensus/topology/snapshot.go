@@ -63,6 +63,7 @@ type image struct {
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
+	Certificates  *Certificates  `json:"certificates,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -122,7 +123,7 @@ func (s *State) image() image {
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
-		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress,
+		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -242,6 +243,7 @@ func (im image) state() (*State, error) {
 	for _, t := range im.BackupTargets {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
+	s.certificates = loadCertificates(im.Certificates)
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {
 		s.keyring.signatures, _, _ = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)

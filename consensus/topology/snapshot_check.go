@@ -66,7 +66,7 @@ func (im image) check(s *State) error {
 			return fmt.Errorf("loan %d is invalid", l.ID)
 		}
 	}
-	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s), im.checkServices(s), im.checkNetwork(s), im.checkSecrets(s), im.checkTargets(s), im.Images.check(), im.Maintenance.check())
+	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s), im.checkServices(s), im.checkNetwork(s), im.checkSecrets(s), im.checkTargets(s), im.checkCertificates(s), im.Images.check(), im.Maintenance.check())
 }
 
 func checkStored(s *State, p Placement) error {

@@ -62,6 +62,8 @@ type State struct {
 	ingress *Ingress   // nil if none is declared; replaced, never changed
 	routes  []AppRoute // of all apps, by name and path; replaced, never changed
 
+	certificates certificateSet
+
 	keyring keyring
 	secrets Secrets
 	images  Images
@@ -114,6 +116,8 @@ func New() *State {
 		requests:  iradix.New[remembered](),
 		replay:    iradix.New[string](),
 		outbox:    outbox{batches: iradix.New[[]Fact]()},
+
+		certificates: loadCertificates(nil),
 	}
 }
 

@@ -3,6 +3,7 @@ package topology
 import (
 	"maps"
 	"slices"
+	"sync"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
@@ -43,9 +44,10 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 	for name := range t.rehomed {
 		t.followMirrors(before, name)
 	}
+	pairs := sync.OnceValues(t.state.certificates.pairs)
 	for name := range t.touched {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {
-			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withSeenSecrets(t.state, e.Host), assignmentsIndex: t.index})
+			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withSeenSecrets(t.state, e.Host, pairs), assignmentsIndex: t.index})
 		}
 	}
 	if t.changed {

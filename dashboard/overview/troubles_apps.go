@@ -48,6 +48,7 @@ func (v Verdicts) troublesOf(st topology.AppStatus, now time.Time) (out []Troubl
 		out = append(out, t)
 	}
 	out = append(out, lateData(st, now)...)
+	out = append(out, certificateTroubles(st, now)...)
 	if AppLevel(st) == Well {
 		if text, last := v.follow(st); text != "" && AppLevel(last) == Well { // an app that is down has a trouble of its own
 			out = append(out, v.explain(st, Trouble{Level: Notice, App: st.App, Text: "App " + st.App + " may not work."}))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"os"
 	"sync"
 	"syscall"
@@ -185,8 +186,11 @@ func (n *Network) listen(host, key string, addr net.Addr) (*listener, error) {
 func (p *port) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
-	tcp, err := net.ResolveTCPAddr("tcp", addr)
-	if err == nil {
+	to, err := netip.ParseAddrPort(addr) // a name must reach no real resolver
+	tcp := net.TCPAddrFromAddrPort(to)
+	if err != nil {
+		err = &net.DNSError{Err: "no such host", Name: addr, IsNotFound: true}
+	} else {
 		var c *conn
 		from := &net.TCPAddr{IP: net.ParseIP(p.ip), Port: 40000}
 		if c, err = p.net.connect(ctx, p.host, addr, from); err == nil {

@@ -72,6 +72,8 @@ var phrases = map[string]string{
 	"host.certificate_renewed": "Host ${it} renewed its certificate, which now ends at ${ends}",
 	"host.maintenance":         "The ${step} of host ${it}: ${phase}",
 	"host.maintenance_failed":  "The ${step} stopped at host ${it}",
+	"mesh.certificate_issued":  "${name} has a new certificate, which ends at ${until}",
+	"mesh.certificate_failed":  "${name} got no new certificate",
 }
 
 // Max bounds the bytes of a sentence before its ellipsis. A reason may hold output of a copy.

@@ -51,7 +51,11 @@ func (st *Listener) Differs(s *topology.State) string {
 	if len(st.hosts) != len(s.Hosts()) {
 		return fmt.Sprintf("hosts %v, there are %d", st.hosts, len(s.Hosts()))
 	}
-	if n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets()); len(st.intents) != n {
+	n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets())
+	if _, declared := s.SetOf(topology.IngressKey); declared {
+		n++
+	}
+	if len(st.intents) != n {
 		return fmt.Sprintf("intents %v, there are %d", st.intents, n)
 	}
 	for _, p := range s.Placements() {

@@ -54,6 +54,7 @@ func removeCommand(c *cli) *cobra.Command {
 		fmt.Fprintln(c.out, removalLine(done))
 		printData(c.out, data)
 		printSeenSecrets(c, done)
+		printSeenCertificates(c, done)
 		if len(done.Unproved) > 0 {
 			fmt.Fprintf(c.errs, "host %s still knows the gossip key; change it if you do not trust the host:\n  ganglion keys rotate\n", host)
 		}

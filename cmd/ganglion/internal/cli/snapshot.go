@@ -53,7 +53,7 @@ func describeBackup(file string, b topology.Backup) snapshotLine {
 	s := b.State
 	return snapshotLine{
 		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
-		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: topology.SecretsOf(s).Len(), Keys: len(s.Trust().CAKey) > 0,
+		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(topology.SecretsOf(s).OfUsers()), Keys: len(s.Trust().CAKey) > 0,
 	}
 }
 

@@ -1,0 +1,31 @@
+package agent
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/certificates"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+func (m *member) certificatesConfig() certificates.Config {
+	return certificates.Config{
+		Host: m.self.Name, Vault: m.secrets.vault, Dialer: m.cfg.network(), Logger: m.log,
+		AllowRun: m.cfg.AllowRun, HookTag: fmt.Sprintf("dns-%.6x", sha256.Sum256([]byte(m.cfg.DataDir))),
+		Sealer: func(ctx context.Context, state *topology.State) (certificates.Seal, error) {
+			sealer, err := m.secrets.vault.Sealer(ctx, state)
+			return sealer.Seal, err
+		},
+		Ingresses: func(state *topology.State) (list []certificates.Ingress) {
+			for _, host := range topology.IngressHosts(state) {
+				if r, silence, ok := m.leader.Reports().Last(host, time.Now()); ok && silence < mesh.MissedReport {
+					list = append(list, certificates.Ingress{IP: r.Addr, Ready: r.Ingress != nil && r.Ingress.Ready})
+				}
+			}
+			return list
+		},
+	}
+}

@@ -1,0 +1,285 @@
+package certificates
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mholt/acmez/v3"
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+const (
+	requestTime = 15 * time.Second // of one request to the authority
+	orderTime   = 5 * time.Minute  // of one order, apart from the wait of the DNS hook
+	maxAnswer   = 1 << 20          // bytes of an answer of the authority
+)
+
+// authority is the ACME authority as one set of settings describes it. It is safe for concurrent use.
+type authority struct {
+	cfg      Config
+	settings string
+	spec     intent.Ingress
+	key      topology.CertificateKey
+	client   *acme.Client
+	// doubted makes the next order look the account up again. The authority may be down, or have lost it.
+	doubted atomic.Bool
+
+	turn    chan struct{} // cap 1: held while the fields below are used
+	account acme.Account  // zero: it is to be looked up
+	refusal failure       // of the last attempt to look it up
+	refused time.Time
+}
+
+func newAuthority(cfg Config, state *topology.State, settings string) *authority {
+	a := &authority{cfg: cfg, settings: settings, spec: topology.IngressOf(state), turn: make(chan struct{}, 1)}
+	a.key, _ = topology.CertificateKeys(state)
+	transport := &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DialContext: cfg.dial, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12}, MaxIdleConnsPerHost: ordersAtOnce,
+	}
+	if a.spec.AuthorityRoot != "" {
+		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(a.spec.AuthorityRoot))
+	}
+	a.client = &acme.Client{Directory: a.spec.Authority, UserAgent: "ganglion", HTTPClient: &http.Client{Transport: bounded{transport}, Timeout: requestTime}}
+	return a
+}
+
+func (cfg Config) dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	return cfg.Dialer.Dial(ctx, addr)
+}
+
+// bounded limits the size of answers. It also notes the Retry-After of a refusal, which acmez drops,
+// in the *time.Time that the request's context has under retryAfter{}.
+type bounded struct{ *http.Transport }
+
+type retryAfter struct{}
+
+func (b bounded) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := b.Transport.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	resp.Body = http.MaxBytesReader(nil, resp.Body, maxAnswer)
+	if note, ok := r.Context().Value(retryAfter{}).(*time.Time); ok && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
+		text := resp.Header.Get("Retry-After")
+		if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
+			*note = time.Now().Add(time.Duration(seconds) * time.Second)
+		} else if at, err := http.ParseTime(text); err == nil {
+			*note = at
+		}
+	}
+	return resp, nil
+}
+
+// login returns the mesh's account, which it creates if the authority lacks it. Orders that wait
+// meanwhile share a failure.
+func (a *authority) login(ctx context.Context, state *topology.State) (acme.Account, failure) {
+	asked := time.Now()
+	select {
+	case a.turn <- struct{}{}:
+		defer func() { <-a.turn }()
+	case <-ctx.Done():
+		return acme.Account{}, failure{why: ctx.Err().Error()}
+	}
+	if a.doubted.Swap(false) {
+		a.account = acme.Account{}
+	}
+	if a.account.Location != "" {
+		return a.account, failure{}
+	}
+	if asked.Before(a.refused.Add(time.Second)) || asked.Before(a.refusal.notBefore) {
+		return acme.Account{}, a.refusal
+	}
+	key, err := a.cfg.openKey(ctx, state, a.key)
+	if err != nil {
+		return acme.Account{}, failure{why: err.Error()}
+	}
+	var limit time.Time
+	ctx = context.WithValue(ctx, retryAfter{}, &limit)
+	var contact []string
+	if a.spec.Email != "" {
+		contact = []string{"mailto:" + a.spec.Email}
+	}
+	account, err := a.client.NewAccount(ctx, acme.Account{PrivateKey: key, Contact: slices.Clone(contact), TermsOfServiceAgreed: true})
+	if err == nil && len(contact) > 0 && !slices.Equal(account.Contact, contact) {
+		_, err = a.client.UpdateAccount(ctx, acme.Account{PrivateKey: key, Location: account.Location, Contact: contact})
+	}
+	switch {
+	case err == nil:
+		a.account = account
+	case ctx.Err() == nil:
+		a.refusal, a.refused = explain(err, "", a.spec, limit), time.Now()
+		return acme.Account{}, a.refusal
+	default:
+		return acme.Account{}, failure{why: err.Error()}
+	}
+	return account, failure{}
+}
+
+// order gets a certificate for a name that has been due since a time. With a DNS hook, a wildcard
+// uses the hook, and any other name uses it after a validation over HTTP has failed.
+func (a *authority) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) outcome {
+	o := outcome{need: n}
+	if !n.wildcard() {
+		if o.failure.why = a.awaitIngresses(ctx, state, n.name, since); o.failure.why != "" {
+			return o
+		}
+		if o = a.obtain(ctx, state, n, c, acme.ChallengeTypeHTTP01, answeredByIngress{}); o.failure.validations == 0 || a.spec.DNSHook == nil {
+			return o
+		}
+	}
+	spent := o.failure.validations
+	if hook, err := a.cfg.newHook(ctx, state, a.spec.DNSHook); err != nil {
+		o.failure.why = err.Error()
+	} else {
+		o = a.obtain(ctx, state, n, c, acme.ChallengeTypeDNS01, hook)
+		o.failure.validations += spent
+	}
+	return o
+}
+
+// obtain places one order, and solves its challenge in one way.
+func (a *authority) obtain(ctx context.Context, state *topology.State, n need, c topology.Certificate, challenge string, solver acmez.Solver) outcome {
+	account, refusal := a.login(ctx, state)
+	if refusal.why != "" {
+		return outcome{need: n, failure: refusal}
+	}
+	patience := orderTime
+	if hook := a.spec.DNSHook; hook != nil {
+		patience += hook.Wait.Std()
+	}
+	var limit time.Time
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfter{}, &limit), patience)
+	defer cancel()
+	fail := func(err error) outcome {
+		f := explain(err, n.name, a.spec, limit)
+		if f.validations == 0 && f.notBefore.IsZero() {
+			a.doubted.Store(true)
+		}
+		return outcome{need: n, failure: f}
+	}
+	key, keyPEM, err := newKey()
+	if err != nil {
+		return fail(err)
+	}
+	csr, err := acmez.NewCSR(key, []string{n.name})
+	if err != nil {
+		return fail(err)
+	}
+	params := acmez.OrderParameters{Account: account, Identifiers: []acme.Identifier{{Type: "dns", Value: n.name}}, CSR: acmez.StaticCSR(csr)}
+	// An order that names its predecessor is exempt from rate limits, but fails if another account has it.
+	if dir, _ := a.client.GetDirectory(ctx); dir.RenewalInfo != "" && n.fits(c) && c.Renew != 0 && c.Failure.Count%2 == 0 {
+		params.Replaces, _ = a.leaf(ctx, state, c)
+	}
+	client := acmez.Client{Client: a.client, ChallengeSolvers: map[string]acmez.Solver{challenge: solver}}
+	chains, err := client.ObtainCertificate(ctx, params)
+	if err == nil && len(chains) == 0 {
+		err = errors.New("the order has no certificate")
+	}
+	if err != nil {
+		return fail(err)
+	}
+	o := issued(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
+	if info := chains[0].RenewalInfo; o.pair != nil && info != nil && info.HasWindow() {
+		o.renew = advised(info.SuggestedWindow.Start, info.SuggestedWindow.End, o.from, o.until)
+	}
+	return o
+}
+
+func (a *authority) leaf(ctx context.Context, state *topology.State, c topology.Certificate) (*x509.Certificate, error) {
+	pair, err := a.cfg.Vault.Open(ctx, state, c.Pair.Name, c.Pair.Version)
+	if err != nil {
+		return nil, err
+	}
+	return leafOf(pair, c.Name)
+}
+
+// advice asks when to renew a pair. Without an answer, the time in the record stays.
+func (a *authority) advice(ctx context.Context, state *topology.State, n need, c topology.Certificate) outcome {
+	o := outcome{need: n, advice: c.Pair}
+	leaf, err := a.leaf(ctx, state, c)
+	if _, refusal := a.login(ctx, state); err != nil || refusal.why != "" {
+		return o
+	}
+	info, err := a.client.GetRenewalInfo(ctx, leaf)
+	switch {
+	case err == nil:
+		o.renew = advised(info.SuggestedWindow.Start, info.SuggestedWindow.End, leaf.NotBefore, leaf.NotAfter)
+	case !errors.Is(err, acme.ErrUnsupported):
+		a.doubted.Store(true)
+	}
+	return o
+}
+
+// answeredByIngress solves HTTP-01. Each ingress answers any token with the account's thumbprint.
+type answeredByIngress struct{}
+
+func (answeredByIngress) Present(context.Context, acme.Challenge) error { return nil }
+func (answeredByIngress) CleanUp(context.Context, acme.Challenge) error { return nil }
+
+const (
+	// ingressPatience is how long an order waits for all ingress hosts to answer for its name.
+	ingressPatience = 15 * time.Second
+	probeEvery      = 200 * time.Millisecond
+	probeTime       = time.Second
+	maxProbed       = 16 // hosts
+	probeToken      = "ganglion-probe"
+)
+
+// awaitIngresses waits until the ingress hosts answer a challenge for a name, so that no validation is
+// wasted. A firewall may keep the leader out, so in the end one working ingress is enough. It returns
+// the cause if there is none.
+func (a *authority) awaitIngresses(ctx context.Context, state *topology.State, name string, since time.Time) (why string) {
+	for {
+		hosts := a.cfg.Ingresses(state)
+		answers := make([]bool, min(len(hosts), maxProbed))
+		var probes sync.WaitGroup
+		for i := range answers {
+			probes.Go(func() { answers[i] = a.probe(ctx, hosts[i].IP, name) })
+		}
+		probes.Wait()
+		late := time.Since(since) >= ingressPatience
+		switch {
+		case len(answers) > 0 && !slices.Contains(answers, false):
+			return ""
+		case late && (slices.Contains(answers, true) || slices.ContainsFunc(hosts, func(h Ingress) bool { return h.Ready })):
+			return ""
+		case late || !pause.For(ctx, probeEvery):
+			return "no ingress host answers on port " + strconv.Itoa(a.spec.HTTPPort) + ", so nothing was ordered; ganglion hosts shows the cause"
+		}
+	}
+}
+
+// probe reports whether the ingress at an address answers a challenge for a name.
+func (a *authority) probe(ctx context.Context, ip, name string) bool {
+	url := "http://" + net.JoinHostPort(ip, strconv.Itoa(a.spec.HTTPPort)) + acme.Challenge{Token: probeToken}.HTTP01ResourcePath()
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return false
+	}
+	req.Host = name
+	resp, err := (&http.Transport{DialContext: a.cfg.dial, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
+	return string(bytes.TrimSpace(body)) == probeToken+"."+a.key.Public
+}

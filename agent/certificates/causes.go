@@ -1,0 +1,103 @@
+package certificates
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// maxQuote bounds the words of an authority or of a hook in a cause.
+const maxQuote = 200
+
+// challengePath matches the part of a cause that differs in each attempt.
+var challengePath = regexp.MustCompile(`/\.well-known/acme-challenge/[\w-]+`)
+
+// explain turns the error of an order for a name into a cause with a remedy. limit is the time that
+// the authority has asked to wait for, if any.
+func explain(err error, name string, spec intent.Ingress, limit time.Time) failure {
+	f, authority := failure{notBefore: limit}, spec.Authority
+	if u, err := url.Parse(authority); err == nil {
+		authority = u.Host
+	}
+	problem, refused := errors.AsType[acme.Problem](err)
+	if p, ok := errors.AsType[*acme.Problem](err); ok && p != nil { // of an order that became invalid
+		problem, refused = *p, true
+	}
+	if problem.Type == acme.ProblemTypeCompound && len(problem.Subproblems) > 0 {
+		problem.Type, problem.Detail = problem.Subproblems[0].Type, problem.Subproblems[0].Detail
+	}
+	authz, validated := problem.Resource.(acme.Authorization)
+	if validated {
+		f.validations = 1
+	}
+	byDNS := slices.ContainsFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Error != nil && c.Type == acme.ChallengeTypeDNS01 })
+	say := func(quote, format string, args ...any) failure {
+		f.why = fmt.Sprintf(format, args...) + " (" + plain(challengePath.ReplaceAllString(quote, "/…")) + ")"
+		return f
+	}
+	if h, ok := errors.AsType[hookError](err); ok {
+		return failure{why: h.Error()}
+	}
+	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
+	case untrusted:
+		return say(innermost(err), "the leader does not trust the TLS certificate of the authority %s; install the package ca-certificates, or set ingress.authority_root", authority)
+	case problem.Type == acme.ProblemTypeRateLimited && limit.IsZero():
+		f.notBefore = time.Now().Add(time.Hour)
+		fallthrough
+	case problem.Type == acme.ProblemTypeRateLimited:
+		return say(problem.Detail, "the authority %s limits orders until %s; the mesh tries again then", authority, timeText(f.notBefore))
+	case !refused:
+		return say(innermost(err), "the authority %s does not answer as it should; check ingress.authority, and that the leader can reach it", authority)
+	case problem.Type == acme.ProblemTypeCAA:
+		return say(problem.Detail, "a CAA record forbids the authority %s to issue for %s; add the authority to that record", authority, name)
+	case byDNS:
+		return say(problem.Detail, "the authority does not see the TXT record of %s that the DNS hook has made; check the hook, or raise its wait", name)
+	case validated && (problem.Type == acme.ProblemTypeDNS || strings.Contains(problem.Detail, "resolv")):
+		return say(problem.Detail, "%s has no address in public DNS; add an A or AAAA record that leads to this mesh", name)
+	case validated && problem.Type != acme.ProblemTypeServerInternal:
+		return say(problem.Detail, "port 80 of %s does not reach this mesh; check its DNS records, and the firewall or router in front", name)
+	case problem.Type == acme.ProblemTypeRejectedIdentifier:
+		f.notBefore = time.Now().Add(time.Hour)
+		return say(problem.Detail, `the authority %s does not issue for %s; use a public name, or tls = "mesh"`, authority, name)
+	case problem.Type == acme.ProblemTypeInvalidContact || problem.Type == acme.ProblemTypeUnsupportedContact:
+		return say(problem.Detail, "the authority %s refuses the email address; change ingress.email", authority)
+	case problem.Type == acme.ProblemTypeExternalAccountRequired:
+		return say(problem.Detail, "the authority %s needs an external account, which ganglion does not support; change ingress.authority", authority)
+	}
+	return say(problem.Detail, "the authority %s has refused the order; the mesh tries again", authority)
+}
+
+// innermost returns the text of the last error in a chain. That has no URL and no local port, so it
+// is the same for each attempt.
+func innermost(err error) string {
+	for {
+		if dns, ok := err.(*net.DNSError); ok { //nolint:errorlint // this loop unwraps
+			return dns.Err
+		}
+		next := errors.Unwrap(err)
+		if next == nil {
+			return err.Error()
+		}
+		err = next
+	}
+}
+
+// plain returns foreign text as one short line without control characters.
+func plain(text string) string {
+	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
+	if len(text) > maxQuote { // the end of an error has its cause
+		text = text[:maxQuote/2] + "…" + text[len(text)-maxQuote/2:]
+	}
+	return strings.ToValidUTF8(text, "")
+}

@@ -1,0 +1,110 @@
+package certificates
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/hook"
+)
+
+const (
+	hookTime = time.Minute // of one run
+	// lastCleanup bounds the cleanup of a cancelled order, which delays the end of a term of office.
+	lastCleanup = 2 * time.Second
+	hookOutput  = 64 << 10
+)
+
+// dnsHook solves DNS-01 with a user's command.
+type dnsHook struct {
+	cfg    Config
+	spec   intent.DNSHook
+	env    []string
+	values map[string]string // by secret
+}
+
+// hookError is a failure of the DNS hook, in words for status.
+type hookError string
+
+func (e hookError) Error() string { return string(e) }
+
+func (cfg Config) newHook(ctx context.Context, state *topology.State, spec *intent.DNSHook) (*dnsHook, error) {
+	switch {
+	case spec == nil:
+		return nil, errors.New("a wildcard needs a DNS hook; declare dns_hook in the ingress block")
+	case !cfg.AllowRun:
+		return nil, fmt.Errorf("the leader %s may not run the DNS hook; set allow_run = true in the agent's configuration on all voters", cfg.Host)
+	}
+	h := &dnsHook{cfg: cfg, spec: *spec, values: map[string]string{}}
+	for _, variable := range slices.Sorted(maps.Keys(spec.Secrets)) {
+		ref := currentOf(state, spec.Secrets[variable])
+		value, err := cfg.Vault.Open(ctx, state, ref.Name, ref.Version)
+		if err != nil {
+			return nil, fmt.Errorf("run the DNS hook: %w", err)
+		}
+		h.env, h.values[ref.Name] = append(h.env, variable+"="+string(value)), string(value)
+	}
+	return h, nil
+}
+
+// Present implements acmez.Solver.
+func (h *dnsHook) Present(ctx context.Context, c acme.Challenge) error {
+	if err := h.run(ctx, "present", c); err != nil {
+		return err
+	}
+	pause.For(ctx, h.spec.Wait.Std())
+	return ctx.Err()
+}
+
+// CleanUp implements acmez.Solver.
+func (h *dnsHook) CleanUp(ctx context.Context, c acme.Challenge) error {
+	if ctx.Err() != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), lastCleanup)
+		defer cancel()
+	}
+	err := h.run(ctx, "cleanup", c)
+	if err != nil {
+		h.cfg.Logger.Warn("remove the TXT record of an order", "error", err)
+	}
+	return err
+}
+
+func (h *dnsHook) run(ctx context.Context, verb string, c acme.Challenge) error {
+	out, err := hook.Run(ctx, hook.Command{
+		Name: h.cfg.HookTag, Argv: slices.Concat(h.spec.Command, []string{verb, c.DNS01TXTRecordName() + ".", c.DNS01KeyAuthorization()}),
+		Env: h.env, Timeout: hookTime, Output: hookOutput, Errors: true, Strict: true,
+	})
+	if err == nil {
+		return nil
+	}
+	why := fmt.Sprintf("the DNS hook has failed at %s on %s: %s; it must work on all voters", verb, h.cfg.Host, plain(err.Error()))
+	if said := plain(masked(string(out), h.values)); said != "" && !errors.Is(err, hook.ErrTooMuch) { // a cut value would escape the mask
+		why += " (" + said + ")"
+	}
+	return hookError(why)
+}
+
+// masked replaces each line of each value with the name of its secret, the longest first.
+func masked(text string, values map[string]string) string {
+	var pairs [][]string
+	for name, value := range values {
+		for line := range strings.Lines(value) {
+			if line = strings.TrimSpace(line); line != "" {
+				pairs = append(pairs, []string{line, "[secret " + name + "]"})
+			}
+		}
+	}
+	slices.SortFunc(pairs, func(a, b []string) int { return cmp.Or(len(b[0])-len(a[0]), slices.Compare(a, b)) })
+	return strings.NewReplacer(slices.Concat(pairs...)...).Replace(text)
+}

@@ -1,0 +1,151 @@
+package certificates
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const (
+	rootLife = 20 * 365 * 24 * time.Hour
+	leafLife = 90 * 24 * time.Hour
+	// backdate lets a client whose clock is behind accept a new certificate.
+	backdate = time.Hour
+)
+
+// newKey returns a key, and that key as PEM.
+func newKey() (*ecdsa.PrivateKey, []byte, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, fmt.Errorf("generate a key: %w", err)
+	}
+	der, err := x509.MarshalECPrivateKey(key)
+	return key, pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}), err
+}
+
+// firstBlock returns the content of the first PEM block; nil if there is none.
+func firstBlock(text []byte) []byte {
+	if block, _ := pem.Decode(text); block != nil {
+		return block.Bytes
+	}
+	return nil
+}
+
+func sign(template, parent *x509.Certificate, key *ecdsa.PublicKey, signer *ecdsa.PrivateKey) ([]byte, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, parent, key, signer)
+	if err != nil {
+		return nil, fmt.Errorf("sign a certificate: %w", err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
+}
+
+// makeRoot returns a root certificate that can vouch only for servers in zones. Its name depends only
+// on the key, so each root of one key verifies the certificates that were issued under another.
+func makeRoot(key *ecdsa.PrivateKey, zones []string, now time.Time) ([]byte, error) {
+	public, err := key.PublicKey.Bytes()
+	if err != nil || len(zones) == 0 { // without zones the root would vouch for all names
+		return nil, errors.New("make the root of the mesh's authority: it has no valid key, or no zones")
+	}
+	root := &x509.Certificate{
+		Subject:   pkix.Name{CommonName: fmt.Sprintf("ganglion mesh authority %.4x", sha256.Sum256(public))},
+		NotBefore: now.Add(-backdate), NotAfter: now.Add(rootLife),
+		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+		KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		PermittedDNSDomainsCritical: true, PermittedDNSDomains: zones,
+		// A constraint on names does not cover addresses.
+		ExcludedIPRanges: []*net.IPNet{{IP: make(net.IP, 4), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}},
+	}
+	return sign(root, root, &key.PublicKey, key)
+}
+
+// rootServes reports whether a root has exactly these zones, and is not due for renewal.
+func rootServes(text string, zones []string, now time.Time) bool {
+	root, err := x509.ParseCertificate(firstBlock([]byte(text)))
+	return err == nil && now.Before(renewal(root.NotBefore, root.NotAfter)) &&
+		slices.Equal(slices.Sorted(slices.Values(root.PermittedDNSDomains)), slices.Sorted(slices.Values(zones)))
+}
+
+// issue returns a pair for a name from the mesh's authority.
+func issue(name, rootPEM string, signer *ecdsa.PrivateKey, now time.Time) ([]byte, error) {
+	root, err := x509.ParseCertificate(firstBlock([]byte(rootPEM)))
+	if err != nil {
+		return nil, fmt.Errorf("read the root of the mesh's authority: %w", err)
+	}
+	if !(intent.Route{Name: name}).Within(root.PermittedDNSDomains) {
+		return nil, fmt.Errorf("%s is outside of the zones of the mesh's authority; add its zone to ingress.zones", name)
+	}
+	key, keyPEM, err := newKey()
+	if err != nil {
+		return nil, err
+	}
+	leaf, err := sign(&x509.Certificate{
+		DNSNames: []string{name}, NotBefore: now.Add(-backdate), NotAfter: now.Add(leafLife),
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}, root, &key.PublicKey, signer)
+	return append(leaf, keyPEM...), err
+}
+
+// leafOf returns the certificate of a pair, if the pair can serve a name. No error quotes the pair,
+// which may be any secret.
+func leafOf(pair []byte, name string) (*x509.Certificate, error) {
+	parsed, err := tls.X509KeyPair(pair, pair)
+	if err != nil {
+		return nil, errors.New("it is not a certificate chain with its key, as PEM")
+	}
+	leaf := parsed.Leaf
+	if !slices.Contains(leaf.DNSNames, name) && leaf.VerifyHostname(name) != nil {
+		return nil, fmt.Errorf("its certificate is not for %s", name)
+	}
+	return leaf, nil
+}
+
+// issued returns the outcome for a pair that an authority has issued.
+func issued(n need, pair []byte, now time.Time) outcome {
+	leaf, err := leafOf(pair, n.name)
+	if len(pair) > topology.MaxPairBytes {
+		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
+	}
+	if err != nil {
+		return outcome{need: n, failure: failure{why: "the authority's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
+	}
+	return outcome{need: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: renewal(leaf.NotBefore, leaf.NotAfter)}
+}
+
+// checked returns the outcome for the value of a user's secret.
+func checked(n need, pair []byte, now time.Time) outcome {
+	o := outcome{need: n}
+	fail := func(until time.Time, format string, args ...any) outcome {
+		o.failure = failure{why: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
+		return o
+	}
+	leaf, err := leafOf(pair, n.name)
+	switch {
+	case err != nil:
+		return fail(now.Add(longestLimit), "secret %v cannot serve: %v", n.secret, err)
+	case now.After(leaf.NotAfter):
+		return fail(now.Add(longestLimit), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
+	case now.Before(leaf.NotBefore):
+		o.failure = failure{why: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
+		return o
+	}
+	o.from, o.until = leaf.NotBefore, leaf.NotAfter
+	if o.renew = o.until.Add(-min(warnBefore, o.until.Sub(o.from)/4)); !now.Before(o.renew) {
+		return fail(o.until, "the certificate in secret %v ends at %s", n.secret, timeText(o.until))
+	}
+	return o
+}
+
+func timeText(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") + " UTC" }

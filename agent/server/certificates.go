@@ -1,0 +1,54 @@
+package server
+
+import (
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// certificatesAPI serves the root of the mesh's authority, and requests for new certificates.
+type certificatesAPI struct {
+	raft *mesh.RaftSlot
+}
+
+func (s *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	_, authority := topology.CertificateKeys(state)
+	block, _ := pem.Decode([]byte(authority.Public))
+	if block == nil {
+		return nil, api.Errorf(api.CodeRejected, `read the root of the mesh's authority: there is none yet; it comes with the first route that has tls = "mesh"`)
+	}
+	root, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil, fmt.Errorf("read the root of the mesh's authority: %w", err)
+	}
+	return api.CA{Root: authority.Public, Zones: root.PermittedDNSDomains}, nil
+}
+
+func (s *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
+	var req api.RenewRequest
+	if err := Decode(body, &req); err != nil {
+		return nil, err
+	}
+	if len(req.Names) > topology.MaxRoutes {
+		return nil, api.Errorf(api.CodeInvalid, "renew certificates: %d names, the limit is %d", len(req.Names), topology.MaxRoutes)
+	}
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	put, rejected := topology.NewRenewal(state, req.Names, req.Keys)
+	if rejected != nil {
+		return nil, mesh.Rejection(rejected)
+	}
+	res, err := commit(r, s.raft, topology.Command{PutCertificates: &put})
+	return api.ApplyResponse{Revision: res.Revision}, err
+}

@@ -1,0 +1,216 @@
+package topology
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// PutCertificates stores records and keys, all or none.
+type PutCertificates struct {
+	List      []PutCertificate   `json:"list,omitempty"`
+	Account   *PutCertificateKey `json:"account,omitempty"`
+	Authority *PutCertificateKey `json:"authority,omitempty"`
+}
+
+// PutCertificate replaces a record. Record.Modified is that of the record that the writer saw.
+type PutCertificate struct {
+	Record Certificate `json:"record"`
+	// Value, if set, is the next version of the PairSecret. It becomes Record.Pair.
+	Value *SecretValue `json:"value,omitempty"`
+}
+
+// PutCertificateKey changes a key. Without Public it deletes the key, and the leader makes another.
+type PutCertificateKey struct {
+	Expect SecretRef    `json:"expect,omitzero"` // the CertificateKey.Secret that the writer saw
+	Public string       `json:"public,omitempty"`
+	Value  *SecretValue `json:"value,omitempty"` // the next version; nil: the key stays
+}
+
+// NewRenewal returns the command that makes the certificates of names due at once; without names,
+// those of all routes. With keys, the mesh also gets another account and another authority.
+func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Rejected) {
+	for _, name := range names {
+		if routes := RoutesNamed(s, name); len(routes) == 0 || routes[0].TLS == intent.TLSOff {
+			return put, reject(RejectUnknown, "renew the certificate of %q: no route with TLS has this name (ganglion routes)", Clip(name))
+		}
+	}
+	for c := range values(s.certificates.tree) {
+		if len(names) == 0 || slices.Contains(names, c.Name) {
+			next := *c
+			next.Renew, next.Failure.Retry = 0, 0
+			put.List = append(put.List, PutCertificate{Record: next})
+		}
+	}
+	if keys {
+		put.Account, put.Authority = &PutCertificateKey{Expect: s.certificates.account.Secret}, &PutCertificateKey{Expect: s.certificates.authority.Secret}
+	}
+	return put, nil
+}
+
+// CertificateFact records that a name has a new certificate or, with Why, a new cause for lacking one.
+type CertificateFact struct {
+	Name   string `json:"name"`
+	Issuer string `json:"issuer,omitempty"`
+	Until  int64  `json:"until,omitempty"`
+	Why    string `json:"why,omitempty"`
+}
+
+// NextVersion returns the version that the next value of a secret must have.
+func (x Secrets) NextVersion(name string) int {
+	secret, _ := x.Get(name)
+	return secret.Last + 1
+}
+
+// certificateEditor stores certificates, and the secrets that the mesh keeps for them.
+type certificateEditor struct {
+	state *State
+	tx    *txn
+}
+
+func (ed *certificateEditor) put(c PutCertificates) *Rejected {
+	set, before := &ed.state.certificates, ed.state.certificates
+	if r := cmp.Or(ed.putKey(&set.account, AccountSecret, c.Account), ed.putKey(&set.authority, AuthoritySecret, c.Authority)); r != nil {
+		return r
+	}
+	ed.tx.noteSetting(SettingAuthority, before.authority.fingerprint(), set.authority.fingerprint())
+	reaches := set.account != before.account
+	for _, p := range c.List {
+		next := p.Record
+		old, _ := CertificateOf(ed.state, next.Name)
+		if next.Modified != old.Modified {
+			return reject(RejectConflict, "record the certificate of %s: it was changed meanwhile; try again", Clip(next.Name))
+		}
+		if p.Value != nil {
+			var r *Rejected
+			if next.Pair, r = ed.putSecret(PairSecret(next.Name), *p.Value); r != nil {
+				return r
+			}
+		}
+		if next.Pair != (SecretRef{}) && (!ed.state.secrets.keeps(next.Pair) || OwnSecret(next.Pair.Name) && next.Pair.Name != PairSecret(next.Name)) {
+			return reject(RejectConflict, "record the certificate of %s: its secret was changed meanwhile; try again", Clip(next.Name))
+		}
+		next.Modified, next.Forget, next.Failure.Why = ed.tx.index, old.Forget, Clip(next.Failure.Why)
+		ed.save(next)
+		if next.Pair != old.Pair {
+			reaches = true
+			ed.tx.note(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
+		}
+		if f := next.Failure; f.Why != "" && f.Why != old.Failure.Why {
+			ed.tx.note(Fact{Certificate: &CertificateFact{Name: next.Name, Until: next.Until, Why: f.Why}})
+		}
+	}
+	if reaches {
+		for _, host := range IngressHosts(ed.state) {
+			ed.tx.touched[host] = true
+		}
+	}
+	return nil
+}
+
+// fingerprint identifies the public part in events; empty for the zero key.
+func (k CertificateKey) fingerprint() string {
+	if k.Public == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(k.Public))
+	return hex.EncodeToString(sum[:8])
+}
+
+func (ed *certificateEditor) putKey(key *CertificateKey, secret string, c *PutCertificateKey) (r *Rejected) {
+	switch {
+	case c == nil:
+		return nil
+	case c.Expect != key.Secret:
+		return reject(RejectConflict, "store the key %s: it was changed meanwhile; try again", secret)
+	case len(c.Public) > maxKeyBytes:
+		return reject(RejectLimit, "store the key %s: its public part has %d bytes, the limit is %d", secret, len(c.Public), maxKeyBytes)
+	case c.Public == "":
+		key.Secret, ed.state.secrets.tree = SecretRef{}, remove(ed.state.secrets.tree, secret)
+	case c.Value != nil:
+		key.Secret, r = ed.putSecret(secret, *c.Value)
+	}
+	key.Public, ed.tx.changed = c.Public, true
+	return r
+}
+
+// putSecret replaces the only value of a secret of the mesh.
+func (ed *certificateEditor) putSecret(name string, v SecretValue) (SecretRef, *Rejected) {
+	if v.Version != ed.state.secrets.NextVersion(name) {
+		return SecretRef{}, reject(RejectConflict, "set secret %s: it was changed meanwhile; try again", Clip(name))
+	}
+	x := Secret{Name: name, Current: v.Version, Last: v.Version, Values: []SecretValue{v}}
+	if err := x.check(); err != nil {
+		return SecretRef{}, reject(RejectInvalid, "set secret %s: %v", Clip(name), err)
+	}
+	ed.state.secrets.tree = insert(ed.state.secrets.tree, name, &x)
+	return SecretRef{name, v.Version, v.ID}, nil
+}
+
+// save stores a record, and deletes the PairSecret if the record has another pair.
+func (ed *certificateEditor) save(c Certificate) {
+	if !OwnSecret(c.Pair.Name) {
+		ed.state.secrets.tree = remove(ed.state.secrets.tree, PairSecret(c.Name))
+	}
+	ed.state.certificates.tree, ed.tx.changed = insert(ed.state.certificates.tree, c.Name, &c), true
+}
+
+// follow sets and clears Forget, and deletes the records that no route needs. An issued pair stays
+// for some days, because authorities limit how often they issue one name.
+func (ed *certificateEditor) follow(c Command) {
+	set := &ed.state.certificates
+	if set.tree.Len() == 0 || len(ed.tx.dirty) == 0 && c.PutCertificates == nil && c.Restore == nil {
+		return
+	}
+	now := ed.tx.at / 1000
+	for c := range values(set.tree) {
+		next, routes := *c, RoutesNamed(ed.state, c.Name)
+		if next.Forget = 0; len(routes) == 0 || routes[0].TLS == intent.TLSOff {
+			next.Forget = cmp.Or(c.Forget, now+retiredFor)
+		}
+		switch {
+		case next.Forget != 0 && (next.Forget <= now || !OwnSecret(c.Pair.Name) || set.tree.Len() > maxCertificates):
+			set.tree, ed.state.secrets.tree = remove(set.tree, c.Name), remove(ed.state.secrets.tree, PairSecret(c.Name))
+		case next.Forget != c.Forget:
+			ed.save(next)
+		}
+	}
+}
+
+// restore follows the restore of secrets. The present records and keys stay, unless their secrets
+// are gone; those of the backup fill the gaps.
+func (ed *certificateEditor) restore(saved *Certificates) {
+	set, old, keeps := &ed.state.certificates, loadCertificates(saved), ed.state.secrets.keeps
+	restoreKey := func(key *CertificateKey, from CertificateKey) {
+		if !keeps(key.Secret) {
+			if *key = (CertificateKey{}); keeps(from.Secret) {
+				*key = from
+			}
+		}
+	}
+	restoreKey(&set.account, old.account)
+	restoreKey(&set.authority, old.authority)
+	for c := range values(set.tree) {
+		if !keeps(c.Pair) {
+			set.tree = remove(set.tree, c.Name)
+		}
+	}
+	for c := range values(old.tree) {
+		if _, has := CertificateOf(ed.state, c.Name); !has && keeps(c.Pair) {
+			next := *c
+			next.Modified, next.Failure = ed.tx.index, CertificateFailure{}
+			ed.save(next)
+		}
+	}
+	for x := range values(ed.state.secrets.tree) {
+		if name, ok := strings.CutPrefix(x.Name, PairSecrets); ok {
+			if c, _ := CertificateOf(ed.state, name); c.Pair.Name != x.Name {
+				ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
+			}
+		}
+	}
+}
