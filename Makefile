@@ -16,10 +16,10 @@ HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors daemons images projects compose docker address firewalls qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress daemons images projects compose docker address firewalls qemu package packages deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak compose docker address firewalls qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress compose docker address firewalls qemu package packages
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -109,6 +109,10 @@ address: deps
 # Own networks beside dockerd, ufw and firewalld of Debian 12 and 13. The first run installs Docker into two images.
 firewalls: deps
 	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
+
+# The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
+ingress: deps
+	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
 mirrors: deps

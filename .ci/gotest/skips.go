@@ -31,6 +31,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"workload/process", "TestBesideDocker", "needs dockerd: make docker runs it"},
 	{"integration/install", "TestOwnNetworksBesideFirewalls", "takes minutes: make firewalls runs it"},
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
+	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
 	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},

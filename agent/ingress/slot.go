@@ -246,8 +246,12 @@ func (s *slot) note(n workload.Note) {
 	case workload.NoteExited:
 		s.now.fault = "the ingress has exited: see " + s.cfg.LogFile(s.id)
 	case workload.NoteUnhealthy:
-		s.now.fault = "the ingress does not answer its agent, which restarts it: see " + s.cfg.LogFile(s.id)
+		s.now.fault = s.silence()
 	}
+}
+
+func (s *slot) silence() string {
+	return "the ingress does not answer its agent, which restarts it if that lasts: see " + s.cfg.LogFile(s.id)
 }
 
 // sync sends the process the content that it lacks, and takes its state.
@@ -266,6 +270,9 @@ func (s *slot) sync(ctx context.Context) error {
 	s.store(ctx, c.certificates)
 	if s.hung = err != nil; !s.hung {
 		s.sent = c
+	}
+	if s.hung && s.now.serves() {
+		s.now.fault = s.silence()
 	}
 	if s.stopped == nil {
 		s.now.ports = a.Ports

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
@@ -56,24 +57,20 @@ func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(n
 	return out
 }
 
-// appOnPorts describes an app that has one of the ports on this host, if there is one. An ingress
-// that waited for such a port would take it during a restart of the app.
+// appOnPorts describes a port that an app has on this host, if there is one. An ingress that waited
+// for such a port would take it during a restart of the app. Operators of other apps see the text,
+// so it does not name the app.
 func appOnPorts(want ports, assigned []topology.Assignment, view names.View) string {
 	for i, port := range want {
-		taken := func(app string) string {
-			return fmt.Sprintf("app %s has port %d, which the ingress needs: give the app another port and a route, or set %s in the ingress block", app, port, portKeys[i])
+		static := func(a topology.Assignment) bool {
+			return a.Spec.Run.HostNetwork() && !a.Placement.Stopped &&
+				slices.ContainsFunc(slices.Collect(maps.Values(a.Spec.Ports)), func(p intent.Port) bool { return p.Static == port && p.TCP() })
 		}
-		for _, a := range assigned {
-			for _, p := range a.Spec.Ports {
-				if p.Static == port && p.TCP() && a.Spec.Run.HostNetwork() && !a.Placement.Stopped {
-					return taken(a.Placement.App)
-				}
-			}
+		published := func(s names.Service) bool {
+			return slices.ContainsFunc(s.Ports, func(p names.Port) bool { return int(p.Publish.Port()) == port && p.Port().TCP() && !p.IsRange() })
 		}
-		for _, s := range view.Services {
-			if slices.ContainsFunc(s.Ports, func(p names.Port) bool { return int(p.Publish.Port()) == port && p.Port().TCP() && !p.IsRange() }) {
-				return taken(s.App)
-			}
+		if slices.ContainsFunc(assigned, static) || slices.ContainsFunc(view.Services, published) {
+			return fmt.Sprintf("an app has port %d, which the ingress needs: give the app another port and a route, or set %s in the ingress block", port, portKeys[i])
 		}
 	}
 	return ""

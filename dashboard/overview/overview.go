@@ -119,7 +119,7 @@ func (in Input) Calm() bool {
 		}
 	}
 	n := countApps(in.Apps)
-	return in.Fault == nil && in.Mesh.Held == "" && in.Mesh.Frozen == nil && AddressTroubles(in.Mesh) == nil && n.well > 0 && n.unwell+n.changing == 0
+	return in.Fault == nil && in.Mesh.Held == "" && in.Mesh.Frozen == nil && len(unreachable(in)) == 0 && n.well > 0 && n.unwell+n.changing == 0
 }
 
 // appCounts counts apps by their condition.
@@ -142,7 +142,7 @@ func countApps(apps []topology.AppStatus) (n appCounts) {
 }
 
 func headline(in Input) string {
-	n, all, unheld := countApps(in.Apps), len(in.Apps), AddressTroubles(in.Mesh)
+	n, all, unheld := countApps(in.Apps), len(in.Apps), unreachable(in)
 	switch {
 	case in.leaderless() != nil:
 		return "The mesh has no leader. " + Printable(in.leaderless().Source())

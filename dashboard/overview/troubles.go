@@ -51,7 +51,7 @@ func (v Verdicts) troubles(now time.Time) []Trouble {
 	}
 	all := slices.Concat(maintenanceTroubles(in.Hosts), lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts), powerCuts(in, now))
 	if in.Fault == nil {
-		all = slices.Concat(AddressTroubles(in.Mesh), meshTroubles(in.Mesh), all, liveTroubles(in.Mesh.Live), choreTroubles(in.Mesh.BackupChores), v.appTroubles(now))
+		all = slices.Concat(unreachable(in), meshTroubles(in.Mesh), all, liveTroubles(in.Mesh.Live), choreTroubles(in.Mesh.BackupChores), v.appTroubles(now))
 	}
 	slices.SortStableFunc(all, func(a, b Trouble) int { return a.Level.compare(b.Level) })
 	return append([]Trouble{}, all...)

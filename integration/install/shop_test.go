@@ -26,6 +26,7 @@ func TestBuildShopHosts(t *testing.T) { nspawn.Prepare(t, shopHost) }
 type shop struct {
 	*testing.T
 	opt       nspawn.Options
+	config    string // of each agent
 	booted    int
 	hosts     []*host
 	admin     *host  // has the files, and is off only in the power cut
@@ -72,10 +73,16 @@ func openShop(t *testing.T) *shop {
 
 // shopMesh makes a mesh of three hosts, of which the first has the files of the shop.
 func shopMesh(t *testing.T, opt nspawn.Options) *shop {
-	nspawn.Prepare(t, opt) // it skips the test where hosts cannot boot
-	s := &shop{T: t, opt: opt, lan: fmt.Sprintf("gt%d-lan", os.Getpid())}
+	s := &shop{T: t, opt: opt}
+	s.form()
+	return s
+}
+
+func (s *shop) form() {
+	nspawn.Prepare(s.T, s.opt) // it skips the test where hosts cannot boot
+	s.lan = fmt.Sprintf("gt%d-lan", os.Getpid())
 	s.sh("ip netns add $0; ip -n $0 link add br0 up type bridge; ip -n $0 addr add 10.88.7.100/24 dev br0", s.lan)
-	t.Cleanup(func() { s.sh("ip netns del $0", s.lan) })
+	s.Cleanup(func() { s.sh("ip netns del $0", s.lan) })
 	for range 3 {
 		s.hosts = append(s.hosts, s.newHost())
 	}
@@ -86,9 +93,8 @@ func shopMesh(t *testing.T, opt nspawn.Options) *shop {
 	}
 	s.admin.hostsAlive(3)
 	if err := os.CopyFS(s.admin.Path("/root/examples"), os.DirFS(repo+"/examples")); err != nil {
-		t.Fatal(err)
+		s.Fatal(err)
 	}
-	return s
 }
 
 // newHost boots a host on the switch, and installs the deb.
@@ -99,6 +105,9 @@ func (s *shop) newHost() *host {
 		ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, s.lan, h.Netns, h.addr)
 	h.CopyIn(s.T, build(s.T, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
 	h.must("rm", "/usr/sbin/policy-rc.d") // it keeps the services of packages from starting
+	if s.config != "" {
+		h.write(configFile, s.config, 0o640)
+	}
 	h.must("dpkg", "--install", "/tmp/ganglion.deb")
 	return h
 }
