@@ -1,6 +1,7 @@
 package certificates
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -31,8 +32,8 @@ func explain(err error, name string, spec intent.Ingress, limit time.Time) failu
 		authority = u.Host
 	}
 	problem, refused := errors.AsType[acme.Problem](err)
-	if p, ok := errors.AsType[*acme.Problem](err); ok && p != nil { // of an order that became invalid
-		problem, refused = *p, true
+	if p, ok := errors.AsType[*acme.Problem](err); ok { // of an order that became invalid; it may be nil
+		problem, refused = *cmp.Or(p, &acme.Problem{Detail: "it gave no reason"}), true
 	}
 	if problem.Type == acme.ProblemTypeCompound && len(problem.Subproblems) > 0 {
 		problem.Type, problem.Detail = problem.Subproblems[0].Type, problem.Subproblems[0].Detail

@@ -6,6 +6,7 @@
 package certificates
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/x509"
@@ -22,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
 const (
@@ -29,6 +31,9 @@ const (
 	ordersAtOnce = 8
 	// batch is the most pairs that one step issues or checks.
 	batch = 100
+	// gather is the time between two commands while names wait for their orders. Each command makes
+	// every ingress host store all certificates.
+	gather = 2 * time.Second
 	// clockCheck bounds a wait for a time of day, because the clock may be set.
 	clockCheck = 10 * time.Minute
 )
@@ -72,6 +77,7 @@ type keeper struct {
 	cfg   Config
 	log   Log
 	began time.Time
+	hold  time.Time // until when outcomes are gathered
 
 	authority *authority           // nil until a name needs it
 	jobs      map[string]job       // by name, until the outcome is taken
@@ -95,6 +101,9 @@ func Lead(ctx context.Context, cfg Config, log Log) {
 		outcomes: map[string]outcome{}, dueSince: map[string]time.Time{}, advised: map[string]time.Time{},
 	}
 	defer k.running.Wait()
+	if cfg.AllowRun {
+		hook.Sweep(cfg.HookTag) // the hooks of an agent that was killed
+	}
 	var retry pause.Backoff
 	for ctx.Err() == nil {
 		state := log.State()
@@ -140,7 +149,10 @@ func (k *keeper) step(ctx context.Context, state *topology.State) (next time.Tim
 	needs, now := needsOf(state), time.Now()
 	k.forget(needs)
 	if len(k.outcomes) > 0 {
-		return now, k.commit(ctx, state)
+		if next = k.hold; len(k.dueSince) == 0 || !now.Before(k.hold) {
+			k.hold = now.Add(gather)
+			return now, k.commit(ctx, state)
+		}
 	}
 	lost := k.lost(ctx, state)
 	if put, err := k.newKeys(ctx, state, needs, lost); err != nil {
@@ -148,8 +160,11 @@ func (k *keeper) step(ctx context.Context, state *topology.State) (next time.Tim
 	} else if put.Account != nil || put.Authority != nil {
 		return now, k.apply(ctx, put)
 	}
+	waited := k.dueSince
+	k.dueSince = map[string]time.Time{}
 	for _, n := range needs {
-		if _, busy := k.jobs[n.name]; busy {
+		_, busy := k.jobs[n.name]
+		if _, done := k.outcomes[n.name]; busy || done {
 			continue
 		}
 		c, _ := topology.CertificateOf(state, n.name)
@@ -163,12 +178,13 @@ func (k *keeper) step(ctx context.Context, state *topology.State) (next time.Tim
 			}
 		case at.After(now):
 		case n.source == fromACME:
-			k.order(ctx, state, n, c, now)
+			k.order(ctx, state, n, c, cmp.Or(waited[n.name], now))
 			continue // the end of a job brings the next step
 		case len(k.outcomes) < batch:
-			k.outcomes[n.name], at = k.local(ctx, state, n, now), now
+			k.outcomes[n.name] = k.local(ctx, state, n, now)
+			fallthrough
 		default:
-			at = now
+			at, k.hold = now, now
 		}
 		if next.IsZero() || at.Before(next) {
 			next = at
@@ -188,9 +204,7 @@ func (k *keeper) forget(needs []need) {
 			j.cancel()
 		}
 	}
-	gone := func(name string, _ time.Time) bool { return issuers[name] == "" }
-	maps.DeleteFunc(k.dueSince, gone)
-	maps.DeleteFunc(k.advised, gone)
+	maps.DeleteFunc(k.advised, func(name string, _ time.Time) bool { return issuers[name] == "" })
 	maps.DeleteFunc(k.outcomes, func(name string, o outcome) bool { return o.pair == nil && o.issuer != issuers[name] })
 }
 
@@ -284,14 +298,10 @@ func (k *keeper) local(ctx context.Context, state *topology.State, n need, now t
 	return o
 }
 
-// order begins an order, if there is room for a job.
-func (k *keeper) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, now time.Time) {
-	if _, waits := k.dueSince[n.name]; !waits {
-		k.dueSince[n.name] = now
-	}
-	since := k.dueSince[n.name]
-	if k.begin(ctx, state, n, func(ctx context.Context, a *authority) outcome { return a.order(ctx, state, n, c, since) }) {
-		delete(k.dueSince, n.name)
+// order begins the order of a name that has been due since a time, or lets it wait for room.
+func (k *keeper) order(ctx context.Context, state *topology.State, n need, c topology.Certificate, since time.Time) {
+	if !k.begin(ctx, state, n, func(ctx context.Context, a *authority) outcome { return a.order(ctx, state, n, c, since) }) {
+		k.dueSince[n.name] = since
 	}
 }
 

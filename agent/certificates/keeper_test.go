@@ -243,6 +243,7 @@ func TestCausesOfLetsEncrypt(t *testing.T) {
 		"has no address in public DNS": failed(acme.ProblemTypeDNS, "DNS problem: NXDOMAIN looking up A for app.example.com"),
 		"does not reach this mesh":     failed(acme.ProblemTypeConnection, "192.0.2.1: Timeout during connect (likely firewall problem)"),
 		"app.example.com/…: 404":       failed(acme.ProblemTypeUnauthorized, "Invalid response from http://app.example.com/.well-known/acme-challenge/a-B_3: 404"),
+		"it gave no reason":            fmt.Errorf("final order is invalid: %w", (*acme.Problem)(nil)),
 		"change ingress.email":         acme.Problem{Type: acme.ProblemTypeInvalidContact},
 		"limits orders until":          acme.Problem{Type: acme.ProblemTypeRateLimited},
 	} {

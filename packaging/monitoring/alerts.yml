@@ -213,6 +213,18 @@ groups:
         annotations:
           summary: 'The chore {{ $labels.chore }} of backup target {{ $labels.target }} fails or is late. See: ganglion backup list'
 
+      - alert: GanglionRouteCertificateFailing
+        expr: |
+          max by (mesh, name) (
+            ganglion_route_certificate_failing == 1
+            or ALERTS{alertname="GanglionRouteCertificateFailing"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.name }} gets no new certificate. See: ganglion routes'
+
       - alert: GanglionFrozen
         expr: max by (mesh) (ganglion_frozen + ganglion_frozen_apps) > 0
         for: 1h

@@ -200,6 +200,7 @@ tests:
       - {series: 'ganglion_address_held{mesh="m", host="h1", address="10.0.0.10"}', values: '1 0x119'}
       - {series: 'ganglion_address_held{mesh="m", host="h1", address="10.0.0.11"}', values: '1 0 1x118'}
       - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="check"}', values: '1x120'}
+      - {series: 'ganglion_route_certificate_failing{mesh="m", host="h1", name="app.example.com"}', values: '1x120'}
       - {series: 'ganglion_backup_chore_trouble{mesh="m", host="h1", target="nas", chore="mesh"}', values: '0x120'}
       - {series: 'ganglion_certificate_expiry_timestamp_seconds{mesh="m", host="h1"}', values: '2592600x120'}
     alert_rule_test:
@@ -231,6 +232,12 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, target: nas, chore: check, severity: warning}
             exp_annotations: {summary: 'The chore check of backup target nas fails or is late. See: ganglion backup list'}
+      - {eval_time: 29m, alertname: GanglionRouteCertificateFailing}
+      - eval_time: 30m
+        alertname: GanglionRouteCertificateFailing
+        exp_alerts:
+          - exp_labels: {mesh: m, name: app.example.com, severity: warning}
+            exp_annotations: {summary: 'app.example.com gets no new certificate. See: ganglion routes'}
       - {eval_time: 59m, alertname: GanglionFrozen}
       - eval_time: 1h
         alertname: GanglionFrozen

@@ -15,7 +15,7 @@ func TestCertificatesOfAMesh(t *testing.T) {
 		expect(t, m, 1, "there is none yet", "", "ca")
 		web := virtual.App("web", 1)
 		web.Ports = map[string]intent.Port{"http": {}}
-		web.Routes = []intent.Route{{Name: "web.main.internal", TLS: intent.TLSMesh}}
+		web.Routes = []intent.Route{{Name: "web.virtual.internal", TLS: intent.TLSMesh}}
 		m.Apply(web)
 		virtual.Sleep(time.Minute)
 		root := func() string {
@@ -26,9 +26,9 @@ func TestCertificatesOfAMesh(t *testing.T) {
 			return got.out
 		}
 		first := root()
-		expect(t, m, 0, "web.main.internal has a new certificate", "", "events --since 1h")
-		expect(t, m, 1, "no route with TLS has this name", "", "certificate renew other.main.internal")
-		expect(t, m, 2, "--keys needs --all", "", "certificate renew web.main.internal --keys")
+		expect(t, m, 0, "certificate_issued  name=web.virtual.internal", "", "events --since 1h")
+		expect(t, m, 1, "no route with TLS has this name", "", "certificate renew other.virtual.internal")
+		expect(t, m, 2, "--keys needs --all", "", "certificate renew web.virtual.internal --keys")
 
 		gone := m.Leader()
 		gone.Crash()
