@@ -18,6 +18,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/names"
@@ -94,8 +96,9 @@ func New(cfg Config) *Keeper {
 	if cfg.Driver == nil {
 		return k
 	}
-	if info, err := os.Stat("/proc/self/exe"); err == nil {
-		k.program = fmt.Sprint(info.Size(), info.ModTime().UnixNano())
+	var file unix.Stat_t
+	if unix.Stat("/proc/self/exe", &file) == nil { // two releases can have the same size and time
+		k.program = fmt.Sprint(file.Ino, file.Size, file.Mtim)
 	}
 	if !k.shown.runs {
 		return k

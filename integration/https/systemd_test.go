@@ -68,7 +68,7 @@ func TestIngressUnderSystemd(t *testing.T) {
 
 	t.Log("an upgrade")
 	stop := steadyPosts(t, client)
-	sh("cd /usr/bin; cp ganglion next; mv next ganglion")
+	sh("cd /usr/bin; cp -p ganglion next; mv next ganglion")
 	startAgent()
 	awaitIngress(t, pids, pid)
 	stop()

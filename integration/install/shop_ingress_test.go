@@ -53,12 +53,13 @@ func TestShopBehindTheIngress(t *testing.T) {
 		t.Skip("takes minutes: make ingress runs it")
 	}
 	s := &shop{T: t, opt: shopHost, config: "allow_reboot = true\nallow_upgrade = true\n"}
+	next := build(t, newVersion, "deb")
 	s.form()
-	s.admin.CopyIn(t, build(t, newVersion, "deb"), "/root/new.deb", 0o644)
+	s.admin.CopyIn(t, next, "/root/new.deb", 0o644)
 	s.edit("app/shop.py", patientShop)
 	s.edit("shop.hcl", routedShop)
 	s.ganglion("secret", "generate", "db-password")
-	t.Log(s.ganglion("apply", shopDir))
+	s.ganglion("apply", shopDir)
 	f := &fleet{shop: s}
 	v := startVisitors(f)
 	for _, step := range []struct {
