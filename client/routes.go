@@ -60,7 +60,7 @@ func ingressFault(hosts []api.Host, otherwise error) error {
 }
 
 func awaitsCertificate(st AppStatus) bool {
-	return slices.ContainsFunc(st.Routes, func(r topology.RouteStatus) bool { return r.TLS != intent.TLSOff && r.Until == 0 && r.Why == "" })
+	return slices.ContainsFunc(st.Routes, func(r topology.RouteStatus) bool { return r.TLS != intent.TLSOff && r.Until == 0 && r.Failing == 0 })
 }
 
 // DeleteIngress takes the ingress back to its default settings.

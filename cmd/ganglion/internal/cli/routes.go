@@ -86,7 +86,7 @@ func printURLs(ctx context.Context, c *cli, apps []topology.AppStatus) {
 			case fault != nil:
 				fmt.Fprintf(c.out, "%s does not answer at %s yet: %s\n", st.App, r.URL, textfile.OneLine(fault.Error()))
 			case r.TLS != intent.TLSOff && r.Until == 0:
-				fmt.Fprintf(c.out, "%s has no certificate for %s yet: %s\n", st.App, r.URL, orElse(textfile.OneLine(r.Why), "the order is under way (ganglion routes)"))
+				fmt.Fprintf(c.out, "%s has no certificate for %s yet: %s\n", st.App, r.URL, textfile.OneLine(r.Why))
 			case st.Ready > 0:
 				fmt.Fprintf(c.out, "%s answers at %s\n", st.App, r.URL)
 			}
