@@ -153,7 +153,7 @@ func (b *body) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inRead = false
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		b.bodyLeft = false
 	} else if b.bodyErr == nil && !b.closed {
 		b.bodyErr = err
