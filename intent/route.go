@@ -62,10 +62,10 @@ func (r Route) Compare(o Route) int {
 	return cmp.Or(cmp.Compare(r.Name, o.Name), cmp.Compare(r.Path, o.Path))
 }
 
-func normalDNSName(name string) string { return strings.TrimSuffix(strings.ToLower(name), ".") }
+func normalDNSName(name string) string { return strings.TrimRight(strings.ToLower(name), ".") }
 
 func (r Route) withDefaults(onlyPort string) Route {
-	r.Name, r.Path = normalDNSName(r.Name), cmp.Or(strings.TrimSuffix(r.Path, "/"), "/")
+	r.Name, r.Path = normalDNSName(r.Name), cmp.Or(strings.TrimRight(r.Path, "/"), "/")
 	orElse(&r.Port, onlyPort)
 	if r.Private() {
 		orElse(&r.TLS, TLSMesh)

@@ -15,6 +15,7 @@ func TestRouteDefaults(t *testing.T) {
 	for written, want := range map[Route]Route{
 		{Name: "App.Example.COM."}:                {"app.example.com", "/", "http", TLSAuto},
 		{Name: "a.main.internal", Path: "/api/"}:  {"a.main.internal", "/api", "http", TLSMesh},
+		{Name: "wiki..", Path: "///"}:             {"wiki", "/", "http", TLSMesh},
 		{Name: "wiki"}:                            {"wiki", "/", "http", TLSMesh},
 		{Name: "notinternal.example", TLS: "pem"}: {"notinternal.example", "/", "http", "pem"},
 	} {
