@@ -21,8 +21,8 @@ const (
 	pairsLeast = 200 // in total: a slow machine takes longer and runs no fewer
 
 	// patience bounds the time for all pairs, so that a slow machine has time left for the other
-	// tests of the package.
-	patience = 10 * time.Minute
+	// tests of the package. Two cores take 6 to 12 minutes.
+	patience = 18 * time.Minute
 )
 
 // shortLease are lease timers that make failovers quick.
