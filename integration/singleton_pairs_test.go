@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	singletons = 8   // per mesh
-	meshes     = 4   // which take pairs of faults from one list
+	singletons = 8 // per mesh
+	// meshes take pairs of faults from one list. With four, two cores can fall behind for good:
+	// each lease that ends late starts a keeper and a copy, which delays more leases.
+	meshes     = 3
 	pairsLeast = 200 // in total: a slow machine takes longer and runs no fewer
 
 	// patience bounds the time for all pairs, so that a slow machine has time left for the other
-	// tests of the package. Two cores take 6 to 12 minutes.
+	// tests of the package.
 	patience = 18 * time.Minute
 )
 
@@ -66,7 +68,7 @@ func (c *campaign) next() (pair [2]fault, number int) {
 // Meshes of eight singletons each get two hundred pairs of faults, in all combinations. There
 // is one copy of a singleton (S4): no copy finds its lock held, tokens rise, and each
 // singleton is back within the window of its timers. make soak sets a duration instead of a
-// count, and uses the default timers. No other test runs beside its twenty agents.
+// count, and uses the default timers. No other test runs beside its fifteen agents.
 func TestSingletonsUnderFaults(t *testing.T) {
 	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
@@ -98,7 +100,7 @@ func TestSingletonsUnderFaults(t *testing.T) {
 }
 
 // form makes a mesh of five hosts with its singletons. The meshes form one after the other:
-// starting twenty agents at once would only test the machine.
+// starting fifteen agents at once would only test the machine.
 func (c *campaign) form(t *testing.T, seed uint64) (*nemesis, witness) {
 	c.forming.Lock()
 	defer c.forming.Unlock()
