@@ -15,7 +15,7 @@ const (
 	countsPatience = 30 * time.Second
 )
 
-// trialTraffic sums up what the ingress hosts have counted for a version on trial.
+// trialTraffic sums the counts of all ingress hosts for a version on trial.
 type trialTraffic struct {
 	requests, errors uint64
 
