@@ -144,12 +144,12 @@ func certify(tmpl *x509.Certificate, peer Peer, public crypto.PublicKey, ca *x50
 // usageOf returns the allowed uses of a role's certificate.
 func usageOf(role string) ([]x509.ExtKeyUsage, error) {
 	switch role {
-	case RoleAgent:
+	case RoleAgent, RoleWorker:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}, nil
 	case RoleOperator, RoleToken:
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, nil
 	}
-	return nil, fmt.Errorf("role %q: want %s or %s", role, RoleAgent, RoleOperator)
+	return nil, fmt.Errorf("role %q: want %s, %s or %s", role, RoleAgent, RoleWorker, RoleOperator)
 }
 
 func (a Authority) parse() (*x509.Certificate, crypto.Signer, error) {

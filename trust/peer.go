@@ -19,6 +19,9 @@ const (
 	// RoleToken is an operator with the rights of a token, whose id stands in place of the host.
 	// Earlier releases, which give RoleOperator all rights, refuse this role in the handshake.
 	RoleToken = "token"
+	// RoleWorker is a host that only runs its copies. It is refused wherever it is not named, and
+	// by earlier releases in every handshake.
+	RoleWorker = "worker"
 )
 
 // ErrNoPeer is returned by PeerOf for a connection whose other side showed no
@@ -40,6 +43,9 @@ type Peer struct {
 func (p Peer) URI() *url.URL {
 	return &url.URL{Scheme: "spiffe", Host: p.MeshID, Path: "/" + p.Role + "/" + p.Host}
 }
+
+// IsHost reports whether the peer is a host of the mesh, a worker or not.
+func (p Peer) IsHost() bool { return p.Role == RoleAgent || p.Role == RoleWorker }
 
 func (p Peer) String() string { return p.URI().String() }
 

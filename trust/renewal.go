@@ -126,27 +126,36 @@ func Due(cert *x509.Certificate) time.Time {
 
 // SignHost is like Sign, for a host's certificate that lasts for life from now.
 func (a Authority) SignHost(csr []byte, host string, now time.Time, life time.Duration) (certPEM []byte, err error) {
+	return a.signHost(csr, RoleAgent, host, now, life)
+}
+
+// SignWorker is like SignHost, for a worker.
+func (a Authority) SignWorker(csr []byte, host string, now time.Time, life time.Duration) (certPEM []byte, err error) {
+	return a.signHost(csr, RoleWorker, host, now, life)
+}
+
+func (a Authority) signHost(csr []byte, role, host string, now time.Time, life time.Duration) ([]byte, error) {
 	public, err := parseCSR(csr)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
 	}
-	return a.issueHost(public, host, now, life)
+	return a.issueHost(public, role, host, now, life)
 }
 
-// Renew makes a certificate with the key and the name of a host's certificate, which lasts for
+// Renew makes a certificate with the key, role and name of a host's certificate, which lasts for
 // life from now. The caller has verified old, and that the requester holds its key.
 func (a Authority) Renew(old *x509.Certificate, now time.Time, life time.Duration) (certPEM []byte, err error) {
 	peer, err := peerOfCert(old)
 	if err != nil {
 		return nil, fmt.Errorf("renew certificate: %w", err)
 	}
-	if peer.Role != RoleAgent {
+	if !peer.IsHost() {
 		return nil, fmt.Errorf("renew certificate of %s: only certificates of hosts are renewed", peer)
 	}
-	return a.issueHost(old.PublicKey, peer.Host, now, life)
+	return a.issueHost(old.PublicKey, peer.Role, peer.Host, now, life)
 }
 
-func (a Authority) issueHost(public any, host string, now time.Time, life time.Duration) ([]byte, error) {
+func (a Authority) issueHost(public any, role, host string, now time.Time, life time.Duration) ([]byte, error) {
 	ca, key, err := a.parse()
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", host, err)
@@ -155,7 +164,7 @@ func (a Authority) issueHost(public any, host string, now time.Time, life time.D
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: authority: %w", host, err)
 	}
-	peer := Peer{MeshID: meshID, Role: RoleAgent, Host: host}
+	peer := Peer{MeshID: meshID, Role: role, Host: host}
 	if err := peer.validate(); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}

@@ -93,16 +93,27 @@ func (a anchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles
 	if peer.MeshID != a.meshID {
 		return fmt.Errorf("verify peer: %s is of another mesh than %s", peer, a.meshID)
 	}
-	if !slices.Contains(roles, peer.Role) {
-		return fmt.Errorf("verify peer: %s may not speak this protocol in its role", peer)
+	switch {
+	case slices.Contains(roles, peer.Role):
+		return nil
+	case peer.Role == RoleWorker && usage == x509.ExtKeyUsageServerAuth:
+		return fmt.Errorf("verify peer: host %s %w", peer.Host, ErrWorker)
 	}
-	return nil
+	return fmt.Errorf("verify peer: %s may not speak this protocol in its role", peer)
 }
 
-// callers returns the roles that may call a protocol. The default is agents only.
-func callers(proto string) []string {
-	if proto == ALPNH2 {
-		return []string{RoleAgent, RoleOperator, RoleToken}
+// ErrWorker means that a connection was refused because its server is a worker.
+var ErrWorker = errors.New("is a worker, which serves no operators and admits no hosts; use a host that is no worker")
+
+// callers returns the roles that may call a protocol at this host. The default is agents only.
+func (i *Identity) callers(proto string) []string {
+	switch worker := i.peer.Role == RoleWorker; {
+	case worker && proto == ALPNH2, !worker && proto == ALPNKeys:
+		return []string{RoleAgent, RoleWorker}
+	case worker:
+		return nil
+	case proto == ALPNH2:
+		return []string{RoleAgent, RoleWorker, RoleOperator, RoleToken}
 	}
 	return []string{RoleAgent}
 }
@@ -130,7 +141,7 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 			if proto == ALPNJoin && len(protos) > 0 {
 				return verifyJoiner(cs)
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, callers(proto), i.Now())
+			return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.callers(proto), i.Now())
 		},
 	}
 }
@@ -148,8 +159,24 @@ func verifyJoiner(cs tls.ConnectionState) error {
 // protos: TLS 1.3 only, and inside the handshake the server must prove to be an
 // agent of the mesh. The address dialled is not compared with anything, since
 // hosts move; a caller that means one host compares PeerOf. With no protos ALPN
-// is not used.
+// is not used. A worker is refused, except by itself: any host can gossip that it leads.
 func (i *Identity) ClientTLS(protos ...string) *tls.Config {
+	return i.clientTLS(protos, func(leaf *x509.Certificate) string {
+		if i.peer.Role == RoleWorker && sameKey(leaf.PublicKey, i.Certificate().PublicKey) {
+			return RoleWorker
+		}
+		return RoleAgent
+	})
+}
+
+// WorkerTLS is like ClientTLS, for calling the API of a worker. The caller checks with PeerOf that
+// the server is the worker that it means.
+func (i *Identity) WorkerTLS() *tls.Config {
+	return i.clientTLS([]string{ALPNH2}, func(*x509.Certificate) string { return RoleWorker })
+}
+
+// clientTLS verifies that the server has the role that role returns for its certificate.
+func (i *Identity) clientTLS(protos []string, role func(*x509.Certificate) string) *tls.Config {
 	protos = slices.Clone(protos)
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
@@ -163,7 +190,10 @@ func (i *Identity) ClientTLS(protos ...string) *tls.Config {
 			if len(protos) > 0 && !slices.Contains(protos, cs.NegotiatedProtocol) {
 				return fmt.Errorf("verify peer: it does not speak %v", protos)
 			}
-			return i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{RoleAgent}, i.Now())
+			if len(cs.PeerCertificates) == 0 {
+				return ErrNoPeer
+			}
+			return i.trust.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{role(cs.PeerCertificates[0])}, i.Now())
 		},
 	}
 }

@@ -131,14 +131,16 @@ type Host struct {
 	Addr   string            `json:"addr"`
 	Status string            `json:"status"` // joining, alive, suspect, failed or left
 	Drain  topology.Drain    `json:"drain"`
-	Role   string            `json:"role"` // leader, voter or agent
+	Role   string            `json:"role"` // leader, voter, agent or worker
 	Labels map[string]string `json:"labels"`
 	Vitals Vitals            `json:"vitals"`
 	Copies int               `json:"copies"`
 	// Version is that of the host's agent. It is empty if that agent, or the one that answers, is of an
 	// earlier release.
 	Version string `json:"version,omitempty"`
-	// NeverVoter says that the host has voter = "never".
+	// Worker says that the host only runs its copies. It serves no operators.
+	Worker bool `json:"worker,omitempty"`
+	// NeverVoter says that the host has voter = "never", or is a worker.
 	NeverVoter bool `json:"never_voter,omitempty"`
 	// Addresses are those that the host has taken over, by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
@@ -349,6 +351,8 @@ type Removal struct {
 	// CertificateKeys is set if it could read the key of the ACME account or of the mesh's authority.
 	Certificates    bool `json:"certificates,omitempty"`
 	CertificateKeys bool `json:"certificate_keys,omitempty"`
+	// Tokens lists the tokens that were made on the host and are still valid.
+	Tokens []TokenInfo `json:"tokens,omitempty"`
 }
 
 // Why is the answer of GET /v1/why/{name}: the events that led to the current state.

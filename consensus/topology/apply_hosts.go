@@ -24,6 +24,9 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 		if e.ID != c.ID {
 			return reject(RejectConflict, "enrol host %s: another host (id %s) has this name; choose another name, or remove that host first", c.Name, e.ID)
 		}
+		if e.Worker != c.Worker {
+			return reject(RejectConflict, "enrol host %s: it is enrolled as %s; remove it, and join again", c.Name, kindOfHost(e.Worker))
+		}
 		return nil
 	}
 	if _, gone := ed.state.revoked.Get([]byte(c.ID)); gone {
@@ -38,12 +41,15 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 		return reject(RejectLimit, "enrol host %s: the mesh has %d hosts, the limit", c.Name, MaxHosts)
 	}
 	if c.Token != "" {
+		if r := checkKind(ed.state, c); r != nil {
+			return r
+		}
 		if r := ed.tokens.spend(c.Token, c.Name, c.ID); r != nil {
 			return r
 		}
 	}
 	ed.state.hosts = insert(ed.state.hosts, c.Name, &hostEntry{
-		Host:             Host{Name: c.Name, ID: c.ID, Enrolled: ed.tx.index, Drain: DrainNone},
+		Host:             Host{Name: c.Name, ID: c.ID, Enrolled: ed.tx.index, Drain: DrainNone, Worker: c.Worker},
 		assignmentsIndex: ed.tx.index,
 	})
 	ed.tx.changed = true
@@ -70,7 +76,7 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 	ed.state.orphans.forgetHost(c.Name)
 	ed.homes.forgetHost(e.Host)
 	ed.state.hosts = remove(ed.state.hosts, c.Name)
-	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Unproved: c.Unproved, Secrets: ed.state.secrets.seenBy(e.Host)}
+	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker, Unproved: c.Unproved, Secrets: ed.state.secrets.seenBy(e.Host)}
 	ed.revoke(revoked)
 	ed.tx.note(Fact{Removed: &revoked})
 	ed.tx.changed = true

@@ -152,6 +152,8 @@ type EnrolHost struct {
 	ID   string `json:"id"` // made by the host at enrolment; distinguishes hosts of the same name
 	// Token is the id of the join token. A new host spends one of its uses.
 	Token string `json:"token,omitempty"`
+	// Worker is Host.Worker. It must be that of the token.
+	Worker bool `json:"worker,omitempty"`
 }
 
 // RemoveHost takes a host off the roster and revokes its identity. Its

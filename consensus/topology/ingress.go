@@ -80,9 +80,8 @@ func IngressHosts(s *State) (names []string) {
 	if len(s.routes) == 0 {
 		return nil
 	}
-	spec := IngressOf(s)
 	for e := range values(s.hosts) {
-		if spec.RunsOn(e.Name) {
+		if s.ingress.runsOn(&e.Host) {
 			names = append(names, e.Name)
 		}
 	}
@@ -123,9 +122,20 @@ func (h hostShare) runsIngress() bool {
 	if len(h.state.routes) == 0 {
 		return false
 	}
-	_, member := h.state.hosts.Get([]byte(h.host))
-	return member && (h.state.ingress == nil || h.state.ingress.Spec.RunsOn(h.host))
+	e, member := h.state.hosts.Get([]byte(h.host))
+	return member && h.state.ingress.runsOn(&e.Host)
 }
+
+// runsOn reports whether a host is an ingress host. A worker is one only if it is named, because the
+// ingress has the keys of all certificates.
+func (in *Ingress) runsOn(h *Host) bool {
+	if h.Worker {
+		return in.names(h.Name)
+	}
+	return in == nil || in.Spec.RunsOn(h.Name)
+}
+
+func (in *Ingress) names(host string) bool { return in != nil && slices.Contains(in.Spec.Hosts, host) }
 
 // spec returns the declaration, or nil if there is none.
 func (in *Ingress) spec() *intent.Ingress {

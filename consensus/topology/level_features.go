@@ -227,6 +227,8 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "the ingress", Fields: []string{
 		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.image.Ingress",
 	}},
+	{Level: RetentionLevel, Name: "a worker", Fields: []string{"topology.TokenTerms.Worker", "topology.EnrolHost.Worker"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Host.Worker", "topology.Revocation.Worker"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

@@ -143,6 +143,8 @@ type Host struct {
 	ID       string `json:"id"`
 	Enrolled uint64 `json:"enrolled"`
 	Drain    Drain  `json:"drain"`
+	// Worker marks a host that only runs its copies. It never changes while the host is enrolled.
+	Worker bool `json:"worker,omitempty"`
 	// DrainChain lists the rules whose actions led to the drain. It is used only in events.
 	DrainChain string `json:"drain_chain,omitempty"`
 	// Removing marks a host that is being decommissioned. Once drained, it deletes all files

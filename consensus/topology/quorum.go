@@ -41,6 +41,7 @@ type QuorumRecovery struct {
 type Survivor struct {
 	Name        string          `json:"name"`
 	ID          string          `json:"id"`
+	Worker      bool            `json:"-"` // by its certificate
 	Assignments HostAssignments `json:"assignments"`
 	Services    []Service       `json:"services,omitempty"` // of its names table
 	Running     []CopyKey       `json:"running,omitempty"`
@@ -55,6 +56,7 @@ type Survivor struct {
 // Every host must be lost or a survivor. A host that nobody asked could store data that the
 // result does not know, and would remove it.
 func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
+	c, dropped := c.doubtWorkers(s)
 	index, era := max(c.Index, s.revision), s.era
 	for _, h := range c.Survivors {
 		index, era = max(index, h.Assignments.Index), max(era, h.Assignments.Era)
@@ -67,7 +69,7 @@ func (s *State) Recovered(c QuorumRecovery) (*State, []Adoption, error) {
 	if r := ed.settings.setLevel(SetLevel{Level: RetentionLevel}); r != nil {
 		return nil, nil, r
 	}
-	adopt := &adopter{editors: ed, log: s, newer: c.newerThan(s)}
+	adopt := &adopter{editors: ed, log: s, newer: c.newerThan(s), dropped: dropped}
 	if r := adopt.all(c); r != nil {
 		return nil, nil, r
 	}

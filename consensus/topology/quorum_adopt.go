@@ -39,9 +39,10 @@ type Adoption struct {
 // placements keep their generations, so their copies run on.
 type adopter struct {
 	*editors
-	log   *State     // before the recovery
-	newer []Survivor // the newest last
-	found []Adoption
+	log     *State      // before the recovery
+	newer   []Survivor  // the newest last
+	dropped []Placement // of the log, which workers with newer assignments lack
+	found   []Adoption
 }
 
 func (ad *adopter) note(kind AdoptionKind, name, host string) {
@@ -61,6 +62,11 @@ func (ad *adopter) all(c QuorumRecovery) *Rejected {
 		ad.drain(h)
 	}
 	ad.copies()
+	for _, p := range ad.dropped {
+		if now, _ := ad.state.Placement(p.Key()); now.Host == p.Host {
+			ad.left(p)
+		}
+	}
 	for _, h := range ad.newer {
 		ad.mirrorsOf(h)
 	}
@@ -103,7 +109,7 @@ func (ad *adopter) roster(survivors []Survivor) *Rejected {
 		if _, known := ad.state.Host(h.Name); !known {
 			ad.note(AdoptedHost, h.Name, "")
 		}
-		if r := ad.hosts.enrol(EnrolHost{Name: h.Name, ID: h.ID}); r != nil {
+		if r := ad.hosts.enrol(EnrolHost{Name: h.Name, ID: h.ID, Worker: h.Worker}); r != nil {
 			return r
 		}
 	}

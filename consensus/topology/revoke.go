@@ -13,6 +13,8 @@ type Revocation struct {
 	Name  string `json:"name"`  // a new host may have reused the name
 	Index uint64 `json:"index"` // at which it was removed
 	Left  bool   `json:"left,omitempty"`
+	// Worker is Host.Worker.
+	Worker bool `json:"worker,omitempty"`
 	// Unproved lists the items that could not be verified when the host was removed.
 	Unproved []string `json:"unproved,omitempty"`
 	// Secrets names the secrets with a value that the host could read, and that was still kept

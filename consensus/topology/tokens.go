@@ -27,6 +27,7 @@ type TokenTerms struct {
 	Expires int64  `json:"expires,omitempty"` // 0: never
 	Uses    int    `json:"uses,omitempty"`    // how many keys the token admits; 0: any number
 	Host    string `json:"host,omitempty"`    // the only name under which a host may join
+	Worker  bool   `json:"worker,omitempty"`  // its hosts are workers
 
 	// Operator and Rights are set for the token of an operator, which admits no host. The
 	// operator's certificates name the token, and are good only while it is.
@@ -71,6 +72,9 @@ func (t PutToken) UsedUp() bool {
 // OfOperator reports whether the token is an operator's.
 func (t PutToken) OfOperator() bool { return t.terms().Operator != "" }
 
+// ForWorkers reports whether the hosts that the token admits are workers.
+func (t PutToken) ForWorkers() bool { return t.terms().Worker }
+
 // Refuses returns why the token does not admit a key, or "". host is the name of a joining
 // host, and empty for an operator. Expiry needs a clock and is not checked.
 func (t PutToken) Refuses(host, key string) string {
@@ -93,6 +97,10 @@ func (t PutToken) describe() string {
 	switch {
 	case t.OfOperator():
 		text = fmt.Sprintf("%s for operator %s (%s)", t.ID, terms.Operator, terms.Rights)
+	case terms.Worker && terms.Host != "":
+		text = t.ID + " for worker " + terms.Host
+	case terms.Worker:
+		text = t.ID + " for workers"
 	case terms.Host != "":
 		text = t.ID + " for host " + terms.Host
 	}
@@ -125,7 +133,7 @@ func (t TokenTerms) Check() error {
 		return fmt.Errorf("%d uses: want 1 to %d", t.Uses, MaxTokenUses)
 	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped()):
 		return fmt.Errorf("only the token of an operator has rights")
-	case t.Operator != "" && t.Host != "":
+	case t.Operator != "" && (t.Host != "" || t.Worker):
 		return fmt.Errorf("the token of an operator admits no host")
 	case t.Operator != "" && !t.Rights.Allows(CanRead):
 		return fmt.Errorf("can %.80q: want %s or %s", t.Rights.Can, CanRead, CanWrite)
