@@ -14,6 +14,9 @@ type Images struct {
 	Architectures []string `json:"architectures"` // of the hosts that can run images
 	Hosts         int      `json:"hosts"`         // all of the mesh
 	Images        []Image  `json:"images"`        // the pushed ones by name, then those of apps by app
+	// For holds the names that operators of some apps have pushed, each with those apps. Such a
+	// name stands for its image in no other app.
+	For map[string][]string `json:"for,omitempty"`
 }
 
 // Image is an image that was pushed under a name, or the image of an app.
@@ -26,7 +29,7 @@ type Image struct {
 
 // ImagesOf lists the images of a mesh.
 func ImagesOf(state *topology.State, obs topology.Observations) Images {
-	out := Images{Architectures: []string{}, Images: []Image{}, Hosts: len(state.Hosts())}
+	out := Images{Architectures: []string{}, Images: []Image{}, For: map[string][]string{}, Hosts: len(state.Hosts())}
 	for _, h := range obs.Hosts {
 		if h.ImageArch != "" && !slices.Contains(out.Architectures, h.ImageArch) {
 			out.Architectures = append(out.Architectures, h.ImageArch)
@@ -35,6 +38,9 @@ func ImagesOf(state *topology.State, obs topology.Observations) Images {
 	slices.Sort(out.Architectures)
 	for _, n := range topology.ImagesOf(state).Named {
 		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
+		if n.Owner.Scoped() {
+			out.For[n.Name] = n.Owner.In(state).Apps
+		}
 	}
 	for _, a := range state.Apps() {
 		if run := a.Spec.Run; run.Image != "" {

@@ -26,7 +26,10 @@ type TokenRequest struct {
 
 	Name string       `json:"name,omitempty"` // in history and events; empty: the token's id
 	Can  topology.Can `json:"can,omitempty"`
-	Apps []string     `json:"apps,omitempty"` // none: the whole mesh
+	Apps []string     `json:"apps,omitempty"` // with neither these nor Set: the whole mesh
+	Set  string       `json:"set,omitempty"`
+	// Confined allows only declarations that give no rights on a host.
+	Confined bool `json:"confined,omitempty"`
 }
 
 // Token is a new token.
@@ -54,9 +57,11 @@ type TokenInfo struct {
 	Used    int        `json:"used"`    // counted only with Uses
 	Host    string     `json:"host,omitempty"`
 
-	Name string       `json:"name,omitempty"`
-	Can  topology.Can `json:"can,omitempty"`
-	Apps []string     `json:"apps,omitempty"`
+	Name     string       `json:"name,omitempty"`
+	Can      topology.Can `json:"can,omitempty"`
+	Apps     []string     `json:"apps,omitempty"`
+	Set      string       `json:"set,omitempty"`
+	Confined bool         `json:"confined,omitempty"`
 
 	Created time.Time `json:"created,omitzero"` // unknown for tokens of earlier releases, as is By
 	By      string    `json:"by,omitempty"`
@@ -68,4 +73,11 @@ type Operator struct {
 	Name    string     `json:"name"`
 	Expires *time.Time `json:"expires"` // null: never
 	topology.Rights
+	// Withheld holds the apps that a confined token names and does not cover, each with the cause.
+	Withheld map[string]string `json:"withheld,omitempty"`
+}
+
+// OperatorOf returns the holder of an operator's token, with the apps that it covers in a state.
+func OperatorOf(state *topology.State, t topology.PutToken) Operator {
+	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.Withheld(state)}
 }

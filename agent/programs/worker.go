@@ -170,7 +170,7 @@ func operatorOf(state *topology.State, p topology.Program) (api.Operator, error)
 		return api.Operator{Rights: topology.Rights{Can: topology.CanWrite}}, nil
 	}
 	if t, ok := state.Token(p.Token); ok && t.OfOperator() && !t.Expired(time.Now()) {
-		return api.Operator{ID: p.Token, Name: t.Terms.Operator, Rights: t.Terms.Rights}, nil
+		return api.OperatorOf(state, t), nil
 	}
 	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }

@@ -50,7 +50,9 @@ func operatorIn(state *topology.State, id string, now time.Time) (api.Operator, 
 	case t.Expired(now):
 		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login", t.Terms.Operator, id, timeOf(t.Terms.Expires).Format(time.RFC3339))
 	}
-	return api.Operator{ID: id, Name: t.Terms.Operator, Expires: timeOf(t.Terms.Expires), Rights: t.Terms.Rights}, nil
+	op := api.OperatorOf(state, t)
+	op.Expires = timeOf(t.Terms.Expires)
+	return op, nil
 }
 
 // getOperator answers with the operator of a token, at the leader. With ?wait=true it first

@@ -106,7 +106,7 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 			return denied(op, "give app "+app.Name+" the backup target "+b.To)
 		}
 		for _, reflex := range app.Reflexes {
-			if !staysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
+			if !topology.StaysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
 				return denied(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
 		}
@@ -135,24 +135,6 @@ func newSecret(stored topology.App, next intent.App) (name string, ok bool) {
 		}
 	}
 	return "", false
-}
-
-// staysInApp reports whether a reflex watches only its own app, and acts only on that app's
-// copies on the same host.
-func staysInApp(reflex intent.Reflex, app string) bool {
-	own := func(target string) bool { return target == app || strings.HasPrefix(target, app+"/") }
-	if kind, target, _ := strings.Cut(reflex.Scope, ":"); reflex.Scope != "" && (kind != "copy" && kind != "app" || !own(target)) {
-		return false
-	}
-	return !slices.ContainsFunc(reflex.Act, func(a intent.Action) bool {
-		switch a.Op {
-		case "emit", "webhook":
-			return false
-		case "restart", "stop", "signal", "throttle":
-			return a.Target != "" && !own(a.Target)
-		}
-		return true
-	})
 }
 
 // hasReflex reports whether an app has exactly this reflex. It compares the encoded forms, so

@@ -101,7 +101,7 @@ func TestReflexesThatStayInTheirApp(t *testing.T) {
 		{"host", "restart", "web", false}, {"app:*", "stop", "", false}, {"app:web2", "stop", "", false}, {"unit:web", "restart", "", false},
 		{"", "restart", "sshd.service", false}, {"", "run", "/bin/true", false}, {"", "drain_self", "", false}, {"", "later", "", false},
 	} {
-		if got := staysInApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
+		if got := topology.StaysInApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

@@ -27,6 +27,9 @@ type NamedImage struct {
 	Name   string              `json:"name"`
 	Digest string              `json:"digest,omitempty"`
 	Layers map[string][]string `json:"layers,omitempty"` // as intent.Run
+	// Owner holds the rights of an operator of some apps who has pushed the image. The name then
+	// stands for it only in those apps, because it may also be a name in a registry.
+	Owner Rights `json:"owner,omitzero"`
 }
 
 // SetImageRoot sets whether copies of images may have the rights of root.
@@ -150,7 +153,7 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 		return reject(RejectUnknown, "remove image %q: no image was pushed under that name (ganglion image list)", c.Name)
 	case c.Digest != "" && !c.valid():
 		return reject(RejectInvalid, "push image %.80q: its name, its digest or its list of layers is not valid", c.Name)
-	case c.Digest == was:
+	case c.Digest == was && c.Owner.String() == named[i].Owner.String():
 		return nil
 	case c.Digest == "":
 		if named = slices.Delete(named, i, i+1); len(named) == 0 {

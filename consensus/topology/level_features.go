@@ -229,6 +229,8 @@ var features = []Feature{
 	}},
 	{Level: RetentionLevel, Name: "a worker", Fields: []string{"topology.TokenTerms.Worker", "topology.EnrolHost.Worker"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Worker", "topology.Revocation.Worker"}},
+	{Level: RetentionLevel, Name: "a token for a set, or a confined one", Fields: []string{"topology.Rights.Set", "topology.Rights.Confined"}},
+	{Level: RetentionLevel, Name: "an image that an operator of some apps pushes", Fields: []string{"topology.NamedImage.Owner"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
 }

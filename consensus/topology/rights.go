@@ -1,6 +1,9 @@
 package topology
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -17,7 +20,65 @@ const (
 // Rights describe what an operator may do. The zero value allows nothing.
 type Rights struct {
 	Can  Can      `json:"can"`
-	Apps []string `json:"apps,omitempty"` // sorted, matched by exact name; none: the whole mesh
+	Apps []string `json:"apps,omitempty"` // sorted, matched by exact name; with neither these nor Set: the whole mesh
+	Set  string   `json:"set,omitempty"`  // RightsOf adds its apps to Apps
+	// Confined leaves out each app with a HostRight, and refuses to declare one.
+	Confined bool `json:"confined,omitempty"`
+}
+
+// noApp stands in Rights.Apps if they cover none. A host of an earlier release would take an empty
+// list for the whole mesh.
+const noApp = "none/"
+
+// RightsOf returns the rights of an operator's token with the apps that they cover now.
+func RightsOf(s *State, t PutToken) Rights { return t.terms().Rights.In(s) }
+
+// In returns the rights with the apps that they cover in a state. An entry of Apps with a slash
+// is no app.
+func (r Rights) In(s *State) Rights {
+	if !r.Scoped() {
+		return r
+	}
+	withheld := r.Withheld(s)
+	r.Apps = slices.DeleteFunc(r.named(s), func(app string) bool { return withheld[app] != "" })
+	if len(r.Apps) == 0 {
+		r.Apps = []string{noApp}
+	}
+	return r
+}
+
+// named returns the apps of the rights and of their set.
+func (r Rights) named(s *State) []string {
+	apps := slices.Clone(r.Apps)
+	if r.Set != "" {
+		for a := range values(s.apps) {
+			if a.Set == r.Set {
+				apps = append(apps, a.Spec.Name)
+			}
+		}
+	}
+	return apps
+}
+
+// Withheld returns the apps that the rights leave out because they are confined, each with the
+// cause. Whoever deploys such an app or runs a command in it has its rights.
+func (r Rights) Withheld(s *State) (causes map[string]string) {
+	if !r.Confined {
+		return nil
+	}
+	causes = map[string]string{}
+	for _, name := range r.named(s) {
+		a, _ := s.App(name)
+		for _, version := range runnableVersions(s, a) {
+			if spec, kept := a.Versions[version]; kept {
+				spec.Name, spec.Reflexes = name, a.Spec.Reflexes // reflexes belong to no version
+				if right, has := HostRightOf(s, spec, nil); has {
+					causes[name] = cmp.Or(causes[name], right.String())
+				}
+			}
+		}
+	}
+	return causes
 }
 
 // Allows reports whether the rights include need, for the apps that they cover.
@@ -25,18 +86,51 @@ func (r Rights) Allows(need Can) bool {
 	return r.Can == CanWrite && need != "" || r.Can == CanRead && need == CanRead
 }
 
-// Scoped reports whether the rights cover only named apps.
-func (r Rights) Scoped() bool { return len(r.Apps) > 0 }
+// Scoped reports whether the rights cover only some apps.
+func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
-// Covers reports whether the rights apply to an app.
+// Covers reports whether the rights apply to an app. For a set, that takes the result of In.
 func (r Rights) Covers(app string) bool {
-	return r.Can != "" && (!r.Scoped() || slices.Contains(r.Apps, app))
+	return r.Can != "" && (!r.Scoped() || app != noApp && slices.Contains(r.Apps, app))
 }
 
-// String returns the rights as in "read the whole mesh" or "write web, db".
-func (r Rights) String() string {
+// Includes reports whether the rights reach all that others reach. Both are as a token has them.
+func (r Rights) Includes(other Rights) bool {
 	if !r.Scoped() {
-		return string(r.Can) + " the whole mesh"
+		return true
 	}
-	return string(r.Can) + " " + strings.Join(r.Apps, ", ")
+	beyond := func(app string) bool { return !r.Covers(app) }
+	return other.Scoped() && (other.Confined || !r.Confined) && other.Set == r.Set && !slices.ContainsFunc(other.Apps, beyond)
+}
+
+// check returns the first fault in the rights of an operator's token, except in its names.
+func (r Rights) check() error {
+	switch {
+	case !r.Allows(CanRead):
+		return fmt.Errorf("can %.80q: want %s or %s", r.Can, CanRead, CanWrite)
+	case len(r.Apps) > MaxTokenApps:
+		return fmt.Errorf("%d apps, the limit is %d", len(r.Apps), MaxTokenApps)
+	case len(r.Apps) > 0 && r.Set != "":
+		return errors.New("a token is for apps or for a set; keep one of the two")
+	case r.Confined && (r.Can != CanWrite || !r.Scoped()):
+		return errors.New("a confined token can write, and names its apps or its set")
+	}
+	return nil
+}
+
+// String returns the rights as in "read the whole mesh", "write web, db" or "write set shop (confined)".
+func (r Rights) String() string {
+	what := strings.Join(r.Apps, ", ")
+	switch {
+	case r.Set != "":
+		what = "set " + r.Set
+	case what == "":
+		what = "the whole mesh"
+	case what == noApp:
+		what = "no app at present"
+	}
+	if r.Confined {
+		what += " (confined)"
+	}
+	return string(r.Can) + " " + what
 }

@@ -131,16 +131,15 @@ func (t TokenTerms) Check() error {
 	switch {
 	case t.Uses < 0 || t.Uses > MaxTokenUses:
 		return fmt.Errorf("%d uses: want 1 to %d", t.Uses, MaxTokenUses)
-	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped()):
+	case t.Operator == "" && (t.Rights.Can != "" || t.Rights.Scoped() || t.Rights.Confined):
 		return fmt.Errorf("only the token of an operator has rights")
 	case t.Operator != "" && (t.Host != "" || t.Worker):
 		return fmt.Errorf("the token of an operator admits no host")
-	case t.Operator != "" && !t.Rights.Allows(CanRead):
-		return fmt.Errorf("can %.80q: want %s or %s", t.Rights.Can, CanRead, CanWrite)
-	case len(t.Rights.Apps) > MaxTokenApps:
-		return fmt.Errorf("%d apps, the limit is %d", len(t.Rights.Apps), MaxTokenApps)
 	}
-	names := slices.DeleteFunc([]string{t.Host, t.Operator}, func(name string) bool { return name == "" })
+	if err := t.Rights.check(); err != nil && t.Operator != "" {
+		return err
+	}
+	names := slices.DeleteFunc([]string{t.Host, t.Operator, t.Rights.Set}, func(name string) bool { return name == "" })
 	for _, name := range append(names, t.Rights.Apps...) {
 		if err := intent.CheckName(name); err != nil {
 			return err

@@ -1,0 +1,121 @@
+package topology
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// HostRight is a field of an app by which its copies get more of a host than an unprivileged
+// user or a default Docker container has.
+type HostRight struct {
+	Field string // its path in the app
+	Does  string // a predicate
+	Way   string // how to do without it; empty: remove the field
+}
+
+func (h HostRight) String() string { return h.Field + " " + h.Does }
+
+// firstUnprivilegedPort is the lowest port that any user may bind.
+const firstUnprivilegedPort = 1024
+
+// HostRightOf returns the first HostRight of an app. The apps of beside take the place of those
+// of the state.
+func HostRightOf(s *State, app intent.App, beside []intent.App) (HostRight, bool) {
+	rights := programRights(app)
+	if app.Run.Image != "" {
+		rights = imageRights(app)
+	}
+	for _, name := range sortedKeys(app.Volumes) {
+		if lender, _, ok := app.Volumes[name].Lender(name); ok {
+			other, found := s.App(lender)
+			if i := slices.IndexFunc(beside, func(a intent.App) bool { return a.Name == lender }); i >= 0 {
+				other.Spec, found = beside[i], true
+			}
+			if found && MixesKinds(app, other.Spec) {
+				rights = append(rights, HostRight{Field: "volumes." + name + ".from", Does: "shares files between an image and a program of the hosts"})
+			}
+		}
+	}
+	for _, reflex := range app.Reflexes {
+		if !StaysInApp(reflex, app.Name) {
+			rights = append(rights, HostRight{Field: "reflexes." + reflex.Name, Does: "reaches beyond its app"})
+		}
+	}
+	if len(rights) == 0 {
+		return HostRight{}, false
+	}
+	return rights[0], true
+}
+
+// MixesKinds reports whether only one of two apps runs an image. They must not have the same
+// files: root of an image can make a device node, which a program of the host can open.
+func MixesKinds(a, b intent.App) bool { return (a.Run.Image == "") != (b.Run.Image == "") }
+
+// imageRights returns the rights of an app with an image. Its users are no right, because off the
+// host's network and processes a user id opens nothing.
+func imageRights(app intent.App) (rights []HostRight) {
+	run := app.Run
+	add := func(has bool, field, does, way string) {
+		if has {
+			rights = append(rights, HostRight{field, does, way})
+		}
+	}
+	add(run.Privileged, "run.privileged", "gives all rights of root", "")
+	add(len(run.Capabilities) > 0, "run.capabilities", "adds a capability", "")
+	add(len(run.Devices) > 0, "run.devices", "opens a device of the hosts", "")
+	add(run.HostNetwork(), "run.network", "puts an image on the hosts' network", `write network = "own"`)
+	add(run.PID == intent.PIDHost, "run.pid", "shows the processes of the hosts", "")
+	add(run.Seccomp == intent.SeccompUnconfined, "run.seccomp", "turns the filter of system calls off", "")
+	add(intent.RaisesPriority(run.Ulimits), "run.ulimits", "raises the priority of its processes", "remove nice and rtprio")
+	for _, at := range sortedKeys(app.Mounts) {
+		m := app.Mounts[at]
+		add(!slices.Contains(HostPaths{}.WithDefaults(), JoinHostPath(m.Host, m.ReadOnly)), "mounts."+at, "opens "+m.Host+" of the hosts", "use a volume or a file")
+	}
+	return rights
+}
+
+// programRights returns the rights of an app without an image. Its mount points are made on the hosts.
+func programRights(app intent.App) (rights []HostRight) {
+	add := func(has bool, field, does, way string) {
+		if has {
+			rights = append(rights, HostRight{field, does, way})
+		}
+	}
+	add(app.Run.User != "", "run.user", "names a user of the hosts", "remove it, and the app gets a user of its own")
+	add(app.Run.RuntimeDir != "", "run.runtime_dir", "takes a directory in /run of the hosts", "use ${state.dir}")
+	for _, at := range sortedKeys(app.Mounts) {
+		add(true, "mounts."+at, "opens "+app.Mounts[at].Host+" of the hosts", "use a volume or a file")
+	}
+	for _, at := range sortedKeys(app.Files) {
+		add(path.IsAbs(at), "files."+at, "makes a file on the hosts", "give it a relative path")
+	}
+	for _, name := range sortedKeys(app.Volumes) {
+		add(app.Volumes[name].Path != "", "volumes."+name+".path", "makes a directory on the hosts", "remove it, and use ${state.dir}")
+	}
+	for _, name := range sortedKeys(app.Ports) {
+		static := app.Ports[name].Static
+		add(static > 0 && static < firstUnprivilegedPort, "ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")
+	}
+	return rights
+}
+
+// StaysInApp reports whether a reflex watches only its own app, and acts only on that app's
+// copies on the same host.
+func StaysInApp(reflex intent.Reflex, app string) bool {
+	own := func(target string) bool { return target == app || strings.HasPrefix(target, app+"/") }
+	if kind, target, _ := strings.Cut(reflex.Scope, ":"); reflex.Scope != "" && (kind != "copy" && kind != "app" || !own(target)) {
+		return false
+	}
+	return !slices.ContainsFunc(reflex.Act, func(a intent.Action) bool {
+		switch a.Op {
+		case "emit", "webhook":
+			return false
+		case "restart", "stop", "signal", "throttle":
+			return a.Target != "" && !own(a.Target)
+		}
+		return true
+	})
+}
