@@ -51,6 +51,7 @@ func (in Intents) Normalize() Intents {
 	}
 	in.Reflexes, in.Senses = normalReflexes(in.Reflexes), normalSenses(in.Senses)
 	in.BackupTargets, in.Ingress = normalTargets(in.BackupTargets), mapped(in.Ingress, Ingress.WithDefaults)
+	in.Notifies = normalNotifies(in.Notifies)
 	return in
 }
 

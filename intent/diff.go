@@ -21,6 +21,7 @@ const (
 	ChangeLive   = "live" // a live program, in the changes of a restore
 
 	ChangeBackupTarget = "backup_target"
+	ChangeNotify       = "notify"
 	ChangeIngress      = "ingress" // its name is IngressName
 	ChangeSecret       = "secret"  // a secret that travels with an apply; it has no fields
 )
@@ -40,8 +41,8 @@ type FieldChange struct {
 	To   any    `json:"to"`
 }
 
-// Diff lists the changes from old to new: apps, reflexes, senses and backup targets, each by
-// name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
+// Diff lists the changes from old to new: apps, reflexes, senses, backup targets and notifies,
+// each by name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
 // out changes nothing.
 func Diff(old, new Intents) []Change {
 	apps := diffNamed(ChangeApp, old.Normalize().Apps, new.Normalize().Apps,
@@ -61,7 +62,10 @@ func Diff(old, new Intents) []Change {
 	ingress := diffNamed(ChangeIngress, listed(mapped(old.Ingress, Ingress.WithDefaults)), listed(mapped(new.Ingress, Ingress.WithDefaults)),
 		func(Ingress) string { return IngressName },
 		func(Ingress) Ingress { return Ingress{}.WithDefaults() })
-	return append(apps, slices.Concat(reflexes, senses, targets, ingress)...)
+	notifies := diffNamed(ChangeNotify, normalNotifies(old.Notifies), normalNotifies(new.Notifies),
+		func(n Notify) string { return n.Name },
+		func(n Notify) Notify { return Notify{Name: n.Name, After: defaultNotifyAfter} })
+	return append(apps, slices.Concat(reflexes, senses, targets, notifies, ingress)...)
 }
 
 // diffNamed compares two lists by name. An added item is compared with the result of

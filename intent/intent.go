@@ -8,11 +8,12 @@ type Intents struct {
 
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
+	Notifies      []Notify       `json:"notifies,omitempty"`
 }
 
 // Empty reports whether in declares nothing.
 func (in Intents) Empty() bool {
-	return len(in.Apps)+len(in.Reflexes)+len(in.Senses)+len(in.BackupTargets) == 0 && in.Ingress == nil
+	return len(in.Apps)+len(in.Reflexes)+len(in.Senses)+len(in.BackupTargets)+len(in.Notifies) == 0 && in.Ingress == nil
 }
 
 // App declares one application: what to run, how many copies, where, and how to

@@ -49,6 +49,9 @@ func (m *Mesh) Sense(s Sense) { m.in.Senses = append(m.in.Senses, s) }
 // BackupTarget declares a repository for backups. A live program cannot.
 func (m *Mesh) BackupTarget(t BackupTarget) { m.in.BackupTargets = append(m.in.BackupTargets, t) }
 
+// Notify declares a webhook for critical troubles. A live program cannot.
+func (m *Mesh) Notify(n Notify) { m.in.Notifies = append(m.in.Notifies, n) }
+
 // Ingress declares the settings of the ingress. A live program cannot.
 func (m *Mesh) Ingress(in Ingress) { m.in.Ingress = &in }
 

@@ -14,6 +14,7 @@ func (in Intents) WithoutDefaults() Intents {
 		in.Apps[i] = in.Apps[i].withoutDefaults()
 	}
 	in.Reflexes, in.BackupTargets = plainReflexes(in.Reflexes), plainTargets(in.BackupTargets)
+	in.Notifies = plainNotifies(in.Notifies)
 	in.Senses, in.Ingress = slices.Clone(in.Senses), mapped(in.Ingress, Ingress.withoutDefaults)
 	for i := range in.Senses {
 		s := &in.Senses[i]

@@ -17,6 +17,7 @@ type Secret struct {
 	Earlier   []EarlierValue `json:"earlier,omitempty"`
 
 	BackupTargets []string `json:"backup_targets,omitempty"` // those that use its current value
+	Notifies      []string `json:"notifies,omitempty"`       // the notify declarations that use it
 	DNSHook       bool     `json:"dns_hook,omitempty"`       // the DNS hook of the ingress uses it
 
 	OfSet string    `json:"of_set,omitempty"` // the set whose apply has brought its current value

@@ -63,6 +63,8 @@ type Mesh struct {
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
 
+	Notifies []NotifyStatus `json:"notifies,omitempty"` // not for an operator of named apps
+
 	Addresses []MeshAddress `json:"addresses,omitempty"` // an operator of named apps gets only that of the ingress
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless

@@ -123,6 +123,10 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 		key := topology.BackupTargetKey(t.Name)
 		put.Expect[key] = state.ModifiedOf(key)
 	}
+	for _, n := range in.Notifies {
+		key := topology.NotifyKey(n.Name)
+		put.Expect[key] = state.ModifiedOf(key)
+	}
 	if in.Ingress != nil {
 		put.Expect[topology.IngressKey] = state.ModifiedOf(topology.IngressKey)
 	}
@@ -324,7 +328,7 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 }
 
 // getIntents returns the intents in the form that apply takes. ?set= selects a set, and ?name=
-// one app, reflex/NAME, sense/NAME or backup_target/NAME. ?version= picks a version from the history of that app.
+// one app, reflex/NAME, sense/NAME, backup_target/NAME or notify/NAME. ?version= picks a version from the history of that app.
 func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -360,6 +364,12 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 			return intent.Intents{BackupTargets: []intent.BackupTarget{found.Spec}}, nil
 		}
 		return nil, mesh.Rejection(topology.UnknownBackupTarget("find", target))
+	}
+	if notify, ok := strings.CutPrefix(name, topology.NotifyKey("")); ok {
+		if found, ok := topology.NotifyOf(state, notify); ok {
+			return intent.Intents{Notifies: []intent.Notify{found.Spec}}, nil
+		}
+		return nil, mesh.Rejection(topology.UnknownNotify("find", notify))
 	}
 	if name == topology.IngressKey {
 		return intent.Intents{Ingress: new(topology.IngressOf(state))}, nil

@@ -70,6 +70,8 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 		return denied(op, "declare a reflex or sense outside of an app")
 	case len(in.BackupTargets) > 0:
 		return denied(op, "declare a backup target")
+	case len(in.Notifies) > 0:
+		return denied(op, "declare a notify")
 	case in.Ingress != nil:
 		return denied(op, "declare the ingress")
 	}

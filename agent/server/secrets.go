@@ -51,6 +51,7 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 		}
 		if !rights.Scoped() {
 			line.BackupTargets, line.DNSHook = topology.TargetsUsing(state, x.Name), topology.HookUses(state, x.Name)
+			line.Notifies = topology.NotifiesUsing(state, x.Name)
 		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
 			out = append(out, line)

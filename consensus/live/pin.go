@@ -17,6 +17,9 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 	if len(in.BackupTargets) > 0 {
 		return in, fmt.Errorf("a live program cannot declare backup target %s; apply it from a file", topology.Clip(in.BackupTargets[0].Name))
 	}
+	if len(in.Notifies) > 0 {
+		return in, fmt.Errorf("a live program cannot declare notify %s; apply it from a file", topology.Clip(in.Notifies[0].Name))
+	}
 	if in.Ingress != nil {
 		return in, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
 	}

@@ -302,6 +302,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.certificates.put(*c.PutCertificates)
 	case c.DeleteIngress != nil:
 		return ed.ingress.delete()
+	case c.DeleteNotify != nil:
+		return notifyEditor{ed.state, ed.tx}.delete(*c.DeleteNotify)
+	case c.RecordAlerts != nil:
+		return notifyEditor{ed.state, ed.tx}.record(*c.RecordAlerts)
 	case c.RecordChore != nil:
 		return ed.targets.record(*c.RecordChore)
 	case c.BeginMaintenance != nil:

@@ -50,6 +50,9 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := ed.targets.store(c); r != nil {
 		return r
 	}
+	if r := (notifyEditor{ed.state, ed.tx}).store(c); r != nil {
+		return r
+	}
 	if r := ed.reflexes.store(c); r != nil {
 		return r
 	}
@@ -88,6 +91,10 @@ func (s *State) ModifiedOf(key string) uint64 {
 	if name, ok := strings.CutPrefix(key, BackupTargetKey("")); ok {
 		t, _ := s.BackupTarget(name)
 		return t.Modified
+	}
+	if name, ok := strings.CutPrefix(key, NotifyKey("")); ok {
+		n, _ := NotifyOf(s, name)
+		return n.Modified
 	}
 	if key == IngressKey && s.ingress != nil {
 		return s.ingress.Modified

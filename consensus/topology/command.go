@@ -66,6 +66,8 @@ type Command struct {
 	EndOneOff        *EndOneOff        `json:"end_one_off,omitempty"`
 	DeleteIngress    *DeleteIngress    `json:"delete_ingress,omitempty"`
 	PutCertificates  *PutCertificates  `json:"put_certificates,omitempty"`
+	DeleteNotify     *DeleteNotify     `json:"delete_notify,omitempty"`
+	RecordAlerts     *RecordAlerts     `json:"record_alerts,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

@@ -144,7 +144,7 @@ func (fb *factBuilder) record(c Command) {
 		fb.recordIntents(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
 		fb.recordIntents(c.PutSecret.differs(), nil)
-	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil:
+	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil:
 		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		fb.recordRequest(OpStop, c.SetRunning.App, c.SetRunning.N)
@@ -191,6 +191,9 @@ func allNamed(s *State) []named {
 	}
 	for t := range values(s.targets) {
 		list = append(list, named{intent.ChangeBackupTarget, t.Spec.Name, t.Modified})
+	}
+	for _, n := range s.notifies {
+		list = append(list, named{intent.ChangeNotify, n.Spec.Name, n.Modified})
 	}
 	if s.ingress != nil {
 		list = append(list, named{intent.ChangeIngress, intent.IngressName, s.ingress.Modified})

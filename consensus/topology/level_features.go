@@ -224,6 +224,9 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "a certificate of a route", Fields: []string{
 		"topology.Command.PutCertificates", "topology.Restore.Certificates", "topology.image.Certificates", "topology.Fact.Certificate", "topology.Host.HadPairs",
 	}},
+	{Level: RetentionLevel, Name: "notify", Fields: []string{
+		"intent.Intents.Notifies", "topology.Restore.Notifies", "topology.Command.DeleteNotify", "topology.Command.RecordAlerts", "topology.image.Notifies",
+	}},
 	{Level: RetentionLevel, Name: "the ingress", Fields: []string{
 		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.image.Ingress",
 	}},

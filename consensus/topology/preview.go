@@ -223,6 +223,10 @@ func Changes(s *State, put PutIntents) []intent.Change {
 			old.BackupTargets = append(old.BackupTargets, t.Spec)
 		}
 	}
+	old.Notifies = s.notifies.specs(func(n Notify) bool {
+		declared := slices.ContainsFunc(put.Intents.Notifies, func(spec intent.Notify) bool { return spec.Name == n.Spec.Name })
+		return declared || put.Prune && put.Set != "" && n.Set == put.Set
+	})
 	if in := s.ingress; in != nil && (put.Intents.Ingress != nil || put.Prune && put.Set != "" && in.Set == put.Set) {
 		old.Ingress = in.spec()
 	}

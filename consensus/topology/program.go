@@ -128,6 +128,10 @@ func (s *State) SetOf(key string) (set string, exists bool) {
 		t, ok := s.BackupTarget(name)
 		return t.Set, ok
 	}
+	if name, ok := strings.CutPrefix(key, NotifyKey("")); ok {
+		n, ok := NotifyOf(s, name)
+		return n.Set, ok
+	}
 	if key == IngressKey && s.ingress != nil {
 		return s.ingress.Set, true
 	}
@@ -143,9 +147,9 @@ func KeyOf(kind, name string) string {
 	return kind + "/" + name
 }
 
-// neverLive reports whether a key names a backup target or the ingress. No live program owns one.
+// neverLive reports whether a key names a backup target, a notify or the ingress. No live program owns one.
 func neverLive(key string) bool {
-	return strings.HasPrefix(key, BackupTargetKey("")) || key == IngressKey
+	return strings.HasPrefix(key, BackupTargetKey("")) || strings.HasPrefix(key, NotifyKey("")) || key == IngressKey
 }
 
 // KeysOf returns the keys of all intents.
@@ -161,6 +165,9 @@ func KeysOf(in intent.Intents) (keys []string) {
 	}
 	for _, t := range in.BackupTargets {
 		keys = append(keys, BackupTargetKey(t.Name))
+	}
+	for _, n := range in.Notifies {
+		keys = append(keys, NotifyKey(n.Name))
 	}
 	if in.Ingress != nil {
 		keys = append(keys, IngressKey)
@@ -190,6 +197,7 @@ func (s *State) Declared(set string) (in intent.Intents) {
 			in.BackupTargets = append(in.BackupTargets, t.Spec)
 		}
 	}
+	in.Notifies = s.notifies.specs(func(n Notify) bool { return set == "" || n.Set == set })
 	if s.ingress != nil && (set == "" || s.ingress.Set == set) {
 		in.Ingress = s.ingress.spec()
 	}

@@ -38,11 +38,12 @@ type Restore struct {
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
 	Certificates  *Certificates  `json:"certificates,omitempty"`
+	Notifies      []Notify       `json:"notifies,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved()}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved(), Notifies: s.notifies}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -107,6 +108,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 		saved.Senses = append(saved.Senses, x.Spec)
 	}
 	old.BackupTargets, saved.BackupTargets = targetSpecs(s.BackupTargets()), targetSpecs(c.BackupTargets)
+	old.Notifies, saved.Notifies = s.notifies.specs(everyNotify), notifySet(c.Notifies).specs(everyNotify)
 	old.Ingress, saved.Ingress = s.ingress.spec(), c.Ingress.spec()
 	return append(intent.Diff(old, saved), programChanges(s, c.Programs)...)
 }
@@ -181,6 +183,9 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		return r
 	}
 	if r := ed.targets.restore(c.BackupTargets); r != nil {
+		return r
+	}
+	if r := (notifyEditor{ed.state, ed.tx}).replace(c.Notifies, everyNotify); r != nil {
 		return r
 	}
 	if r := ed.programs.restore(c.Programs); r != nil {

@@ -158,6 +158,9 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	if targets := TargetsUsing(ed.state, c.Name); len(targets) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by backup target %s; change or delete the target first", c.Name, strings.Join(targets, ", "))
 	}
+	if r := checkNotifySecret(ed.state, c.Name); r != nil {
+		return r
+	}
 	if HookUses(ed.state, c.Name) {
 		return reject(RejectConflict, "delete secret %s: it is used by the DNS hook; change the ingress first", c.Name)
 	}

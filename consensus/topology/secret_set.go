@@ -75,7 +75,7 @@ func (ed *secretEditor) declare(c PutIntents) *Rejected {
 func (ed *secretEditor) expire(now int64, uses func() map[string][]SecretUse) {
 	for x := range values(ed.state.secrets.tree) {
 		next := *x
-		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && len(TargetsUsing(ed.state, x.Name)) == 0 && !HookUses(ed.state, x.Name) {
+		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && len(TargetsUsing(ed.state, x.Name))+len(NotifiesUsing(ed.state, x.Name)) == 0 && !HookUses(ed.state, x.Name) {
 			next.Until = cmp.Or(x.Until, now+retiredFor)
 		}
 		switch {

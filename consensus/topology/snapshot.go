@@ -64,6 +64,7 @@ type image struct {
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
 	Certificates  *Certificates  `json:"certificates,omitempty"`
+	Notifies      []Notify       `json:"notifies,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -124,6 +125,7 @@ func (s *State) image() image {
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
+		Notifies: s.notifies,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -243,7 +245,7 @@ func (im image) state() (*State, error) {
 	for _, t := range im.BackupTargets {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
-	s.certificates = loadCertificates(im.Certificates)
+	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {
 		s.keyring.signatures, _, _ = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)
@@ -262,5 +264,5 @@ func (im image) state() (*State, error) {
 	for _, x := range im.Transfers {
 		s.transfers, _, _ = s.transfers.Insert(copyKey(x.Key()), &x)
 	}
-	return s, errors.Join(s.outbox.load(im.Untold, im.Missed, s.revision), im.check(s))
+	return s, errors.Join(s.outbox.load(im.Untold, im.Missed, s.revision), im.check(s), s.notifies.check())
 }

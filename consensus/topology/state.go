@@ -63,6 +63,7 @@ type State struct {
 	routes  []AppRoute // of all apps, by name and path; replaced, never changed
 
 	certificates certificateSet
+	notifies     notifySet
 
 	keyring keyring
 	secrets Secrets

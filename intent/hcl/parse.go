@@ -128,6 +128,7 @@ func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 			all.Reflexes = append(all.Reflexes, in.Reflexes...)
 			all.Senses = append(all.Senses, in.Senses...)
 			all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
+			all.Notifies = append(all.Notifies, in.Notifies...)
 			all.Ingress = cmp.Or(all.Ingress, in.Ingress)
 		}
 		_ = f.err() // sorts
@@ -189,11 +190,11 @@ func read(name string) ([]byte, error) {
 
 // names remembers where the intents of each kind were declared.
 type names struct {
-	apps, reflexes, senses, targets, ingress map[string]hcl.Range
+	apps, reflexes, senses, targets, notifies, ingress map[string]hcl.Range
 }
 
 func newNames() *names {
-	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
+	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
 }
 
 // claim reports a second declaration of a name.
@@ -234,7 +235,7 @@ func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.Intents {
 	f, start := file.faults, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
 	root := &block{faults: f, places: map[string]hcl.Range{}, header: start}
-	kinds := []string{"app", "reflex", "sense", "backup_target", "variable"}
+	kinds := []string{"app", "reflex", "sense", "backup_target", "notify", "variable"}
 	root.read(file.body, nil, append(kinds, "ingress"), kinds...)
 	var in intent.Intents
 	for _, b := range root.named("app") {
@@ -265,6 +266,12 @@ func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.
 		claim(f, seen.targets, "backup_target", target.Name, b.label)
 		check(b.block, target.Validate(), nil)
 		in.BackupTargets = append(in.BackupTargets, target)
+	}
+	for _, b := range root.named("notify") {
+		n := decodeNotify(b)
+		claim(f, seen.notifies, "notify", n.Name, b.label)
+		check(b.block, n.Validate(), nil)
+		in.Notifies = append(in.Notifies, n)
 	}
 	for _, b := range root.named("ingress") {
 		in.Ingress = new(decodeIngress(b))

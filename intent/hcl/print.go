@@ -35,6 +35,9 @@ func Print(in intent.Intents) ([]byte, error) {
 	for _, t := range plain.BackupTargets {
 		root.entry("backup_target", t.Name, func(s section) { s.backupTarget(t) })
 	}
+	for _, n := range plain.Notifies {
+		root.entry("notify", n.Name, func(s section) { s.notify(n) })
+	}
 	if plain.Ingress != nil {
 		root.entry("ingress", "", func(s section) { s.ingress(*plain.Ingress) })
 	}

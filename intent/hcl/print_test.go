@@ -353,6 +353,16 @@ backup_target "nas" {
   }
 }
 
+notify "phone" {
+  url   = "https://ntfy.example.org/ops"
+  after = "30s"
+}
+
+notify "chat" {
+  url_secret = "chat-url"
+  format     = "slack"
+}
+
 ingress {
   address         = "10.0.0.10/24"
   hosts           = ["h1", "h2"]

@@ -1,0 +1,220 @@
+package topology
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// The limits of notify declarations.
+const (
+	MaxNotifies = 8
+	MaxAlerts   = 64 // of one declaration
+)
+
+// Notify is a notify declaration as stored, with what its webhook has got and is still to get.
+type Notify struct {
+	Spec     intent.Notify `json:"spec"`
+	Set      string        `json:"set,omitempty"`
+	Modified uint64        `json:"modified"` // index of the last change of Spec or Set
+	Recorded uint64        `json:"recorded"` // index of the last change of any field
+	Alerts   []Alert       `json:"alerts,omitempty"`
+	Failure  string        `json:"failure,omitempty"` // why the last message was not delivered
+}
+
+// Alert is a critical trouble, from the decision to send it until its end is delivered. Times are
+// Unix seconds by the sender's clock, for display.
+type Alert struct {
+	Key     string `json:"key"` // stays the same while the words change
+	Text    string `json:"text"`
+	Why     string `json:"why,omitempty"`
+	Advice  string `json:"advice,omitempty"`
+	Command string `json:"command,omitempty"`
+	Since   int64  `json:"since"`
+	Until   int64  `json:"until,omitempty"` // 0: it lasts
+	Sent    bool   `json:"sent,omitempty"`  // the webhook has got its beginning
+}
+
+// Due reports whether the webhook lacks the beginning or the end of a.
+func (a Alert) Due() bool { return !a.Sent || a.Until != 0 }
+
+// DeleteNotify removes a notify declaration. Its webhook gets no further message.
+type DeleteNotify struct {
+	Name string `json:"name"`
+}
+
+// RecordAlerts replaces the alerts of a notify declaration. It is rejected unless Expect is its
+// Recorded index.
+type RecordAlerts struct {
+	Name    string  `json:"name"`
+	Expect  uint64  `json:"expect"`
+	Alerts  []Alert `json:"alerts,omitempty"`
+	Failure string  `json:"failure,omitempty"`
+}
+
+// NotifyKey is the key of a notify declaration in PutIntents.Expect, beside the names of apps.
+func NotifyKey(name string) string { return KeyOf(intent.ChangeNotify, name) }
+
+// notifySet is sorted by name. It is replaced, never changed.
+type notifySet []Notify
+
+func (set notifySet) find(name string) (int, bool) {
+	return slices.BinarySearchFunc(set, name, func(n Notify, name string) int { return cmp.Compare(n.Spec.Name, name) })
+}
+
+// specs returns the declarations for which keep reports true.
+func (set notifySet) specs(keep func(Notify) bool) (list []intent.Notify) {
+	for _, n := range set {
+		if keep(n) {
+			list = append(list, n.Spec)
+		}
+	}
+	return list
+}
+
+func everyNotify(Notify) bool { return true }
+
+// check verifies the invariants of a set from a snapshot.
+func (set notifySet) check() error {
+	for i, n := range set {
+		if err := intent.CheckName(n.Spec.Name); err != nil {
+			return fmt.Errorf("notify: %w", err)
+		}
+		if i > 0 && set[i-1].Spec.Name >= n.Spec.Name {
+			return errors.New("the notify declarations are not in order")
+		}
+	}
+	return nil
+}
+
+// NotifiesOf returns all notify declarations, by name. The caller must not change them.
+func NotifiesOf(s *State) []Notify { return s.notifies }
+
+// NotifyOf returns a notify declaration by its name.
+func NotifyOf(s *State, name string) (Notify, bool) {
+	if i, ok := s.notifies.find(name); ok {
+		return s.notifies[i], true
+	}
+	return Notify{}, false
+}
+
+// NotifiesUsing returns the names of the notify declarations whose address is in a secret.
+func NotifiesUsing(s *State, secret string) (names []string) {
+	for _, n := range s.notifies {
+		if n.Spec.URLSecret == secret {
+			names = append(names, n.Spec.Name)
+		}
+	}
+	return names
+}
+
+// UnknownNotify rejects a request that names no notify declaration of the mesh.
+func UnknownNotify(verb, name string) *Rejected {
+	return reject(RejectUnknown, "%s notify %q: there is no such declaration (ganglion show)", verb, Clip(name))
+}
+
+// checkNotifySecret refuses to delete a secret that holds the address of a webhook.
+func checkNotifySecret(s *State, secret string) *Rejected {
+	if names := NotifiesUsing(s, secret); len(names) > 0 {
+		return reject(RejectConflict, "delete secret %s: it is used by notify %s; change or delete that declaration first", secret, strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// notifyEditor stores and removes notify declarations, and records their alerts.
+type notifyEditor struct {
+	state *State
+	tx    *txn
+}
+
+// store stores the declarations of an apply and prunes the set.
+func (ed notifyEditor) store(c PutIntents) *Rejected {
+	var list []Notify
+	for _, spec := range c.Intents.Notifies {
+		list = append(list, Notify{Spec: spec, Set: c.Set})
+	}
+	return ed.replace(list, func(n Notify) bool { return c.Prune && n.Set == c.Set })
+}
+
+// replace stores the Spec and the Set of each of list, and removes the others for which goes reports
+// true. The alerts describe the present mesh, and stay.
+func (ed notifyEditor) replace(list []Notify, goes func(Notify) bool) *Rejected {
+	named := map[string]bool{}
+	for _, n := range list {
+		if named[n.Spec.Name] {
+			return reject(RejectInvalid, "declare notify %s: it is declared twice", n.Spec.Name)
+		}
+		named[n.Spec.Name] = true
+		if r := ed.put(n.Spec, n.Set); r != nil {
+			return r
+		}
+	}
+	for _, n := range ed.state.notifies {
+		if !named[n.Spec.Name] && goes(n) {
+			_ = ed.delete(DeleteNotify{n.Spec.Name}) // it exists
+		}
+	}
+	if n := len(ed.state.notifies); n > MaxNotifies {
+		return reject(RejectLimit, "declare notify: the mesh would have %d such declarations, the limit is %d", n, MaxNotifies)
+	}
+	return nil
+}
+
+// put stores one declaration. Applying the same one again changes nothing.
+func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
+	if err := intent.CheckName(spec.Name); err != nil {
+		return reject(RejectInvalid, "declare notify: %v", err)
+	}
+	if _, ok := ed.state.secrets.Get(spec.URLSecret); spec.URLSecret != "" && !ok {
+		return reject(RejectUnknown, "declare notify %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(spec.URLSecret))
+	}
+	n, had := NotifyOf(ed.state, spec.Name)
+	if set = cmp.Or(set, n.Set); had && n.Spec == spec && n.Set == set {
+		return nil
+	}
+	if n.Spec.URL != spec.URL || n.Spec.URLSecret != spec.URLSecret { // the new webhook has got nothing
+		n.Alerts, n.Failure = slices.Clone(n.Alerts), ""
+		for i := range n.Alerts {
+			n.Alerts[i].Sent = false
+		}
+	}
+	n.Spec, n.Set, n.Modified, ed.tx.changed = spec, set, ed.tx.index, true
+	ed.save(n)
+	return nil
+}
+
+func (ed notifyEditor) save(n Notify) {
+	i, had := ed.state.notifies.find(n.Spec.Name)
+	end := i
+	if n.Recorded = ed.tx.index; had {
+		end++
+	}
+	ed.state.notifies = slices.Replace(slices.Clone(ed.state.notifies), i, end, n)
+}
+
+func (ed notifyEditor) delete(c DeleteNotify) *Rejected {
+	i, ok := ed.state.notifies.find(c.Name)
+	if !ok {
+		return UnknownNotify("delete", c.Name)
+	}
+	ed.state.notifies, ed.tx.changed = slices.Concat(ed.state.notifies[:i], ed.state.notifies[i+1:]), true
+	return nil
+}
+
+// record leaves the revision as it is, because no placement depends on alerts.
+func (ed notifyEditor) record(c RecordAlerts) *Rejected {
+	n, ok := NotifyOf(ed.state, c.Name)
+	switch {
+	case !ok || n.Recorded != c.Expect:
+		return reject(RejectConflict, "record the alerts of notify %s: it has changed meanwhile", Clip(c.Name))
+	case len(c.Alerts) > MaxAlerts:
+		return reject(RejectLimit, "record the alerts of notify %s: there are %d, the limit is %d", c.Name, len(c.Alerts), MaxAlerts)
+	}
+	n.Alerts, n.Failure = c.Alerts, Clip(c.Failure)
+	ed.save(n)
+	return nil
+}
