@@ -135,7 +135,7 @@ func (s *imageSet) build(ctx context.Context, in *intent.Intents) error {
 func (s *imageSet) checkPushed(job *buildJob, cause error) error {
 	for _, app := range job.apps {
 		name := imageOf(app)
-		if s.pushed(name) == "" {
+		if s.pushed(name, app.Name) == "" {
 			return fmt.Errorf("app.%s.run.build: %w; install docker, podman or buildah, or build %s elsewhere and push it: docker save %[3]s | ganglion image push %[3]s", app.Name, cause, name)
 		}
 		s.client.notifyf(NoticeNote, "app %s is not built, because %v; it runs the image that was pushed as %s", app.Name, cause, name)

@@ -25,6 +25,7 @@ var imageArchs = []string{"amd64", "arm64"}
 type resolvedImage struct {
 	name    string // as written
 	pinned  string // run.digest, as written
+	pushed  string // the digest that the name has in the mesh for its apps
 	digest  string
 	image   image.Image
 	content []byte
@@ -147,9 +148,9 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 // find returns the image of an app. Apps with one name get one image, even if its tag moves
 // meanwhile. Without the registry, each keeps its own.
 func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
-	run, before := app.Run, s.used(app)
+	run, before, pushed := app.Run, s.used(app), s.pushed(app.Run.Image, app.Name)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
-		return im.name == run.Image && im.pinned == run.Digest && (im.kept == nil || im.digest == before.Digest)
+		return im.name == run.Image && im.pinned == run.Digest && im.pushed == pushed && (im.kept == nil || im.digest == before.Digest)
 	})
 	if built := s.builtFor(app); built != nil {
 		im = built
@@ -158,7 +159,7 @@ func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage,
 	} else if im, err = s.load(ctx, app); err != nil {
 		return nil, err
 	} else {
-		im.pinned, s.images = run.Digest, append(s.images, im)
+		im.pinned, im.pushed, s.images = run.Digest, pushed, append(s.images, im)
 	}
 	if before.App == app.Name && before.Digest != im.digest && !slices.Contains(im.was, before.Digest) {
 		im.was = append(im.was, before.Digest)
@@ -208,7 +209,7 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 			return im, err
 		}
 	}
-	im, err := s.fromSource(ctx, run.Image, s.used(app))
+	im, err := s.fromSource(ctx, run.Image, s.pushed(run.Image, app.Name), s.used(app))
 	if err == nil && run.Digest != "" && run.Digest != im.digest {
 		im.close()
 		return nil, api.Invalidf("it is %s now, and the mesh does not have %s; remove run.digest to take it", im.digest, run.Digest)
@@ -226,7 +227,8 @@ func (s *imageSet) lostLayer(ctx context.Context, im *resolvedImage) bool {
 	return slices.ContainsFunc(list, func(a api.Artifact) bool { return len(a.Hosts) == 0 && slices.Contains(layers, a.Digest) })
 }
 
-func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image) (*resolvedImage, error) {
+// fromSource reads the image of a name. pushed is the digest that the name has in the mesh, or "".
+func (s *imageSet) fromSource(ctx context.Context, name, pushed string, before api.Image) (*resolvedImage, error) {
 	defer s.client.progress("")
 	s.client.progress("reading " + textfile.AsTyped(name))
 	archs := s.archsFor(cmp.Or(before.Name, name))
@@ -235,8 +237,8 @@ func (s *imageSet) fromSource(ctx context.Context, name string, before api.Image
 	if intent.IsImagePath(name) {
 		src, err = source.File(ctx, resolveFrom(s.path, name), archs)
 		err = api.Invalid(err)
-	} else if digest := s.pushed(name); digest != "" {
-		return s.fromMesh(ctx, name, digest)
+	} else if pushed != "" {
+		return s.fromMesh(ctx, name, pushed)
 	} else {
 		src, err = source.Registry(ctx, name, archs)
 	}
@@ -266,9 +268,12 @@ func (c *Client) warnOfArchs(name string, src *source.Source) {
 	}
 }
 
-// pushed returns the digest that was pushed under a name, or "".
-func (s *imageSet) pushed(name string) string {
+// pushed returns the digest that was pushed under a name and holds for an app, or "".
+func (s *imageSet) pushed(name, app string) string {
 	name, _ = source.Name(name)
+	if apps, limited := s.mesh.For[name]; limited && !slices.Contains(apps, app) {
+		return ""
+	}
 	for _, im := range s.mesh.Images {
 		if im.App == "" && im.Name == name {
 			return im.Digest

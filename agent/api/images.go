@@ -38,8 +38,8 @@ func ImagesOf(state *topology.State, obs topology.Observations) Images {
 	slices.Sort(out.Architectures)
 	for _, n := range topology.ImagesOf(state).Named {
 		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
-		if n.Owner.Scoped() {
-			out.For[n.Name] = n.Owner.In(state).Apps
+		if owner := n.Owner.In(state); owner.Scoped() {
+			out.For[n.Name] = slices.DeleteFunc(slices.Clone(owner.Apps), func(app string) bool { return !owner.Covers(app) })
 		}
 	}
 	for _, a := range state.Apps() {

@@ -68,7 +68,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		}
 	}
 	made, kept := before.Versions[cmp.Or(req.To, before.Earlier())]
-	if err := cmp.Or(checkSecretsOf(r, before, made), checkTiesOf(r, state, before, made)); err != nil {
+	if err := cmp.Or(checkSecretsOf(r, state, before, made), checkTiesOf(r, state, before, made)); err != nil && kept {
 		return nil, err
 	}
 	if err := s.packages.checkRollback(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {

@@ -108,6 +108,9 @@ func (s *appsAPI) findBackup(r *http.Request, state *topology.State, key topolog
 	if rightsOf(r).Scoped() && (want.Mesh != "" || declared.To == "" || cmp.Or(want.Target, declared.To) != declared.To) {
 		return api.Backup{}, outOfScope(r, "restore from another mesh, or from a target that the app does not declare")
 	}
+	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesKinds(app.Spec, into.Spec) {
+		return api.Backup{}, outOfScope(r, "restore files between an image and a program of the hosts")
+	}
 	list, err := s.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(want.Target, declared.To), Of: want.Of, Mesh: want.Mesh})
 	if err != nil {
 		return api.Backup{}, err

@@ -32,15 +32,7 @@ func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := api.ImagesOf(state, obs)
-	shown := []api.Image{}
-	for _, im := range out.Images {
-		if im.App == "" || len(visible(r, []api.Image{im}, func(im api.Image) string { return im.App })) > 0 {
-			shown = append(shown, im)
-		}
-	}
-	out.Images = shown
-	return out, nil
+	return visibleImages(r, state, api.ImagesOf(state, obs)), nil
 }
 
 // reportWait is how long a new leader waits for the first reports of its hosts.
@@ -72,16 +64,28 @@ func (s *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeInvalid, "name image: want a name such as shop:1.2, and sha256: with 64 hex digits")
 	}
 	im, err := s.image(r.Context(), d)
-	if err == nil {
-		_, err = commit(r, s.raft, topology.Command{NameImage: &topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()}})
+	if err != nil {
+		return nil, err
 	}
-	return req, err
+	return req, s.name(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
 }
 
 func (s *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
 	req := api.ImageName{Name: r.PathValue("name")}
-	_, err := commit(r, s.raft, topology.Command{NameImage: &topology.NamedImage{Name: req.Name}})
-	return req, err
+	return req, s.name(r, "remove", topology.NamedImage{Name: req.Name})
+}
+
+// name commits the change of a name, with the caller as its owner.
+func (s *imagesAPI) name(r *http.Request, verb string, n topology.NamedImage) error {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return err
+	}
+	if n.Owner, err = checkImageName(r, state, verb, n.Name); err != nil {
+		return err
+	}
+	_, err = commit(r, s.raft, topology.Command{NameImage: &n})
+	return err
 }
 
 // getImage returns the package of an image, from whichever host has it.

@@ -35,7 +35,8 @@ func coversProgram(r *http.Request, state *topology.State, set string) bool {
 	}
 	p, ok := state.Program(set)
 	beyond := func(key string) bool { return !has.Covers(key) }
-	return (!ok || p.Rights.Scoped()) && !slices.ContainsFunc(slices.Concat(p.Rights.Apps, topology.KeysOf(state.Declared(set))), beyond)
+	own := has.Set == "" || has.Set == set
+	return own && (!ok || granted(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), beyond)
 }
 
 // program returns the program in the path of r.
@@ -148,7 +149,10 @@ func (s *liveAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	}
 	spec := topology.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
 	if op, ok := operatorOf(r); ok {
-		spec.Token, spec.Rights = op.ID, op.Rights
+		if op.Confined && !ownsSet(op, state, set) {
+			return nil, denied(op, "apply live program "+clip.Text(set))
+		}
+		spec.Token, spec.Rights = op.ID, granted(r, state)
 	}
 	res, err := commit(r, s.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
 	return api.ApplyResponse{Revision: res.Revision}, err
@@ -285,7 +289,7 @@ func (s *liveAPI) verdict(r *http.Request, state *topology.State, obs topology.O
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkDeclaration(r, state, api.ApplyRequest{}, in); err != nil {
+	if err := checkDeclaration(r, state, api.ApplyRequest{Set: req.Set}, in); err != nil {
 		return nil, nil, err
 	}
 	v := new(live.Governor).Decide(live.Input{

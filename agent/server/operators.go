@@ -129,7 +129,7 @@ func (o *operators) serve(w http.ResponseWriter, r *http.Request, c caller, need
 	id, _ := c.token()
 	op, err := o.find(r.Context(), id, need, nil)
 	if err == nil && !need.grantedBy(op.Rights, appIn(r)) {
-		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s; %s", operation(r), op.Name, op.Rights, need.remedy())
+		err = api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; %s", operation(r), op.Name, op.Rights, withheld(op), need.remedy())
 	}
 	if err != nil {
 		api.WriteError(w, err)

@@ -225,8 +225,8 @@ func (s *Server) routePackages(cfg *Config, to *dispatcher) *packagesAPI {
 
 	images := &imagesAPI{raft: cfg.Mesh.Raft, leader: cfg.Leader, store: cfg.Artifacts.Images, packages: cfg.Packages, checks: make(chan struct{}, 1)}
 	s.mux.HandleFunc("GET /v1/images", readAny, to.atLeader(images.getImages))
-	s.mux.HandleFunc("POST /v1/images", writeMesh, to.atLeader(images.postImage))
-	s.mux.HandleFunc("DELETE /v1/images/{name}", writeMesh, to.atLeader(images.deleteImage))
+	s.mux.HandleFunc("POST /v1/images", writeAny, to.atLeader(images.postImage))
+	s.mux.HandleFunc("DELETE /v1/images/{name}", writeAny, to.atLeader(images.deleteImage))
 	s.mux.HandleFunc("GET /v1/images/{digest}", readAny, to.here(images.getImage))
 	s.mux.HandleFunc("POST /v1/images/{digest}/check", writeAny, to.here(images.postCheck))
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -43,26 +44,32 @@ func outOfScope(r *http.Request, what string) error {
 }
 
 func denied(op api.Operator, what string) error {
-	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s; ask for a token with more rights", what, op.Name, op.Rights)
+	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; ask for a token with more rights", what, op.Name, op.Rights, withheld(op))
 }
 
 // checkDeclaration refuses an apply or a plan that reaches beyond the caller's apps. in holds
 // the checked intents of req.
 func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
-	op, _ := operatorOf(r)
+	op := operatorAt(r, state)
 	switch {
 	case !op.Scoped():
 		return nil
-	case req.Prune: // another app may enter the set before the commit
+	case req.Prune && !mayPrune(op, state, req.Set):
 		return denied(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
 		return denied(op, "plan the loss or drain of hosts")
 	}
-	return Permit(op, state, in)
+	return cmp.Or(permit(op, state, req, in), permitSet(op, state, req.Set, in.Apps))
 }
 
 // Permit refuses checked intents that reach beyond an operator's apps.
 func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
+	return permit(op, state, api.ApplyRequest{}, in)
+}
+
+// permit is Permit for the intents of a request.
+func permit(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
+	op = withNewApps(op, state, in.Apps)
 	switch {
 	case !op.Scoped():
 		return nil
@@ -76,11 +83,18 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 		return denied(op, "declare the ingress")
 	}
 	for _, app := range in.Apps {
-		if !op.Covers(app.Name) {
+		stored, exists := state.App(app.Name)
+		switch {
+		case op.Covers(app.Name):
+		case op.Set != "" && !exists:
+			return api.Errorf(api.CodeDenied, "declare app %s: the name of a new app of operator %s must be %s or begin with %[3]s-; rename the app", clip.Text(app.Name), op.Name, op.Set)
+		default:
 			return denied(op, "declare app "+clip.Text(app.Name))
 		}
-		stored, _ := state.App(app.Name)
-		if name, ok := newSecret(stored, app); ok {
+		if err := permitConfined(op, state, req.Set, app, in.Apps); err != nil {
+			return err
+		}
+		if name, ok := newSecret(stored, app, func(name string) bool { return ownsSecret(op, state, name, req.Secrets) }); ok {
 			return denied(op, "give app "+app.Name+" the secret "+name)
 		}
 		if path, ok := newMount(stored, app); ok {
@@ -117,8 +131,9 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 }
 
 // checkSecretsOf refuses a version with a newSecret or a newMount to an operator of named apps.
-func checkSecretsOf(r *http.Request, stored topology.App, next intent.App) error {
-	if name, ok := newSecret(stored, next); ok && rightsOf(r).Scoped() {
+func checkSecretsOf(r *http.Request, state *topology.State, stored topology.App, next intent.App) error {
+	op, _ := operatorOf(r)
+	if name, ok := newSecret(stored, next, func(name string) bool { return ownsSecret(op, state, name, nil) }); ok && op.Scoped() {
 		return outOfScope(r, "give app "+next.Name+" the secret "+name)
 	}
 	if path, ok := newMount(stored, next); ok && rightsOf(r).Scoped() {
@@ -128,11 +143,11 @@ func checkSecretsOf(r *http.Request, stored topology.App, next intent.App) error
 }
 
 // newSecret returns a secret of a version that neither the declared nor the stable version of the
-// app has. The app could print the value.
-func newSecret(stored topology.App, next intent.App) (name string, ok bool) {
+// app has, and that the operator does not own. The app could print the value.
+func newSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
 	for name := range next.Secrets {
 		_, declared := stored.Spec.Secrets[name]
-		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable {
+		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable && !owns(name) {
 			return name, true
 		}
 	}

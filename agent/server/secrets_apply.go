@@ -9,12 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // planned returns the secrets of a plan. Only a caller who may set secrets learns whether a value
 // differs, because others could test guesses.
 func (s *secretsAPI) planned(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, []string, error) {
-	if len(req.Secrets) == 0 || !writeMesh.grantedBy(rightsOf(r), "") {
+	if _, foreign := foreignValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
 		return req.PlannedSecrets(state, in, nil)
 	}
 	_ = s.vault.Fetch(r.Context(), topology.SecretsOf(state).Keys()) // a value without a key counts as changed
@@ -23,8 +24,8 @@ func (s *secretsAPI) planned(r *http.Request, state *topology.State, req api.App
 
 // sealed returns the secrets of an apply.
 func (s *secretsAPI) sealed(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) (map[string]topology.SecretValue, error) {
-	if len(req.Secrets) > 0 && !writeMesh.grantedBy(rightsOf(r), "") {
-		return nil, outOfScope(r, "apply the values of secrets")
+	if name, foreign := foreignValue(r, state, req.Secrets); foreign {
+		return nil, outOfScope(r, "apply the value of secret "+clip.Text(name))
 	}
 	values, _, err := s.planned(r, state, req, in)
 	if err != nil || len(values) == 0 {

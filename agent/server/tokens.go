@@ -82,14 +82,14 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 func termsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
 	terms := topology.TokenTerms{
 		Uses: req.Uses, Host: req.Host, Operator: req.Name,
-		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps)))},
+		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
 	}
 	ttl := api.JoinTokenTTL
 	switch {
 	case req.Role == trust.RoleOperator:
 		ttl, terms.Operator, terms.Uses = api.OperatorTokenTTL, cmp.Or(req.Name, id), cmp.Or(req.Uses, 1)
-	case req.Name != "" || req.Can != "" || len(req.Apps) > 0:
-		return terms, errors.New("name, can and apps are for the role operator")
+	case req.Name != "" || req.Can != "" || terms.Rights.Scoped() || req.Confined:
+		return terms, errors.New("name, can, apps, set and confined are for the role operator")
 	}
 	if req.TTL != "" && req.TTL != api.TTLNever {
 		var err error
@@ -133,6 +133,7 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 	}
 	info.Expires, info.Uses, info.Used, info.Host = timeOf(terms.Expires), terms.Uses, len(terms.Keys), terms.Host
 	info.Name, info.Can, info.Apps, info.By = terms.Operator, terms.Rights.Can, terms.Rights.Apps, terms.By
+	info.Set, info.Confined = terms.Rights.Set, terms.Rights.Confined
 	if at := timeOf(terms.Created); at != nil {
 		info.Created = *at
 	}

@@ -70,12 +70,17 @@ func (ed *secretEditor) declare(c PutIntents) *Rejected {
 	return nil
 }
 
+// MeshUses reports whether an intent other than an app uses a secret.
+func MeshUses(s *State, secret string) bool {
+	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || HookUses(s, secret)
+}
+
 // expire deletes the secrets of sets that nothing has used for as long as an earlier value is kept.
 // Until then, the data of a deleted app may need them.
 func (ed *secretEditor) expire(now int64, uses func() map[string][]SecretUse) {
 	for x := range values(ed.state.secrets.tree) {
 		next := *x
-		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && len(TargetsUsing(ed.state, x.Name))+len(NotifiesUsing(ed.state, x.Name)) == 0 && !HookUses(ed.state, x.Name) {
+		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {
 			next.Until = cmp.Or(x.Until, now+retiredFor)
 		}
 		switch {

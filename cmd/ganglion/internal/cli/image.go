@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strings"
@@ -76,6 +77,8 @@ func imageListCommand(c *cli) *cobra.Command {
 			}
 			if im.App != "" {
 				kept = "app " + im.App
+			} else if apps, limited := mesh.For[im.Name]; limited {
+				kept = "its name, in " + cmp.Or(strings.Join(apps, ", "), "no app yet")
 			}
 			t.row(textfile.AsTyped(im.Name), digest, strings.Join(im.Architectures, ","), kept)
 		}

@@ -34,7 +34,10 @@ A join token admits any number of hosts for a day, unless --uses, --host or --tt
 say otherwise. Hosts stay in the mesh when their token ends.
 
 With --role operator the token is for a person or a script, who runs ganglion login
-with it once. The rights last until the token is revoked, or for 90 days.`
+with it once. The rights last until the token is revoked, or for 90 days.
+
+With --confined the operator deploys its apps or its set, and cannot give them
+rights on a host. Give such a token to a pipeline.`
 
 func tokenCreateCommand(c *cli) *cobra.Command {
 	var req api.TokenRequest
@@ -45,6 +48,8 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 	cmd.Flags().StringVar(&req.Host, "host", "", "the only name under which a host may join")
 	cmd.Flags().StringVar((*string)(&req.Can), "can", "", "the operator's rights: read or write")
 	cmd.Flags().StringArrayVar(&req.Apps, "app", nil, "limit the operator to this app; may be repeated")
+	cmd.Flags().StringVar(&req.Set, "set", "", "limit the operator to the apps of this set, such as a Compose project")
+	cmd.Flags().BoolVar(&req.Confined, "confined", false, "allow only declarations that give no rights on a host; needs --app or --set")
 	cmd.Flags().StringVar(&req.Name, "name", "", "the operator's name in history and events (default the token's id)")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -68,7 +73,7 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 // checkTokenFlags refuses flags that do not fit the role. It also refuses empty values: an unset
 // variable of a script must not make a token wider.
 func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
-	for _, name := range []string{"ttl", "host", "name"} {
+	for _, name := range []string{"ttl", "host", "name", "set"} {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
 			return usagef("create token: --%s is empty; give a value, or leave the flag out", name)
 		}
@@ -80,8 +85,10 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 		return usagef("create token: an operator needs rights; say --can read or --can write")
 	case operator && req.Host != "":
 		return usagef("create token: --host is for join tokens; --name names an operator")
-	case req.Role == trust.RoleAgent && (req.Can != "" || len(req.Apps) > 0 || req.Name != ""):
-		return usagef("create token: --can, --app and --name are for operators; add --role operator")
+	case req.Role == trust.RoleAgent && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" || req.Set != "" || req.Confined):
+		return usagef("create token: --can, --app, --set, --confined and --name are for operators; add --role operator")
+	case req.Confined && (req.Can != topology.CanWrite || len(req.Apps) == 0 && req.Set == ""):
+		return usagef("create token: --confined needs --can write, and --app or --set")
 	}
 	return nil
 }
@@ -137,7 +144,7 @@ func tokenRow(t api.TokenInfo) []string {
 	holder, can, used, expires := "any host", "join", "-", "never"
 	switch {
 	case t.Name != "":
-		holder, can = t.Name, topology.Rights{Can: t.Can, Apps: t.Apps}.String()
+		holder, can = t.Name, topology.Rights{Can: t.Can, Apps: t.Apps, Set: t.Set, Confined: t.Confined}.String()
 	case t.Host != "":
 		holder = t.Host
 	}

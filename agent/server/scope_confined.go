@@ -1,0 +1,81 @@
+package server
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// permitConfined refuses a confined operator a declaration that gives rights on a host, or that takes
+// connections from others. set is that of the request, and beside holds its apps.
+func permitConfined(op api.Operator, state *topology.State, set string, app intent.App, beside []intent.App) error {
+	if !op.Confined {
+		return nil
+	}
+	if err := permitVersion(op, state, app, beside); err != nil {
+		return err
+	}
+	stored, _ := state.App(app.Name)
+	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
+		p, had := app.Ports[name], stored.Spec.Ports[name]
+		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
+		if p.Publish != "" && p.Published().Port() < workload.FirstUnprivilegedPort && !same {
+			return confined(op, app, topology.HostRight{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
+		}
+	}
+	external := slices.ContainsFunc(slices.Collect(maps.Values(app.Networks)), func(n intent.Network) bool { return n.External })
+	if field := newName(stored.Spec, app); field != "" && (external || !ownsSet(op, state, cmp.Or(set, stored.Set, op.Set))) {
+		return confined(op, app, topology.HostRight{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
+	}
+	return nil
+}
+
+// permitVersion is the part of permitConfined that also holds for a rollback.
+func permitVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
+	if !op.Confined {
+		return nil
+	}
+	if right, has := topology.HostRightOf(state, app, beside); has {
+		return confined(op, app, right)
+	}
+	if stored, exists := state.App(app.Name); exists && topology.MixesKinds(stored.Spec, app) {
+		return confined(op, app, topology.HostRight{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
+	}
+	return nil
+}
+
+// newName returns a field by which an app gets a bare name or joins a network, or "".
+func newName(was, app intent.App) string {
+	if app.Service != was.Service && app.Service != "" {
+		return "service"
+	}
+	if len(app.Networks) == 0 && len(was.Networks) > 0 {
+		return "networks" // it joins the default one
+	}
+	for _, name := range slices.Sorted(maps.Keys(app.Networks)) {
+		had, joined := was.Networks[name]
+		if !joined || slices.ContainsFunc(app.Networks[name].Aliases, func(alias string) bool { return !slices.Contains(had.Aliases, alias) }) {
+			return "networks." + name
+		}
+	}
+	return ""
+}
+
+func confined(op api.Operator, app intent.App, right topology.HostRight) error {
+	return api.Errorf(api.CodeDenied, "app.%s.%s: it %s, and the token of operator %s is confined; %s",
+		app.Name, clip.Text(right.Field), right.Does, op.Name, cmp.Or(right.Way, "remove it, or apply the app with more rights"))
+}
+
+// withheld names the first app that a confined token leaves out, as a clause of a refusal.
+func withheld(op api.Operator) string {
+	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
+		return ", but not app " + app + ", whose " + op.Withheld[app]
+	}
+	return ""
+}

@@ -1,0 +1,55 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// visibleImages returns the images that the caller's apps run, and the names that hold for them.
+func visibleImages(r *http.Request, state *topology.State, all api.Images) api.Images {
+	has := granted(r, state)
+	if !has.Scoped() {
+		return all
+	}
+	owners := imageOwners(state)
+	all.Images = slices.DeleteFunc(all.Images, func(im api.Image) bool {
+		if im.App != "" {
+			return !rightsOf(r).Covers(im.App)
+		}
+		return owners[im.Name].Scoped() && !has.Includes(owners[im.Name])
+	})
+	for name := range all.For {
+		// The operator of a set also declares apps that the set does not have yet.
+		if owner := owners[name]; !has.Includes(owner) || owner.Includes(has) {
+			delete(all.For, name)
+		}
+	}
+	return all
+}
+
+// imageOwners returns NamedImage.Owner by name.
+func imageOwners(state *topology.State) map[string]topology.Rights {
+	owners := map[string]topology.Rights{}
+	for _, n := range topology.ImagesOf(state).Named {
+		owners[n.Name] = n.Owner
+	}
+	return owners
+}
+
+// checkImageName refuses to change a name that holds for apps beyond the caller's. It returns the
+// owner that the name gets.
+func checkImageName(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
+	has := granted(r, state)
+	if !has.Scoped() {
+		return topology.Rights{}, nil
+	}
+	if owner, taken := imageOwners(state)[name]; taken && !has.Includes(owner) {
+		op, _ := operatorOf(r)
+		return has, api.Errorf(api.CodeDenied, "%s image %s: it was pushed with other rights than those of operator %s; choose another name or tag", verb, clip.Text(name), op.Name)
+	}
+	return has, nil
+}
