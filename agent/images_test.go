@@ -162,7 +162,17 @@ func imagesOfOneApp(t *testing.T, h *host) {
 	if err := ann.Get(t.Context(), "/v1/images", nil, &got); err != nil || len(got.Images) != 1 || got.Images[0].App != "web" {
 		t.Errorf("%+v, %v", got, err)
 	}
-	failsWith(t, ann.Post(t.Context(), "/v1/images", nil, api.ImageName{Name: "db:1", Digest: web.Run.Digest}, nil), api.CodeDenied, "")
+	if err := h.Post(t.Context(), "/v1/images", nil, api.ImageName{Name: "db:1", Digest: db.Run.Digest}, nil); err != nil {
+		t.Error(err)
+	}
+	failsWith(t, ann.Post(t.Context(), "/v1/images", nil, api.ImageName{Name: "db:1", Digest: web.Run.Digest}, nil), api.CodeDenied, "other rights")
+	failsWith(t, ann.Delete(t.Context(), "/v1/images/db:1", nil), api.CodeDenied, "other rights")
+	if err := ann.Post(t.Context(), "/v1/images", nil, api.ImageName{Name: "web:1", Digest: web.Run.Digest}, nil); err != nil {
+		t.Error(err)
+	}
+	if err := h.Delete(t.Context(), "/v1/images/db:1", nil); err != nil {
+		t.Error(err)
+	}
 	failsWith(t, h.Delete(t.Context(), "/v1/artifacts/"+db.Run.Layers[runtime.GOARCH][0], nil), api.CodeRejected, "app db names it")
 }
 
