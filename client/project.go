@@ -108,7 +108,7 @@ func meshIn(state *topology.State) *load.Mesh {
 }
 
 // DeleteSet removes all intents of a set, such as a Compose project, in one step. Data and Wait are
-// as for Delete. An operator of named apps may not call it.
+// as for Delete. An operator of named apps may not call it, but that of the set may.
 func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
 	judge := func(ctx context.Context, list []AppStatus) verdict {
