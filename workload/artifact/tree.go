@@ -153,10 +153,19 @@ func (t *tree) file(name string, exec bool, r io.Reader) error {
 // most is how many bytes all files may have.
 func (t *tree) most() int64 { return min(t.lim.Bytes, t.packed*t.lim.Ratio+ratioFree) }
 
+// forMacOS reports whether a file begins as a Mach-O executable, or as a bundle of fewer than 16.
+// Java classes begin like such a bundle, with a greater number.
+func forMacOS(head []byte) bool {
+	return len(head) >= 8 && (string(head[:4]) == "\xcf\xfa\xed\xfe" || string(head[:7]) == "\xca\xfe\xba\xbe\x00\x00\x00" && head[7] < 16)
+}
+
 func (t *tree) copy(name string, exec bool, r io.Reader) (n int64, err error) {
 	if t.root == nil {
 		head, body := peek(r)
-		if t.unfit[name] = textfile.ScriptFault(head); t.unfit[name] == "" && !exec {
+		switch t.unfit[name] = textfile.ScriptFault(head); {
+		case forMacOS(head):
+			t.unfit[name] = "is a program for macOS; build it for Linux, as with GOOS=linux"
+		case t.unfit[name] == "" && !exec:
 			t.unfit[name] = "is not executable; chmod +x it before you pack it"
 		}
 		if t.sums == nil {
