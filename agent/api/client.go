@@ -184,6 +184,9 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 // lost explains a request that got no whole answer. A write that never reached
 // the agent changed nothing; one that was cut off may have.
 func (c *Client) lost(method, path string, err error) error {
+	if known, ok := errors.AsType[*Error](err); ok { // the transport knows the outcome
+		return known
+	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		if method == http.MethodGet {
 			return err

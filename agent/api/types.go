@@ -142,6 +142,8 @@ type Host struct {
 	Version string `json:"version,omitempty"`
 	// Worker says that the host only runs its copies. It serves no operators.
 	Worker bool `json:"worker,omitempty"`
+	// MeshAddr is the HOST:PORT of the host's mesh port, if gossip knows it.
+	MeshAddr string `json:"mesh_addr,omitempty"`
 	// NeverVoter says that the host has voter = "never", or is a worker.
 	NeverVoter bool `json:"never_voter,omitempty"`
 	// Addresses are those that the host has taken over, by address.

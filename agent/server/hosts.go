@@ -117,7 +117,7 @@ func copiesOn(state *topology.State, host string) (n int) {
 func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
 	line := api.Host{
 		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
-		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name),
+		Labels: map[string]string{}, Copies: copiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
 	}
 	if role == "" {
 		line.Role = roleAgent

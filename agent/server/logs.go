@@ -9,10 +9,12 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -77,6 +79,19 @@ func parsePlace(q url.Values, key string, to *output.Cursor) error {
 	return nil
 }
 
+// resumed returns the query for one copy on one host. Each ?resume=COPY HOST NEXT of a follower that
+// has lost its stream stands for the ?after= of that place.
+func resumed(q url.Values, c topology.CopyStatus) url.Values {
+	out := maps.Clone(q)
+	out.Del("resume")
+	for _, at := range q["resume"] {
+		if next, ok := strings.CutPrefix(at, placeOf(c)+" "); ok {
+			out.Set("after", next)
+		}
+	}
+	return out
+}
+
 // getLocalLogs streams the output of one copy that is or was on this host.
 func (s *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
@@ -84,7 +99,7 @@ func (s *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
-	opt, err := logOptions(r.URL.Query())
+	opt, err := logOptions(resumed(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: s.self.Name}))
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -177,7 +192,7 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 				continue // it has no host yet, or is read there
 			}
 			known[place] = true
-			q := r.URL.Query()
+			q := resumed(r.URL.Query(), c)
 			if at := next[place]; at != "" {
 				q = cloneQuery(q, "after", at)
 			}

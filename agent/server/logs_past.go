@@ -62,7 +62,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 				patience = doubtPatience
 			}
 			late := time.AfterFunc(patience, cancel) // all others wait for it to begin
-			return streamOutput(ctx, s.links.Client(m.Tags[mesh.TagMesh]), c, q, func() { late.Stop() }, func(line []byte) bool {
+			return streamOutput(ctx, s.links.Client(m.Tags[mesh.TagMesh]), c, resumed(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})
