@@ -16,10 +16,10 @@ HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress daemons images projects compose docker address firewalls qemu package packages deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress compose docker address firewalls qemu package packages
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress compose docker address firewalls qemu package packages macos
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -34,6 +34,7 @@ vet:
 
 check: vet
 	$(GO) test -count=1 ./integration/repository
+	GOOS=darwin GOARCH=arm64 $(GO) build -ldflags '-s -w' -o /dev/null ./cmd/ganglion
 
 # Half of these tests wait, so more packages run than a small machine has cores. Without debug data they link faster.
 quick:
@@ -154,6 +155,14 @@ package:
 
 packages:
 	NFPM=$(NFPM) VERSION=$(VERSION) packaging/build.sh
+
+# The client for macOS, in dist/.
+macos:
+	for arch in arm64 amd64; do \
+	  GOOS=darwin GOARCH=$$arch $(GO) build -ldflags '$(LDFLAGS)' -o dist/ganglion-darwin-$$arch ./cmd/ganglion || exit 1; \
+	done
+
+release: packages macos
 
 deps:
 	@packaging/test-deps.sh

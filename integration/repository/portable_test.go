@@ -1,59 +1,66 @@
 package repository_test
 
 import (
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"go/ast"
-	gobuild "go/build"
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io/fs"
+	"os"
+	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
-// The client builds on macOS, but that build takes minutes. This checks the part that breaks
-// unnoticed: the files for other systems declare every name that their package uses.
-func TestFilesForOtherSystemsAreComplete(t *testing.T) {
-	err := filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "other.go") {
-			return err
+// checked holds type-checked packages by their import paths.
+type checked map[string]*types.Package
+
+func (c checked) Import(path string) (*types.Package, error) {
+	for _, name := range []string{path, "vendor/" + path} { // the standard library has a vendor directory
+		if pkg := c[name]; pkg != nil {
+			return pkg, nil
 		}
-		imported := undefinedNames(t, filepath.Dir(path), "linux")
-		for _, name := range undefinedNames(t, filepath.Dir(path), "darwin") {
-			if !slices.Contains(imported, name) {
-				t.Error(name)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
+	return nil, fmt.Errorf("package %s was not listed", path)
 }
 
-// undefinedNames type-checks a package without its imports.
-func undefinedNames(t *testing.T, dir, goos string) (found []string) {
-	t.Helper()
-	target := gobuild.Default
-	target.GOOS = goos
-	pkg, err := target.ImportDir(dir, 0)
+// A build for macOS takes minutes, and only make check does it. This finds the same errors in our
+// own code: it checks its types for that system, against the declarations of all that it imports.
+func TestClientCompilesForMacOS(t *testing.T) {
+	tiertest.Slow(t, "reads the sources of all dependencies")
+	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Module", "./cmd/ganglion")
+	list.Env, list.Stderr = append(os.Environ(), "GOOS=darwin", "GOARCH=arm64", "CGO_ENABLED=0"), os.Stderr
+	out, err := list.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	fset := token.NewFileSet()
-	files := make([]*ast.File, len(pkg.GoFiles))
-	for i, name := range pkg.GoFiles {
-		if files[i], err = parser.ParseFile(fset, filepath.Join(dir, name), nil, 0); err != nil {
+	done, fset := checked{"unsafe": types.Unsafe}, token.NewFileSet()
+	for listed := json.NewDecoder(bytes.NewReader(out)); listed.More(); {
+		var pkg struct {
+			ImportPath, Dir string
+			GoFiles         []string
+			Module          struct{ Main bool }
+		}
+		if err := listed.Decode(&pkg); err != nil {
 			t.Fatal(err)
 		}
-	}
-	checker := types.Config{Error: func(err error) {
-		if strings.Contains(err.Error(), "undefined") {
-			found = append(found, err.Error())
+		files := make([]*ast.File, len(pkg.GoFiles))
+		for i, name := range pkg.GoFiles {
+			if files[i], err = parser.ParseFile(fset, filepath.Join(pkg.Dir, name), nil, parser.SkipObjectResolution); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}}
-	_, _ = checker.Check(dir, fset, files, nil) // Error gets every error
-	return found
+		checker := types.Config{Importer: done, IgnoreFuncBodies: !pkg.Module.Main, Error: func(err error) {
+			if pkg.Module.Main {
+				t.Error(err)
+			}
+		}}
+		if done[pkg.ImportPath] == nil {
+			done[pkg.ImportPath], _ = checker.Check(pkg.ImportPath, fset, files, nil) // Error gets every error
+		}
+	}
 }
