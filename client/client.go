@@ -9,17 +9,13 @@
 package client
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"io"
 	"os"
-	"strings"
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
 )
 
 // The agent's answers that come from the state of the mesh.
@@ -37,9 +33,12 @@ const DefaultSocket = "/run/ganglion/agent.sock"
 
 // Config configures a Client. The zero value calls the agent that the ganglion command calls.
 type Config struct {
-	// Addr is unix:PATH or https://HOST:PORT. The default is GANGLION_ADDR, or else DefaultSocket.
+	// Addr is unix:PATH, or https://HOST:PORT, or several of the latter with commas. The default is
+	// GANGLION_ADDR, or else the hosts of a login; a host of a mesh uses DefaultSocket instead.
 	// https uses the credentials of ganglion login, or GANGLION_CERT, GANGLION_KEY and GANGLION_CA.
 	Addr string
+	// Login is the name of a login, as for --login. The default is GANGLION_LOGIN.
+	Login string
 	// Agent is an existing connection to use in place of Addr.
 	Agent *api.Client
 	// LookupEnv reads those variables and the variables of Compose files. Nil: os.LookupEnv.
@@ -50,12 +49,17 @@ type Config struct {
 	Stdin io.Reader
 	// Notify gets progress and warnings, on the goroutine of the call. Nil: they are dropped.
 	Notify func(Notice)
+	// NotifyHost gets a line when calls go on at another host, or a stream breaks off. It may be
+	// called from several goroutines at once. Nil: the lines are dropped.
+	NotifyHost func(text string)
 }
 
-// Client calls one agent, which passes requests on to the leader. It is safe for concurrent use.
+// Client calls one agent, which passes requests on to the leader. With a login or several addresses
+// it goes on at another host when that one fails, and never has a write carried out twice. It is
+// safe for concurrent use.
 type Client struct {
-	cfg   Config
-	agent func() (*api.Client, error)
+	cfg        Config
+	connection func() (connection, error)
 }
 
 // Connect returns a client whose agent has answered.
@@ -80,27 +84,15 @@ func New(cfg Config) *Client {
 	if cfg.Notify == nil {
 		cfg.Notify = func(Notice) {}
 	}
-	return &Client{cfg: cfg, agent: sync.OnceValues(cfg.dial)}
+	if cfg.NotifyHost == nil {
+		cfg.NotifyHost = func(string) {}
+	}
+	return &Client{cfg: cfg, connection: sync.OnceValues(cfg.dial)}
 }
 
-func (cfg Config) dial() (*api.Client, error) {
-	if cfg.Agent != nil {
-		return cfg.Agent, nil
-	}
-	getenv := func(key string) string {
-		value, _ := cfg.LookupEnv(key)
-		return value
-	}
-	addr := cmp.Or(cfg.Addr, getenv("GANGLION_ADDR"), "unix://"+DefaultSocket)
-	var identity *tls.Config
-	if strings.HasPrefix(addr, "https:") {
-		var err error
-		if identity, err = credentials.TLS(getenv, addr); err != nil {
-			return nil, api.Invalid(err)
-		}
-	}
-	agent, err := api.Dial(addr, identity)
-	return agent, api.Invalid(err)
+func (c *Client) agent() (*api.Client, error) {
+	conn, err := c.connection()
+	return conn.agent, err
 }
 
 // API returns the connection to the agent, for requests that have no method here.

@@ -26,17 +26,19 @@ type EventOptions struct {
 }
 
 // Events yields the events from the recorders of all hosts, the oldest first. It needs no leader.
+// Over mesh ports, Follow goes on after a break, without a gap or a repeated event.
 func (c *Client) Events(ctx context.Context, o EventOptions) iter.Seq2[Event, error] {
 	return c.events(ctx, "/v1/events", o)
 }
 
 func (c *Client) events(ctx context.Context, path string, o EventOptions) iter.Seq2[Event, error] {
 	query := queryOf("filter", o.Filter, "follow", flagText(o.Follow), "since", positiveText(o.Since))
-	return stream(ctx, c, path, query, o.Missing, func(line []byte) (Event, error) {
+	f := follower[Event]{what: "events", path: path, query: query, past: max(o.Since, 0), parse: func(line []byte) (Event, error) {
 		line = bytes.Clone(line) // the stream reuses its buffer
 		e, err := events.Parse(line)
 		return Event{e, line}, err
-	})
+	}}
+	return follow(ctx, c, o.Missing, f, func() position[Event] { return eventPosition{} })
 }
 
 // Why returns the events that led to the state of an app, a copy such as "web/2", or a host. Each

@@ -56,9 +56,20 @@ func partsOf(im *resolvedImage) (parts []imagePart) {
 	return append(parts, imagePart{image.Layer{Digest: im.digest, Size: int64(len(im.content))}, textfile.AsTyped(im.name)})
 }
 
-// push sends the packages of an image that no host has, and has the agent check the image. Meanwhile
-// each package spreads to enough hosts, and push waits for that too.
+// push pushes one image, and goes on at the next host if its own is lost.
 func (p *imagePush) push(ctx context.Context, im *resolvedImage) error {
+	return p.client.atAnyHost(ctx, func() error {
+		err := p.pushOnce(ctx, im)
+		if err != nil {
+			p.has = nil // the lost host may be the only one with a layer
+		}
+		return err
+	})
+}
+
+// pushOnce sends the packages of an image that no host has, and has the agent check the image.
+// Meanwhile each package spreads to enough hosts, and pushOnce waits for that too.
+func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	defer p.client.progress("")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

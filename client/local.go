@@ -10,6 +10,8 @@ import (
 )
 
 // Local has the calls that concern only the agent's own host. They need no leader.
+// Of several hosts they ask only the first, or the one that was typed at the login. Hosts, Freeze
+// and Sets describe the whole mesh, and any host answers them.
 type Local struct{ client *Client }
 
 // Local returns the calls for the agent's own host.
@@ -38,7 +40,7 @@ func (l Local) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[
 	}
 	app, n, _ := strings.Cut(target, "/")
 	route := strings.TrimSuffix("/v1/local/logs/"+url.PathEscape(app)+"/"+url.PathEscape(n), "/")
-	return stream(ctx, l.client, route, o.query(), nil, parseChunk)
+	return l.client.logs(ctx, route, o.query(), o)
 }
 
 // Runs is Client.Runs for the host's copies.

@@ -31,7 +31,8 @@ func (o LogOptions) query() url.Values {
 }
 
 // Logs yields the output of an app or of a copy such as "web/2", in the order of writing. A chunk
-// with an Error stands for a copy whose output cannot be read at the moment.
+// with an Error stands for a copy whose output cannot be read at the moment. Over mesh ports, Follow
+// goes on after a break as that of Events does.
 func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq2[api.LogChunk, error] {
 	query := o.query()
 	if o.Run != nil {
@@ -40,7 +41,17 @@ func (c *Client) Logs(ctx context.Context, target string, o LogOptions) iter.Seq
 	}
 	app, copyQuery := splitTarget(target)
 	maps.Copy(query, copyQuery)
-	return stream(ctx, c, "/v1/logs/"+url.PathEscape(app), query, nil, parseChunk)
+	return c.logs(ctx, "/v1/logs/"+url.PathEscape(app), query, o)
+}
+
+func (c *Client) logs(ctx context.Context, path string, query url.Values, o LogOptions) iter.Seq2[api.LogChunk, error] {
+	f := follower[api.LogChunk]{what: "output", path: path, query: query, past: -1, parse: parseChunk}
+	if o.Tail > 0 {
+		f.past = 0
+	} else if o.Since > 0 {
+		f.past = o.Since
+	}
+	return follow(ctx, c, nil, f, func() position[api.LogChunk] { return logPosition{} })
 }
 
 func parseChunk(line []byte) (chunk api.LogChunk, err error) {

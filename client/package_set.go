@@ -131,8 +131,17 @@ func (b *packageSet) push(ctx context.Context) error {
 	return nil
 }
 
-// send pushes one package. It is safe to repeat at any point.
-func (b *packageSet) send(ctx context.Context, l *artifact.Local) (api.ArtifactSpread, error) {
+// send pushes one package, and goes on at the next host if its own is lost.
+func (b *packageSet) send(ctx context.Context, l *artifact.Local) (spread api.ArtifactSpread, err error) {
+	err = b.client.atAnyHost(ctx, func() (err error) {
+		spread, err = b.sendOnce(ctx, l)
+		return err
+	})
+	return spread, err
+}
+
+// sendOnce is safe to repeat at any point.
+func (b *packageSet) sendOnce(ctx context.Context, l *artifact.Local) (api.ArtifactSpread, error) {
 	agent, err := b.client.API()
 	if err != nil {
 		return api.ArtifactSpread{}, err

@@ -91,7 +91,7 @@ var (
 var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy"}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
-	"volume": {"list"}, "certificate": {"renew"},
+	"volume": {"list"}, "logins": {"", "use"}, "certificate": {"renew"},
 	"backup": {"now", "restore", "list", "check"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
@@ -112,7 +112,7 @@ func (p program) commands(t *testing.T) (out []string) {
 func (p program) flags(t *testing.T, command ...string) (out []string) {
 	t.Helper()
 	for _, m := range flag.FindAllStringSubmatch(p.help(t, command...), -1) {
-		if m[1] != "help" {
+		if m[1] != "help" && m[1] != "login" { // every command has these
 			out = append(out, m[1])
 		}
 	}
@@ -217,7 +217,7 @@ func (p program) checkShown(t *testing.T, commands []string) {
 				continue
 			}
 			if flags[name] == nil {
-				flags[name] = append(p.flags(t, strings.Fields(name)...), "help", "json")
+				flags[name] = append(p.flags(t, strings.Fields(name)...), "help", "json", "login")
 			}
 			for _, f := range flagsOf(words) {
 				if !slices.Contains(flags[name], f) {

@@ -49,7 +49,8 @@ var house = map[string]room{
 	"internal/pid1":                {why: "a connection to systemd, for whoever needs one; knows nobody"},
 	"internal/inotify":             {why: "waits for changes of files; knows nobody"},
 	"internal/eventtext":           {may: []string{"events"}, pure: true, why: "one wording of events, for the log and the dashboard"},
-	"internal/credentials":         {may: []string{"internal/textfile", "trust"}, why: "an operator's files, for login and the client; asks no agent"},
+	"internal/credentials":         {may: []string{"internal/durable", "internal/textfile", "trust"}, why: "an operator's files, for login and the client; asks no agent"},
+	"internal/failover":            {may: []string{"agent/api", "internal/credentials", "internal/pause", "internal/textfile"}, why: "finds a host that works for an operator; knows no command"},
 	"internal/load":                {may: []string{"agent/api", "intent/", "internal/textfile", "workload/sandbox", "workload/signature"}, why: "reads what users write; asks no agent"},
 	"internal/statustext":          {may: []string{"agent/api", "consensus/topology", "intent", "internal/textfile"}, pure: true, why: "one wording of a status, for the client and the commands"},
 	"internal/clip":                {why: "shortens text; imports nothing"},
@@ -148,10 +149,10 @@ var house = map[string]room{
 	"dashboard/webui":    {may: []string{"client", "agent/api", "dashboard/overview", "dashboard/watch", "internal/notify"}, why: "draws an overview in a browser"},
 	"dashboard/top":      {may: []string{"client", "dashboard/overview", "dashboard/watch"}, why: "draws an overview in a terminal"},
 
-	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/appfiles", "workload/artifact", "workload/filecopy", "internal/linediff", "workload/image/", "workload/program", "workload/restic", "workload/signature", "workload/syspackage", "internal/credentials", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
+	"client": {may: []string{"agent/api", "consensus/live", "workload/sandbox", "consensus/topology", "consensus/planner", "events", "intent", "reflexes", "workload/appfiles", "workload/artifact", "workload/filecopy", "internal/linediff", "workload/image/", "workload/program", "workload/restic", "workload/signature", "workload/syspackage", "internal/credentials", "internal/failover", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "users' programs import it: it links no agent"},
 
 	"cmd/ganglion":                             {may: []string{"agent", "cmd/ganglion/internal/cli", "cmd/ganglion/internal/demo"}, why: "it only wires"},
-	"cmd/ganglion/internal/cli":                {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "agent/names", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/linediff", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},
+	"cmd/ganglion/internal/cli":                {may: []string{"client", "cmd/ganglion/internal/", "agent/api", "agent/names", "dashboard/", "consensus/topology", "events", "intent/", "trust", "reflexes", "workload/artifact", "workload/signature", "internal/credentials", "internal/durable", "internal/failover", "internal/linediff", "internal/load", "internal/pause", "internal/statustext", "internal/textfile"}, why: "asks and prints; client does the work"},
 	"cmd/ganglion/internal/agentcmd":           {may: []string{"agent", "agent/api", "client", "consensus/topology", "intent", "internal/"}, why: "a shell around agent"},
 	"cmd/ganglion/internal/demo/infra":         {may: []string{"intent"}, why: "a live program must stay small"},
 	"cmd/ganglion/internal/demo/infra/program": {may: []string{"intent", "cmd/ganglion/internal/demo/infra"}, why: "likewise"},

@@ -1,13 +1,12 @@
-// Package credentials finds and reads the certificate with which an operator calls a mesh port.
+// Package credentials keeps the logins of an operator, and chooses the agent and the certificate
+// for a command.
 package credentials
 
 import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -33,27 +32,13 @@ func Dir(getenv func(string) string) string {
 	return ""
 }
 
-// Path returns the file for Vars[i]; empty if there is none. The files of a
-// login count only if no variable is set, so that two sets never mix.
-func Path(getenv func(string) string, i int) string {
-	dir := Dir(getenv)
-	if dir == "" || getenv(Vars[0])+getenv(Vars[1])+getenv(Vars[2]) != "" {
-		return getenv(Vars[i])
-	}
-	path := filepath.Join(dir, Files[i])
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return ""
-	}
-	return path
-}
-
-// TLS reads the credentials for calling a remote mesh port. Peers are verified by
-// the mesh's own authority and their role, not by host names: see
-// trust.Identity.ClientTLS.
-func TLS(getenv func(string) string, addr string) (*tls.Config, error) {
+// Identity reads the credentials for calling a remote mesh port. Its ClientTLS verifies peers by
+// the mesh's own authority and their role, not by host names.
+func (t Target) Identity() (*trust.Identity, error) {
+	addr := t.Addr
 	var pems [3][]byte
 	for i, key := range Vars {
-		path := Path(getenv, i)
+		path := t.Files[i]
 		if path == "" {
 			return nil, fmt.Errorf("connect agent %s: %s is not set; https needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA, or ganglion login", addr, key)
 		}
@@ -73,6 +58,15 @@ func TLS(getenv func(string) string, addr string) (*tls.Config, error) {
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect agent %s: %w", addr, err)
+	}
+	return id, nil
+}
+
+// TLS is Identity as the configuration of an HTTP/2 client.
+func (t Target) TLS() (*tls.Config, error) {
+	id, err := t.Identity()
+	if err != nil {
+		return nil, err
 	}
 	return id.ClientTLS(trust.ALPNH2), nil
 }

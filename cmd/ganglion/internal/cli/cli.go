@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,7 +49,11 @@ type cli struct {
 	progressLines int            // how many lines at the end of errs are progress
 	showsLayers   bool           // print a line for each layer of a pushed image
 
-	vars map[string]string // of --var and --var-file
+	stderr sync.Mutex       // guards progressLines and held
+	held   *strings.Builder // gets the notices about hosts; nil: errs does
+
+	vars  map[string]string // of --var and --var-file
+	login string            // of --login
 
 	agent    *api.Client   // of tests; nil: GANGLION_ADDR picks the agent
 	patience time.Duration // of tests; 0: a completion waits for completionWait

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/internal/credentials"
 )
 
 // shownGaps is how many missing parts of an archive the command prints.
@@ -47,7 +48,7 @@ of env, no commands or URLs, and no output of programs.`,
 		if err != nil {
 			return err
 		}
-		if err := writeWhole(file, archive.Bytes()); err != nil {
+		if err := credentials.Write(file, archive.Bytes()); err != nil {
 			return fmt.Errorf("debug: write %s: %w", file, err)
 		}
 		if f.json() {

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/spf13/cobra"
@@ -17,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/failover"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -32,35 +35,46 @@ const (
 const loginLong = `Trades the token of an operator for a certificate, through any host of the mesh.
 It needs no agent on this machine.
 
-The key is made here and is never sent. cert.pem, key.pem and ca.pem are stored in
-~/.config/ganglion, where all commands find them if GANGLION_ADDR is an https
-address. For a second mesh, choose another directory with --dir.`
+The key is made here and is never sent. The login is stored below ~/.config/ganglion
+with the hosts of the mesh, and commands go on at another host when one fails.
+A login to another mesh is kept beside it; ganglion logins lists them.
+
+With --as and no token, HOST becomes the address of that login.
+With --dir it only writes cert.pem, key.pem and ca.pem there, as for a CI system.`
 
 // loginResult is the JSON output of login.
 type loginResult struct {
-	Mesh string `json:"mesh"`
-	Addr string `json:"addr"`
-	Dir  string `json:"dir"`
+	Mesh  string             `json:"mesh"`
+	Addr  string             `json:"addr"`
+	Dir   string             `json:"dir"`
+	Login string             `json:"login,omitempty"` // its name; empty with --dir
+	Hosts []credentials.Host `json:"hosts"`
 	api.Operator
 }
 
 func loginCommand(c *cli) *cobra.Command {
-	var token, tokenFile, dir string
+	var token, tokenFile, dir, name string
 	cmd := &cobra.Command{Use: "login HOST[:PORT] --token T", Short: "Get an operator's certificate for this machine", Long: loginLong, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().StringVar(&token, "token", "", "token that ganglion token create --role operator printed")
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "file to read the token from")
 	cmd.Flags().StringVar(&dir, "dir", "", "directory for the credentials (default ~/.config/ganglion)")
+	cmd.Flags().StringVar(&name, "as", "", "name of the login (default: that of the mesh)")
 	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		text, err := tokenOf("login", token, tokenFile)
-		if err != nil {
-			return err
-		}
-		l, err := newLogin(args[0], text, cmp.Or(dir, credentials.Dir(c.getenv)))
-		if err != nil {
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		l := &login{store: credentials.Open(c.getenv)}
+		run := l.trade
+		name = cmp.Or(name, c.login)
+		if l.addr, err = loginAddr(args[0]); err != nil {
 			return usagef("login: %w", err)
 		}
-		res, err := l.run(cmd.Context())
+		if l.entry, err = l.store.Find(name); err == nil && token+tokenFile+dir == "" {
+			run = l.readdress
+		} else if token, err = tokenOf("login", token, tokenFile); err != nil {
+			return err
+		} else if err = l.prepare(token, name, dir, credentials.Dir(c.getenv)); err != nil {
+			return usagef("login: %w", err)
+		}
+		res, err := run(cmd.Context())
 		if err != nil {
 			return fmt.Errorf("login: %w", err)
 		}
@@ -78,57 +92,72 @@ func printLogin(c *cli, res loginResult) {
 	if res.Expires != nil {
 		until = "until " + clockText(*res.Expires)
 	}
-	fmt.Fprintf(c.out, "Operator %s of mesh %s may %s %s. The credentials are in %s. To use them:\n\n", res.Name, res.Mesh, res.Rights, until, textfile.OneLine(res.Dir))
-	fmt.Fprintf(c.out, "  export GANGLION_ADDR=%s\n", shellWord(res.Addr))
-	if res.Dir != credentials.Dir(c.getenv) || credentials.Path(c.getenv, 0) != filepath.Join(res.Dir, credentials.Files[0]) {
+	fmt.Fprintf(c.out, "Operator %s of mesh %s may %s %s. The credentials are in %s.", res.Name, res.Mesh, res.Rights, until, textfile.OneLine(res.Dir))
+	if res.Login == "" {
+		addrs := []string{res.Addr}
+		for _, h := range res.Hosts {
+			if addr := "https://" + h.Addr; addr != res.Addr && len(addrs) < credentials.MaxHosts {
+				addrs = append(addrs, addr)
+			}
+		}
+		fmt.Fprintf(c.out, " To use them:\n\n  export GANGLION_ADDR=%s\n", shellWord(strings.Join(addrs, ",")))
 		for i, name := range credentials.Vars {
 			fmt.Fprintf(c.out, "  export %s=%s\n", name, shellWord(filepath.Join(res.Dir, credentials.Files[i])))
 		}
+		return
+	}
+	fmt.Fprintf(c.out, "\n%s\n", c.targetText())
+	if t, _ := credentials.Choose(c.getenv, "", "", credentials.IsHost()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
+		fmt.Fprintf(c.out, "For this login, say --login %s, or make it the default: ganglion logins use %[1]s\n", res.Login)
 	}
 }
 
-// login is one trade of a token for credentials.
+// login is one run of the command.
 type login struct {
 	addr  string // of a mesh port
 	token trust.Token
-	dir   string
+	store credentials.Store
+	entry credentials.Login // that is made or replaced
+	bare  bool              // entry.Dir gets only the credentials
 }
 
-// newLogin checks the arguments of a login, before a use of the token is spent.
-func newLogin(host, token, dir string) (l login, err error) {
+func loginAddr(host string) (string, error) {
+	addr := strings.TrimSuffix(strings.TrimPrefix(host, "https://"), "/")
+	if _, _, err := net.SplitHostPort(addr); err != nil {
+		addr = net.JoinHostPort(strings.Trim(addr, "[]"), defaultMeshPort)
+	}
+	if credentials.CheckAddr(addr) != nil {
+		return "", fmt.Errorf("host %.80q: want HOST or HOST:PORT", host)
+	}
+	return addr, nil
+}
+
+// prepare checks the arguments and chooses the directory, before a use of the token is spent. own is
+// the directory of the store.
+func (l *login) prepare(token, name, dir, own string) (err error) {
 	if l.token, err = trust.ParseToken(token); err != nil {
-		return l, err
+		return err
 	}
-	if l.token.Role != trust.RoleOperator {
-		return l, fmt.Errorf("token %s is for hosts; make one with ganglion token create --role operator", l.token.ID)
-	}
-	l.addr = strings.TrimSuffix(strings.TrimPrefix(host, "https://"), "/")
-	if l.addr == "" || strings.Contains(l.addr, "/") {
-		return l, fmt.Errorf("host %.80q: want HOST or HOST:PORT", host)
-	}
-	if _, _, err := net.SplitHostPort(l.addr); err != nil {
-		l.addr = net.JoinHostPort(strings.Trim(l.addr, "[]"), defaultMeshPort)
-	}
-	if dir == "" {
-		return l, errors.New("HOME is not set; name a directory for the credentials with --dir")
-	}
-	if l.dir, err = filepath.Abs(dir); err != nil {
-		return l, err
-	}
-	return l, l.checkDir()
-}
-
-// checkDir refuses a directory with files that the login would replace, unless they are
-// credentials of the same mesh.
-func (l login) checkDir() error {
-	ca, _ := os.ReadFile(filepath.Join(l.dir, credentials.Files[2])) // an unreadable file has no hash
-	if hash, err := trust.CAHash(ca); err == nil && hash == l.token.CAHash {
-		return nil
-	}
-	for _, name := range credentials.Files {
-		if _, err := os.Lstat(filepath.Join(l.dir, name)); err == nil {
-			return fmt.Errorf("%s holds %s of another mesh or program; choose another directory with --dir", l.dir, name)
+	switch {
+	case l.token.Role != trust.RoleOperator:
+		return fmt.Errorf("token %s is for hosts; make one with ganglion token create --role operator", l.token.ID)
+	case dir == "":
+		l.entry, err = l.store.Place(name, l.token.CAHash)
+	case name != "":
+		return errors.New("--dir and --as exclude each other")
+	default:
+		l.entry.Dir, err = filepath.Abs(dir)
+		if l.bare = l.entry.Dir != own; !l.bare {
+			if all := l.store.List(); len(all) > 0 && all[0].Dir == own {
+				l.entry = all[0]
+			}
 		}
+	}
+	if err != nil {
+		return err
+	}
+	if file := credentials.Occupant(l.entry.Dir); file != "" && !credentials.OfAuthority(l.entry.Dir, l.token.CAHash) {
+		return fmt.Errorf("%s holds %s of another mesh or program; choose another directory with --dir", l.entry.Dir, file)
 	}
 	return nil
 }
@@ -140,8 +169,8 @@ type loginKey struct {
 }
 
 // key returns the key of an earlier attempt, or stores a new one.
-func (l login) key() (k loginKey, err error) {
-	path := filepath.Join(l.dir, pendingFile)
+func (l *login) key() (k loginKey, err error) {
+	path := filepath.Join(l.entry.Dir, pendingFile)
 	if b, err := os.ReadFile(path); err == nil && json.Unmarshal(b, &k) == nil && len(k.Key) > 0 && len(k.CSR) > 0 {
 		return k, nil
 	}
@@ -150,15 +179,16 @@ func (l login) key() (k loginKey, err error) {
 	}
 	b, err := json.Marshal(k)
 	if err == nil {
-		err = os.MkdirAll(l.dir, 0o700)
+		err = os.MkdirAll(l.entry.Dir, 0o700)
 	}
 	if err == nil {
-		err = writeWhole(path, b)
+		err = credentials.Write(path, b)
 	}
 	return k, err
 }
 
-func (l login) run(ctx context.Context) (res loginResult, err error) {
+// trade gets credentials for the token, and stores them.
+func (l *login) trade(ctx context.Context) (res loginResult, err error) {
 	k, err := l.key()
 	if err != nil {
 		return res, fmt.Errorf("store key: %w; choose another directory with --dir", err)
@@ -173,32 +203,70 @@ func (l login) run(ctx context.Context) (res loginResult, err error) {
 	if err != nil {
 		return res, err
 	}
-	res = loginResult{Mesh: resp.MeshName, Addr: "https://" + l.addr, Dir: l.dir}
-	agent, err := api.Dial(res.Addr, id.ClientTLS(trust.ALPNH2))
+	if res, err = l.describe(ctx, id.ClientTLS(trust.ALPNH2), l.token.ID); err != nil {
+		return res, fmt.Errorf("try the new certificate: %w; run the command again, with a host of this release", err)
+	}
+	// The certificate comes last, because it makes the directory a login. The authority comes first, so
+	// that prepare accepts a second attempt.
+	paths := l.entry.Files()
+	err = credentials.Write(paths[2], resp.CA)
+	if err == nil {
+		err = l.remember(&res)
+	}
+	if err == nil {
+		err = credentials.Write(paths[1], k.Key)
+	}
+	if err == nil {
+		err = credentials.Write(paths[0], resp.Cert)
+	}
+	if err != nil {
+		return res, fmt.Errorf("store credentials: %w; run the command again", err)
+	}
+	return res, os.Remove(filepath.Join(l.entry.Dir, pendingFile))
+}
+
+// readdress gives an existing login a new address, and the hosts that it finds there.
+func (l *login) readdress(ctx context.Context) (res loginResult, err error) {
+	id, err := credentials.Target{Addr: l.addr, Files: l.entry.Files()}.Identity()
+	if err == nil {
+		res, err = l.describe(ctx, id.ClientTLS(trust.ALPNH2), id.Credentials().Host)
+	}
+	if err == nil {
+		err = l.remember(&res)
+	}
+	return res, err
+}
+
+// describe asks the host for the operator of a token, and for the mesh.
+func (l *login) describe(ctx context.Context, identity *tls.Config, token string) (res loginResult, err error) {
+	res = loginResult{Addr: "https://" + l.addr, Dir: l.entry.Dir}
+	mesh := client.New(client.Config{Agent: api.New(res.Addr, failover.New(failover.Config{Hosts: []failover.Host{{Addr: l.addr}}, TLS: identity}), res.Addr)})
+	defer mesh.Close()
+	if res.Operator, err = mesh.Operator(ctx, token); err != nil {
+		return res, err
+	}
+	v, err := mesh.Version(ctx)
 	if err != nil {
 		return res, err
 	}
-	defer agent.CloseIdle()
-	if res.Operator, err = client.New(client.Config{Agent: agent}).Operator(ctx, l.token.ID); err != nil {
-		return res, fmt.Errorf("try the new certificate: %w; run the command again, with a host of this release", err)
-	}
-	return res, l.store([3][]byte{resp.Cert, k.Key, resp.CA})
+	hosts, err := mesh.Hosts(ctx)
+	res.Mesh, res.Hosts = v.Mesh, failover.Worth(hosts, l.entry.Hosts, l.addr)
+	return res, err
 }
 
-// store writes the credentials, in the order of credentials.Files, and completes the login.
-func (l login) store(contents [3][]byte) error {
-	for _, i := range []int{2, 1, 0} { // the authority first: checkDir then accepts a second attempt
-		if err := writeWhole(filepath.Join(l.dir, credentials.Files[i]), contents[i]); err != nil {
-			return fmt.Errorf("store credentials: %w; run the command again", err)
-		}
+// remember stores the mesh and its hosts, and gives res the name of the login.
+func (l *login) remember(res *loginResult) error {
+	if l.bare {
+		return nil
 	}
-	return os.Remove(filepath.Join(l.dir, pendingFile))
+	res.Login = cmp.Or(l.entry.Name, l.store.FreeName(res.Mesh))
+	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
 }
 
 // shellWord quotes s for a shell, unless that is not needed.
 func shellWord(s string) string {
 	plain := func(r rune) bool {
-		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/:._-", r)
+		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("/:._-,", r)
 	}
 	if strings.TrimFunc(s, plain) == "" {
 		return s

@@ -26,7 +26,7 @@ func onLinux(name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name, Short: short + " (Linux only)", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
-			return usagef("%s runs on Linux, not on %s; the client commands work here with GANGLION_ADDR=https://HOST:7947", name, runtime.GOOS)
+			return usagef("%s runs on Linux, not on %s; the client commands work here after ganglion login", name, runtime.GOOS)
 		},
 	}
 }

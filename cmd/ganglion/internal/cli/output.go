@@ -196,6 +196,8 @@ func (c *cli) painter(on bool) func(string) string {
 // progress writes over the last progress on a terminal, and clears it for "". It shows the first line
 // of text and the indented ones. Elsewhere it prints nothing.
 func (c *cli) progress(text string) {
+	c.stderr.Lock()
+	defer c.stderr.Unlock()
 	if !c.errTerm || text == "" && c.progressLines == 0 {
 		return
 	}

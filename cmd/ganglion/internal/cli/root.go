@@ -55,13 +55,14 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	}
 	root.SuggestionsMinimumDistance = 2
 	add(groupTry, demoCommand(c), devCommand(c))
-	add(groupHost, agentCommand(c), initCommand(c), joinCommand(c), leaveCommand(c))
+	add(groupHost, agentCommand(c), onThisHost(c, initCommand(c)), onThisHost(c, joinCommand(c)), onThisHost(c, leaveCommand(c)))
 	add(groupApps, withVars(c, applyCommand(c)), withVars(c, planCommand(c)), withVars(c, validateCommand(c)), fmtCommand(c), composeCommand(c), deleteCommand(c), statusCommand(c), endpointsCommand(c), servicesCommand(c), routesCommand(c),
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), runCommand(c), cpCommand(c), moveCommand(c), volumeCommand(c), backupCommand(c), artifactCommand(c), imageCommand(c),
 		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c), liveCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
-		undrainCommand(c), rebootCommand(c), upgradeCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), keysCommand(c), caCommand(c), certificateCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
+		undrainCommand(c), rebootCommand(c), upgradeCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), caCommand(c), certificateCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
+	addLoginFlag(c, root)
 	addOtherTools(root)
 	addCompletions(c, root)
 	return root

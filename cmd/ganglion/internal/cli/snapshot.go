@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -121,7 +121,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 		_, err := c.out.Write(file.Bytes())
 		return err
 	}
-	if err := writeWhole(path, file.Bytes()); err != nil {
+	if err := credentials.Write(path, file.Bytes()); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	if line.Keys {
@@ -184,27 +184,6 @@ func addKeys(ctx context.Context, c *cli, b *topology.Backup) error {
 	}
 	b.State, err = b.State.WithKeys(keys.Keys)
 	return err
-}
-
-// writeWhole writes a private file atomically and durably.
-func writeWhole(path string, data []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // readBackup reads a file of snapshot save; - is the standard input.

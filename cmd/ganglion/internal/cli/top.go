@@ -20,6 +20,7 @@ and r restarts it after a question. ? lists all keys.`,
 			if err := checkMember(cmd.Context(), c.mesh()); err != nil {
 				return err
 			}
+			defer c.holdHostNotices()()
 			return top.Run(cmd.Context(), c.mesh(), c.in, c.out)
 		},
 	}

@@ -1,0 +1,117 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/url"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/failover"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// connection is the way to the agents.
+type connection struct {
+	agent  *api.Client
+	remote *failover.Transport // nil at a socket, and with Config.Agent
+}
+
+func (cfg Config) dial() (connection, error) {
+	if cfg.Agent != nil {
+		return connection{agent: cfg.Agent}, nil
+	}
+	getenv := func(key string) string {
+		value, _ := cfg.LookupEnv(key)
+		return value
+	}
+	target, err := credentials.Choose(getenv, cfg.Addr, cfg.Login, credentials.IsHost())
+	switch {
+	case err != nil:
+		return connection{}, api.Invalid(err)
+	case target.Addr == "" && target.Login == nil && runtime.GOOS != "linux":
+		return connection{}, api.Invalidf("connect agent: agents run only on Linux; run ganglion login HOST --token T, or set GANGLION_ADDR")
+	case !target.Remote():
+		agent, err := api.Dial(cmp.Or(target.Addr, "unix://"+DefaultSocket), nil)
+		return connection{agent: agent}, api.Invalid(err)
+	}
+	remote := failover.Config{Notify: cfg.NotifyHost}
+	if target.Addr == "" {
+		login := *target.Login
+		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, learner(login)
+		remote.List = len(login.Hosts) < credentials.MaxHosts || login.ListIsOld() // the list of a large mesh is costly
+		target.Addr = "of login " + login.Name
+	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
+		return connection{}, err
+	}
+	if remote.TLS, err = target.TLS(); err != nil {
+		return connection{}, api.Invalid(err)
+	}
+	t := failover.New(remote)
+	return connection{api.New("https://mesh", t, target.Addr), t}, nil
+}
+
+// parseHosts reads https://HOST:PORT, or several with commas between them.
+func parseHosts(list string) (hosts []failover.Host, err error) {
+	for _, addr := range textfile.SplitList(list) {
+		u, err := url.Parse(addr)
+		if err != nil || u.Scheme != "https" || u.Hostname() == "" || strings.Trim(u.Path, "/") != "" {
+			return nil, api.Invalidf("agent address %.200q: want unix:/path/of/socket, or https://host:port, or several of these with commas", addr)
+		}
+		if h := (failover.Host{Addr: net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))}); !slices.Contains(hosts, h) {
+			hosts = append(hosts, h)
+		}
+		if len(hosts) > credentials.MaxHosts {
+			return nil, api.Invalidf("agent addresses: there are more than %d; list the voters", credentials.MaxHosts)
+		}
+	}
+	if len(hosts) == 0 {
+		return nil, api.Invalidf("agent address %.200q: it names no host", list)
+	}
+	return hosts, nil
+}
+
+// hostsOf returns the hosts of a login, beginning with the one that was typed.
+func hostsOf(l credentials.Login) []failover.Host {
+	hosts := []failover.Host{{Addr: l.Addr}}
+	for _, h := range l.Hosts {
+		if named := (failover.Host{Name: textfile.Escaped(h.Name), Addr: h.Addr}); h.Addr == l.Addr {
+			hosts[0] = named
+		} else {
+			hosts = append(hosts, named)
+		}
+	}
+	return hosts
+}
+
+// learner returns the function that keeps a login current.
+func learner(l credentials.Login) func(string, []api.Host) []failover.Host {
+	return func(addr string, listed []api.Host) []failover.Host {
+		var hosts []credentials.Host
+		if listed != nil {
+			hosts = failover.Worth(listed, l.Hosts, addr)
+			l.Hosts = hosts
+		}
+		_ = l.Remember(addr, hosts) // the command works without it, as in a home that is read-only
+		return hostsOf(l)
+	}
+}
+
+// atAnyHost runs a step that is safe to repeat, and repeats it if its host was lost meanwhile.
+func (c *Client) atAnyHost(ctx context.Context, step func() error) error {
+	conn, _ := c.connection() // step reports the error
+	if conn.remote == nil {
+		return step()
+	}
+	for try := 1; ; try++ {
+		before := conn.remote.Changes()
+		err := step()
+		if err == nil || try == 3 || ctx.Err() != nil || conn.remote.Changes() == before || isCode(err, api.CodeDenied) {
+			return err
+		}
+	}
+}

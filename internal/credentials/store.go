@@ -1,0 +1,308 @@
+package credentials
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// The first login is in Dir itself, where earlier releases look for it. Each further one has a
+// directory in furtherDir.
+const (
+	furtherDir  = "logins"
+	loginFile   = "login.json"
+	defaultFile = "default" // holds a name
+	unnamed     = "first"   // the name of a first login without loginFile
+)
+
+// MaxHosts bounds the hosts that a login remembers.
+const MaxHosts = 16
+
+// Host is a host that serves operators.
+type Host struct {
+	Name string `json:"name"`
+	Addr string `json:"addr"` // of its mesh port
+}
+
+// Login is what an operator's machine remembers of a mesh.
+type Login struct {
+	Name     string    `json:"name"`
+	Mesh     string    `json:"mesh"`
+	Operator string    `json:"operator"`
+	Addr     string    `json:"addr"`           // HOST:PORT as it was typed; behind NAT no other may work
+	Last     string    `json:"last,omitempty"` // the address that worked last
+	Hosts    []Host    `json:"hosts"`
+	Listed   time.Time `json:"listed,omitzero"` // when Hosts was stored
+
+	Dir    string `json:"-"`
+	Damage error  `json:"-"` // why loginFile cannot be read
+}
+
+// Files returns the paths for Vars.
+func (l Login) Files() (paths [3]string) {
+	for i, name := range Files {
+		paths[i] = filepath.Join(l.Dir, name)
+	}
+	return paths
+}
+
+// Store holds the logins of a user.
+type Store struct{ dir string }
+
+// Open returns the store in Dir. That of a user without a home is empty.
+func Open(getenv func(string) string) Store { return Store{Dir(getenv)} }
+
+// List returns all logins, beginning with the one in Dir.
+func (s Store) List() (all []Login) {
+	if s.dir == "" {
+		return nil
+	}
+	dirs := []string{s.dir}
+	further, _ := os.ReadDir(filepath.Join(s.dir, furtherDir)) // most users have none
+	for _, e := range further {
+		dirs = append(dirs, filepath.Join(s.dir, furtherDir, e.Name()))
+	}
+	for _, dir := range dirs {
+		if _, err := os.Stat(filepath.Join(dir, Files[0])); err == nil {
+			l := read(dir)
+			if dir == s.dir {
+				l.Name = cmp.Or(l.Name, unnamed)
+			}
+			l.Name = cmp.Or(l.Name, filepath.Base(dir))
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+func read(dir string) Login {
+	path := filepath.Join(dir, loginFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Login{Dir: dir}
+	}
+	var l Login
+	if err == nil {
+		if l, err = parse(b); err != nil {
+			err = fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	l.Dir, l.Damage = dir, err
+	return l
+}
+
+func parse(b []byte) (l Login, err error) {
+	if err := json.Unmarshal(textfile.Decode(b), &l); err != nil {
+		return Login{}, err
+	}
+	err = cmp.Or(CheckName(l.Name), CheckAddr(l.Addr))
+	for _, h := range l.Hosts {
+		err = cmp.Or(err, CheckAddr(h.Addr))
+	}
+	if err != nil {
+		return Login{}, err
+	}
+	return l, nil
+}
+
+var (
+	validName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,79}$`) })
+	validHost = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL\pN_.:%-]{1,255}$`) })
+)
+
+// CheckName refuses a name that no login can have.
+func CheckName(name string) error {
+	if name == Local {
+		return errors.New("the name local stands for the agent of this machine; choose another")
+	}
+	if !validName().MatchString(name) {
+		return fmt.Errorf("name %s: want up to 80 lower-case letters, digits, dots, dashes and underscores", textfile.AsTyped(name))
+	}
+	return nil
+}
+
+// CheckAddr refuses an address that is not HOST:PORT.
+func CheckAddr(addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || !validHost().MatchString(host) {
+		return fmt.Errorf("address %s: want HOST:PORT", textfile.AsTyped(addr))
+	}
+	return nil
+}
+
+// Find returns the login of a name.
+func (s Store) Find(name string) (Login, error) {
+	var names []string
+	for _, l := range s.List() {
+		if l.Name == name {
+			return l, nil
+		}
+		names = append(names, l.Name)
+	}
+	if len(names) == 0 {
+		return Login{}, fmt.Errorf("find login %s: there are no logins; run ganglion login", textfile.AsTyped(name))
+	}
+	return Login{}, fmt.Errorf("find login %s: no such login; there are %s (ganglion logins)", textfile.AsTyped(name), textfile.Escaped(strings.Join(names, ", ")))
+}
+
+// Default returns the name that the user has chosen with SetDefault, or "".
+func (s Store) Default() string {
+	if s.dir == "" {
+		return ""
+	}
+	b, _ := os.ReadFile(filepath.Join(s.dir, defaultFile)) // without the file nothing is chosen
+	return strings.TrimSpace(string(textfile.Decode(b)))
+}
+
+// SetDefault chooses a login, or Local, for the commands that name none.
+func (s Store) SetDefault(name string) error {
+	if s.dir == "" {
+		return errors.New("store the default: HOME is not set")
+	}
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	return Write(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
+}
+
+// Place returns the login that a token of the authority ca creates or replaces. name may be empty;
+// the result then has a name only if it exists.
+func (s Store) Place(name, ca string) (Login, error) {
+	if s.dir == "" {
+		return Login{}, errors.New("HOME is not set; name a directory for the credentials with --dir")
+	}
+	all := s.List()
+	if name == "" {
+		switch same := slices.DeleteFunc(all, func(l Login) bool { return !OfAuthority(l.Dir, ca) }); {
+		case len(same) > 1:
+			return Login{}, fmt.Errorf("%s and %s are both logins of this mesh; name one, or a new one, with --as", same[0].Name, same[1].Name)
+		case len(same) == 1:
+			return same[0], nil
+		}
+	} else if err := CheckName(name); err != nil {
+		return Login{}, err
+	} else if l, err := s.Find(name); err == nil && OfAuthority(l.Dir, ca) {
+		return l, nil
+	} else if err == nil {
+		return Login{}, fmt.Errorf("%s is the login of another mesh; choose another name, or run ganglion logout %[1]s", name)
+	}
+	// Dir serves only while there is no other login, so that a later login never becomes the default.
+	if len(s.List()) == 0 && (Occupant(s.dir) == "" || OfAuthority(s.dir, ca)) {
+		return Login{Name: name, Dir: s.dir}, nil
+	}
+	return Login{Name: name, Dir: filepath.Join(s.dir, furtherDir, cmp.Or(name, "id-"+ca[:min(len(ca), 12)]))}, nil
+}
+
+// FreeName returns the name of a mesh, with a number if a login has that name.
+func (s Store) FreeName(mesh string) string {
+	if !validName().MatchString(mesh + "-100") {
+		mesh = "mesh"
+	}
+	name := mesh
+	for n := 2; ; n++ {
+		if _, err := s.Find(name); err != nil && name != Local {
+			return name
+		}
+		name = mesh + "-" + strconv.Itoa(n)
+	}
+}
+
+// OfAuthority reports whether dir holds the authority whose hash is ca.
+func OfAuthority(dir, ca string) bool {
+	b, _ := os.ReadFile(filepath.Join(dir, Files[2])) // an unreadable file has no hash
+	hash, err := trust.CAHash(textfile.Decode(b))
+	return err == nil && hash == ca
+}
+
+// Occupant returns the first of Files that dir holds, or "".
+func Occupant(dir string) string {
+	for _, name := range Files {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			return name
+		}
+	}
+	return ""
+}
+
+// Save stores all of a login but its credentials.
+func (l Login) Save() error {
+	b, err := json.MarshalIndent(l, "", "  ")
+	if err != nil {
+		return err
+	}
+	return Write(filepath.Join(l.Dir, loginFile), append(b, '\n'))
+}
+
+// Remember stores the address that works, and the hosts unless they are nil. It leaves a login
+// alone that was replaced or removed meanwhile, or that belongs to another user, as under sudo.
+func (l Login) Remember(last string, hosts []Host) error {
+	now := read(l.Dir)
+	info, err := os.Stat(filepath.Join(l.Dir, loginFile))
+	if err != nil || now.Name != l.Name || now.Addr != l.Addr {
+		return err
+	}
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
+		return nil
+	}
+	listed := hosts != nil && (!slices.Equal(hosts, now.Hosts) || now.ListIsOld())
+	if listed {
+		now.Hosts, now.Listed = hosts, time.Now().UTC().Truncate(time.Second)
+	} else if now.Last == last {
+		return nil
+	}
+	now.Last = last
+	return now.Save()
+}
+
+// ListIsOld reports whether Hosts was stored more than an hour ago.
+func (l Login) ListIsOld() bool { return time.Since(l.Listed).Abs() > time.Hour }
+
+// Forget removes the files of a login. Other files in its directory stay.
+func (s Store) Forget(l Login) error {
+	paths := l.Files()
+	remove := []string{paths[1], paths[2], filepath.Join(l.Dir, loginFile), paths[0]} // List finds it until the last is gone
+	if s.Default() == l.Name {
+		remove = append(remove, filepath.Join(s.dir, defaultFile))
+	}
+	for _, path := range remove {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if l.Dir != s.dir {
+		_ = os.Remove(l.Dir) // it fails if the user keeps other files there
+	}
+	return nil
+}
+
+// Write writes a private file atomically and durably. Several processes may write the same file.
+func Write(path string, data []byte) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return durable.SyncDir(filepath.Dir(path))
+}

@@ -1,0 +1,49 @@
+package failover
+
+import (
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// aboutOneHost reports whether another host would give another answer, or change itself.
+func aboutOneHost(req *http.Request) bool {
+	switch req.URL.Path {
+	case "/v1/local/hosts", "/v1/local/freeze": // views of the whole mesh
+		return false
+	case "/v1/init", "/v1/join", "/v1/leave", "/v1/recover":
+		return true
+	}
+	return strings.HasPrefix(req.URL.Path, "/v1/local/")
+}
+
+// harmless reports whether a request declares nothing, so that it may be sent any number of times.
+func harmless(req *http.Request) bool {
+	if req.Method != http.MethodPost {
+		return req.Method == http.MethodGet || req.Method == http.MethodHead
+	}
+	patterns := []string{"/v1/plan", "/v1/live-plan", "/v1/measure", "/v1/live/*/runs/*/replay", "/v1/artifacts/*/spread", "/v1/images/*/check"}
+	return slices.ContainsFunc(patterns, func(pattern string) bool {
+		matches, _ := path.Match(pattern, req.URL.Path) // the patterns are valid
+		return matches
+	})
+}
+
+// repeatable reports whether a request that a host may have carried out can be sent again. The log
+// of the leader drops a write whose key it knows; some routes act outside of that log, or drop the key.
+func repeatable(req *http.Request) bool {
+	ignoresKey := aboutOneHost(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
+		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh"}, req.URL.Path)
+	return harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
+}
+
+// streamsBody reports whether the body of a request can be read only once.
+func streamsBody(req *http.Request) bool {
+	return req.Body != nil && req.Body != http.NoBody && req.GetBody == nil
+}
+
+// follows reports whether the answer is a stream without an end, which the caller resumes.
+func follows(req *http.Request) bool { return req.URL.Query().Get("follow") == "true" }
