@@ -23,6 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
@@ -66,6 +67,10 @@ type Config struct {
 	// 10.0.0.0/24 = eth0.
 	ReflexAddresses map[string]string
 	Lease           topology.Timers // of singletons; default topology.DefaultTimers
+
+	// NATSStream keeps events in a JetStream stream, on the voters or on the servers in NATS.
+	NATSStream       bool
+	NATSStreamBounds events.StreamBounds
 
 	ArtifactCache int64 // size limit of the package cache in bytes, apart from needed packages; default 10 GiB
 	ArtifactRate  int64 // bytes a second at which packages are fetched; 0: unbounded
@@ -203,7 +208,7 @@ func (c *Config) validate() error {
 			return err
 		}
 	}
-	if err := c.checkNATS(); err != nil {
+	if err := cmp.Or(c.checkNATS(), c.checkStream()); err != nil {
 		return err
 	}
 	if err := reflexer.CheckUnits(c.ReflexUnits); err != nil {

@@ -113,6 +113,7 @@ type member struct {
 	events    *eventLog
 	publisher *events.Publisher
 	nats      *natsserver.Slot
+	stream    *events.Stream // nil: nats_stream is off
 
 	// Its roles.
 	leader   *leader.Leader
@@ -153,7 +154,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	m.connect()
 	m.maintainer = newMaintainer(m)
 	// The freeze is loaded before the assignments: it stands even if its host was removed since.
-	for _, open := range []func() error{m.cache.open, m.openFreeze, m.assignments.restore, m.openWork} {
+	for _, open := range []func() error{m.cache.open, m.openFreeze, m.assignments.restore, m.openStream, m.openWork} {
 		if err := open(); err != nil {
 			return nil, err
 		}
@@ -263,6 +264,7 @@ func (m *member) run(ctx context.Context) error {
 			parts = append(parts, service{"nats", m.nats.Run})
 		}
 	}
+	parts = append(parts, m.streamServices()...)
 	if len(m.founding) > 0 {
 		parts = append(parts, service{"founding", m.found})
 	}

@@ -69,7 +69,7 @@ func (m *member) permitProgram(op api.Operator, state *topology.State, in intent
 func (m *member) newNATS() *natsserver.Slot {
 	return natsserver.New(natsserver.Config{
 		Mesh: m.membership(), Tags: m.tags, Bind: m.cfg.Bind, Port: m.ports.NATS, ClusterPort: m.ports.NATSCluster,
-		Started: func() { m.publisher.Reconnect() }, Logger: m.log,
+		Started: func() { m.publisher.Reconnect() }, Replica: m.replicaConfig(), Logger: m.log,
 	})
 }
 
@@ -170,7 +170,7 @@ func (m *member) openAPI() {
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Names: m.leader.Names(), Services: m.services, Targets: m.targets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Traffic: m.traffic, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Emit: m.events.emit, Logger: m.log,
+		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir,
 		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.survivor, Logger: m.log}),

@@ -39,6 +39,10 @@ func (s *Server) reload(change func(*server.Options)) error {
 	// change, and refuses some.
 	opts := s.opts.Clone()
 	change(opts)
+	var err error
+	if opts.Accounts, err = s.cfg.accounts(); err != nil {
+		return err
+	}
 	if err := s.nats.ReloadOptions(opts); err != nil {
 		return err
 	}

@@ -54,6 +54,9 @@ type ServerConfig struct {
 	// other hosts). Nil allows every authorized host.
 	Voter func(host string, from net.Addr) bool
 
+	// Replica turns JetStream on for the mesh's stream. Nil means core NATS only.
+	Replica *ReplicaConfig
+
 	Logger *slog.Logger // nil discards
 }
 
@@ -86,18 +89,22 @@ func (c *ServerConfig) validate() error {
 	case c.TLS != nil && c.TLS.ClientAuth != tls.RequireAndVerifyClientCert &&
 		(c.TLS.ClientAuth == tls.NoClientCert || c.TLS.VerifyConnection == nil):
 		return errors.New("make NATS server: TLS does not verify client certificates")
+	case c.Replica != nil:
+		return c.Replica.validate(c.ClusterPort)
 	}
 	return nil
 }
 
-// Server is an embedded core nats-server: no JetStream, WebSocket, MQTT, leaf
-// nodes, gateways, monitoring port or signal handlers, and no way for it to
-// end the process.
+// Server is an embedded nats-server: no WebSocket, MQTT, leaf nodes, gateways,
+// monitoring port or signal handlers, and no way for it to end the process. It
+// runs JetStream only for a replica of the stream.
 type Server struct {
 	cfg   ServerConfig
 	log   *natsLog
 	ready chan struct{}
 	peers routePeers
+
+	keeper *keeper // nil without a replica
 
 	mu     sync.Mutex
 	routes []string
@@ -113,10 +120,14 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	if _, err := routeURLs(cfg.Routes); err != nil {
 		return nil, fmt.Errorf("make NATS server: %w", err)
 	}
-	return &Server{
+	s := &Server{
 		cfg: cfg, log: newNATSLog(cfg.Logger), ready: make(chan struct{}),
 		routes: slices.Clone(cfg.Routes),
-	}, nil
+	}
+	if cfg.Replica != nil {
+		s.keeper = newKeeper(&s.cfg)
+	}
+	return s, nil
 }
 
 // Run starts the server and serves until ctx ends (nil) or the server cannot
@@ -136,6 +147,9 @@ func (s *Server) Run(ctx context.Context) error {
 	if err := s.waitReady(ctx, ns); err != nil {
 		return err
 	}
+	if s.keeper != nil {
+		defer s.keeper.start(ctx, ns)()
+	}
 	close(s.ready)
 	select {
 	case <-ctx.Done():
@@ -151,6 +165,11 @@ func (s *Server) start() (*server.Server, error) {
 	defer s.mu.Unlock()
 	if s.opts != nil {
 		return nil, errors.New("the server was started before; make a new one")
+	}
+	if s.keeper != nil {
+		if err := s.keeper.dir.prepare(s.cfg.Replica, s.cfg.Mesh); err != nil {
+			return nil, fmt.Errorf("prepare the replica of the stream: %w", err)
+		}
 	}
 	opts, err := s.options()
 	if err != nil {

@@ -18,10 +18,16 @@ import (
 //
 // All rights are allow-lists. User names and passwords are ignored. Every change of routes
 // checks all clients and routes again, so rights follow Voter without a reconnection.
-type clientAuth struct{ cfg *ServerConfig }
+type clientAuth struct {
+	cfg    *ServerConfig
+	keeper *keeper
+}
 
 // Check implements server.Authentication.
 func (a *clientAuth) Check(c server.ClientAuthentication) bool {
+	if a.keeper.register(c) {
+		return true
+	}
 	if state := c.GetTLSConnectionState(); state != nil {
 		host, ok := a.cfg.hostOf(state)
 		if !ok {
@@ -41,7 +47,7 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 		if !ok || !tcp.IP.IsLoopback() && !tcp.IP.Equal(net.ParseIP(a.cfg.Host)) {
 			return false
 		}
-		c.RegisterUser(&server.User{Permissions: rights([]string{})})
+		c.RegisterUser(&server.User{Permissions: a.cfg.allowConsumers(rights([]string{}))})
 		return true
 	}
 }
@@ -49,7 +55,7 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 func (a *clientAuth) hostUser(host string, voter bool) *server.User {
 	// No Username: at a reload of routes nats-server would look for it among
 	// the configured users, of which there are none, and drop the client.
-	return &server.User{Permissions: rights(publishRights(a.cfg.Mesh, host, voter))}
+	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowFeeding(rights(publishRights(a.cfg.Mesh, host, voter)), host))}
 }
 
 // rights allows subscribing to all events, and publishing only on the given subjects. An

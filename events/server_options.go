@@ -24,7 +24,7 @@ func (s *Server) options() (*server.Options, error) {
 		Port:       anyPort(c.Port),
 		DontListen: c.InProcessOnly,
 		NoSigs:     true,
-		// Core NATS only: no JetStream, and no system account, whose
+		// Without a replica there is no JetStream, and no system account, whose
 		// statistics would cost traffic and CPU while nothing happens.
 		NoSystemAccount: true,
 		MaxConn:         maxConns,
@@ -32,7 +32,7 @@ func (s *Server) options() (*server.Options, error) {
 		PingInterval:    serverPing,
 		WriteDeadline:   writeDeadline,
 
-		CustomClientAuthentication: &clientAuth{cfg: c},
+		CustomClientAuthentication: &clientAuth{cfg: c, keeper: s.keeper},
 	}
 	if c.TLS != nil {
 		o.TLSConfig = c.TLS.Clone()
@@ -49,6 +49,9 @@ func (s *Server) options() (*server.Options, error) {
 		}
 		o.CustomRouterAuthentication = &routeAuth{cfg: c, peers: &s.peers}
 		o.Routes = urls
+	}
+	if c.Replica != nil {
+		return o, c.addJetStream(o)
 	}
 	return o, nil
 }
@@ -104,6 +107,10 @@ func (l *natsLog) Noticef(format string, v ...any) { l.log.Debug(fmt.Sprintf(for
 func (l *natsLog) Warnf(format string, v ...any) {
 	msg := fmt.Sprintf(format, v...)
 	if strings.Contains(msg, "DO NOT USE IN PRODUCTION") {
+		return
+	}
+	if routineOfJetStream(msg) {
+		l.log.Debug(msg)
 		return
 	}
 	l.log.Warn(msg)

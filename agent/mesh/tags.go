@@ -19,6 +19,7 @@ const (
 	TagRecoveries = "rec"  // see topology.Recoveries; while the host leads, and unless it is 0
 	TagNATS       = "nats" // client URL of an embedded server
 	TagCluster    = "natsc"
+	TagStream     = "js"    // set: nats_stream is on
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
 	TagLevel      = "level" // see topology.Level
 	TagVersion    = "v"     // of the agent, for people; agents of earlier releases have none

@@ -25,14 +25,15 @@ const (
 	natsLook   = 5 * time.Second
 )
 
-// Config configures a Slot. Every field is required.
+// Config configures a Slot. Every field but Replica is required.
 type Config struct {
 	Mesh        mesh.Membership
 	Tags        *mesh.Tags
 	Bind        string
 	Port        int // for clients
 	ClusterPort int
-	Started     func() // called when this host's server has become ready
+	Started     func()         // called when this host's server has become ready
+	Replica     *ReplicaConfig // nil: no JetStream
 	Logger      *slog.Logger
 }
 
@@ -51,6 +52,9 @@ type Slot struct {
 	cur      atomic.Pointer[events.Server]
 	relaying atomic.Bool // programs of this host reach a server through localPort
 
+	replica *replica   // nil: no JetStream
+	serving sync.Mutex // held while a server may use the replica's directory
+
 	removals chan struct{} // cap 1: hosts were removed from the mesh
 
 	mu     sync.Mutex
@@ -63,7 +67,7 @@ type Slot struct {
 func New(cfg Config) *Slot {
 	return &Slot{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
-		log: cfg.Logger, cfg: cfg,
+		log: cfg.Logger, cfg: cfg, replica: newReplica(cfg.Replica),
 		removals: make(chan struct{}, 1), voted: map[string]time.Time{}, passed: map[*memberConn]struct{}{},
 	}
 }
@@ -114,7 +118,9 @@ func (n *Slot) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
-		if err != nil && err.Error() != warned {
+		if n.replica.ended(err); err == nil {
+			retry.Reset()
+		} else if err.Error() != warned {
 			warned = err.Error()
 			n.log.Warn("the embedded NATS server does not run: events stay on disk until one does", "error", err)
 		}
@@ -143,7 +149,11 @@ func (n *Slot) await(ctx context.Context, moved <-chan struct{}) {
 // Routes from the old address would hang for minutes.
 func (n *Slot) serve(ctx context.Context) error {
 	moved := n.self.Moved()
-	srv, err := events.NewServer(n.config())
+	n.serving.Lock()
+	defer n.serving.Unlock()
+	cfg := n.config()
+	n.replica.configure(&cfg, n.voterIDs())
+	srv, err := events.NewServer(cfg)
 	if err != nil {
 		return err
 	}
@@ -159,7 +169,9 @@ func (n *Slot) serve(ctx context.Context) error {
 	n.cur.Store(srv)
 	n.cfg.Started()
 	n.cfg.Tags.Set(mesh.TagNATS, strconv.Itoa(n.cfg.Port))
-	n.cfg.Tags.Set(mesh.TagCluster, strconv.Itoa(n.cfg.ClusterPort))
+	if !n.replica.alone() {
+		n.cfg.Tags.Set(mesh.TagCluster, strconv.Itoa(n.cfg.ClusterPort))
+	}
 	defer func() {
 		n.cur.Store(nil)
 		n.cfg.Tags.Set(mesh.TagNATS, "")
@@ -171,10 +183,10 @@ func (n *Slot) serve(ctx context.Context) error {
 }
 
 // follow keeps the server's routes and connections to hosts of the mesh, until this
-// host leaves the quorum or has moved, or the server has ended.
+// host leaves the quorum or has moved, the server has ended, or the stream needs another one.
 func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}) {
 	var again <-chan time.Time
-	for n.isVoter() {
+	for n.isVoter() && (n.replica == nil || !n.replica.outdated(srv, n.voterIDs())) {
 		gossiped := n.pool.Changed()
 		select {
 		case err := <-done:
@@ -189,6 +201,9 @@ func (n *Slot) follow(srv *events.Server, done chan error, moved <-chan struct{}
 			n.recheck(srv)
 		case <-moved:
 			return
+		}
+		if n.replica.alone() {
+			continue
 		}
 		if err := srv.SetRoutes(n.routes()); err != nil {
 			n.log.Warn("route NATS", "error", err)
@@ -239,6 +254,18 @@ func (n *Slot) isVoter() bool {
 		}
 	}
 	return false
+}
+
+// voterIDs lists the Raft servers that count in the quorum.
+func (n *Slot) voterIDs() (ids []string) {
+	if node := n.raft.Node(); node != nil {
+		for _, p := range node.Status().Peers {
+			if p.Voter {
+				ids = append(ids, p.ID)
+			}
+		}
+	}
+	return ids
 }
 
 // routes lists the cluster ports of the other servers that gossip knows.

@@ -24,6 +24,7 @@ type eventsAPI struct {
 	pool     *gossip.Pool
 	links    *mesh.Links
 	recorder *events.Recorder
+	stream   *events.Stream // nil: there is none
 	log      *slog.Logger
 }
 
@@ -99,7 +100,7 @@ func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 
 // getEvents streams the events of the whole mesh from the recorders of all hosts that can be
 // reached, so that it needs neither a leader nor NATS. Without follow it is merged by time,
-// each host's events in their own order.
+// each host's events in their own order. The stream, if there is one, adds those of the other hosts.
 func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
@@ -126,10 +127,16 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		sources = append(sources, src)
 		reading.Go(func() { src.read(ctx, s.links.Client(m.Tags[mesh.TagMesh]), r.URL.Query()) })
 	}
+	answers := map[string]bool{}
 	for _, src := range sources {
-		if !<-src.open {
+		if answers[src.host] = <-src.open; !answers[src.host] {
 			w.Header().Add(api.HeaderMissing, src.host)
 		}
+	}
+	if s.asksStream(w.Header().Get(api.HeaderMissing) != "") {
+		src := newEventSource("")
+		sources = append(sources, src)
+		reading.Go(func() { src.readStream(ctx, s, q, answers) })
 	}
 	out, has := newLines(w), rightsOf(r)
 	if mergeEvents(sources, func(e events.Event) bool { return !showsEvent(has, e) || out.json(e) }) {

@@ -29,7 +29,7 @@ const (
 )
 
 // getWhy explains the state of an app, copy or host from the recorders of all hosts. It needs
-// neither a leader nor NATS.
+// neither a leader nor NATS. The stream, if there is one, answers for the hosts that do not.
 func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	if err := intent.CheckName(name); err != nil {
@@ -51,17 +51,22 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 	for _, host := range s.unmet(r.Context()) {
 		missing[host] = true
 	}
-	s.inquire(r.Context(), q, url.Values{"about": about}, missing)
+	askStream := s.streamInquiry(r.Context(), q, missing)
+	inquire := func(ask url.Values) {
+		s.inquire(r.Context(), q, ask, missing)
+		askStream(ask)
+	}
+	inquire(url.Values{"about": about})
 	for range maxWhyDepth {
 		if hosts := q.Hosts(); len(hosts) > 0 {
-			s.inquire(r.Context(), q, url.Values{"about": hosts[:min(len(hosts), maxWhyAsked)]}, missing)
+			inquire(url.Values{"about": hosts[:min(len(hosts), maxWhyAsked)]})
 		}
 		ids := q.Lacks()
 		if len(ids) == 0 {
 			break
 		}
 		for some := range slices.Chunk(ids, maxWhyAsked) {
-			s.inquire(r.Context(), q, url.Values{"id": some}, missing)
+			inquire(url.Values{"id": some})
 		}
 	}
 	return api.Why{Events: visibleCauses(r, q.Why()), Missing: append([]string{}, slices.Sorted(maps.Keys(missing))...)}, nil

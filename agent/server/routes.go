@@ -172,7 +172,7 @@ func (s *Server) routeServices(cfg *Config, to *dispatcher) {
 }
 
 func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
-	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, log: cfg.Logger}
+	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
 	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
 	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
 	s.mux.HandleFunc("GET /v1/why/{name}", readApp, to.here(recorded.getWhy))

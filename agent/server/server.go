@@ -68,6 +68,7 @@ type Config struct {
 	Clear data.ClearFunc
 
 	Recorder *events.Recorder
+	Stream   *events.Stream // nil: nats_stream is off
 	Emit     func(events.Draft)
 	Logger   *slog.Logger
 	Log      *debuginfo.Log // the last lines of Logger

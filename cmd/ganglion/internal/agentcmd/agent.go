@@ -110,9 +110,6 @@ func agentConfig(p Process, cmd *cobra.Command, file string) (agent.Config, erro
 		}
 	}
 	all := inFile.over(inEnv).over(flags)
-	if err := all.check(); err != nil {
-		return agent.Config{}, err
-	}
 	cfg, err := all.config()
 	if err == nil {
 		cfg.Lease, err = testLease(p.Getenv("GANGLION_TEST_LEASE"))
@@ -155,7 +152,7 @@ func (v values) config() (agent.Config, error) {
 		AllowReboot: v["allow_reboot"].on, AllowUpgrade: v["allow_upgrade"].on,
 		AllowRun: v["allow_run"].on, ReflexUnits: v["reflex_units"].list, HostPaths: v["host_paths"].list,
 		ReflexAddresses: v["reflex_addresses"].pairs,
-		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text,
+		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text, NATSStream: v["nats_stream"].on,
 	}
 	if addr := v["http"].text; addr != "off" {
 		cfg.HTTP = addr
@@ -174,6 +171,14 @@ func (v values) config() (agent.Config, error) {
 	}
 	if cfg.ArtifactRate, err = parseSize(v["artifact_rate"]); err != nil {
 		return cfg, err
+	}
+	if cfg.NATSStreamBounds.Bytes, err = parseSize(v["nats_stream_size"]); err != nil {
+		return cfg, err
+	}
+	if age := v["nats_stream_age"]; age.text != "" {
+		if cfg.NATSStreamBounds.Age, err = intent.ParseDuration(age.text); err != nil || cfg.NATSStreamBounds.Age <= 0 {
+			return cfg, fmt.Errorf("%s: %q: want a duration such as 12h or 7d", age.from, age.text)
+		}
 	}
 	cfg.NATS, err = parseNATS(v["nats"])
 	return cfg, err

@@ -48,7 +48,9 @@ var settings = []setting{
 	{"nats", kindList, "embedded, or nats://… of existing servers (default embedded)"},
 	{"nats_ca", kindText, "PEM file with the authorities of the servers in nats (default: the system's)"},
 	{"nats_creds", kindText, "file with credentials for the servers in nats"},
-	{"nats_stream", kindBool, "keep events in embedded JetStream (not yet)"},
+	{"nats_stream", kindBool, "keep events in a JetStream stream, for durable consumers (default false)"},
+	{"nats_stream_age", kindText, "how long the stream keeps an event (default 7d)"},
+	{"nats_stream_size", kindText, "size of the stream, on each voter (default 256MiB)"},
 	{"http", kindText, "IP:PORT at which to serve metrics and health, without authentication (default off)"},
 	{"artifact_cache", kindText, "disk space for packages, apart from those in use (default 10GiB)"},
 	{"artifact_rate", kindText, "limit on package downloads, per second: 20MiB (default unbounded)"},
@@ -126,11 +128,6 @@ func unquoted(s string) string {
 	return s
 }
 
-// notYet reports whether a value asks for a feature that this version lacks.
-func (s setting) notYet(v value) bool {
-	return s.key == "nats_stream" && v.on
-}
-
 // values are settings by key.
 type values map[string]value
 
@@ -143,16 +140,6 @@ func (v values) over(stronger values) values {
 		}
 	}
 	return out
-}
-
-// check refuses settings that are known but not implemented yet.
-func (v values) check() error {
-	for _, s := range settings {
-		if val, ok := v[s.key]; ok && s.notYet(val) {
-			return fmt.Errorf("%s: %s is not in this version yet; remove it", val.from, s.key)
-		}
-	}
-	return nil
 }
 
 // fromEnv reads the settings that the environment has. An empty variable counts

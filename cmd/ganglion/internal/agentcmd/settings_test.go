@@ -156,7 +156,7 @@ func TestWrongConfiguration(t *testing.T) {
 		{"port too high", "ports = { mesh = 70000 }\n", nil, nil, "want 0 to 65535"},
 		{"range", "port_range = \"9-1\"\n", nil, nil, `agent.hcl:1:1: port_range "9-1": want FIRST-LAST`},
 		{"nats", "nats = [\"http://x\"]\n", nil, nil, "want embedded, or nats://"},
-		{"stream", "nats_stream = true\n", nil, nil, "agent.hcl:1:1: nats_stream is not in this version yet"},
+		{"age of the stream", "nats_stream_age = \"long\"\n", nil, nil, `agent.hcl:1:1: "long": want a duration`},
 		{"bad bool", "", map[string]string{"GANGLION_INIT": "maybe"}, nil, `GANGLION_INIT: "maybe": want true or false`},
 		{"bad map", "", nil, []string{"--labels", "zone"}, `--labels: "zone": want key=value`},
 	} {

@@ -71,13 +71,17 @@ func eventQuery(follow bool, since time.Duration, args []string) (client.EventOp
 
 // streamEvents prints the events that shows selects.
 func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *format, shows func(client.Event) bool) error {
-	query.Missing = func(hosts []string) { printMissing(c, hosts) }
+	var missing []string
+	heard := map[string]bool{}
+	query.Missing = func(hosts []string) { missing = append(missing, hosts...) }
+	defer func() { printMissing(c, missing, heard) }()
 	shown := newRepeats()
 	for e, err := range c.mesh().Events(ctx, query) {
 		if ctx.Err() != nil {
 			break // the user interrupted
 		}
 		if err == nil && shows(e) {
+			heard[e.Host()] = true
 			err = printEvent(c, e, f, shown)
 		}
 		if err != nil {
@@ -90,10 +94,13 @@ func streamEvents(ctx context.Context, c *cli, query client.EventOptions, f *for
 	return nil
 }
 
-// printMissing names the hosts whose events are missing.
-func printMissing(c *cli, hosts []string) {
-	if len(hosts) > 0 {
-		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(hosts, ", "))
+// printMissing names the hosts that could not be asked. The stream may have had events of some.
+func printMissing(c *cli, hosts []string, heard map[string]bool) {
+	if none := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return heard[h] }); len(none) > 0 {
+		fmt.Fprintf(c.errs, "events of %s are missing: they could not be asked\n", strings.Join(none, ", "))
+	}
+	if some := slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return !heard[h] }); len(some) > 0 {
+		fmt.Fprintf(c.errs, "the latest events of %s may be missing: they could not be asked\n", strings.Join(some, ", "))
 	}
 }
 

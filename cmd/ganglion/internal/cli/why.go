@@ -67,7 +67,11 @@ func printWhy(ctx context.Context, c *cli, t target, f *format) error {
 	if len(verdict) > 0 {
 		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")
 	}
-	printMissing(c, answer.Missing)
+	heard := map[string]bool{}
+	for _, e := range answer.Events {
+		heard[e.Host()] = true
+	}
+	printMissing(c, answer.Missing, heard)
 	if len(answer.Events)+len(verdict) == 0 {
 		return api.Errorf(api.CodeNotFound, "why %s: no event of an app, a copy or a host of this name is on record (ganglion status, ganglion hosts)", t)
 	}

@@ -1,0 +1,116 @@
+package natsserver
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// streamGrace is how long the stream must be unwell before the host says so. A change of the voters
+// takes less.
+const streamGrace = 20 * time.Second
+
+// StreamUpstream narrows the way to the embedded servers to those that have the stream.
+func (n *Slot) StreamUpstream(all events.Upstream) events.Upstream {
+	narrow := all
+	narrow.Local = func() events.InProcess {
+		if n.replica.failure.Load() != nil {
+			return nil
+		}
+		return n.Local()
+	}
+	narrow.Servers = func() (urls []string) {
+		has := map[string]bool{}
+		for _, m := range n.pool.Tagged(mesh.TagNATS) {
+			has["nats://"+net.JoinHostPort(m.Addr, m.Tags[mesh.TagNATS])] = m.Name != n.self.Name && m.Tags[mesh.TagStream] != ""
+		}
+		for _, url := range all.Servers() {
+			if has[url] {
+				urls = append(urls, url)
+			}
+		}
+		return urls
+	}
+	return narrow
+}
+
+// WatchStream keeps this host's note about the stream, until ctx ends. It also deletes the replica
+// of a former voter once the stream works without it.
+func (n *Slot) WatchStream(ctx context.Context, stream *events.Stream, notes *mesh.Notes) error {
+	well := time.Now()
+	for pause.For(ctx, pause.Tick(natsLook)) {
+		votes := n.isVoter()
+		note := streamNote(n.pool.Members(), votes, n.replica != nil, n.replicaErr(), stream.Err())
+		if note == "" {
+			well = time.Now()
+		}
+		if note == "" || time.Since(well) >= streamGrace {
+			notes.Set("stream", note)
+		}
+		if n.replica != nil && !votes && n.cur.Load() == nil && stream.Err() == nil && len(n.pool.Tagged(mesh.TagNATS)) > 0 {
+			n.dropReplica()
+		}
+	}
+	return nil
+}
+
+// dropReplica deletes this host's replica, unless a server is about to use it.
+func (n *Slot) dropReplica() {
+	if !n.serving.TryLock() {
+		return
+	}
+	defer n.serving.Unlock()
+	if err := os.RemoveAll(n.replica.cfg.Dir); err != nil {
+		n.log.Debug("delete the replica of the stream", "error", err)
+	}
+}
+
+// streamNote returns what is wrong with the stream, as one host sees it; empty if nothing. Voters
+// speak of the hosts that have it off, and other hosts do so only if no voter has it on.
+func streamNote(members []gossip.Member, votes, embedded bool, replica, feed error) string {
+	var off []string
+	served := false
+	for _, m := range members {
+		switch {
+		case m.Status != gossip.StatusAlive:
+		case m.Tags[mesh.TagStream] != "":
+			served = served || m.Tags[mesh.TagNATS] != ""
+		case votes || m.Tags[mesh.TagNATS] != "":
+			off = append(off, m.Name)
+		}
+	}
+	const kept = "; events are kept and sent later"
+	switch {
+	case errors.Is(replica, events.ErrReplicaStopped):
+		return "this voter has stopped its replica of the event stream: free space on the disk of data_dir" + kept
+	case len(off) > 0 && (votes || embedded && !served):
+		return "nats_stream is on here, but off on " + some(off) + ": give it the same value on every host, and restart the agents"
+	case errors.Is(replica, events.ErrBoundsDiffer):
+		return "the voters differ in nats_stream_age or nats_stream_size: give each the same value on every voter, and restart the agents"
+	case replica != nil:
+		return "the event stream does not work: " + replica.Error() + "; check the voters with ganglion peers" + kept
+	case feed != nil && embedded:
+		return "events do not reach the stream: check the voters and their NATS ports with ganglion hosts" + kept
+	case feed != nil:
+		return "events do not reach the stream on your NATS servers: " + feed.Error() + "; see docs/event-stream.md" + kept
+	}
+	return ""
+}
+
+// some lists the first few of many names.
+func some(names []string) string {
+	const most = 5
+	if len(names) > most {
+		return strings.Join(names[:most], ", ") + " and " + strconv.Itoa(len(names)-most) + " more"
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,192 @@
+package events
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+)
+
+const (
+	// feedRoot begins the subjects on which hosts feed the stream: ganglion-stream.<mesh>.<host>.….
+	// The stream stores a message under the event's own subject. Plain subscribers never see it.
+	feedRoot = "ganglion-stream"
+
+	// duplicateWindow is how long the stream remembers an id.
+	duplicateWindow = 10 * time.Minute
+	// apiTimeout is how long JetStream may take to answer a request.
+	apiTimeout = 5 * time.Second
+)
+
+// Error codes of JetStream's API, and of the gate.
+const (
+	codeUnavailable = uint16(server.JSClusterNotAvailErr)
+	codeNotFound    = uint16(server.JSStreamNotFoundErr)
+	codeNoReplicas  = uint16(server.JSStreamReplicasNotSupportedErr)
+	codeTooLarge    = uint16(server.JSStreamMessageExceedsMaximumErr)
+	codeForbidden   = 19001 // the gate never passes this message
+)
+
+// StreamName returns the name of a mesh's JetStream stream.
+func StreamName(mesh string) string { return subjectRoot + "-" + mesh }
+
+// StreamBounds limit the stream. Beyond either, it drops its oldest events.
+type StreamBounds struct {
+	Age   time.Duration // 0 means 7 days
+	Bytes int64         // 0 means 256 MiB
+}
+
+// Check fills in the defaults, and refuses bounds that are too small to be of use.
+func (b *StreamBounds) Check() error {
+	if b.Age == 0 {
+		b.Age = 7 * 24 * time.Hour
+	}
+	if b.Bytes == 0 {
+		b.Bytes = 256 << 20
+	}
+	switch {
+	case b.Age < time.Minute:
+		return fmt.Errorf("nats_stream_age %s: want at least 1m", b.Age)
+	case b.Bytes < 1<<20:
+		return fmt.Errorf("nats_stream_size of %d bytes: want at least 1MiB", b.Bytes)
+	}
+	return nil
+}
+
+// streamSpec is the part of a stream's configuration that ganglion sets. Servers refuse fields
+// that they do not know, so it is not nats-server's own type.
+type streamSpec struct {
+	Name         string                        `json:"name"`
+	Subjects     []string                      `json:"subjects"`
+	Transform    server.SubjectTransformConfig `json:"subject_transform"`
+	Storage      string                        `json:"storage"`
+	MaxAge       time.Duration                 `json:"max_age"`
+	MaxBytes     int64                         `json:"max_bytes"`
+	MaxConsumers int                           `json:"max_consumers,omitempty"`
+	Duplicates   time.Duration                 `json:"duplicate_window"`
+	Replicas     int                           `json:"num_replicas"`
+	AllowDirect  bool                          `json:"allow_direct"`
+	Metadata     map[string]string             `json:"metadata,omitempty"`
+}
+
+func newStreamSpec(mesh string, b StreamBounds, replicas int) streamSpec {
+	feed := feedRoot + "." + mesh + ".*.>"
+	return streamSpec{
+		Name: StreamName(mesh), Subjects: []string{feed}, Transform: server.SubjectTransformConfig{Source: feed, Destination: subjectRoot + "." + mesh + ".>"},
+		Storage: "file", MaxAge: b.Age, MaxBytes: b.Bytes, Duplicates: min(duplicateWindow, b.Age), Replicas: replicas, AllowDirect: true,
+	}
+}
+
+// place is a position in one stream. Each new stream has another id.
+type place struct {
+	Stream uint64 `json:"stream"`
+	Seq    uint64 `json:"seq"`
+}
+
+// metaKey is the key of streamMeta in the metadata of a stream on the voters.
+const metaKey = "ganglion"
+
+// streamMeta identifies a stream on the voters.
+type streamMeta struct {
+	Epoch  string   `json:"epoch"` // of the voters that finished it
+	ID     uint64   `json:"id"`
+	From   []place  `json:"from,omitempty"` // earlier streams, the latest first, and up to where it has their messages
+	Voters []string `json:"voters"`         // hosts that have voted while it or an earlier stream existed
+}
+
+// maxLineage bounds streamMeta.From. A host that was away for more changes sends all its events again.
+const maxLineage = 16
+
+// metaOf returns the identity of a stream. One on the user's servers is known by the time of its
+// creation.
+func metaOf(info *server.StreamInfo) streamMeta {
+	var m streamMeta
+	if json.Unmarshal([]byte(info.Config.Metadata[metaKey]), &m) != nil {
+		return streamMeta{ID: uint64(info.Created.UnixNano())}
+	}
+	return m
+}
+
+// successor returns the identity of a stream that has m's messages up to last, under the same
+// sequence numbers.
+func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
+	next := streamMeta{Epoch: epoch, ID: id, Voters: m.Voters}
+	if m.ID == 0 {
+		return next
+	}
+	next.From = []place{{m.ID, last}}
+	for _, p := range m.From[:min(len(m.From), maxLineage-1)] {
+		next.From = append(next.From, place{p.Stream, min(p.Seq, last)})
+	}
+	return next
+}
+
+// holds reports whether a stream that ends at last has been given all messages up to p.
+func (m streamMeta) holds(p place, last uint64) bool {
+	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from place) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
+}
+
+// errSilent is the error of a request to JetStream that got no answer.
+var errSilent = errors.New("JetStream does not answer")
+
+// callAPI sends a request to JetStream, and decodes the answer into out unless that is nil. A
+// refusal is a *server.ApiError.
+func callAPI(ctx context.Context, nc *nats.Conn, subject string, request, out any) error {
+	var body []byte
+	if request != nil {
+		var err error
+		if body, err = json.Marshal(request); err != nil {
+			return err
+		}
+	}
+	limited, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	answer, err := nc.RequestWithContext(limited, subject, body)
+	if err != nil {
+		return unanswered(ctx, err)
+	}
+	return decodeAnswer(answer.Data, out)
+}
+
+// unanswered returns why a request under ctx got no answer.
+func unanswered(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, nats.ErrNoResponders):
+		return errSilent
+	}
+	return err
+}
+
+// decodeAnswer decodes an answer of JetStream into out unless that is nil, or returns its refusal.
+func decodeAnswer(data []byte, out any) error {
+	if len(data) == 0 && out == nil {
+		return nil
+	}
+	var answer server.ApiResponse
+	if err := json.Unmarshal(data, &answer); err != nil {
+		return fmt.Errorf("read answer of JetStream: %w", err)
+	}
+	if answer.Error != nil {
+		return answer.Error
+	}
+	if out == nil {
+		return nil
+	}
+	return json.Unmarshal(data, out)
+}
+
+// hasCode reports whether err is a refusal of JetStream with one of the codes.
+func hasCode(err error, codes ...uint16) bool {
+	var refusal *server.ApiError
+	return errors.As(err, &refusal) && slices.Contains(codes, refusal.ErrCode)
+}
+
+// streamAPI returns the subject of an operation on a mesh's stream, such as STREAM.INFO.
+func streamAPI(operation, mesh string) string { return "$JS.API." + operation + "." + StreamName(mesh) }

@@ -1,0 +1,303 @@
+package events
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// StreamConfig configures a Stream.
+type StreamConfig struct {
+	Recorder *Recorder
+	Mesh     string
+	Upstream
+	// External says that Upstream names the user's own servers. A host then creates the stream
+	// there, with Bounds, if it is missing.
+	External bool
+	Bounds   StreamBounds
+	// Look is how often an idle host checks that the stream is still the one that it has fed.
+	// 0 means a minute.
+	Look   time.Duration
+	Logger *slog.Logger // nil discards
+}
+
+// Stream is a host's client of the mesh's JetStream stream. Run feeds it from the recorder, and
+// Read returns the events of other hosts.
+type Stream struct {
+	cfg     StreamConfig
+	fed     feedCursor // owned by Run
+	failure atomic.Pointer[error]
+}
+
+// NewStream prepares a client and connects to nothing. A recorder has one at most.
+func NewStream(cfg StreamConfig) (*Stream, error) {
+	switch {
+	case cfg.Recorder == nil:
+		return nil, errors.New("make client of the stream: Recorder is nil")
+	case !isName(cfg.Mesh):
+		return nil, fmt.Errorf("make client of the stream: mesh name %q is not valid", cfg.Mesh)
+	}
+	if err := cfg.Bounds.Check(); err != nil {
+		return nil, err
+	}
+	orDefault(&cfg.Look, time.Minute)
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Stream{cfg: cfg, fed: readFeedCursor(cfg.Recorder.dir)}
+	if s.fed.seq > cfg.Recorder.Last() { // the recorder has lost its end, and gives these seqs again
+		s.fed = feedCursor{}
+	}
+	s.failure.Store(&errNoServer)
+	return s, nil
+}
+
+// Err returns why this host's events do not reach the stream; nil if they do.
+func (s *Stream) Err() error { return *s.failure.Load() }
+
+// Run feeds the stream until ctx ends; it then returns nil. It sends fsynced events in order, and
+// moves its cursor only when the stream has acknowledged them.
+func (s *Stream) Run(ctx context.Context) error {
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		err := s.session(ctx)
+		if *s.failure.Swap(&err) == nil {
+			attempt = 0
+		}
+		s.cfg.Logger.Debug("events: not feeding the stream", "err", err)
+		most := min(30*time.Second, 500*time.Millisecond<<min(attempt, 10))
+		pause.For(ctx, most/4+rand.N(most*3/4))
+	}
+	return nil
+}
+
+// dial connects until ctx ends. A refusal by the server ends ctx through cancel.
+func (s *Stream) dial(ctx context.Context, cancel context.CancelCauseFunc) (*nats.Conn, error) {
+	return s.cfg.connect(ctx, cancel, s.cfg.Recorder.host, cancel)
+}
+
+// session connects once and feeds the stream until something fails.
+func (s *Stream) session(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	nc, err := s.dial(ctx, cancel)
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	if !s.cfg.External {
+		nc.Opts.InboxPrefix = ackRoot + "." + s.cfg.Recorder.host
+	}
+	acks, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := s.locate(ctx, nc, s.fed); err != nil {
+		return err
+	}
+	speed := newPace(time.Since(began))
+	for ctx.Err() == nil {
+		began := time.Now()
+		fed, bytes, err := s.batch(ctx, nc, acks, speed.size)
+		if err != nil {
+			return err
+		}
+		took := time.Since(began)
+		if fed == s.fed {
+			s.failure.Store(new(error))
+			select {
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			case <-s.cfg.Recorder.synced.above(fed.seq):
+				continue
+			case <-time.After(pause.Tick(s.cfg.Look)):
+			}
+		}
+		// An acknowledgement does not say which stream gave it, so the check follows each batch.
+		if err := s.locate(ctx, nc, fed); err != nil {
+			return err
+		}
+		if bytes > 0 {
+			s.failure.Store(new(error))
+			pause.For(ctx, speed.confirmed(bytes, took))
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// locate sets the cursor to fed if the stream has what was fed. Otherwise it sets the cursor back
+// to the oldest event within the stream's age.
+func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
+	info, err := s.info(ctx, nc)
+	if err != nil {
+		return err
+	}
+	meta := metaOf(info)
+	if !meta.holds(fed.at, info.State.LastSeq) {
+		fed = feedCursor{}
+		if age := info.Config.MaxAge; age > 0 {
+			first, err := s.cfg.Recorder.Since(time.Now().Add(-age))
+			if err != nil {
+				return err
+			}
+			fed.seq = max(first, 1) - 1
+		}
+		s.cfg.Logger.Info("events: filling the stream from this host's recorder", "from", fed.seq+1)
+	}
+	fed.at.Stream = meta.ID
+	if fed != s.fed {
+		s.fed = fed
+		if err := fed.write(s.cfg.Recorder.dir); err != nil {
+			s.cfg.Logger.Debug("events: cannot save the stream's cursor; a restart will send some events again", "err", err)
+		}
+	}
+	return nil
+}
+
+// info describes the stream. On the user's servers it creates a missing stream, and never changes
+// one that exists.
+func (s *Stream) info(ctx context.Context, nc *nats.Conn) (*server.StreamInfo, error) {
+	var info server.StreamInfo
+	if !s.cfg.External {
+		return &info, callAPI(ctx, nc, s.feedSubject(feedInfo), nil, &info)
+	}
+	name := StreamName(s.cfg.Mesh)
+	err := callAPI(ctx, nc, streamAPI("STREAM.INFO", s.cfg.Mesh), nil, &info)
+	if hasCode(err, codeNotFound) {
+		create := streamAPI("STREAM.CREATE", s.cfg.Mesh)
+		if err = callAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 3), &info); hasCode(err, codeNoReplicas) {
+			err = callAPI(ctx, nc, create, newStreamSpec(s.cfg.Mesh, s.cfg.Bounds, 1), &info)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("create stream %s: %w", name, err)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("look up stream %s: %w", name, err)
+	}
+	if !slices.ContainsFunc(info.Config.Subjects, func(taken string) bool { return server.SubjectMatchesFilter(s.feedSubject("app.web.0.started"), taken) }) {
+		return nil, fmt.Errorf("stream %s does not take the subjects %s.%s.*.>", name, feedRoot, s.cfg.Mesh)
+	}
+	return &info, nil
+}
+
+func (s *Stream) feedSubject(rest string) string {
+	return feedRoot + "." + s.cfg.Mesh + "." + s.cfg.Recorder.host + "." + rest
+}
+
+// batch sends the fsynced events behind the cursor, up to size bytes, and waits for their
+// acknowledgements. It returns the cursor behind them, and their size.
+func (s *Stream) batch(ctx context.Context, nc *nats.Conn, acks *nats.Subscription, size int) (fed feedCursor, bytes int, err error) {
+	fed = s.fed
+	onDisk := s.cfg.Recorder.synced.level()
+	if onDisk <= fed.seq {
+		return fed, 0, nil
+	}
+	sent := 0
+	var failed error
+	err = s.cfg.Recorder.ring.read(fed.seq+1, func(r record) bool {
+		if r.seq > onDisk {
+			return false
+		}
+		if e, err := Parse(r.payload); err == nil { // the publisher logs invalid records
+			failed = nc.PublishMsg(&nats.Msg{Subject: s.feedSubject(relativeSubject(e)), Reply: acks.Subject, Header: storedHeader(e.ID), Data: r.payload})
+			if failed == nil {
+				sent++
+			} else if errors.Is(failed, nats.ErrMaxPayload) {
+				failed = nil
+			}
+		}
+		fed.seq, bytes = r.seq, bytes+r.size
+		return failed == nil && bytes < size
+	})
+	if err = errors.Join(failed, err); err != nil {
+		return fed, bytes, err
+	}
+	if bytes == 0 {
+		fed.seq = onDisk // all of it is damaged or gone
+	}
+	for range sent {
+		seq, err := nextAck(ctx, acks)
+		if hasCode(err, codeForbidden, codeTooLarge) {
+			s.cfg.Logger.Warn("events: the stream can never take an event; it is left out", "err", err)
+		} else if err != nil {
+			return fed, bytes, err
+		}
+		fed.at.Seq = max(fed.at.Seq, seq)
+	}
+	return fed, bytes, nil
+}
+
+// storedHeader returns the header of a message in the stream, which drops duplicates of an id.
+func storedHeader(id string) nats.Header {
+	return nats.Header{"Content-Type": {ContentType}, nats.MsgIdHdr: {id}}
+}
+
+// nextAck returns the sequence number under which the stream has stored the next message.
+func nextAck(ctx context.Context, acks *nats.Subscription) (uint64, error) {
+	limited, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	m, err := acks.NextMsgWithContext(limited)
+	if err != nil {
+		return 0, unanswered(ctx, err)
+	}
+	var ack server.PubAck
+	if err = decodeAnswer(m.Data, &ack); err == nil && ack.Sequence == 0 {
+		err = errors.New("JetStream acknowledged an event without storing it")
+	}
+	return ack.Sequence, err
+}
+
+// feedCursorName is the file of the feedCursor, beside the recorder's segments.
+const feedCursorName = "streamed"
+
+// feedCursor says that a stream had all events of this host up to seq when it ended at at.
+type feedCursor struct {
+	seq uint64
+	at  place
+}
+
+func (c feedCursor) bytes() []byte {
+	var b []byte
+	for _, n := range []uint64{c.seq, c.at.Stream, c.at.Seq} {
+		b = binary.LittleEndian.AppendUint64(b, n)
+	}
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))
+}
+
+// readFeedCursor returns the zero cursor for a missing or damaged file, which only means duplicates.
+func readFeedCursor(dir string) feedCursor {
+	b, err := os.ReadFile(filepath.Join(dir, feedCursorName))
+	if err != nil || len(b) < 24 {
+		return feedCursor{}
+	}
+	n := binary.LittleEndian.Uint64
+	if c := (feedCursor{n(b), place{n(b[8:]), n(b[16:])}}); slices.Equal(c.bytes(), b) {
+		return c
+	}
+	return feedCursor{}
+}
+
+// write overwrites the file in place, which works on a full disk. It does not fsync.
+func (c feedCursor) write(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, feedCursorName), os.O_CREATE|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(c.bytes())
+	return errors.Join(err, f.Close())
+}

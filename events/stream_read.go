@@ -1,0 +1,157 @@
+package events
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/oklog/ulid/v2"
+)
+
+const (
+	// clockSlack is how far the clock of a host may be ahead of that of the stream's server.
+	clockSlack = time.Hour
+	// readTries is how often a page is requested. A request may go to a replica that has just died.
+	readTries = 5
+)
+
+// Read calls fn for the events in the stream that a filter selects, from since on, until fn returns
+// false. It leaves out the events of the hosts that skip names. They come in the order of storage,
+// and may repeat.
+func (s *Stream) Read(ctx context.Context, filter Filter, since time.Time, skip func(host string) bool, fn func(Event) bool) error {
+	return s.reading(ctx, func(r *streamReader) error { return r.scan(filter.pattern(), since, skip, fn) })
+}
+
+// Inquire passes the stream's events about some subjects, and those with some ids, to an inquiry.
+// It leaves out the events of the hosts that skip names.
+func (s *Stream) Inquire(ctx context.Context, q *Inquiry, about, ids []string, skip func(host string) bool) error {
+	lacks, since := map[string]bool{}, time.Now()
+	for _, id := range ids {
+		if parsed, err := ulid.ParseStrict(id); err == nil && q.known[id].ID == "" {
+			lacks[id] = true
+			if made := ulid.Time(parsed.Time()); made.Before(since) {
+				since = made
+			}
+		}
+	}
+	if len(about)+len(lacks) == 0 {
+		return nil
+	}
+	hear := func(e Event) bool {
+		q.Hear(e)
+		delete(lacks, e.ID)
+		return len(about)+len(lacks) > 0
+	}
+	return s.reading(ctx, func(r *streamReader) error {
+		for _, subject := range about {
+			if err := r.scan(strings.ReplaceAll(strings.TrimSuffix(subject, "/"), "/", ".")+".>", time.Time{}, skip, hear); err != nil {
+				return err
+			}
+		}
+		if len(lacks) == 0 {
+			return nil
+		}
+		return r.scan(">", since.Add(-clockSlack), skip, hear) // another host may have stamped the id
+	})
+}
+
+// streamReader reads the stream by direct gets, which any replica answers, even without a leader.
+type streamReader struct {
+	ctx  context.Context
+	nc   *nats.Conn
+	mesh string
+}
+
+func (s *Stream) reading(ctx context.Context, read func(*streamReader) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	nc, err := s.dial(ctx, cancel)
+	if err == nil {
+		defer nc.Close()
+		err = read(&streamReader{ctx, nc, s.cfg.Mesh})
+	}
+	if err != nil {
+		return fmt.Errorf("read stream: %w", err)
+	}
+	return nil
+}
+
+// scan is Stream.Read with the filter as a pattern.
+func (r *streamReader) scan(pattern string, since time.Time, skip func(string) bool, fn func(Event) bool) error {
+	ask := server.JSApiMsgGetRequest{Seq: 1, NextFor: subjectRoot + "." + r.mesh + "." + pattern, Batch: 2000, MaxBytes: 1 << 20}
+	if !since.IsZero() {
+		ask.Seq, ask.StartTime = 0, new(since.Add(-clockSlack))
+	}
+	for {
+		page, more, err := r.page(ask, 400*time.Millisecond)
+		for try := 2; errors.Is(err, errSilent) && try <= readTries; try++ {
+			page, more, err = r.page(ask, time.Duration(try)*400*time.Millisecond)
+		}
+		if err != nil {
+			return err
+		}
+		for _, m := range page {
+			if skip(hostIn(m.Data)) {
+				continue // parsing costs more than all else
+			}
+			if e, err := Parse(m.Data); err == nil && !skip(e.Host()) && !e.Time.Before(since) && !fn(e) {
+				return nil
+			}
+		}
+		if !more || len(page) == 0 {
+			return nil
+		}
+		last, err := strconv.ParseUint(page[len(page)-1].Header.Get(server.JSSequence), 10, 64)
+		if err != nil || last < ask.Seq {
+			return errors.New("JetStream sent a message without a valid sequence number")
+		}
+		ask.Seq, ask.StartTime = last+1, nil
+	}
+}
+
+// page returns the answer to one direct get, and whether the stream has more. The answer must begin
+// within patience.
+func (r *streamReader) page(ask server.JSApiMsgGetRequest, patience time.Duration) (page []*nats.Msg, more bool, err error) {
+	sub, err := r.nc.SubscribeSync(r.nc.NewInbox())
+	if err != nil {
+		return nil, false, err
+	}
+	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is gone
+	body, err := json.Marshal(ask)
+	if err == nil {
+		err = r.nc.PublishRequest(streamAPI("DIRECT.GET", r.mesh), sub.Subject, body)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	for ; len(page) <= ask.Batch; patience = apiTimeout {
+		limited, cancel := context.WithTimeout(r.ctx, patience)
+		m, err := sub.NextMsgWithContext(limited)
+		cancel()
+		if err != nil {
+			return nil, false, unanswered(r.ctx, err)
+		}
+		switch status := m.Header.Get("Status"); {
+		case status == "204", status == "404": // the end of the page, or of the stream
+			return page, status == "204" && m.Header.Get(server.JSNumPending) != "0", nil
+		case m.Header.Get(server.JSSequence) == "":
+			return nil, false, fmt.Errorf("JetStream refuses: %s %s%.200s", status, m.Header.Get("Description"), m.Data)
+		}
+		page = append(page, m)
+	}
+	return page, true, nil
+}
+
+// hostIn returns the host of an event as a recorder has written it, without parsing it.
+func hostIn(json []byte) string {
+	_, rest, _ := bytes.Cut(json, []byte(`"source":"`+sourcePrefix))
+	host, _, _ := bytes.Cut(rest, []byte(`"`))
+	return string(host)
+}

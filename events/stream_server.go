@@ -1,0 +1,128 @@
+package events
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// ReplicaConfig makes a Server keep a replica of the stream.
+type ReplicaConfig struct {
+	Dir string // made if missing
+	// Epoch names the set of voters, in letters and digits. Servers of one epoch form a JetStream
+	// cluster of their own, and build their stream from the best replica of an earlier epoch.
+	Epoch  string
+	Voters int // how many they are; a lone voter has no ClusterPort
+	Bounds StreamBounds
+}
+
+func (r *ReplicaConfig) validate(clusterPort int) error {
+	switch {
+	case r.Dir == "" || !isName(r.Epoch) || r.Voters < 1:
+		return errors.New("make NATS server: a replica needs Dir, Epoch and Voters")
+	case clusterPort < 0 || (r.Voters == 1) != (clusterPort == 0):
+		return errors.New("make NATS server: a replica needs a fixed ClusterPort, or none if it is the only one")
+	}
+	return r.Bounds.Check()
+}
+
+// account is the NATS account of the stream. No client from outside of the process is in it.
+func (r *ReplicaConfig) account() string { return "STREAM-" + r.Epoch }
+
+// systemAccount carries JetStream's Raft, so servers of different epochs do not hear each other.
+func (r *ReplicaConfig) systemAccount() string { return "SYSTEM-" + r.Epoch }
+
+// addJetStream completes the options of a server that keeps a replica.
+func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
+	r := c.Replica
+	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).now(), true, true
+	// The stream has its own bound. A limit by the free space would refuse the stored stream later.
+	o.JetStreamMaxStore, o.JetStreamMaxMemory = 1<<50, 64<<20
+	o.NoSystemAccount, o.SystemAccount = false, r.systemAccount()
+	if r.Voters > 1 {
+		// JetStream takes the number of routes at its first start for the size of the cluster.
+		o.Routes = o.Routes[:min(len(o.Routes), r.Voters-1)]
+		self := c.Advertise
+		if self == "" {
+			self = net.JoinHostPort(c.Host, strconv.Itoa(c.ClusterPort))
+		}
+		for len(o.Routes) < r.Voters {
+			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: self})
+		}
+	}
+	o.Accounts, err = c.accounts()
+	return err
+}
+
+// accounts returns the accounts of a server with a replica; nil for others. nats-server consumes
+// them, so each reload needs new ones.
+//
+// Requests for the stream are mapped to this server's gate. Only inboxes lead back from the stream's
+// account, so no reply or deliver subject can put a message on the subject of an event.
+func (c *ServerConfig) accounts() ([]*server.Account, error) {
+	r := c.Replica
+	if r == nil {
+		return nil, nil
+	}
+	var parsed server.Options // only a configuration text can enable JetStream for an account
+	if err := parsed.ProcessConfigString(fmt.Sprintf("accounts { %q { jetstream: enabled } }", r.account())); err != nil {
+		return nil, err
+	}
+	stream, clients := parsed.Accounts[0], server.NewAccount(server.DEFAULT_GLOBAL_ACCOUNT)
+	err := errors.Join(
+		clients.AddMapping("$JS.>", c.gateSubject(gateAPI)+">"),
+		clients.AddMapping(feedRoot+"."+c.Mesh+".>", c.gateSubject(gateFeed)+">"),
+	)
+	for _, back := range []string{inboxRoot + ".>", ackRoot + ".>"} {
+		err = errors.Join(err, stream.AddStreamExport(back, nil), clients.AddStreamImport(stream, back, ""))
+	}
+	return []*server.Account{clients, stream, server.NewAccount(r.systemAccount())}, err
+}
+
+// allowConsumers lets a reader of the whole mesh use consumers of the stream.
+func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions {
+	if c.Replica != nil {
+		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateAPI)+">")
+		p.Subscribe.Allow = append(p.Subscribe.Allow, inboxRoot+".>")
+	}
+	return p
+}
+
+// allowFeeding lets a host feed the stream with its own events.
+func (c *ServerConfig) allowFeeding(p *server.Permissions, host string) *server.Permissions {
+	if c.Replica != nil {
+		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateFeed)+host+".>")
+		p.Subscribe.Allow = append(p.Subscribe.Allow, ackRoot+"."+host+".>")
+	}
+	return p
+}
+
+// StreamErr returns why the stream does not work on this server; nil if it does, or if the server
+// keeps no replica. It is ErrReplicaStopped if only a new server can go on.
+func (s *Server) StreamErr() error {
+	if s.keeper == nil {
+		return nil
+	}
+	return *s.keeper.trouble.Load()
+}
+
+// StopReplica ends JetStream on this server. Core NATS goes on.
+func (s *Server) StopReplica() {
+	if s.keeper != nil {
+		s.keeper.stopOnce.Do(func() { close(s.keeper.stop) })
+	}
+}
+
+// routineOfJetStream reports whether a warning of nats-server is normal while voters start and stop.
+// The keeper reports a stream that stays unwell.
+func routineOfJetStream(warning string) bool {
+	return slices.ContainsFunc([]string{
+		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot", "ealth check", "on catchup request", "store is closed", "system account not setup",
+	}, func(text string) bool { return strings.Contains(warning, text) })
+}
