@@ -80,6 +80,9 @@ func TestAccessIsAsPublished(t *testing.T) {
 		o := h1.login(t, operatorToken("ann", can, apps...))
 		return column{name: name, id: o.id, token: o.token.ID}
 	}
+	pipeline := operatorToken("ci", topology.CanWrite, "none")
+	pipeline.Confined = true
+	confined := h1.login(t, pipeline)
 	columns := []column{
 		{name: "no certificate"},
 		{name: "other mesh", id: signed(t, other, otherID, trust.RoleAgent, "h2")},
@@ -91,6 +94,7 @@ func TestAccessIsAsPublished(t *testing.T) {
 		holder("read the app", topology.CanRead, "none"),
 		holder("write the app", topology.CanWrite, "none"),
 		holder("write another app", topology.CanWrite, "non"),
+		{name: "confined to the app", id: confined.id, token: confined.token.ID},
 		{name: "revoked", id: revoked.id, token: revoked.token.ID},
 	}
 	comparePublished(t, portTable(t, h1, columns)+"\n"+routeTable(t, hosts, columns, ended))

@@ -58,7 +58,7 @@ func TestImagesOfAConfinedPipeline(t *testing.T) {
 	if out, err := commandOn(t.Context(), h, "env", "GANGLION_BUILDER=none", "ganglion", "apply", other).CombinedOutput(); err == nil || !strings.Contains(string(out), "elsewhere and push it") {
 		t.Errorf("another app with the pipeline's image: %v\n%s", err, out)
 	}
-	pipeline("ganglion delete --yes --set shop; ganglion image remove shop/web:1", "shop-web", true)
+	pipeline("ganglion delete --yes shop; ganglion image remove shop/web:1", "shop-web", true)
 	if st, err := status(h, "shop-web"); err == nil {
 		t.Errorf("the app stays: %+v", st)
 	}
