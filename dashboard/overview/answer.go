@@ -80,6 +80,10 @@ func (v Verdicts) appAnswer(st topology.AppStatus, now time.Time) Trouble {
 		return idleApp(st)
 	case v.Needs(st) != "":
 		return v.explain(st, t)
+	case len(st.Routes) > 0 && len(noIngress(v.in)) > 0:
+		ingress := noIngress(v.in)[0]
+		ingress.Text = sentences(t.Text, ingress.Text)
+		return ingress
 	case st.Frozen && st.State == topology.AppRolling:
 		t.Advice, t.Command = endFreeze, command("thaw")
 	case stopped >= 0 && st.State == topology.AppSteady && !isJob(st):

@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -27,5 +28,16 @@ func TestRoutesWithoutAnIngressHost(t *testing.T) {
 	o := Build(Input{Hosts: []api.Host{{Name: "h1", Status: hostAlive}}, Apps: []topology.AppStatus{web}}, time.Time{})
 	if o.Level != Critical || o.Headline != "No route answers: no host is to run the ingress." {
 		t.Errorf("%s: %s", o.Level, o.Headline)
+	}
+}
+
+func TestWhyNamesTheIngressOfARoutedApp(t *testing.T) {
+	web := topology.AppStatus{App: "web", State: topology.AppSteady, Want: 1, Ready: 1, Routes: []topology.RouteStatus{{}}}
+	db := topology.AppStatus{App: "db", State: topology.AppSteady, Want: 1, Ready: 1}
+	in := Input{Hosts: []api.Host{{Name: "h1", Status: hostAlive, Ingress: &api.IngressReport{Why: "port 80 is taken"}}}, Apps: []topology.AppStatus{db, web}}
+	for app, named := range map[string]bool{"web": true, "db": false} {
+		if lines := Answer(in, app, time.Time{}); strings.Contains(strings.Join(lines, " "), "port 80 is taken") != named {
+			t.Errorf("why %s: %q", app, lines)
+		}
 	}
 }
