@@ -191,6 +191,8 @@ var endpoints = []struct {
 	{"POST /v1/measure", "", []string{}, anyMember},
 	{"GET /v1/ca", "", nil, anyMember},
 	{"POST /v1/certificates/renew", "", api.RenewRequest{Names: []string{"none"}}, anyMember},
+	{"POST /v1/notifies/{name}/test", "/v1/notifies/none/test", nil, anyMember},
+	{"DELETE /v1/notifies/{name}", "/v1/notifies/none", nil, anyMember},
 	{"GET /v1/secrets", "", nil, anyMember},
 	{"POST /v1/secrets/{name}", "/v1/secrets/none", api.SetSecretRequest{}, anyMember},
 	{"POST /v1/secret-rollout", "", api.SecretRolloutRequest{Names: []string{"none"}}, anyMember},

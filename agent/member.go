@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/agent/natsserver"
+	"github.com/ganglion-mesh/ganglion/agent/notifier"
 	"github.com/ganglion-mesh/ganglion/agent/programs"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
 	"github.com/ganglion-mesh/ganglion/agent/room"
@@ -119,6 +120,7 @@ type member struct {
 	leader   *leader.Leader
 	programs *programs.Runner
 	backups  *backups.Keeper
+	notifier *notifier.Notifier
 	reflexes *reflexer.Runtime
 	api      *server.Server
 }
@@ -248,6 +250,7 @@ func (m *member) run(ctx context.Context) error {
 		{"reports", reports.run},
 		{"port probes", m.prober.Run},
 		{"leader", m.leader.Run},
+		{"notify", m.notifier.Run},
 		{"leases", m.leaseHolder.run},
 		{"housekeeping", m.housekeeper().run},
 		{"stored data", m.stored.Run},

@@ -93,6 +93,7 @@ func (m *member) openWork() error {
 			defer chores.Wait()
 			chores.Go(func() { m.backups.Lead(ctx, node) })
 			chores.Go(func() { certificates.Lead(ctx, m.certificatesConfig(), node) })
+			chores.Go(func() { m.notifier.Lead(ctx, node) })
 			m.programs.Lead(ctx, node)
 		},
 	})
@@ -105,6 +106,7 @@ func (m *member) openWork() error {
 		Snapshot: func(ctx context.Context) (topology.Backup, error) { return m.api.Snapshot(ctx) },
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
+	m.notifier = m.newNotifier()
 	m.driver.removed.Notify(m.dataRemoved)
 	m.stored = data.NewMeter(appDirs(m.store, m.driver), m.assignments.keepsData, container.NewHost(m.cfg.DataDir).Written)
 	if err := m.openData(); err != nil {
@@ -172,7 +174,7 @@ func (m *member) openAPI() {
 		Copies: m.copies, Usage: &m.usage, Traffic: m.traffic, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
-		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir,
+		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
 		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.survivor, Logger: m.log}),
 	})
 }

@@ -17,6 +17,7 @@ var admitted = map[string]string{
 	"intent.BackupTarget": "Name Check",
 	"intent.Check":        "Type Port Scheme",
 	"intent.Disconnect":   "Policy",
+	"intent.Notify":       "Name Format",
 	"intent.Place":        "Spread Host Hosts Avoid",
 	"intent.Port":         "Protocol Publish",
 	"intent.Reflex":       "Name Limit Scope Mode",
@@ -46,6 +47,7 @@ var admitted = map[string]string{
 	"topology.Lease":           "App Host HostID Boot",
 	"topology.MirrorOrder":     "Home Volumes",
 	"topology.MirrorStatus":    "Host",
+	"topology.Notify":          "Set",
 	"topology.Orphan":          "App Host",
 	"topology.Package":         "Digest Kind",
 	"topology.Placement":       "App Host Version Tried",
@@ -105,4 +107,4 @@ var admitted = map[string]string{
 var admittedPackages = []string{"agent/mesh", "consensus", "events", "gossip", "internal/panics", "trust"}
 
 // admittedKeys are the attributes whose text goes into a report from the log lines of other packages.
-var admittedKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "part", "phase", "reflex", "sense", "stack", "then", "unit"}
+var admittedKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "notify", "part", "phase", "reflex", "sense", "stack", "then", "unit"}

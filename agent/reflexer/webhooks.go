@@ -1,18 +1,12 @@
 package reflexer
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -20,24 +14,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	posting "github.com/ganglion-mesh/ganglion/internal/webhook"
 )
 
 const (
 	webhookTries  = 3
-	webhookTime   = 10 * time.Second // of one try
-	webhookPause  = time.Second      // before the second try; four times as long before the next
-	webhooksWait  = 64               // queue length; further webhooks are dropped
-	webhooksAtOne = 4                // concurrent deliveries
-	answerBytes   = 200              // of the body of a refusal, for the event
+	webhookPause  = time.Second // before the second try; four times as long before the next
+	webhooksWait  = 64          // queue length; further webhooks are dropped
+	webhooksAtOne = 4           // concurrent deliveries
 )
-
-// errRedirect is returned for an answer that redirects.
-var errRedirect = errors.New("it answers with a redirect, which is not followed")
 
 // webhooks posts the events of firings to the URLs in their rules. Queued deliveries are lost
 // when the agent stops; the events stay recorded.
 type webhooks struct {
-	send   func(*http.Request) (*http.Response, error)
+	send   posting.Sender
 	pause  time.Duration // before the second try
 	failed func(h webhook, err error)
 	queue  chan webhook
@@ -54,15 +44,8 @@ type webhook struct {
 
 // newWebhooks returns a sender that calls failed for each undelivered event.
 func newWebhooks(failed func(webhook, error)) *webhooks {
-	client := &http.Client{
-		Timeout: webhookTime,
-		Transport: &http.Transport{
-			Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: webhookTime}).DialContext,
-			TLSHandshakeTimeout: webhookTime, ForceAttemptHTTP2: true, DisableKeepAlives: true,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	return &webhooks{send: client.Do, pause: webhookPause, failed: failed, queue: make(chan webhook, webhooksWait)}
+	send := posting.NewSender((&net.Dialer{Timeout: posting.Timeout}).DialContext)
+	return &webhooks{send: send, pause: webhookPause, failed: failed, queue: make(chan webhook, webhooksWait)}
 }
 
 // post queues an event for each webhook of its step. It never blocks.
@@ -130,13 +113,14 @@ func (w *webhooks) run(ctx context.Context) {
 
 // deliver tries to send an event a few times, under the same id each time.
 func (w *webhooks) deliver(ctx context.Context, h webhook) error {
+	m := posting.Message{ID: h.id, Type: "application/cloudevents+json; charset=utf-8", Body: h.body}
+	if h.own {
+		m.Type = "application/json"
+	}
 	wait := w.pause
 	for try := 1; ; try++ {
-		again, err := w.try(ctx, h)
-		if err == nil {
-			return nil
-		}
-		if !again {
+		err := w.send.Post(ctx, h.url, m)
+		if err == nil || !posting.Transient(err) {
 			return err
 		}
 		if try == webhookTries {
@@ -146,41 +130,5 @@ func (w *webhooks) deliver(ctx context.Context, h webhook) error {
 			return ctx.Err()
 		}
 		wait *= 4
-	}
-}
-
-// try sends an event once, and reports whether a failure is worth a retry.
-func (w *webhooks) try(ctx context.Context, h webhook) (again bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, webhookTime)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, h.url, bytes.NewReader(h.body))
-	if err != nil {
-		return false, err
-	}
-	req.Header.Set("Content-Type", "application/cloudevents+json; charset=utf-8")
-	if h.own {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	req.Header.Set("User-Agent", "ganglion")
-	req.Header.Set("Idempotency-Key", h.id)
-	resp, err := w.send(req)
-	if sent, ok := errors.AsType[*url.Error](err); ok {
-		err = sent.Err // without the URL, which the event names already
-	}
-	if err != nil {
-		return true, err
-	}
-	defer resp.Body.Close()
-	answer := resp.Status
-	if text, _ := io.ReadAll(io.LimitReader(resp.Body, answerBytes)); len(bytes.TrimSpace(text)) > 0 { // a cut body still explains
-		answer += ": " + strconv.Quote(strings.Join(strings.Fields(string(text)), " "))
-	}
-	switch s := resp.StatusCode; s / 100 {
-	case 2:
-		return false, nil
-	case 3:
-		return false, errRedirect
-	default:
-		return s >= 500 || s == http.StatusRequestTimeout || s == http.StatusTooManyRequests, fmt.Errorf("it answers %s", answer)
 	}
 }

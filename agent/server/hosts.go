@@ -37,6 +37,10 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.list(r, state), nil
+}
+
+func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 	now := time.Now()
 	roles := map[string]string{}
 	for _, p := range s.view.quorum() {
@@ -69,7 +73,7 @@ func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
 		}
 		out = append(out, line)
 	}
-	return out, nil
+	return out
 }
 
 // ingressAt returns the state of the ingress on a host that is to run it.

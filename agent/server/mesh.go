@@ -40,6 +40,10 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.describe(r, state), nil
+}
+
+func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 	m := meshIn(state)
 	for _, p := range s.view.quorum() {
 		if p.Leader {
@@ -61,9 +65,9 @@ func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
 		m.Balance = "" // it names the copy that moves
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
-		m.BackupChores = s.backups.Chores()
+		m.BackupChores, m.Notifies = s.backups.Chores(), notifyStatuses(state)
 	}
-	return m, nil
+	return m
 }
 
 // meshIn returns the identity and the settings of a mesh.

@@ -40,6 +40,7 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 
 	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live}
+	s.status = status
 	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.or(status.getStatus, s.stale.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, to.atLeader(status.getEndpoints))
 
@@ -58,6 +59,12 @@ func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/backups", readAny, to.atLeader(targets.getBackups))
 	s.mux.HandleFunc("POST /v1/backup-targets/{name}/check", writeMesh, to.atLeader(targets.postCheck))
 	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, to.atLeader(targets.deleteTarget))
+}
+
+func (s *Server) routeNotifies(cfg *Config, to *dispatcher) {
+	notifies := &notifyAPI{raft: cfg.Mesh.Raft, test: cfg.TestNotify}
+	s.mux.HandleFunc("POST /v1/notifies/{name}/test", writeMesh, to.atLeader(notifies.postTest))
+	s.mux.HandleFunc("DELETE /v1/notifies/{name}", writeMesh, to.atLeader(notifies.deleteNotify))
 }
 
 func (s *Server) routeSecrets(cfg *Config, to *dispatcher) *secretsAPI {
@@ -101,6 +108,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 	hosts := &hostsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view,
 	}
+	s.hosts = hosts
 	s.mux.HandleFunc("GET /v1/hosts", readAny, s.stale.or(hosts.getHosts, s.stale.getHosts))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, to.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, to.atLeader(hosts.postDrain))

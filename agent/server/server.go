@@ -65,7 +65,8 @@ type Config struct {
 	Vault     *secrets.Vault
 	Redact    func(app, text string) string // masks secrets in the output of copies
 
-	Clear data.ClearFunc
+	Clear      data.ClearFunc
+	TestNotify func(ctx context.Context, state *topology.State, name string) error
 
 	Recorder *events.Recorder
 	Stream   *events.Stream // nil: nats_stream is off
@@ -186,6 +187,8 @@ type Server struct {
 	access *access
 	mux    *routeTable
 	mesh   *meshAPI
+	hosts  *hostsAPI
+	status *statusAPI
 	stale  *leaderlessAPI
 }
 
@@ -205,6 +208,7 @@ func New(cfg Config) *Server {
 	s.routeApps(&cfg, to, view, pkgs, live)
 	s.routeMesh(&cfg, to, view, s.routeSecrets(&cfg, to), live)
 	s.routeBackupTargets(&cfg, to)
+	s.routeNotifies(&cfg, to)
 	s.routeHost(&cfg, to)
 	s.routeServices(&cfg, to)
 	s.routeStreams(&cfg, to)

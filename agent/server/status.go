@@ -98,6 +98,10 @@ func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.list(r, state), nil
+}
+
+func (s *statusAPI) list(r *http.Request, state *topology.State) []topology.AppStatus {
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
 	for i := range all {
@@ -107,7 +111,7 @@ func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
 		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
-	return append(all, s.leftovers(state, obs)...), nil
+	return append(all, s.leftovers(state, obs)...)
 }
 
 // appStatus is the status of one app; an unknown app is an error.

@@ -22,6 +22,9 @@ type Trouble struct {
 	Action  *Action  `json:"action,omitempty"`  // does what Command does
 	App     string   `json:"app,omitempty"`
 	Copy    string   `json:"copy,omitempty"`
+
+	// key identifies a critical trouble whose Text can change in more than its numbers; see Alarm.
+	key string
 }
 
 // Action is a change that one POST to the API makes.
@@ -51,7 +54,7 @@ func (v Verdicts) troubles(now time.Time) []Trouble {
 	}
 	all := slices.Concat(maintenanceTroubles(in.Hosts), lostHosts(in), leaderTroubles(in), hostNotes(in.Hosts), fullDisks(in.Hosts), powerCuts(in, now))
 	if in.Fault == nil {
-		all = slices.Concat(unreachable(in), meshTroubles(in.Mesh), all, liveTroubles(in.Mesh.Live), choreTroubles(in.Mesh.BackupChores), v.appTroubles(now))
+		all = slices.Concat(unreachable(in), meshTroubles(in.Mesh), all, liveTroubles(in.Mesh.Live), choreTroubles(in.Mesh.BackupChores), NotifyTroubles(in.Mesh), v.appTroubles(now))
 	}
 	slices.SortStableFunc(all, func(a, b Trouble) int { return a.Level.compare(b.Level) })
 	return append([]Trouble{}, all...)

@@ -12,7 +12,7 @@ func AddressTroubles(m api.Mesh) (out []Trouble) {
 		}
 		t := Trouble{
 			Level: Critical, Text: "No host holds " + a.Address + ", the address of the ingress.", Why: sentence(a.Why),
-			Advice: "Until one does, users reach no app there. The hosts:", Command: command("hosts", "-o", "wide"),
+			Advice: "Until one does, users reach no app there. The hosts:", Command: command("hosts", "-o", "wide"), key: "address/" + a.Address,
 		}
 		if a.Rule != "" {
 			t.Text = "No host holds " + a.Address + ", the address of reflex " + a.Rule + "."

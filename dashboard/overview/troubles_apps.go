@@ -100,7 +100,7 @@ func appNotes(apps []topology.AppStatus) (out []Trouble) {
 func (v Verdicts) failedVersion(st topology.AppStatus, f Failure) Trouble {
 	version := "Version " + f.Version + " of " + st.App
 	t := Trouble{
-		Level: AppLevel(st), App: st.App, Copy: f.Copy, Why: sentence(f.Reason), Output: v.in.Outputs[f],
+		Level: AppLevel(st), App: st.App, Copy: f.Copy, Why: sentence(f.Reason), Output: v.in.Outputs[f], key: appKey(st.App),
 		Advice: "Mend it and apply it again. Its output:", Command: command("logs", st.App, "--version", f.Version),
 	}
 	switch {
@@ -127,7 +127,7 @@ func readyOf(st topology.AppStatus) string {
 
 // shortApp reports an app that lacks copies, or a job whose run failed.
 func (v Verdicts) shortApp(st topology.AppStatus) Trouble {
-	t := Trouble{Level: AppLevel(st), App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App)}
+	t := Trouble{Level: AppLevel(st), App: st.App, Why: sentence(st.Why), Advice: "See what led to it:", Command: command("why", st.App), key: appKey(st.App)}
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
 		t.Text = "Version " + st.Version + " of " + st.App + " is held by job " + st.AwaitedJob + "; " + readyOf(st) + "."

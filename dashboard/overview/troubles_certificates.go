@@ -31,7 +31,7 @@ func certificateTroubles(st topology.AppStatus, now time.Time) (out []Trouble) {
 		if len(names) == 0 {
 			continue
 		}
-		t := Trouble{Level: Warning, App: st.App, Text: list(names) + plural(len(names), " has", " have") + " no valid certificate.", Why: sentence(first.Why)}
+		t := Trouble{Level: Warning, App: st.App, Text: list(names) + plural(len(names), " has", " have") + " no valid certificate.", Why: sentence(first.Why), key: "certificate/" + st.App}
 		until := time.Unix(first.Until, 0).UTC()
 		if valid {
 			t.Text = list(names) + plural(len(names), " needs", " need") + " a new certificate."

@@ -18,7 +18,7 @@ func noIngress(in Input) []Trouble {
 	if len(hosts) == 0 && len(in.Hosts) > 0 && routed {
 		return []Trouble{{
 			Level: Critical, Text: "No route answers: no host is to run the ingress.",
-			Advice: "Name a host of the mesh in hosts of the ingress block:", Command: command("show", topology.IngressKey),
+			Advice: "Name a host of the mesh in hosts of the ingress block:", Command: command("show", topology.IngressKey), key: ingressKey,
 		}}
 	}
 	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Ingress.Ready || h.Ingress.Why == api.IngressStarts }) {
@@ -28,6 +28,6 @@ func noIngress(in Input) []Trouble {
 	return []Trouble{{
 		Level: Critical, Text: "No route answers: no host's ingress is ready.",
 		Why:    sentence(hostsNamed(hostsWith(hosts, func(h api.Host) bool { return h.Ingress.Why == why })) + ": " + why),
-		Advice: "The hosts:", Command: command("hosts"),
+		Advice: "The hosts:", Command: command("hosts"), key: ingressKey,
 	}}
 }

@@ -63,6 +63,7 @@ var house = map[string]room{
 	"internal/spawn":               {why: "starts a process by a list of system calls; knows nobody"},
 	"internal/panics":              {why: "turns a panic into an error; knows nobody"},
 	"internal/pause":               {why: "waits; knows nobody"},
+	"internal/webhook":             {why: "posts one message; knows nobody"},
 	"internal/durable":             {why: "files that outlive a crash, for whoever keeps some; knows nobody"},
 	"internal/durable/durabletest": {may: []string{"internal/durable"}, why: "damages files, for tests"},
 
@@ -100,11 +101,13 @@ var house = map[string]room{
 	"workload/artifact":               {may: []string{"internal/durable", "workload/bootclock", "workload/image", "internal/pause", "internal/textfile"}, why: "packages by content: knows no agent, no mesh and no app"},
 	"workload/workloadtest":           {may: []string{"intent", "internal/waittest", "workload", "workload/image", "workload/netns", "workload/output"}, why: "the conformance suite knows no driver"},
 
-	"agent":                         {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "internal/"}, why: "the only package that knows all siblings"},
+	"agent":                         {may: []string{"intent/", "consensus/", "gossip", "events", "trust", "reflexes/", "workload/", "agent/", "dashboard/overview", "internal/"}, why: "the only package that knows all siblings"},
 	"agent/leader":                  {may: []string{"agent/api", "agent/freeze", "agent/keys", "agent/leases", "agent/mesh", "agent/names", "agent/reach", "consensus/", "events", "gossip", "intent", "trust", "workload", "internal/"}, why: "a role: it imports neither reflexer nor server"},
 	"agent/reflexer":                {may: []string{"agent/addresses", "agent/api", "agent/copies", "agent/freeze", "agent/mesh", "consensus/planner", "consensus/topology", "events", "gossip", "intent", "reflexes/", "workload/", "internal/"}, why: "a role: it imports neither leader nor server"},
 	"agent/programs":                {may: []string{"agent/api", "agent/mesh", "agent/packages", "agent/samples", "consensus/", "gossip", "intent", "workload/artifact", "workload/image", "workload/sandbox", "internal/pause", "internal/panics"}, why: "runs live programs beside the leader; it imports no role"},
 	"agent/backups":                 {may: []string{"agent/api", "agent/mesh", "agent/packages", "agent/secrets", "consensus/", "intent/", "workload/artifact", "workload/restic", "internal/"}, why: "repositories of backup targets, and their chores beside the leader; it imports no role"},
+	"agent/alerts":                  {may: []string{"agent/api", "consensus/topology", "dashboard/overview", "intent", "internal/webhook"}, pure: true, why: "decides and words the messages of notify: stepped in virtual time"},
+	"agent/notifier":                {may: []string{"agent/alerts", "agent/api", "agent/mesh", "consensus/", "dashboard/overview", "gossip", "intent", "internal/"}, why: "posts the messages of notify; it imports no role"},
 	"agent/certificates":            {may: []string{"agent/mesh", "consensus/topology", "intent", "workload/hook", "internal/pause"}, why: "gets the certificates of routes beside the leader; it imports no role"},
 	"agent/certificates/pebbletest": {may: []string{"internal/tiertest", "internal/waittest"}, why: "an ACME authority and a DNS server, for tests"},
 	"agent/server":                  {may: []string{"agent/quorum", "agent/backups", "agent/debuginfo", "agent/programs", "agent/api", "agent/copies", "agent/data", "agent/freeze", "agent/keys", "agent/mesh", "agent/mirrors", "agent/names", "agent/packages", "agent/reach", "agent/secrets", "consensus/", "events", "gossip", "intent", "trust", "workload/", "internal/"}, why: "a role: it imports neither leader nor reflexer"},

@@ -60,7 +60,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), runCommand(c), cpCommand(c), moveCommand(c), volumeCommand(c), backupCommand(c), artifactCommand(c), imageCommand(c),
 		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c), liveCommand(c))
 	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
-		undrainCommand(c), rebootCommand(c), upgradeCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), caCommand(c), certificateCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
+		undrainCommand(c), rebootCommand(c), upgradeCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), caCommand(c), certificateCommand(c), notifyCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
 	root.AddCommand(versionCommand(c), releaseCommand(c))
 	addLoginFlag(c, root)
 	addOtherTools(root)

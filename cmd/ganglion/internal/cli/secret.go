@@ -254,6 +254,9 @@ func usersOf(x api.Secret) string {
 	for _, name := range x.BackupTargets {
 		users = append(users, topology.BackupTargetKey(name))
 	}
+	for _, name := range x.Notifies {
+		users = append(users, topology.NotifyKey(name))
+	}
 	if x.DNSHook {
 		users = append(users, "ingress.dns_hook")
 	}

@@ -115,6 +115,7 @@ func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
 		for _, t := range overview.AddressTroubles(about) {
 			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, red, textfile.OneLine(t.Text+" "+t.Why)))
 		}
+		printNotifies(v.cli, about)
 	}
 	return nil
 }

@@ -57,6 +57,7 @@ func countOf(in intent.Intents) string {
 	add(len(in.Reflexes), "reflex", "reflexes")
 	add(len(in.Senses), "sense", "senses")
 	add(len(in.BackupTargets), "backup target", "backup targets")
+	add(len(in.Notifies), "notify declaration", "notify declarations")
 	if in.Ingress != nil {
 		parts = append(parts, "the ingress")
 	}

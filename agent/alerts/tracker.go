@@ -1,0 +1,198 @@
+// Package alerts decides which critical troubles a webhook gets, and when, and words the messages.
+//
+// A sender looks at the mesh again and again. It stores the alerts that Tracker.Step returns, then
+// posts those that are due, then stores the result of Delivered. Only the holds are in memory, so
+// a new sender loses no message. It repeats one only if the old sender ended between its post and
+// the second store.
+package alerts
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+)
+
+const (
+	// plannedHold is the least hold of a trouble that a reboot or an upgrade may cause.
+	plannedHold = 10 * time.Minute
+	// maxGap bounds the pause after a message, in which further troubles gather for the next.
+	maxGap = 30 * time.Second
+	// The pause after a failed post doubles from firstRetry to lastRetry.
+	firstRetry = 2 * time.Second
+	lastRetry  = time.Minute
+
+	// moreKey names the one alert that stands for all troubles beyond topology.MaxAlerts.
+	moreKey = "more"
+)
+
+// Every returns how often to look at the mesh for a hold of after.
+func Every(after time.Duration) time.Duration {
+	return min(max(after/6, time.Second), 10*time.Second).Truncate(time.Second)
+}
+
+// Tracker holds back the troubles for one webhook, and paces its messages. The zero value is ready.
+type Tracker struct {
+	looked time.Time
+	tracks map[string]*track // by key
+
+	next  time.Time     // before which nothing is posted
+	retry time.Duration // the last pause after a failure; 0 after a success
+}
+
+// condition is the state of a subject at one look.
+type condition int
+
+const (
+	pending condition = iota // neither critical nor well
+	critical
+	well
+)
+
+// track is the recent past of one trouble.
+type track struct {
+	last  condition
+	since time.Time
+	// held is the time in which it was critical, less the time in which it was well. So a crash
+	// loop with moments of readiness adds up, and short faults do not.
+	held  time.Duration
+	quiet time.Duration // for how long it has been well without a break
+}
+
+// Step returns the alerts after a look at the mesh. A trouble becomes an alert when it has lasted
+// for after, and ends when it has been gone for half of that. Step does not change list.
+func (t *Tracker) Step(now time.Time, after time.Duration, seen overview.Alarms, list []topology.Alert) []topology.Alert {
+	list = slices.Clone(list)
+	alarms := withOverflow(seen.List, list)
+	t.advance(now, alarms, seen.Pending, list)
+	for i, a := range list {
+		if tr := t.tracks[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
+			list[i].Until = max(now.Add(-tr.quiet).Unix(), a.Since, 1)
+			delete(t.tracks, a.Key)
+		}
+	}
+	for _, alarm := range alarms {
+		tr, hold := t.tracks[alarm.Key], after
+		if alarm.Planned {
+			hold = max(after, plannedHold)
+		}
+		if tr.held = min(tr.held, hold); tr.held == hold {
+			list = raise(list, alarm, tr.since)
+		}
+	}
+	return list
+}
+
+// advance credits the time since the last look to the conditions of that look, and notes the new ones.
+func (t *Tracker) advance(now time.Time, alarms []overview.Alarm, unproved map[string]bool, list []topology.Alert) {
+	tracks, passed := map[string]*track{}, now.Sub(t.looked)
+	for key, tr := range t.tracks {
+		switch tr.last {
+		case critical:
+			tr.held += passed
+		case well:
+			tr.held, tr.quiet = max(tr.held-passed, 0), tr.quiet+passed
+		}
+		if tr.held > 0 || isOpen(list, key) {
+			tracks[key] = tr
+		}
+	}
+	for _, a := range list {
+		if a.Until == 0 && tracks[a.Key] == nil { // of an earlier sender
+			tracks[a.Key] = &track{since: now}
+		}
+	}
+	for key, tr := range tracks {
+		if tr.last = well; unproved[key] {
+			tr.last, tr.quiet = pending, 0
+		}
+	}
+	for _, alarm := range alarms {
+		if tracks[alarm.Key] == nil {
+			tracks[alarm.Key] = &track{since: now}
+		}
+		tracks[alarm.Key].last, tracks[alarm.Key].quiet = critical, 0
+	}
+	t.tracks, t.looked = tracks, now
+}
+
+func indexOf(list []topology.Alert, key string) int {
+	return slices.IndexFunc(list, func(a topology.Alert) bool { return a.Key == key })
+}
+
+func isOpen(list []topology.Alert, key string) bool {
+	i := indexOf(list, key)
+	return i >= 0 && list[i].Until == 0
+}
+
+// room returns for how many more troubles list has room. One place is kept for moreKey.
+func room(list []topology.Alert) int {
+	if indexOf(list, moreKey) >= 0 {
+		return topology.MaxAlerts - len(list)
+	}
+	return topology.MaxAlerts - len(list) - 1
+}
+
+// withOverflow adds an alarm for the troubles for which list has no room.
+func withOverflow(alarms []overview.Alarm, list []topology.Alert) []overview.Alarm {
+	over := -room(list)
+	for _, alarm := range alarms {
+		if indexOf(list, alarm.Key) < 0 {
+			over++
+		}
+	}
+	if over <= 0 {
+		return alarms
+	}
+	return slices.Concat(alarms, []overview.Alarm{{Key: moreKey, Trouble: overview.Trouble{
+		Text: "There are more critical troubles than can be sent one by one.", Why: fmt.Sprintf("The messages leave out %d.", over),
+		Advice: "See all apps:", Command: "ganglion status",
+	}}})
+}
+
+// raise gives a trouble an open alert, if it has none. An alert whose end still waits is replaced,
+// because the webhook may have got that end.
+func raise(list []topology.Alert, alarm overview.Alarm, since time.Time) []topology.Alert {
+	i := indexOf(list, alarm.Key)
+	if i >= 0 && list[i].Until == 0 || i < 0 && room(list) <= 0 && alarm.Key != moreKey {
+		return list
+	}
+	text := func(s string) string { return topology.Clip(overview.Printable(s)) }
+	a := topology.Alert{Key: alarm.Key, Text: text(alarm.Text), Why: text(alarm.Why), Advice: text(alarm.Advice), Command: text(alarm.Command), Since: since.Unix()}
+	if i < 0 {
+		return append(list, a)
+	}
+	list[i] = a
+	return list
+}
+
+// Due returns the alerts to post now, as one message.
+func (t *Tracker) Due(now time.Time, list []topology.Alert) []topology.Alert {
+	if now.Before(t.next) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(a topology.Alert) bool { return !a.Due() })
+}
+
+// Posted sets the time of the next post by the outcome of this one.
+func (t *Tracker) Posted(now time.Time, after time.Duration, delivered bool) {
+	if delivered {
+		t.retry, t.next = 0, now.Add(min(after/2, maxGap))
+		return
+	}
+	t.retry = min(max(2*t.retry, firstRetry), lastRetry)
+	t.next = now.Add(t.retry)
+}
+
+// Delivered returns list after the webhook has taken a message with the alerts in sent.
+func Delivered(list, sent []topology.Alert) (rest []topology.Alert) {
+	for _, a := range list {
+		taken := slices.Contains(sent, a)
+		if a.Sent = a.Sent || taken; !taken || a.Until == 0 {
+			rest = append(rest, a)
+		}
+	}
+	return rest
+}

@@ -1,0 +1,236 @@
+package alerts
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+)
+
+const after = 2 * time.Minute
+
+// sender is the shell of a Tracker, with a webhook that records what it takes.
+type sender struct {
+	Tracker
+	now    time.Time
+	stored []topology.Alert
+	down   bool
+	dies   bool // between the next post and the store of its outcome
+	got    []post
+}
+
+type post struct {
+	at  time.Time
+	due []topology.Alert
+}
+
+func newSender() *sender { return &sender{now: time.Unix(1e9, 0)} }
+
+func (s *sender) look(seen overview.Alarms) {
+	s.now = s.now.Add(Every(after))
+	s.stored = s.Step(s.now, after, seen, s.stored)
+	due := s.Due(s.now, s.stored)
+	if len(due) == 0 {
+		return
+	}
+	if s.Posted(s.now, after, !s.down); s.down {
+		return
+	}
+	if s.got = append(s.got, post{s.now, due}); s.dies {
+		s.Tracker, s.dies = Tracker{}, false
+		return
+	}
+	s.stored = Delivered(s.stored, due)
+}
+
+func (s *sender) run(d time.Duration, seen overview.Alarms) {
+	for range d / Every(after) {
+		s.look(seen)
+	}
+}
+
+// heard returns what the webhook has got of a trouble: b for a beginning, e for an end.
+func (s *sender) heard(key string) (text string) {
+	for _, p := range s.got {
+		if i := indexOf(p.due, key); i >= 0 {
+			if !p.due[i].Sent {
+				text += "b"
+			}
+			if p.due[i].Until != 0 {
+				text += "e"
+			}
+		}
+	}
+	return text
+}
+
+func down(keys ...string) (seen overview.Alarms) {
+	for _, key := range keys {
+		seen.List = append(seen.List, overview.Alarm{Key: key, Trouble: overview.Trouble{Text: key + " is down."}})
+	}
+	return seen
+}
+
+// TestRandomHistories: subjects have long outages and short faults, with rests between them. Leaders
+// change and the webhook fails at random. Each outage is sent once with its end, and no fault is. Only
+// a sender that dies right after a post may repeat one, and the webhook is never left with a wrong state.
+func TestRandomHistories(t *testing.T) {
+	for _, seed := range tiertest.Seeds(t, 300) {
+		rng, s := rand.New(rand.NewPCG(seed, 1)), newSender()
+		type subject struct {
+			left, outages int // looks until the next change
+			down          bool
+		}
+		subjects, deaths := make([]subject, 1+rng.IntN(20)), seed%3 == 0
+		looks := func(d time.Duration) int { return int(d / Every(after)) }
+		calm := 0 // looks until the next fault of the sender
+		for i := 0; i < 3000; i++ {
+			if calm--; calm == looks(3*after) {
+				s.down = false
+			} else if calm <= 0 && i < 2500 {
+				calm = looks(4*after) + rng.IntN(20)
+				if s.down = rng.IntN(2) == 0; !s.down {
+					s.Tracker, s.dies = Tracker{}, deaths
+				}
+			}
+			var seen overview.Alarms
+			for n := range subjects {
+				x := &subjects[n]
+				if x.left--; x.left <= 0 {
+					x.down, x.left = !x.down && i < 2500, looks(4*after)+rng.IntN(100)
+					if x.down && rng.IntN(2) == 0 {
+						x.left = 1 + rng.IntN(looks(after))
+					} else if x.down {
+						x.outages++
+					}
+				}
+				if x.down {
+					seen.List = append(seen.List, overview.Alarm{Key: fmt.Sprint(n), Trouble: overview.Trouble{Text: fmt.Sprint("words ", i)}})
+				}
+			}
+			s.look(seen)
+		}
+		for n, x := range subjects {
+			got := []byte(s.heard(fmt.Sprint(n)))
+			if deaths {
+				got = slices.Compact(got)
+			}
+			if want := slices.Repeat([]byte("be"), x.outages); !slices.Equal(got, want) {
+				t.Fatalf("seed %d: subject %d had %d outages, and the webhook got %s", seed, n, x.outages, got)
+			}
+		}
+		if len(s.stored)+len(s.tracks) > 0 {
+			t.Fatalf("seed %d: left over: %v, %v", seed, s.stored, s.tracks)
+		}
+	}
+}
+
+func TestHolds(t *testing.T) {
+	planned, starting := down("a"), overview.Alarms{Pending: map[string]bool{"a": true}}
+	planned.List[0].Planned = true
+	type stretch struct {
+		d    time.Duration
+		seen overview.Alarms
+	}
+	for name, c := range map[string]struct {
+		cycle []stretch
+		times int
+		want  string
+	}{
+		"short faults":              {[]stretch{{30 * time.Second, down("a")}, {40 * time.Second, down()}}, 50, ""},
+		"a crash loop":              {[]stretch{{50 * time.Second, down("a")}, {20 * time.Second, down()}}, 50, "b"},
+		"a slow start after outage": {[]stretch{{3 * time.Minute, down("a")}, {time.Hour, starting}}, 2, "b"},
+		"a reboot":                  {[]stretch{{8 * time.Minute, planned}, {time.Hour, down()}}, 2, ""},
+		"a reboot without an end":   {[]stretch{{11 * time.Minute, planned}}, 1, "b"},
+	} {
+		s := newSender()
+		for _, x := range slices.Repeat(c.cycle, c.times) {
+			s.run(x.d, x.seen)
+		}
+		if got := s.heard("a"); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestTroubleOutlastsADeadWebhook(t *testing.T) {
+	s := newSender()
+	s.down = true
+	s.run(5*time.Minute, down("a"))
+	s.run(time.Hour, down())
+	s.down = false
+	s.run(lastRetry, down())
+	if len(s.got) != 1 || s.heard("a") != "be" || s.got[0].due[0].Until-s.got[0].due[0].Since != 300 {
+		t.Errorf("got %+v", s.got)
+	}
+}
+
+func TestManyTroublesAreFewMessages(t *testing.T) {
+	s := newSender()
+	var keys []string
+	for i := range 1000 {
+		keys = append(keys, fmt.Sprint(i))
+	}
+	for n := 20; n <= len(keys); n += 70 { // for more than two minutes
+		s.look(down(keys[:n]...))
+	}
+	s.run(3*after, down(keys...))
+	s.Tracker = Tracker{}
+	s.run(3*after, down(keys...))
+	if len(s.got) > 2 || len(s.stored) != topology.MaxAlerts || s.heard(moreKey) != "b" {
+		t.Errorf("%d messages, %d alerts, of the rest: %q", len(s.got), len(s.stored), s.heard(moreKey))
+	}
+	s.run(time.Hour, down("999"))
+	if len(s.got) > 5 || len(s.stored) != 1 || s.heard(moreKey) != "be" || s.heard("999") != "b" || s.heard("0") != "be" {
+		t.Errorf("%d messages, and the alerts %v", len(s.got), s.stored)
+	}
+}
+
+// TestSurvivorsTakeTurns: of some survivors, of which some cannot reach the webhook, exactly one sends
+// the loss of the leader and its end.
+func TestSurvivorsTakeTurns(t *testing.T) {
+	for _, seed := range tiertest.Seeds(t, 300) {
+		rng := rand.New(rand.NewPCG(seed, 2))
+		type survivor struct {
+			Watch
+			own  []topology.Alert
+			mute bool
+		}
+		hosts := make([]survivor, 1+rng.IntN(4))
+		for i := range hosts {
+			hosts[i].mute = rng.IntN(3) == 0
+		}
+		first := rng.IntN(len(hosts))
+		hosts[first].mute = false
+		restarts, got := 20+rng.IntN(80), ""
+		for i := range 200 {
+			now := time.Unix(1e9, 0).Add(time.Duration(i) * Every(after))
+			covered := slices.IndexFunc(hosts, func(h survivor) bool { return len(h.own) > 0 && h.own[0].Sent }) // gossip takes one look
+			for rank := range hosts {
+				h := &hosts[rank]
+				if i == restarts && rank == covered {
+					h.Watch = Watch{}
+				}
+				s := Sighting{Rank: rank, Covered: covered >= 0 && covered != rank}
+				if i < 100 {
+					s.Leaderless = &api.Leaderless{Host: fmt.Sprint("h", rank)}
+				}
+				h.own = h.Step(now, after, s, h.own)
+				if due := h.Due(now, h.own); len(due) > 0 {
+					if h.Posted(now, after, !h.mute); !h.mute {
+						got, h.own = got+fmt.Sprint(due[0].Until != 0, " "), Delivered(h.own, due)
+					}
+				}
+			}
+		}
+		if got != "false true " || slices.ContainsFunc(hosts, func(h survivor) bool { return len(h.own) > 0 }) {
+			t.Fatalf("seed %d: ends: %s; hosts %+v", seed, got, hosts)
+		}
+	}
+}

@@ -1,0 +1,59 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// notifyAPI tests and removes notify declarations, at the leader.
+type notifyAPI struct {
+	raft *mesh.RaftSlot
+	test func(ctx context.Context, state *topology.State, name string) error
+}
+
+// postTest sends a test message, and answers when the webhook has.
+func (s *notifyAPI) postTest(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return struct{}{}, s.test(r.Context(), state, r.PathValue("name"))
+}
+
+func (s *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
+	name := r.PathValue("name")
+	res, err := commit(r, s.raft, topology.Command{DeleteNotify: &topology.DeleteNotify{Name: name}})
+	if err != nil {
+		return nil, err
+	}
+	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeNotify, Name: name}
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
+}
+
+func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
+	for _, n := range topology.NotifiesOf(state) {
+		st := api.NotifyStatus{Name: n.Spec.Name, Failure: n.Failure}
+		for _, a := range n.Alerts {
+			if a.Due() {
+				st.Unsent++
+			} else {
+				st.Open++
+			}
+		}
+		list = append(list, st)
+	}
+	return list
+}
+
+// Describe returns what this leader answers to an administrator about the mesh, its hosts and its
+// apps. It commits nothing, so state may be behind.
+func (s *Server) Describe(ctx context.Context, state *topology.State) (api.Mesh, []api.Host, []topology.AppStatus) {
+	r := (&http.Request{URL: &url.URL{}}).WithContext(ctx)
+	return s.mesh.describe(r, state), s.hosts.list(r, state), s.status.list(r, state)
+}

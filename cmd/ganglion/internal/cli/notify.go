@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+func notifyCommand(c *cli) *cobra.Command {
+	test := &cobra.Command{
+		Use: "test [NAME]", Short: "Send a test message to the webhook of a notify declaration", Args: args(cobra.MaximumNArgs(1)),
+		Long: "Has the leader send a test message, and prints why it was not delivered.\nWithout a name, it tests all declarations.",
+	}
+	test.RunE = func(cmd *cobra.Command, args []string) error {
+		names, err := notifyNames(cmd.Context(), c, args)
+		if err != nil {
+			return err
+		}
+		var failures []string
+		for _, name := range names {
+			switch err := c.mesh().TestNotify(cmd.Context(), name); {
+			case err == nil:
+				fmt.Fprintf(c.out, "notify/%s: the webhook has taken a test message\n", name)
+			case api.CodeOf(err) == api.CodeRejected:
+				failures = append(failures, err.Error())
+			default:
+				return err
+			}
+		}
+		return failWithAll(c, failures)
+	}
+	cmd := &cobra.Command{Use: "notify", Short: "Test the webhooks that get critical troubles", Args: cobra.ArbitraryArgs}
+	cmd.RunE = func(*cobra.Command, []string) error {
+		return usagef("notify: say what to do: ganglion notify test; ganglion status lists the declarations")
+	}
+	cmd.AddCommand(test)
+	return cmd
+}
+
+// notifyNames returns the named declaration, or all.
+func notifyNames(ctx context.Context, c *cli, named []string) (names []string, err error) {
+	if len(named) > 0 {
+		return named, checkName("notify test", named[0])
+	}
+	in, err := c.mesh().Declared(ctx, client.Selection{})
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range in.Notifies {
+		names = append(names, n.Name)
+	}
+	if len(names) == 0 {
+		return nil, errors.New(`notify test: no webhook is declared; declare notify "NAME" {...}`)
+	}
+	return names, nil
+}
+
+// printNotifies prints a line for each notify declaration, below the status of all apps.
+func printNotifies(c *cli, about api.Mesh) {
+	for _, n := range about.Notifies {
+		if n.Failure == "" {
+			fmt.Fprintf(c.errs, "Notify %s gets critical troubles: %d sent and open, %d to be sent.\n", textfile.OneLine(n.Name), n.Open, n.Unsent)
+		}
+	}
+	for _, t := range overview.NotifyTroubles(about) {
+		fmt.Fprintln(c.errs, c.colour(c.errTerm, red, textfile.OneLine(t.Text+" "+t.Why+" "+t.Advice+" "+t.Command)))
+	}
+}
