@@ -203,6 +203,21 @@ func TestAFailedRepeatLeavesTheOutcomeUnknown(t *testing.T) {
 	}
 }
 
+func TestOnlyAWriteWithAKeyIsRepeatedAfterAnUnknownOutcome(t *testing.T) {
+	m := newMesh(t, "h1", "h2")
+	m.hosts[0].does(func(w http.ResponseWriter, _ *http.Request) {
+		if m.hosts[0].got.Load() <= 2 {
+			api.WriteError(w, api.Errorf(api.CodeUnknown, "leadership was lost"))
+		}
+	})
+	if err := m.Post(t.Context(), "/v1/apply", nil, nil, nil); api.CodeOf(err) != api.CodeUnknown {
+		t.Errorf("without a key: %v", err)
+	}
+	if err := m.PostOnce(t.Context(), "/v1/apply", "k", nil, nil); err != nil || m.hosts[0].got.Load() != 3 {
+		t.Errorf("with a key, after %d requests: %v", m.hosts[0].got.Load(), err)
+	}
+}
+
 func TestAWriteLeavesAHostWithoutALeader(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.answers("h1")

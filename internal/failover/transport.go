@@ -138,6 +138,9 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.moveOn(ctx, l) && again: // nothing was changed
 			resp.Body.Close()
 			continue
+		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && again && repeatable(req) && !harmless(req): // as from a leader that shuts down
+			doubt = refusalIn(resp)
+			continue
 		case err == nil && resp.StatusCode >= 300 && doubt != nil: // the first try may be the cause
 			return nil, doubted(req, doubt, refusalIn(resp))
 		case err == nil:
@@ -164,7 +167,7 @@ func doubted(req *http.Request, doubt, err error) error {
 	if doubt == nil {
 		return err
 	}
-	return api.Errorf(api.CodeUnknown, "%s %s: the connection broke (%v), and the next try failed (%v): it may or may not have happened; look before you try again", req.Method, req.URL.Path, doubt, err)
+	return api.Errorf(api.CodeUnknown, "%s %s: one try got no clear answer (%v), and the next failed (%v): it may or may not have happened; look before you try again", req.Method, req.URL.Path, doubt, err)
 }
 
 // askFirst sends a request to the first host, and says once which host that is.
