@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"os"
-	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -52,21 +51,4 @@ func (h *hostInfo) NoLeader() error {
 		return h.router.Quorum().Refusal()
 	}
 	return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s: too few voters are reachable from %s; nothing was changed, try again (ganglion peers, ganglion hosts)", h.self.MeshName(), mesh.LeaderTimeout, h.self.Name)
-}
-
-func (h *hostInfo) NATS() api.NATS {
-	out := api.NATS{Subjects: "ganglion." + h.self.MeshName() + ".>", Embedded: len(h.cfg.NATS) == 0}
-	if !out.Embedded {
-		out.URLs, out.Note = h.cfg.describeNATS()
-	} else {
-		out.URLs = h.nats.URLs()
-		out.Note = "on this host any client may subscribe at the first address, and never publish; the others ask for a certificate of the mesh"
-		if local := h.nats.LocalURL(); local != "" && !slices.Contains(out.URLs, local) {
-			out.URLs = append([]string{local}, out.URLs...)
-		}
-	}
-	if out.URLs == nil {
-		out.URLs = []string{}
-	}
-	return out
 }

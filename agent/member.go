@@ -163,7 +163,10 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	}
 	opened.add(m.services.Close)
 	m.openAPI()
-	m.publisher, err = events.NewPublisher(events.PublisherConfig{Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.upstream()})
+	m.publisher, err = events.NewPublisher(events.PublisherConfig{
+		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.upstream(),
+		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set("events", note) },
+	})
 	if err != nil {
 		return nil, err
 	}

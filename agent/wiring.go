@@ -70,6 +70,7 @@ func (m *member) newNATS() *natsserver.Slot {
 	return natsserver.New(natsserver.Config{
 		Mesh: m.membership(), Tags: m.tags, Bind: m.cfg.Bind, Port: m.ports.NATS, ClusterPort: m.ports.NATSCluster,
 		Started: func() { m.publisher.Reconnect() }, Replica: m.replicaConfig(), Logger: m.log,
+		AliasFile: filepath.Join(m.store.path(dirEvents), "nats-aliases.json"),
 	})
 }
 

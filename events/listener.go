@@ -68,7 +68,8 @@ func NewListener(cfg ListenerConfig) (*Listener, error) {
 // Listen subscribes, calls ready, and then calls heard for each event that a filter
 // selects, one at a time. It returns nil when ctx ends. Events may repeat, with the same
 // id, for example if two filters select them. If the connection fails, Listen returns the
-// error, and events are missed until the next call.
+// error, and events are missed until the next call. Listen skips the repeats of events from
+// before the call, because an earlier process may have acted on them.
 func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), heard func(Heard)) error {
 	lk, err := l.join(ctx)
 	if err != nil {
@@ -92,6 +93,7 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 	if err := flush(ctx, lk.Conn); err != nil {
 		return ended(ctx, fmt.Errorf("subscribe: %w", err))
 	}
+	began := time.Now()
 	ready()
 	for {
 		select {
@@ -100,7 +102,7 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 		case <-lk.broken.Done():
 			return ended(ctx, context.Cause(lk.broken))
 		case m := <-messages:
-			if h, ok := l.read(m); ok {
+			if h, ok := l.read(m); ok && (m.Header.Get(headerRepeat) == "" || h.Age < time.Since(began)) {
 				heard(h)
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +18,9 @@ import (
 // clock of its host. Listeners use it to recognize late events.
 const headerAge = "Ganglion-Age-Ms"
 
+// headerRepeat marks an event that subscribers may have got before.
+const headerRepeat = "Ganglion-Repeat"
+
 // confirmTimeout is how long a server may take to confirm one batch. The batches of
 // a slow link are small, so only a link or a server without any progress needs longer.
 const confirmTimeout = 30 * time.Second
@@ -29,6 +31,12 @@ type PublisherConfig struct {
 	Mesh     string // name of the mesh, the second token of every subject
 
 	Upstream
+	// Embedded is set if the servers are the mesh's own. The publisher then asks them for
+	// receipts, and sends events again that a broken route has kept from one of them.
+	Embedded bool
+	// Trouble is called with the cause and the remedy when a server of the user takes no events
+	// or refuses some, and with "" when that is over. It must not block; nil means none.
+	Trouble func(note string)
 
 	// Settle is how long a new connection waits before it publishes, so that routes and
 	// subscribers can recover from the same outage first. 0 means 5 s, negative none.
@@ -37,8 +45,8 @@ type PublisherConfig struct {
 	// this time before the last confirmation. A dying server may confirm events without
 	// forwarding them. 0 means 2 s, negative none.
 	Overlap time.Duration
-	// RetryMax bounds the jittered, doubling wait between attempts to connect.
-	// 0 means 30 s.
+	// RetryMax bounds the jittered, doubling wait between attempts to connect. Refused events
+	// are tried again at this interval. 0 means 30 s.
 	RetryMax time.Duration
 
 	Logger *slog.Logger // nil discards
@@ -75,8 +83,10 @@ func orDefault(d *time.Duration, def time.Duration) {
 // so that a published seq is never reused.
 type Publisher struct {
 	cfg       PublisherConfig
-	cursor    *cursor // owned by Run, as trail is
+	cursor    *cursor // owned by Run, as the next three are
 	trail     trail
+	ledger    *ledger
+	unsaved   bool // the cursor on disk must not move before the ledger is saved
 	confirmed atomic.Uint64
 	connected atomic.Bool
 	retarget  atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
@@ -95,7 +105,8 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 		return nil, err
 	}
 	p := &Publisher{cfg: cfg, cursor: openCursor(cfg.Recorder.dir), trail: trail{span: cfg.Overlap}}
-	p.confirmed.Store(p.cursor.seq)
+	p.ledger, p.unsaved = openLedger(cfg.Recorder.dir, p.cursor.seq, cfg.Logger), true
+	p.showConfirmed()
 	return p, nil
 }
 
@@ -116,6 +127,9 @@ func (p *Publisher) Run(ctx context.Context) error {
 		err := p.session(round)
 		if time.Since(began) > p.cfg.RetryMax || errors.Is(err, errRetarget) {
 			attempt, lastErr = 0, "" // it had worked: any trouble now is a new one
+		}
+		if attempt >= quietAttempts && round.Err() == nil {
+			p.trouble(connectNote(err))
 		}
 		if errors.Is(err, errNoServer) && quiet > 0 {
 			quiet--
@@ -149,9 +163,8 @@ func (p *Publisher) backoff(attempt int) time.Duration {
 func (p *Publisher) session(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	nc, err := p.cfg.connect(ctx, cancel, p.cfg.Recorder.host, func(err error) {
-		p.cfg.Logger.Warn("events: NATS refuses an event", "err", err)
-	})
+	refused := &refusals{}
+	nc, err := p.cfg.connect(ctx, cancel, p.cfg.Recorder.host, refused.add)
 	if err != nil {
 		return err
 	}
@@ -168,105 +181,78 @@ func (p *Publisher) session(ctx context.Context) error {
 	if err := flush(ctx, nc); err != nil {
 		return errors.Join(err, context.Cause(ctx))
 	}
-	speed, next := newPace(time.Since(began)), p.resume()
-	for ctx.Err() == nil {
-		last, err := p.send(ctx, nc, &speed, next)
-		if err != nil {
-			return errors.Join(err, context.Cause(ctx))
-		}
-		if last >= next {
-			next = last + 1
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-p.cfg.Recorder.synced.above(next - 1):
-		}
+	s := &sender{Publisher: p, nc: nc, refused: refused, speed: newPace(time.Since(began)), next: p.resume()}
+	defer p.saveLedger()
+	if len(p.ledger.Held) > 0 {
+		s.retrier.due.within(0)
+	} else {
+		p.trouble("")
 	}
-	return context.Cause(ctx)
+	if p.cfg.Embedded {
+		err = s.followReceipts(ctx)
+	}
+	if err == nil {
+		err = s.run(ctx)
+	}
+	return errors.Join(err, context.Cause(ctx))
 }
 
-// send publishes one batch from next on, waits until the server has confirmed it,
-// and rests. It returns the last seq it dealt with; next-1 if there was nothing.
-func (p *Publisher) send(ctx context.Context, nc *nats.Conn, speed *pace, next uint64) (uint64, error) {
-	began := time.Now()
-	last, bytes, err := p.batch(nc, next, speed.size)
-	if err != nil || last < next {
-		return last, err
-	}
-	if err := flush(ctx, nc); err != nil {
-		return last, fmt.Errorf("confirm published events: %w", err)
-	}
-	p.confirm(next, last)
-	pause.For(ctx, speed.confirmed(bytes, time.Since(began)))
-	return last, nil
-}
-
-// batch publishes fsynced events from next on, without waiting, until the batch has size
-// bytes. It returns the last seq it dealt with (next-1 if none) and the size of the batch.
-func (p *Publisher) batch(nc *nats.Conn, next uint64, size int) (last uint64, bytes int, err error) {
-	last = next - 1
-	onDisk := p.cfg.Recorder.synced.level()
-	if onDisk < next {
-		return last, 0, nil
-	}
-	count := 0
-	var failed error
-	err = p.cfg.Recorder.ring.read(next, func(r record) bool {
-		if r.seq > onDisk {
-			return false
-		}
-		if failed = p.publish(nc, r); failed != nil {
-			return false
-		}
-		if r.seq > last+1 && count == 0 {
-			p.cfg.Logger.Warn("events: some were evicted or damaged before they could be published", "from", next, "to", r.seq-1)
-		}
-		last, bytes, count = r.seq, bytes+r.size, count+1
-		return bytes < size
-	})
-	if err = errors.Join(failed, err); err != nil {
-		return last, bytes, fmt.Errorf("publish events: %w", err)
-	}
-	if count == 0 {
-		last = onDisk // all of it is damaged or gone
-	}
-	return last, bytes, nil
-}
-
-// publish hands one record to the connection. A record that can never be published is
-// logged and skipped, so that it does not block later ones.
-func (p *Publisher) publish(nc *nats.Conn, r record) error {
-	e, err := Parse(r.payload)
-	if err != nil {
-		p.cfg.Logger.Warn("events: a record is not a valid event; it is not published", "seq", r.seq, "err", err)
-		return nil
-	}
-	msg := &nats.Msg{Subject: NATSSubject(p.cfg.Mesh, e), Data: r.payload}
-	if nc.HeadersSupported() {
-		age := max(time.Since(e.Time), 0) // by the clock that stamped the event
-		msg.Header = nats.Header{"Content-Type": {ContentType}, nats.MsgIdHdr: {e.ID}, headerAge: {strconv.FormatInt(age.Milliseconds(), 10)}}
-	}
-	err = nc.PublishMsg(msg)
-	if errors.Is(err, nats.ErrMaxPayload) || errors.Is(err, nats.ErrBadSubject) {
-		p.cfg.Logger.Warn("events: the server cannot take an event; it is not published", "seq", r.seq, "err", err)
-		return nil
-	}
-	return err
-}
-
-// confirm notes that a server has confirmed the events from first to seq.
+// confirm notes that the events from first to seq were taken by a server, or are held.
 func (p *Publisher) confirm(first, seq uint64) {
 	p.trail.confirmed(first, time.Now())
-	if seq <= p.cursor.seq {
-		return // sent again after a reconnection
+	defer p.showConfirmed()
+	if p.unsaved {
+		p.saveLedger()
 	}
-	err := p.cursor.set(seq)
+	switch {
+	case seq <= p.cursor.seq: // sent again after a reconnection
+	case p.unsaved:
+		p.cursor.seq = seq
+	default:
+		p.saved(p.cursor.set(seq))
+	}
+}
+
+// showConfirmed sets the value of Confirmed.
+func (p *Publisher) showConfirmed() {
+	seq := p.cursor.seq
+	for _, held := range p.ledger.Held {
+		seq = min(seq, held-1)
+	}
+	p.confirmed.Store(seq)
+}
+
+func (p *Publisher) saveLedger() {
+	if !p.cfg.Embedded { // nothing is owed to servers of the mesh that may come later
+		p.ledger.Floor = p.cursor.seq
+	}
+	err := p.ledger.save()
+	p.unsaved = p.unsaved && err != nil
+	p.saved(err)
+}
+
+// saved logs the first of a series of failed writes.
+func (p *Publisher) saved(err error) {
 	if err != nil && !p.cursor.failing {
 		p.cfg.Logger.Warn("events: cannot save the publish cursor; a restart will publish some events again", "err", err)
 	}
 	p.cursor.failing = err != nil
-	p.confirmed.Store(seq)
+}
+
+// trouble reports on the servers of the user. Those of the mesh fail with their hosts or ports,
+// which have troubles of their own.
+func (p *Publisher) trouble(note string) {
+	if p.cfg.Trouble != nil && !p.cfg.Embedded {
+		p.cfg.Trouble(note)
+	}
+}
+
+// connectNote words a failed connection for Trouble. The error itself differs at each attempt.
+func connectNote(err error) string {
+	if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
+		return "NATS refuses the agent's credentials, so events stay unsent: correct nats or nats_creds in the agent's configuration"
+	}
+	return "no NATS server takes a connection, so events stay unsent: check the servers that nats names in the agent's configuration; the agent's log has the cause"
 }
 
 // flush returns nil once the server has taken all that was sent to it.

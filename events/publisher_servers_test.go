@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,15 +82,19 @@ func TestExternalNATS(t *testing.T) {
 	r := open(t, t.TempDir())
 	running(t, r.Run)
 	var out logs
-	p := publisherFor(t, r, func(c *PublisherConfig) { to(url)(c); c.Logger = out.logger() })
+	var note atomic.Value
+	p := publisherFor(t, r, func(c *PublisherConfig) {
+		to(url)(c)
+		c.Logger, c.Trouble = out.logger(), func(text string) { note.Store(text) }
+	})
 	running(t, p.Run)
 	mustAppend(t, r, New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("x", 8000)})) // above its limit
 	want := mustAppend(t, r, started(1))
 	if e, err := Parse(receive(t, heard).Data); err != nil || e.ID != want.ID {
 		t.Errorf("heard %+v, %v", e, err)
 	}
-	waittest.Until(t, "both are dealt with", func() bool { return p.Confirmed() == 2 })
-	if !out.has("cannot take an event") || out.has("secret") {
+	waittest.Until(t, "the large one is a trouble", func() bool { return strings.Contains(fmt.Sprint(note.Load()), "max_payload") })
+	if p.Confirmed() != 0 || !out.has("refuses an event") || out.has("secret") {
 		t.Errorf("log: %s", out.b.String())
 	}
 }
@@ -178,12 +183,13 @@ func TestSilentResolverDoesNotHoldUpShutdown(t *testing.T) {
 	}
 }
 
-// An event that the server refuses does not block later events.
+// An event that a server of the mesh refuses does not block later events.
 func TestRefusedEventsDoNotBlock(t *testing.T) {
 	ca := newTestCA(t)
 	cfg := serverConfig(t, ca, "h1")
 	cfg.Voter = func(string, net.Addr) bool { return false }
 	s, _ := startServer(t, cfg)
+	giveReceipts(t, s, 1)
 	heard := collect(t, s.ClientURL())
 	r := open(t, t.TempDir())
 	running(t, r.Run)
@@ -191,7 +197,7 @@ func TestRefusedEventsDoNotBlock(t *testing.T) {
 	_, clientTLS := ca.tls(t, "h1")
 	p := publisherFor(t, r, func(c *PublisherConfig) {
 		to(s.ClientURL())(c)
-		c.TLS, c.Logger = clientTLS, out.logger()
+		c.TLS, c.Logger, c.Embedded = clientTLS, out.logger(), true
 	})
 	running(t, p.Run)
 	mustAppend(t, r, New(RolloutSubject("web"), RolloutDone{}))

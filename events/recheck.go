@@ -13,7 +13,7 @@ import (
 
 // Recheck asks Authorize again about every connection, and closes those of hosts that
 // it no longer names: clients, and routes whichever side opened them. Call it when a
-// host has been removed from the mesh.
+// host has been removed from the mesh, or the rights of an operator have changed.
 func (s *Server) Recheck() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,6 +54,8 @@ func (s *Server) reload(change func(*server.Options)) error {
 type routePeers struct {
 	mu   sync.Mutex
 	seen map[string]tls.ConnectionState // by the hash of the certificate's public key, as nats-server pins it
+
+	handshakes signal // counts the calls of add
 }
 
 // add notes a verified connection with another server.
@@ -65,6 +67,7 @@ func (p *routePeers) add(cs tls.ConnectionState) {
 		p.seen = map[string]tls.ConnectionState{}
 	}
 	p.seen[hex.EncodeToString(sum[:])] = cs
+	p.handshakes.raise(p.handshakes.level() + 1)
 }
 
 // authorized returns the keys of the servers that are still hosts of the mesh, and

@@ -53,6 +53,11 @@ type ServerConfig struct {
 	// Only such a host may open routes and publish a leader's events (rollouts, intents,
 	// other hosts). Nil allows every authorized host.
 	Voter func(host string, from net.Addr) bool
+	// Operator returns the scope of a verified connection that Authorize has refused, if it is
+	// an operator's. Nil admits no operators.
+	Operator func(tls.ConnectionState) (scope Scope, ok bool)
+	// ClientPortTLS replaces TLS at the client port; it must verify client certificates too.
+	ClientPortTLS *tls.Config
 
 	// Replica turns JetStream on for the mesh's stream. Nil means core NATS only.
 	Replica *ReplicaConfig

@@ -11,7 +11,7 @@ import (
 //
 //   - in-process: this host's own publisher, with a voter's rights, because it
 //     could publish anything through its own server anyway;
-//   - TLS: the host of its certificate, which the handshake has verified;
+//   - TLS: the host or the operator of its certificate, which the handshake has verified;
 //   - plain text from this host, by loopback or the one address that the server is
 //     bound to: anonymous, may subscribe, never publish;
 //   - anything else is refused.
@@ -31,7 +31,7 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 	if state := c.GetTLSConnectionState(); state != nil {
 		host, ok := a.cfg.hostOf(state)
 		if !ok {
-			return false
+			return a.checkOperator(c, state)
 		}
 		c.RegisterUser(a.hostUser(host, a.cfg.Voter(host, c.RemoteAddress())))
 		return true
@@ -40,22 +40,32 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 	case addr == nil:
 		return false
 	case addr.Network() == "pipe": // net.Pipe: only this process can connect that way
-		c.RegisterUser(a.hostUser(a.cfg.Name, true))
+		own := a.hostUser(a.cfg.Name, true)
+		own.Permissions.Publish.Allow = append(own.Permissions.Publish.Allow, receiptRoot+">")
+		own.Permissions.Subscribe.Allow = append(own.Permissions.Subscribe.Allow, receiptRoot+">")
+		c.RegisterUser(own)
 		return true
 	default:
 		tcp, ok := addr.(*net.TCPAddr)
 		if !ok || !tcp.IP.IsLoopback() && !tcp.IP.Equal(net.ParseIP(a.cfg.Host)) {
 			return false
 		}
-		c.RegisterUser(&server.User{Permissions: a.cfg.allowConsumers(rights([]string{}))})
+		c.RegisterUser(&server.User{Permissions: a.readerRights()})
 		return true
 	}
+}
+
+// readerRights are those of a program on a host, and of an operator of the whole mesh.
+func (a *clientAuth) readerRights() *server.Permissions {
+	return a.cfg.allowConsumers(rights([]string{}))
 }
 
 func (a *clientAuth) hostUser(host string, voter bool) *server.User {
 	// No Username: at a reload of routes nats-server would look for it among
 	// the configured users, of which there are none, and drop the client.
-	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowFeeding(rights(publishRights(a.cfg.Mesh, host, voter)), host))}
+	p := rights(append(publishRights(a.cfg.Mesh, host, voter), subjectAsk+host))
+	p.Subscribe.Allow = append(p.Subscribe.Allow, subjectReceipt+host, subjectRoutes+"*")
+	return &server.User{Permissions: a.cfg.allowConsumers(a.cfg.allowFeeding(p, host))}
 }
 
 // rights allows subscribing to all events, and publishing only on the given subjects. An
@@ -80,7 +90,7 @@ func publishRights(mesh, host string, voter bool) []string {
 	}
 	if voter {
 		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"intent.*.*", p+"mesh.*.*")
-		for _, what := range []string{"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "removed", "maintenance", "maintenance_failed"} {
+		for _, what := range []string{"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed", "maintenance", "maintenance_failed"} {
 			allow = append(allow, p+"host.*."+what)
 		}
 	}

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -35,7 +36,7 @@ func (s *Server) options() (*server.Options, error) {
 		CustomClientAuthentication: &clientAuth{cfg: c, keeper: s.keeper},
 	}
 	if c.TLS != nil {
-		o.TLSConfig = c.TLS.Clone()
+		o.TLSConfig = cmp.Or(c.ClientPortTLS, c.TLS).Clone()
 		o.AllowNonTLS = true // for loopback; clientAuth refuses everyone else
 	}
 	if c.ClusterPort != 0 {

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs what the tests use and a bare machine lacks: namespaces, firewalls,
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
-# registry, what users sign packages with, restic, an S3 server and an ACME authority; with the argument
+# registry, what users sign packages with, restic, an S3 server, an ACME authority and the nats tool; with the argument
 # "bench" also the supervisors, the container runtime, rsync and the proxies, which benchmarks are
 # set beside; with "qemu" also the emulator; with "docker" also dockerd.
 # Does nothing where it may not, or where everything is there; the tests
@@ -32,6 +32,12 @@ pebble=$(dirname "$minio")/pebble
 if [ $# = 0 ] && [ ! -x "$pebble/pebble" ]; then
 	GOBIN=$pebble go install github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 ||
 		echo "test-deps: could not install pebble; the tests that need it will skip" >&2
+fi
+# The stock client of integration/subscribers. Neither Debian 12 nor conda-forge has it.
+nats=$(dirname "$minio")/nats
+if [ $# = 0 ] && [ ! -x "$nats/nats" ]; then
+	GOBIN=$nats go install github.com/nats-io/natscli/nats@v0.5.0 ||
+		echo "test-deps: could not install the nats tool; the tests that need it will skip" >&2
 fi
 missing=
 for pair in $want; do

@@ -368,10 +368,25 @@ type Why struct {
 // NATS describes how a NATS client connects.
 type NATS struct {
 	URLs     []string `json:"urls"`
-	Subjects string   `json:"subjects"` // the pattern to subscribe to
+	Subjects string   `json:"subjects"` // the first of Patterns
 	Embedded bool     `json:"embedded"`
 	Note     string   `json:"note,omitempty"`
+
+	Patterns []string   `json:"patterns,omitempty"` // all that the caller's rights cover
+	Access   NATSAccess `json:"access,omitempty"`   // to the mesh's own servers
+	// The agent's files for the user's own servers; only for a caller on its host.
+	CAFile    string `json:"ca_file,omitempty"`
+	CredsFile string `json:"creds_file,omitempty"`
 }
+
+// NATSAccess says how the caller gets into the mesh's own NATS servers.
+type NATSAccess string
+
+// The kinds of access.
+const (
+	NATSOpen          NATSAccess = "open"        // at the first URL, without credentials
+	NATSByCertificate NATSAccess = "certificate" // at each URL, with the certificate of the call
+)
 
 // Version is the answer of GET /v1/version.
 type Version struct {

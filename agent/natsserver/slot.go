@@ -32,6 +32,7 @@ type Config struct {
 	Bind        string
 	Port        int // for clients
 	ClusterPort int
+	AliasFile   string         // keeps the addresses by which operators have reached this host
 	Started     func()         // called when this host's server has become ready
 	Replica     *ReplicaConfig // nil: no JetStream
 	Logger      *slog.Logger
@@ -55,7 +56,9 @@ type Slot struct {
 	replica *replica   // nil: no JetStream
 	serving sync.Mutex // held while a server may use the replica's directory
 
-	removals chan struct{} // cap 1: hosts were removed from the mesh
+	removals chan struct{} // cap 1: hosts were removed from the mesh, or rights of operators have ended
+
+	operators operators
 
 	mu     sync.Mutex
 	voted  map[string]time.Time     // when a host was last seen in the quorum
@@ -69,6 +72,7 @@ func New(cfg Config) *Slot {
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
 		log: cfg.Logger, cfg: cfg, replica: newReplica(cfg.Replica),
 		removals: make(chan struct{}, 1), voted: map[string]time.Time{}, passed: map[*memberConn]struct{}{},
+		operators: operators{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
 	}
 }
 
@@ -166,6 +170,7 @@ func (n *Slot) serve(ctx context.Context) error {
 		return err
 	case <-srv.Ready():
 	}
+	defer n.serveClients(ctx, srv)()
 	n.cur.Store(srv)
 	n.cfg.Started()
 	n.cfg.Tags.Set(mesh.TagNATS, strconv.Itoa(n.cfg.Port))
@@ -238,6 +243,7 @@ func (n *Slot) config() events.ServerConfig {
 		Advertise: net.JoinHostPort(n.self.IP(), strconv.Itoa(n.cfg.ClusterPort)),
 		Routes:    n.routes(), TLS: n.self.Identity.PeerTLS(), RouteTLS: n.self.Identity.ClientTLS(),
 		Authorize: n.roster.AuthorizeHost, Voter: n.MayLead,
+		Operator: n.admitOperator, ClientPortTLS: n.clientPortTLS(),
 		Logger: n.log.With(slog.String("part", "nats")),
 	}
 }

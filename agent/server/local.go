@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -55,7 +57,13 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 }
 
 // getNATS answers how a NATS client connects.
-func (s *localAPI) getNATS(*http.Request, []byte) (any, error) { return s.host.NATS(), nil }
+func (s *localAPI) getNATS(r *http.Request, _ []byte) (any, error) {
+	dialled := ""
+	if r.TLS != nil {
+		dialled = cmp.Or((&url.URL{Host: r.Host}).Hostname(), s.self.IP())
+	}
+	return s.host.NATS(rightsOf(r), dialled), nil
+}
 
 // getTargets answers with the target list for Prometheus.
 func (s *localAPI) getTargets(*http.Request, []byte) (any, error) { return s.targets(), nil }

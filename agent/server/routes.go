@@ -138,7 +138,7 @@ func (s *Server) routeHost(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/init", asMember, to.here(local.refuseMesh))
 	s.mux.HandleFunc("POST /v1/join", asMember, to.here(local.refuseMesh))
 	s.mux.HandleFunc("GET /v1/version", readAny, to.here(local.getVersion))
-	s.mux.HandleFunc("GET /v1/nats", readMesh, to.here(local.getNATS))
+	s.mux.HandleFunc("GET /v1/nats", readAny, to.here(local.getNATS))
 	s.mux.HandleFunc("POST /v1/leave", atSocket, to.here(local.postLeave))
 	s.mux.HandleFunc("GET /v1/local/status", readAny, to.here(local.getLocalStatus))
 	s.mux.HandleFunc("GET /v1/local/hosts", readAny, to.here(local.getLocalHosts))

@@ -85,7 +85,8 @@ type Config struct {
 // Host is the agent that the server belongs to.
 type Host interface {
 	Version() api.Version
-	NATS() api.NATS
+	// NATS describes NATS to a caller who has dialled a name or address; "" is the local socket.
+	NATS(has topology.Rights, dialled string) api.NATS
 	// Reach returns the ports of other hosts that this host cannot reach.
 	Reach() reach.Result
 	// NoLeader returns the error for a request that found no leader, with the likely cause.

@@ -119,7 +119,7 @@ var house = map[string]room{
 	"agent/metrics":                 {may: []string{"agent/api", "agent/names", "consensus/topology", "dashboard/overview", "events", "gossip", "intent", "internal/clip"}, why: "turns plain values into metrics: it can change nothing and ask nobody"},
 	"agent/samples":                 {may: []string{"agent/api", "agent/copies", "consensus/topology", "intent", "internal/clip"}, why: "measures what live programs read; it imports no role and knows no program"},
 	"agent/trials":                  {may: []string{"agent/api", "agent/names"}, why: "counts the requests to versions on trial; knows no ingress and no leader"},
-	"agent/natsserver":              {may: []string{"agent/mesh", "events", "gossip", "trust", "internal/"}, why: "only events depend on the embedded NATS server"},
+	"agent/natsserver":              {may: []string{"agent/mesh", "consensus/topology", "events", "gossip", "trust", "internal/"}, why: "only events depend on the embedded NATS server"},
 	"agent/names":                   {may: []string{"consensus/topology", "intent"}, pure: true, why: "the names table and what a host makes of it: stepped in virtual time"},
 	"agent/services":                {may: []string{"agent/api", "agent/copies", "agent/mesh", "agent/names", "agent/services/", "consensus/topology", "gossip", "intent", "workload", "workload/netns", "internal/"}, why: "a role: it imports neither leader nor server"},
 	"agent/services/kernel":         {may: []string{"agent/names", "agent/services/rtnl", "consensus/topology", "intent", "internal/durable", "internal/notify", "workload/netns"}, why: "writes a view into nftables; knows no agent"},

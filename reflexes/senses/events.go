@@ -34,8 +34,8 @@ const (
 	// eventFresh is the greatest age of an event. Events that a disconnected host delivers
 	// later must not trigger actions.
 	eventFresh = time.Minute
-	// heardKept is how many event IDs are remembered. A publisher repeats at most 1,024
-	// after it reconnects.
+	// heardKept is how many event IDs are remembered. A publisher repeats events after it
+	// reconnects and after a cut; only those younger than eventFresh need to be known.
 	heardKept = 4096
 )
 

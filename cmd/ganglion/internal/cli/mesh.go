@@ -326,39 +326,3 @@ func peersCommand(c *cli) *cobra.Command {
 	})
 	return cmd
 }
-
-func natsCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "nats", Short: "Print the NATS URLs and subjects of the events", Args: args(cobra.NoArgs)}
-	f := formatFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		n, err := c.mesh().NATS(cmd.Context())
-		if err != nil {
-			return err
-		}
-		for i, u := range n.URLs {
-			n.URLs[i] = api.PublicURL(u) // agents of the first release include passwords
-		}
-		seen := map[string]bool{}
-		n.URLs = slices.DeleteFunc(n.URLs, func(u string) bool {
-			again := seen[u]
-			seen[u] = true
-			return again
-		})
-		if f.json() {
-			return c.printJSON(n)
-		}
-		for _, u := range n.URLs {
-			fmt.Fprintln(c.out, u)
-		}
-		for _, note := range []string{"subscribe to " + n.Subjects, n.Note} {
-			if note != "" {
-				fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, note))
-			}
-		}
-		if len(n.URLs) == 0 {
-			return fmt.Errorf("list NATS servers: none is known to this agent at the moment; events stay on the hosts (ganglion events) and are published when one is")
-		}
-		return nil
-	}
-	return cmd
-}

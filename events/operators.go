@@ -1,0 +1,53 @@
+package events
+
+import (
+	"crypto/tls"
+
+	"github.com/nats-io/nats-server/v2/server"
+)
+
+// Scope is the part of the events that an operator may read. The zero value covers nothing.
+type Scope struct {
+	Whole bool     // the whole mesh
+	Apps  []string // or these apps
+}
+
+// Patterns returns the NATS subjects of the scope. The subjects of reflexes name no app, so they
+// belong to the whole mesh.
+func (s Scope) Patterns(mesh string) []string {
+	root := subjectRoot + "." + mesh + "."
+	if s.Whole {
+		return []string{root + ">"}
+	}
+	var patterns []string
+	for _, app := range s.Apps {
+		if isName(app) {
+			patterns = append(patterns, root+"app."+app+".>", root+"rollout."+app+".>", root+"intent."+app+".>")
+		}
+	}
+	return patterns
+}
+
+// checkOperator admits the holder of a certificate that names no host, if it is an operator.
+func (a *clientAuth) checkOperator(c server.ClientAuthentication, state *tls.ConnectionState) bool {
+	if a.cfg.Operator == nil || len(state.PeerCertificates) == 0 {
+		return false
+	}
+	scope, ok := a.cfg.Operator(*state)
+	if ok {
+		c.RegisterUser(&server.User{Permissions: a.operatorRights(scope)})
+	}
+	return ok
+}
+
+// operatorRights lets an operator subscribe within a scope, and publish no event.
+func (a *clientAuth) operatorRights(s Scope) *server.Permissions {
+	if s.Whole {
+		return a.readerRights()
+	}
+	subscribe := &server.SubjectPermission{Allow: s.Patterns(a.cfg.Mesh)}
+	if len(subscribe.Allow) == 0 { // to nats-server, an empty list allows all, so it gets a subject without events
+		subscribe.Allow = []string{subjectRoot + "." + a.cfg.Mesh}
+	}
+	return &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{}}, Subscribe: subscribe}
+}

@@ -1,0 +1,60 @@
+package trust
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+)
+
+// StockTLS returns the configuration of a listener for hosts and operators, whose stock clients
+// compare the server's certificate with the address that they have dialled. Each handshake gets
+// this host's certificate anew, valid for the name that the client asks for, the address of the
+// connection, and more. Its key and identity are the same, so hosts verify it as any other.
+//
+// Where authority returns none, the host's own certificate is used.
+func (i *Identity) StockTLS(authority func() Authority, more func() []net.IP) *tls.Config {
+	c := i.ServerTLS()
+	c.ClientAuth = tls.RequireAnyClientCert
+	c.VerifyConnection = func(cs tls.ConnectionState) error {
+		return i.trust.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.callers(ALPNH2), i.Now())
+	}
+	c.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		own, ips := &i.current().chain, more()
+		if at, ok := hello.Conn.LocalAddr().(*net.TCPAddr); ok {
+			ips = append(slices.Clone(ips), at.IP)
+		}
+		if named, err := authority().alsoFor(own, hello.ServerName, ips); err == nil {
+			return named, nil
+		}
+		return own, nil
+	}
+	return c
+}
+
+// alsoFor returns a server certificate like own that is also valid for a name, if any, and for ips.
+func (a Authority) alsoFor(own *tls.Certificate, name string, ips []net.IP) (*tls.Certificate, error) {
+	ca, key, err := a.parse()
+	if err != nil {
+		return nil, err
+	}
+	leaf := own.Leaf
+	tmpl, err := template(leaf.NotBefore, leaf.Subject.CommonName)
+	if err != nil {
+		return nil, err
+	}
+	tmpl.NotBefore, tmpl.NotAfter = leaf.NotBefore, leaf.NotAfter
+	tmpl.URIs, tmpl.DNSNames, tmpl.IPAddresses = leaf.URIs, leaf.DNSNames, ips
+	tmpl.KeyUsage, tmpl.ExtKeyUsage = x509.KeyUsageDigitalSignature, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
+	if name != "" && len(name) <= 253 && !strings.Contains(name, "*") {
+		tmpl.DNSNames = append(slices.Clone(leaf.DNSNames), name)
+	}
+	der, err := x509.CreateCertificate(rand.Reader, tmpl, ca, leaf.PublicKey, key)
+	if err != nil {
+		return nil, fmt.Errorf("sign certificate for %.80q: %w", name, err)
+	}
+	return &tls.Certificate{Certificate: [][]byte{der, ca.Raw}, PrivateKey: own.PrivateKey}, nil
+}
