@@ -181,6 +181,9 @@ func (c *copied) joinKey(name string) (joinKey, error) {
 }
 
 func (c *copied) token(ctx context.Context) (string, error) {
+	if c.id.Peer().Role == trust.RoleWorker {
+		return "", api.Errorf(api.CodeDenied, "join: a worker cannot make a token; run ganglion leave, set another name, then ganglion join SEED --token T")
+	}
 	err := error(api.Errorf(api.CodeNoLeader, "join: no other host of the mesh is known; run ganglion leave, then ganglion join SEED --token T"))
 	for _, addr := range c.Peers {
 		var t api.Token

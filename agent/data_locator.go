@@ -33,7 +33,7 @@ func (l *dataLocator) mirrorHome(o topology.MirrorOrder) (*http.Client, string, 
 func (l *dataLocator) bulk(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
-			return l.links.BulkHTTP(), "https://" + addr + path, nil
+			return &http.Client{Transport: l.links.BulkTo(h)}, "https://" + addr + path, nil
 		}
 	}
 	return nil, "", fmt.Errorf("host %s does not answer", host)

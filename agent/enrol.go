@@ -72,7 +72,7 @@ func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token 
 	if err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
-	if t.Role != trust.RoleAgent {
+	if t.Role != trust.RoleAgent && t.Role != trust.RoleWorker {
 		return nil, nil, api.Errorf(api.CodeInvalid, "join mesh: token %s is for an operator and admits no host; use it with ganglion login", t.ID)
 	}
 	hostID, err := mesh.CSRID(key.CSR)

@@ -14,14 +14,17 @@ import (
 
 // openFreeze loads the freeze state, before any part can act.
 func (m *member) openFreeze() (err error) {
-	watch := m.watchAsk
+	watch, ask := m.watchAsk, m.store.path(askFreeze)
+	if m.self.Worker() { // no other host takes its freeze, so no thaw would end it
+		ask = ""
+	}
 	if m.cfg.Seams.NoWatch {
 		watch = nil
 	}
 	path := m.store.path(fileFreeze)
 	const then = "the other hosts send the freeze again; if there are none, run ganglion freeze again"
 	m.freeze, err = freeze.New(freeze.Config{
-		Identity: m.self.Identity, File: m.store.path(askFreeze), Watch: watch, Logger: m.log,
+		Identity: m.self.Identity, File: ask, Watch: watch, Logger: m.log,
 		Load: func() (records [][]byte, err error) {
 			err = durable.ReadOrSetAside(path, fileFormat, &records, m.log, then)
 			return records, err

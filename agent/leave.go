@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -88,6 +89,12 @@ func (c *decommission) isLastHost(ctx context.Context) (bool, error) {
 	err := c.links.Client(c.self.Addr()).Get(ctx, "/v1/hosts", nil, &hosts)
 	if err == nil && len(hosts) == 0 {
 		err = api.Errorf(api.CodeRejected, "leave: mesh %s is still being founded; try again in a moment", c.self.MeshName())
+	}
+	if c.self.Worker() { // it sees only itself
+		return false, err
+	}
+	if len(hosts) > 1 && !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name != c.self.Name && !h.Worker }) {
+		err = api.Errorf(api.CodeRejected, "leave: all other hosts are workers, which cannot lead; remove them, or add a host with ganglion token create")
 	}
 	return len(hosts) == 1, err
 }

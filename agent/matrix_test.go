@@ -40,6 +40,7 @@ type column struct {
 	name  string
 	id    *trust.Identity // nil: no certificate
 	token string          // id of an operator's token
+	about string          // the host that its requests are about, if not h2
 	voter *host           // the caller, if it is a Raft server
 }
 
@@ -71,6 +72,7 @@ func TestAccessIsAsPublished(t *testing.T) {
 	h1 := hosts[0]
 	revoked := h1.login(t, operatorToken("eve", topology.CanWrite))
 	ended := revokeDuringStreams(t, hosts, revoked)
+	worker := h1.addWorker(t, "w1", 3).agent.member.Load().self.Identity
 	otherID := mesh.NewID()
 	other, err := trust.NewAuthority(otherID, "test")
 	if err != nil {
@@ -89,6 +91,8 @@ func TestAccessIsAsPublished(t *testing.T) {
 		{name: "host", id: hosts[1].agent.member.Load().self.Identity},
 		{name: "other host", id: hosts[2].agent.member.Load().self.Identity},
 		{name: "voter", id: h1.agent.member.Load().self.Identity, voter: h1},
+		{name: "worker", id: worker, about: "w1"},
+		{name: "other worker", id: worker},
 		holder("read", topology.CanRead),
 		holder("write", topology.CanWrite),
 		holder("read the app", topology.CanRead, "none"),
@@ -158,7 +162,10 @@ func routeTable(t *testing.T, hosts []*host, columns []column, ended map[string]
 	join := aJoin(t, h1)
 	outcomes := measure(len(all), len(columns), func(row, i int) bool {
 		route, c := all[row].Pattern, columns[i]
-		method, path, body := harmless(t, route, join, cmp.Or(c.token, columns[5].token))
+		method, path, body := harmless(t, route, join, cmp.Or(c.token, columns[7].token))
+		if c.about != "" {
+			path, body = aboutWorker(t, route, path, body, c.about)
+		}
 		served := isServed(leader[i].call(t, method, path, body))
 		if c.token != "" && isServed(nonVoter[i].call(t, method, path, body)) != served {
 			t.Errorf("%s as %s: the leader serves it: %v; a host that is no voter differs", route, c.name, served)
@@ -203,6 +210,21 @@ func harmless(t *testing.T, route string, join trust.JoinRequest, token string) 
 	}
 	t.Errorf("%s has no request in endpoints", route)
 	return method, path, nil
+}
+
+// aboutWorker turns a request of harmless into one about a worker.
+func aboutWorker(t *testing.T, route, path string, body any, name string) (string, any) {
+	switch route {
+	case "POST /v1/hosts/{host}/drain", "POST /v1/hosts/{host}/undrain", "POST /v1/hosts/{host}/remove":
+		return strings.Replace(strings.Fields(route)[1], "{host}", name, 1), "not valid"
+	case "GET /v1/status":
+		return "/v1/status?app=none", nil
+	}
+	text, err := json.Marshal(body)
+	if err != nil {
+		t.Error(err)
+	}
+	return strings.ReplaceAll(path, "h2", name), json.RawMessage(strings.ReplaceAll(string(text), `"h2"`, `"`+name+`"`))
 }
 
 // revokeDuringStreams opens every kind of stream at the leader and at a host that is no voter,

@@ -266,7 +266,7 @@ func (m *member) run(ctx context.Context) error {
 	}
 	if !m.cfg.Seams.NoNATS {
 		parts = append(parts, service{"publisher", m.publisher.Run})
-		if len(m.cfg.NATS) == 0 {
+		if len(m.cfg.NATS) == 0 && !m.self.Worker() {
 			parts = append(parts, service{"nats", m.nats.Run})
 		}
 	}

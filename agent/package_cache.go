@@ -210,8 +210,9 @@ func (k *packageCache) packageSources(from string) []artifact.Source {
 		if h.Status != gossip.StatusAlive || h.Name == k.self.Name || h.Tags[mesh.TagMesh] == "" {
 			continue
 		}
-		src := &meshSource{name: h.Name, client: k.links.BulkClient(h.Tags[mesh.TagMesh])}
+		src := &meshSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], k.links.BulkTo(h), h.Tags[mesh.TagMesh])}
 		switch {
+		case k.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
 		case h.Name == from:
 			first = append(first, src)
 		case h.Tags[mesh.TagRaftID] != "":

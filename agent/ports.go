@@ -50,6 +50,9 @@ func (m *member) openPorts(opened *closers) error {
 	if m.cfg.Version != "" {
 		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // all tags share 512 bytes
 	}
+	if m.self.Worker() {
+		tags[mesh.TagWorker] = "1"
+	}
 	if m.monitor != nil {
 		tags[mesh.TagHTTP] = m.monitor.listener.Addr().String()
 	}

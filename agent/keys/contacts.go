@@ -44,7 +44,7 @@ func (c *contacts) load() {
 func (c *contacts) save() {
 	addrs, members := voterAddrs(c.mesh), c.mesh.Pool.Members()
 	for _, m := range members[:min(len(members), maxContacts-len(addrs))] {
-		if addr := m.Tags[mesh.TagMesh]; m.Status != gossip.StatusLeft && m.Name != c.mesh.Self.Name && !slices.Contains(addrs, addr) {
+		if addr := m.Tags[mesh.TagMesh]; m.Status != gossip.StatusLeft && m.Name != c.mesh.Self.Name && !mesh.IsWorker(m) && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
 	}

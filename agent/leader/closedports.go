@@ -64,7 +64,7 @@ func (c *closedPorts) ask(ctx context.Context, m gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
 	defer cancel()
 	var res reach.Result
-	if c.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/reach", nil, &res) != nil {
+	if c.links.To(m).Get(ctx, "/v1/local/reach", nil, &res) != nil {
 		return
 	}
 	c.mu.Lock()

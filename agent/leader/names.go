@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -126,7 +127,8 @@ func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
 	out := make(map[string]names.Reported, len(held))
 	for _, r := range held {
 		addr, err := netip.ParseAddr(r.Addr)
-		if h, _ := state.Host(r.Host); err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
+		h, _ := state.Host(r.Host)
+		if err != nil || h.ID != r.HostID || r.SliceIndex == 0 {
 			continue // with index 0, a starting agent does not know its copies yet
 		}
 		var one names.Reported
@@ -134,6 +136,11 @@ func (o *HostReports) ready(state *topology.State) map[string]names.Reported {
 			one = names.NewReported(addr.Unmap(), readyOfEarlierRelease(state, r))
 		} else {
 			one = names.NewReported(addr.Unmap(), r.Services.Ready)
+		}
+		if h.Worker { // other hosts isolate copies by their addresses
+			maps.DeleteFunc(one.Ready, func(_ topology.CopyKey, l names.Listening) bool {
+				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Block(h.Block).Contains(l.Own))
+			})
 		}
 		one.Version = versionsOf(r.Copies)
 		out[r.Host] = withDone(one, state, r)

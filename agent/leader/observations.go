@@ -21,6 +21,7 @@ func (l *Leader) Observations(state *topology.State) topology.Observations {
 // freeze. Decisions, status and plans all use it, so they agree.
 func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.View, now time.Time) topology.Observations {
 	obs := l.reports.observe(state.Hosts(), members, now)
+	topology.ConfineWorkers(state, obs)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
 	l.lessor.observe(&obs, state, l.reports)
 	obs.Repaid = l.lender.look(state)
@@ -41,7 +42,9 @@ func (l *Leader) Voters() map[string]bool {
 	}
 	hostOf := map[string]string{node.ServerID(): l.cfg.Mesh.Self.Name}
 	for _, m := range l.cfg.Mesh.Pool.Tagged(mesh.TagRaftID) {
-		hostOf[m.Tags[mesh.TagRaftID]] = m.Name
+		if h, _ := node.State().Host(m.Name); !h.Worker {
+			hostOf[m.Tags[mesh.TagRaftID]] = m.Name
+		}
 	}
 	voters := map[string]bool{}
 	for _, p := range node.Status().Peers {
@@ -97,6 +100,11 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 		l.log.Debug("merge freeze records", "host", rep.Host, "error", err)
 	}
 	rep.Freezes = nil
+	if node := l.cfg.Mesh.Raft.Node(); node != nil {
+		if h, _ := node.State().Host(rep.Host); h.Worker { // many workers could outvote the clocks that certificates end by
+			rep.Clock = 0
+		}
+	}
 	now := time.Now()
 	if rep.Host == l.cfg.Mesh.Self.Name {
 		l.reports.noteRunning(now)

@@ -95,7 +95,7 @@ func (k *voterKeeper) shareSecrets(ctx context.Context, node *consensus.Node, st
 		return
 	}
 	for _, m := range k.pool.Tagged(mesh.TagRaftID) {
-		if h, ok := state.Host(m.Name); ok && !h.HadSecretKey {
+		if h, ok := state.Host(m.Name); ok && !h.HadSecretKey && !h.Worker {
 			if _, err := node.Apply(ctx, topology.Command{ShareSecrets: &topology.ShareSecrets{Host: h.Name}}); err != nil {
 				k.log.Debug("record a host that has the keys of secrets", "host", h.Name, "error", err)
 			}
@@ -125,7 +125,7 @@ func (k *voterKeeper) candidates(state *topology.State, servers []consensus.Peer
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
 		r, _, reported := k.reports.Last(h.Name, now)
-		if reported && r.Voter == "never" {
+		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
 		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // no tag: the first level

@@ -25,6 +25,8 @@ type Links struct {
 	HTTP   *http.Transport
 	Bulk   *http.Transport // for packages: on connections of their own, so that nothing urgent queues behind them
 	silent silentAddrs     // for hosts that cannot be reached
+
+	workers, workersBulk *http.Transport // as HTTP and Bulk, for toWorker
 	// Refuse returns an error for a peer that must not be used; nil accepts any member.
 	Refuse func(tls.ConnectionState) error
 	// Slowdown returns the factor by which a handshake may take longer; see overload.Meter.
@@ -41,11 +43,17 @@ const BulkFrame = 64<<10 - 9
 // NewLinks returns Links that have no connection yet.
 func NewLinks(id *trust.Identity, network Dialer) *Links {
 	l := &Links{id: id, net: network, Slowdown: func() int { return 1 }, Handshake: func(time.Duration) {}}
-	l.HTTP, l.Bulk = l.transport(), l.transport()
-	l.Bulk.IdleConnTimeout = 10 * time.Second
-	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
-	l.Bulk.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, MaxReadFrameSize: BulkFrame}
+	l.HTTP, l.Bulk = l.transport(), l.bulkTransport()
+	l.workers, l.workersBulk = l.forWorkers(l.transport()), l.forWorkers(l.bulkTransport())
 	return l
+}
+
+func (l *Links) bulkTransport() *http.Transport {
+	t := l.transport()
+	t.IdleConnTimeout = 10 * time.Second
+	// On a slow network, a read of a megabyte takes longer than the usual ping timeout.
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: 15 * time.Second, PingTimeout: 15 * time.Second, MaxReadFrameSize: BulkFrame}
+	return t
 }
 
 func (l *Links) transport() *http.Transport {
@@ -63,15 +71,19 @@ func (l *Links) transport() *http.Transport {
 }
 
 // Dial opens a connection to the mesh port at addr that speaks one of protos, checked
-// to be a member of this mesh.
+// to be a member of this mesh and no worker.
 func (l *Links) Dial(ctx context.Context, addr string, protos ...string) (net.Conn, error) {
+	return l.dial(ctx, addr, l.id.ClientTLS(protos...))
+}
+
+func (l *Links) dial(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, error) {
 	conn, err := l.silent.dial(ctx, l.net, addr)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second*time.Duration(l.Slowdown()))
 	defer cancel()
-	tc, begun := tls.Client(conn, l.id.ClientTLS(protos...)), time.Now()
+	tc, begun := tls.Client(conn, cfg), time.Now()
 	err = tc.HandshakeContext(ctx)
 	if l.Handshake(time.Since(begun)); err != nil {
 		return nil, errors.Join(err, conn.Close())
@@ -96,7 +108,7 @@ func (l *Links) IDAt(ctx context.Context, addr string) string {
 	return CertID(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
 }
 
-// Client returns a client of the agent whose mesh port is at addr.
+// Client returns a client of the agent whose mesh port is at addr. It refuses a worker; see To.
 func (l *Links) Client(addr string) *api.Client {
 	return api.New("https://"+addr, l.HTTP, addr)
 }
@@ -106,13 +118,12 @@ func (l *Links) BulkClient(addr string) *api.Client {
 	return api.New("https://"+addr, l.Bulk, addr)
 }
 
-// BulkHTTP returns a plain HTTP client on the bulk connections.
-func (l *Links) BulkHTTP() *http.Client { return &http.Client{Transport: l.Bulk} }
-
 // Close closes the idle connections. Links stays usable.
 func (l *Links) Close() {
 	l.HTTP.CloseIdleConnections()
 	l.Bulk.CloseIdleConnections()
+	l.workers.CloseIdleConnections()
+	l.workersBulk.CloseIdleConnections()
 }
 
 // TCP is the network of a real host.

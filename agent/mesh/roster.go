@@ -35,7 +35,7 @@ func (r *Roster) Stranger(cs tls.ConnectionState) string {
 	if err != nil {
 		return err.Error()
 	}
-	if peer.Role != trust.RoleAgent {
+	if !peer.IsHost() {
 		return ""
 	}
 	if r.Revoked(CertID(cs.PeerCertificates[0])) {

@@ -278,7 +278,7 @@ func (r *Runner) collector() *samples.Collector {
 		if !ok {
 			return answer, fmt.Errorf("gossip does not know host %s", host)
 		}
-		err = r.cfg.Mesh.Links.Client(members[i].Tags[mesh.TagMesh]).Post(ctx, "/v1/local/samples", nil, req, &answer)
+		err = r.cfg.Mesh.Links.To(members[i]).Post(ctx, "/v1/local/samples", nil, req, &answer)
 		return answer, err
 	})
 }

@@ -57,7 +57,11 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]answer, err
 		ctx, cancel := context.WithTimeout(ctx, m.Pace.Stretch(surveyTime))
 		defer cancel()
 		a := answer{addr: others[i].Tags[mesh.TagMesh]}
-		errs[i] = m.Links.Client(a.addr).Get(ctx, "/v1/local/survey", nil, &a.Survey)
+		errs[i] = m.Links.To(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
+		if mesh.IsWorker(others[i]) { // it has no log, and the connection has proved its id
+			a.Survey, errs[i] = api.Survey{Survivor: a.Survivor}, nil
+			a.Worker, a.ID, a.Assignments.Term = true, others[i].Tags[mesh.TagHostID], 0
+		}
 		if errs[i] == nil && a.Name == others[i].Name {
 			answers[i] = a
 		}

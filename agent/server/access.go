@@ -35,7 +35,7 @@ func callerOf(r *http.Request) (caller, error) {
 	if err != nil {
 		return caller{}, api.Errorf(api.CodeDenied, "identify caller: %v", err)
 	}
-	if peer.Role == trust.RoleToken { // an operator forwards nothing
+	if peer.Role == trust.RoleToken || peer.Role == trust.RoleWorker { // they speak for nobody else
 		return caller{peer: peer}, nil
 	}
 	return caller{peer: peer, via: r.Header.Get(api.HeaderCaller)}, nil
@@ -49,7 +49,12 @@ func (c caller) token() (id string, ok bool) {
 // isHost reports whether the caller is the agent of the named host, the only one that may speak
 // for it.
 func (c caller) isHost(name string) bool {
-	return c.isAgent() && c.peer.Host == name && (c.via == "" || c.via == roleAgent+"/"+name)
+	return c.peer.IsHost() && c.peer.Host == name && (c.via == "" || c.via == roleAgent+"/"+name)
+}
+
+// forwardsFor reports whether an agent has forwarded the request of the named host.
+func (c caller) forwardsFor(name string) bool {
+	return c.peer.Role == trust.RoleAgent && (c.via == trust.RoleAgent+"/"+name || c.via == trust.RoleWorker+"/"+name)
 }
 
 // isAgent reports whether both the peer and the original caller are agents. A forwarded request
@@ -100,7 +105,7 @@ func (s *access) authorize(r *http.Request) error {
 	if why := s.roster.Stranger(*r.TLS); why != "" {
 		return api.Errorf(api.CodeRemoved, "%s", why)
 	}
-	if name, ok := strings.CutPrefix(c.via, trust.RoleAgent+"/"); ok {
+	if role, name, _ := strings.Cut(c.via, "/"); role == trust.RoleAgent || role == trust.RoleWorker {
 		if why := s.roster.NotEnrolled(name, ""); why != "" {
 			return api.Errorf(api.CodeRemoved, "%s", why)
 		}
@@ -131,7 +136,7 @@ func (s *access) onlyFor(r *http.Request, host, what string) (caller, error) {
 
 // vouched reports whether a voter forwarded r for the named host.
 func (s *access) vouched(r *http.Request, c caller, host string) bool {
-	if c.local || c.peer.Role != trust.RoleAgent || c.via != trust.RoleAgent+"/"+host || hopsOf(r) != 1 {
+	if !c.forwardsFor(host) || hopsOf(r) != 1 {
 		return false
 	}
 	p, ok := s.roster.PeerAt(c.peer.Host, r.RemoteAddr)

@@ -175,6 +175,9 @@ func (s *agentsAPI) postVoter(r *http.Request, body []byte) (any, error) {
 	if !req.Run {
 		return nil, s.raft.End(r.Context(), req.Term)
 	}
+	if s.self.Worker() {
+		return nil, api.Errorf(api.CodeRejected, "start raft server: host %s is a worker", s.self.Name)
+	}
 	if s.neverVoter {
 		return nil, api.Errorf(api.CodeRejected, "start raft server: voter is set to never on host %s", s.self.Name)
 	}
@@ -192,7 +195,7 @@ func (s *agentsAPI) postDuplicate(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !c.isAgent() {
+	if !c.isAgent() && !c.isHost(req.Host) {
 		return nil, api.Errorf(api.CodeDenied, "look for a duplicate of host %s: only agents may", clip.Text(req.Host))
 	}
 	if req.Host != s.self.Name {
@@ -215,7 +218,7 @@ func (s *agentsAPI) relayDuplicate(r *http.Request, c caller, req api.Duplicate)
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	var a api.Duplicate
-	err := s.links.Client(h.Tags[mesh.TagMesh]).Post(ctx, "/v1/duplicate", nil, req, &a)
+	err := s.links.To(h).Post(ctx, "/v1/duplicate", nil, req, &a)
 	return a, err
 }
 

@@ -23,7 +23,7 @@ func (s *agentsAPI) postLease(r *http.Request, body []byte) (any, error) {
 	switch {
 	case c.isHost(req.Host):
 		id = mesh.CertID(r.TLS.PeerCertificates[0])
-	case c.isAgent() && c.via == roleAgent+"/"+req.Host:
+	case c.forwardsFor(req.Host):
 	default:
 		return nil, api.Errorf(api.CodeDenied, "renew leases of host %s: only its own agent may", clip.Text(req.Host))
 	}

@@ -82,7 +82,7 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	resp, err := s.cfg.Mesh.Links.HTTP.RoundTrip(req)
+	resp, err := s.cfg.Mesh.Links.HTTPTo(m).RoundTrip(req)
 	if err != nil {
 		return fmt.Errorf("ask host %s: %w", name, err)
 	}

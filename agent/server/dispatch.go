@@ -17,7 +17,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // maxHops bounds how often a request is forwarded: from an agent to a voter, from there to
@@ -151,7 +150,7 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 // hopsOf returns how often agents have forwarded r.
 func hopsOf(r *http.Request) int {
 	c, err := callerOf(r)
-	if err != nil || c.local || c.peer.Role != trust.RoleAgent {
+	if err != nil || !c.peer.IsHost() {
 		return 0
 	}
 	hops, _ := strconv.Atoi(r.Header.Get(api.HeaderHops))

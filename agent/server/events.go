@@ -124,8 +124,9 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		src := newEventSource(m.Name)
+		src.member = m
 		sources = append(sources, src)
-		reading.Go(func() { src.read(ctx, s.links.Client(m.Tags[mesh.TagMesh]), r.URL.Query()) })
+		reading.Go(func() { src.read(ctx, s.links.To(m), r.URL.Query()) })
 	}
 	answers := map[string]bool{}
 	for _, src := range sources {
@@ -178,6 +179,7 @@ const openTime = 15 * time.Second
 // eventSource is one host's part of a replay. It buffers few events, so the client sets the pace.
 type eventSource struct {
 	host   string
+	member gossip.Member
 	open   chan bool // receives once whether the host answers
 	events chan events.Event
 	broken bool // the stream was cut short; read it after events is closed
@@ -200,7 +202,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 		}
 	}, func(line []byte) bool {
 		e, err := events.Parse(line)
-		if err != nil {
+		if err != nil || !believed(src.member, e) {
 			return true
 		}
 		select {
@@ -304,16 +306,17 @@ func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 		if q == nil {
 			q = late()
 		}
-		err := s.links.Client(m.Tags[mesh.TagMesh]).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
+		err := s.links.To(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 			if seq := h.Get(api.HeaderSeq); seq != "" {
 				q = cloneQuery(q, "after", seq)
 			}
 		}, func(line []byte) bool {
 			retry.Reset()
-			if e, err := events.Parse(line); err == nil {
+			e, err := events.Parse(line)
+			if err == nil {
 				q = cloneQuery(q, "after", strconv.FormatUint(e.Seq, 10))
 			}
-			return yield(slices.Clone(line))
+			return !believed(m, e) || yield(slices.Clone(line))
 		})
 		if err != nil && ctx.Err() == nil {
 			s.log.Debug("follow events", "host", host.Name, "error", err)

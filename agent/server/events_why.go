@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -86,14 +85,16 @@ func (s *eventsAPI) inquire(ctx context.Context, q *events.Inquiry, ask url.Valu
 			ctx, cancel := context.WithTimeout(ctx, patience)
 			defer cancel()
 			var heard []events.Event
-			err := s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/why", ask, &heard)
+			err := s.links.To(m).Get(ctx, "/v1/local/why", ask, &heard)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				missing[m.Name] = true
 			}
 			for _, e := range heard {
-				q.Hear(e)
+				if believed(m, e) {
+					q.Hear(e)
+				}
 			}
 		})
 	}

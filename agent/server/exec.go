@@ -68,7 +68,7 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 	}
 	forwardCaller(req, r, who)
 	defer endInputWith(r.Context(), w)() // the transport resets the stream only after its read of the body
-	resp, err := s.links.Bulk.RoundTrip(req)
+	resp, err := s.links.BulkTo(m).RoundTrip(req)
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", op, host, err))
 		return

@@ -73,7 +73,7 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 		}
 		out = append(out, line)
 	}
-	return out
+	return ownHost(r, out)
 }
 
 // ingressAt returns the state of the ingress on a host that is to run it.
@@ -136,6 +136,11 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 		notes = append(notes, "another host reports under this name")
 	case ok && r.Labels != nil:
 		line.Labels = r.Labels
+	}
+	if h.Worker {
+		if line = asWorker(line); o.Labels != nil {
+			line.Labels = o.Labels
+		}
 	}
 	if h.Removing {
 		notes = append(notes, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")

@@ -37,9 +37,12 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	if len(state.Hosts()) == 1 {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, s.self.MeshName())
 	}
+	if onlyWorkersBeside(state, name) {
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
+	}
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
 	rm := topology.RemoveHost{Name: name, ID: h.ID}
-	if s.answers(h, time.Now()) {
+	if s.answers(h, time.Now()) && !(h.Worker && req.Force) { // a worker could refuse to be emptied
 		rm.Drained = true
 		out.Waiting, err = s.emptied(r, state, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
@@ -149,6 +152,7 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
 	if node := s.raft.Node(); node != nil {
 		addSeenSecrets(&out, node.State())
+		out.Tokens = tokensMadeOn(node.State(), rm.Name, time.Now())
 	}
 	return out, nil
 }
@@ -186,6 +190,7 @@ func removedBefore(state *topology.State, name string) (any, error) {
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
 	addSeenSecrets(&out, state)
+	out.Tokens = tokensMadeOn(state, name, time.Now())
 	out.Proved, out.Unproved = mesh.Proofs(r)
 	return out, nil
 }

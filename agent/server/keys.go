@@ -49,10 +49,13 @@ func (s *keysAPI) postRotate(r *http.Request, _ []byte) (any, error) {
 }
 
 // signHost signs the certificate of a host that joins. It is short-lived if the host renews it.
-func (s *meshAPI) signHost(state *topology.State, req trust.JoinRequest) ([]byte, error) {
+func (s *meshAPI) signHost(state *topology.State, req trust.JoinRequest, worker bool) ([]byte, error) {
 	life := trust.LongLife
 	if req.Renews {
 		life = keys.LifeIn(state, s.certLife)
+	}
+	if worker {
+		return mesh.AuthorityIn(state).SignWorker(req.CSR, req.Host, s.self.Identity.Now(), life)
 	}
 	return mesh.AuthorityIn(state).SignHost(req.CSR, req.Host, s.self.Identity.Now(), life)
 }

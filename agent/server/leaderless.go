@@ -103,6 +103,11 @@ func (s *leaderlessAPI) relay(w http.ResponseWriter, r *http.Request) bool {
 // statuses asks all hosts for their copies of an app, or of all apps for "".
 func (s *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
 	answers, _ := askHosts[[]topology.AppStatus](ctx, s.pool, s.links, "/v1/local/status", url.Values{"app": {app}})
+	for _, m := range s.pool.Members() {
+		if answer, ok := answers[m.Name]; ok && mesh.IsWorker(m) {
+			answers[m.Name] = keepPlaced(state, m.Name, answer)
+		}
+	}
 	return staleStatuses(state, answers, time.Now())
 }
 
@@ -139,7 +144,7 @@ func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 			h.Note = mesh.JoinNotes(s.notes.List())
 		}
 	}
-	return hosts, nil
+	return ownHost(r, hosts), nil
 }
 
 func (s *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {

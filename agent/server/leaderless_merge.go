@@ -110,6 +110,9 @@ func staleHosts(state *topology.State, members []gossip.Member, servers []api.Pe
 			Name: name, Addr: m.Addr, Status: string(cmp.Or(m.Status, gossip.StatusFailed)), Drain: drain, Role: roleAgent,
 			Labels: map[string]string{}, Version: m.Tags[mesh.TagVersion], Stale: true,
 		}
+		if h, enrolled := state.Host(name); h.Worker || !enrolled && mesh.IsWorker(m) {
+			lines[name] = asWorker(lines[name])
+		}
 	}
 	for _, m := range members {
 		if _, removed := state.Revoked(m.Tags[mesh.TagHostID]); !removed {

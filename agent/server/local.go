@@ -51,6 +51,9 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 		if m.Name == s.self.Name {
 			line.Note = mesh.JoinNotes(s.notes.List())
 		}
+		if mesh.IsWorker(m) {
+			line = asWorker(line)
+		}
 		out = append(out, line)
 	}
 	return out, nil

@@ -222,7 +222,7 @@ func (s *outputAPI) readCopy(ctx context.Context, c topology.CopyStatus, q url.V
 		m, ok := gossip.Find(s.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)
 		if ok {
-			err = streamOutput(ctx, s.links.Client(m.Tags[mesh.TagMesh]), c, q, func() {}, func(line []byte) bool {
+			err = streamOutput(ctx, s.links.To(m), c, q, func() {}, func(line []byte) bool {
 				retry.Reset()
 				broken = false
 				var chunk api.LogChunk

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/workload/output"
@@ -62,7 +61,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 				patience = doubtPatience
 			}
 			late := time.AfterFunc(patience, cancel) // all others wait for it to begin
-			return streamOutput(ctx, s.links.Client(m.Tags[mesh.TagMesh]), c, resumed(q, c), func() { late.Stop() }, func(line []byte) bool {
+			return streamOutput(ctx, s.links.To(m), c, resumed(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})

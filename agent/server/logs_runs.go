@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -155,8 +156,8 @@ func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	}
 	lists, missing := askHosts[[]api.Run](ctx, s.pool, s.links, "/v1/local/runs/"+url.PathEscape(q.app), query)
 	all = []api.Run{}
-	for _, list := range lists {
-		all = append(all, list...)
+	for host, list := range lists {
+		all = append(all, slices.DeleteFunc(list, func(run api.Run) bool { return run.Host != host || !strings.HasPrefix(run.Copy, q.app+"/") })...)
 	}
 	return newestFirst(all), missing
 }
@@ -196,7 +197,7 @@ func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, 
 		}
 		asking.Go(func() {
 			var answer T
-			if links.Client(m.Tags[mesh.TagMesh]).Get(ctx, path, query, &answer) == nil {
+			if links.To(m).Get(ctx, path, query, &answer) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[m.Name] = answer

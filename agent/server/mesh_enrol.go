@@ -50,11 +50,11 @@ func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.
 		return nil, err
 	}
 	tr := state.Trust()
-	cert, err := s.signHost(state, req)
+	cert, err := s.signHost(state, req, stored.ForWorkers())
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
-	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID}}
+	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
 	if state.Level() >= topology.AccessLevel { // below it no token has terms
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}

@@ -182,10 +182,10 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	}
 	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
 		for host, list := range s.localLists(r.Context()) {
-			if slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
+			m, _ := gossip.Find(s.pool.Members(), host)
+			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
-				addr := mesh.ByName(s.pool.Members())[host].Tags[mesh.TagMesh]
-				err := s.links.Client(addr).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
+				err := s.links.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
 			}
 		}

@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
@@ -20,7 +19,12 @@ func (s *packagesAPI) getEarlier(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]topology.EarlierPackage{}, topology.EarlierPackages(state, obs)...), nil
+	list := append([]topology.EarlierPackage{}, topology.EarlierPackages(state, obs)...)
+	if name, ok := workerOf(r); ok {
+		own := state.AssignmentsOf(name)
+		list = slices.DeleteFunc(list, func(p topology.EarlierPackage) bool { return !own.NeedsPackage(p.Digest) })
+	}
+	return list, nil
 }
 
 // postPrune has every host remove the packages and unpacked files that nothing runs from.
@@ -34,7 +38,7 @@ func (s *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
 	var asking sync.WaitGroup
 	for i, h := range hosts {
 		asking.Go(func() {
-			if err := s.links.Client(h.Tags[mesh.TagMesh]).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
+			if err := s.links.To(h).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
 				out[i].Error = err.Error()
 			}
 			out[i].Host = h.Name

@@ -28,7 +28,7 @@ const (
 )
 
 // postSpread ensures that enough hosts have a package before an app names it: two voters, or
-// all hosts where there are fewer.
+// all hosts but workers where there are fewer.
 func (s *packagesAPI) postSpread(r *http.Request, _ []byte) (any, error) {
 	d, err := digestIn(r)
 	if err != nil {
@@ -56,7 +56,7 @@ type target struct{ name, addr string }
 func (s *packagesAPI) holders(ctx context.Context, d artifact.Digest) ([]target, int, error) {
 	addr := map[string]string{}
 	for _, h := range s.pool.Members() {
-		if h.Status == gossip.StatusAlive && h.Tags[mesh.TagMesh] != "" {
+		if h.Status == gossip.StatusAlive && h.Tags[mesh.TagMesh] != "" && !mesh.IsWorker(h) {
 			addr[h.Name] = h.Tags[mesh.TagMesh]
 		}
 	}
@@ -233,7 +233,7 @@ func (s *packagesAPI) localLists(ctx context.Context) map[string][]api.LocalArti
 		}
 		asking.Go(func() {
 			var list []api.LocalArtifact
-			if err := s.links.Client(h.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
+			if err := s.links.To(h).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
 				s.log.Debug("list packages", "host", h.Name, "error", err)
 				return
 			}
@@ -283,8 +283,8 @@ func (s *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) (
 		if !slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) }) {
 			continue
 		}
-		addr := mesh.ByName(s.pool.Members())[host].Tags[mesh.TagMesh]
-		if err := s.links.Client(addr).Delete(ctx, "/v1/local/artifacts/"+string(d), nil); err != nil {
+		m, _ := gossip.Find(s.pool.Members(), host)
+		if err := s.links.To(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil); err != nil {
 			failed = append(failed, err)
 			continue
 		}

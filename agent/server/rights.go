@@ -15,7 +15,7 @@ import (
 type right string
 
 // The rights. Each admits the local socket, hosts and operators without a token, unless its
-// comment says otherwise. A handler may refuse more.
+// comment says otherwise. A handler may refuse more. None admits a worker; see workers.go.
 const (
 	readAny   right = "read"       // every operator; the handler leaves out the apps that rightsOf does not cover
 	readApp   right = "read app"   // operators whose rights cover the {app} of the path
@@ -106,6 +106,7 @@ type routeTable struct {
 	mux       *http.ServeMux
 	routes    []Route
 	operators *operators
+	workers   *workerGate
 }
 
 // HandleFunc adds a route that serves only the callers with a right.
@@ -121,8 +122,15 @@ func (t *routeTable) HandleFunc(pattern string, need right, h http.HandlerFunc) 
 			t.operators.serve(w, r, c, need, h)
 			return
 		}
-		if who, ok := need.admits(c); !ok {
-			api.WriteError(w, api.Errorf(api.CodeDenied, "%s: only %s may; the caller is %s", operation(r), who, clip.Text(c.origin())))
+		if name, ok := c.worker(); ok {
+			err = t.workers.refusal(pattern, name, r)
+		} else if who, ok := need.admits(c); !ok {
+			err = api.Errorf(api.CodeDenied, "%s: only %s may; the caller is %s", operation(r), who, clip.Text(c.origin()))
+		} else if c.local {
+			err = t.workers.socketRefusal(pattern)
+		}
+		if err != nil {
+			api.WriteError(w, err)
 			return
 		}
 		h(w, r)

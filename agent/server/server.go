@@ -197,6 +197,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
 	s.mux.operators = &operators{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
+	s.mux.workers = &workerGate{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
 	s.access = &access{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 	to := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}

@@ -131,7 +131,7 @@ func addReach(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app str
 			defer func() { <-turns }()
 			var found map[string]map[string]api.PortReach
 			why := "the copy has no service address yet"
-			if err := links.Client(members[host].Tags[mesh.TagMesh]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
+			if err := links.To(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
 				why = "host " + host + " does not answer, or is of an earlier release"
 			}
 			for _, e := range endpoints {

@@ -53,6 +53,9 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 			return nil, err
 		}
 		st, err := s.appStatus(r, app)
+		if _, ok := workerOf(r); ok {
+			return whereDataIs(st), err
+		}
 		return cursored{st, cursor}, err
 	}
 	all, err := s.statuses(r)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -55,8 +56,8 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 // plain join token has no terms, so that the request neither fails nor raises the level.
 func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
-	if req.Role != trust.RoleAgent && req.Role != trust.RoleOperator {
-		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s or %s", clip.Text(req.Role), trust.RoleAgent, trust.RoleOperator)
+	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s", clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
 	}
 	if len(state.Trust().CACert) == 0 { // the first leader has not committed it yet
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
@@ -81,7 +82,7 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 // termsOf returns the terms of a requested token with their defaults.
 func termsOf(req api.TokenRequest, id string, now time.Time) (topology.TokenTerms, error) {
 	terms := topology.TokenTerms{
-		Uses: req.Uses, Host: req.Host, Operator: req.Name,
+		Uses: req.Uses, Host: req.Host, Worker: req.Role == trust.RoleWorker, Operator: req.Name,
 		Rights: topology.Rights{Can: req.Can, Apps: slices.Compact(slices.Sorted(slices.Values(req.Apps))), Set: req.Set, Confined: req.Confined},
 	}
 	ttl := api.JoinTokenTTL
@@ -144,6 +145,17 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 		info.State = api.TokenUsedUp
 	}
 	return info
+}
+
+// tokensMadeOn returns the valid tokens whose requester was a user or the agent of a host.
+func tokensMadeOn(state *topology.State, host string, now time.Time) (list []api.TokenInfo) {
+	for _, t := range state.Tokens() {
+		info := tokenInfo(t, now)
+		if info.State == api.TokenValid && (strings.HasSuffix(info.By, "@"+host) || info.By == trust.RoleAgent+"/"+host) {
+			list = append(list, info)
+		}
+	}
+	return list
 }
 
 // deleteToken revokes a token, and returns its last state.

@@ -45,7 +45,7 @@ func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 		return m.Status != gossip.StatusAlive || m.Name == s.self.Name
 	})
 	all, missing := gatherUsage(r.Context(), others, func(ctx context.Context, m gossip.Member) (u api.HostUsage, err error) {
-		err = s.links.Client(m.Tags[mesh.TagMesh]).Get(ctx, "/v1/local/usage", nil, &u)
+		err = s.links.To(m).Get(ctx, "/v1/local/usage", nil, &u)
 		return u, err
 	})
 	for _, host := range missing {

@@ -114,7 +114,7 @@ func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladd
 		o := probeOutcome{peer: name, port: s.view.Network.Port, link: s.view.Network.Link, advertised: s.view.Self.Addr}
 		peer, _ := gossip.Find(p.tries.mesh.Pool.Members(), name)
 		one, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
-		err = p.tries.mesh.Links.Client(peer.Tags[mesh.TagMesh]).Post(one, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: ladder}, &o.sent)
+		err = p.tries.mesh.Links.To(peer).Post(one, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: ladder}, &o.sent)
 		if cancel(); err != nil {
 			continue
 		}

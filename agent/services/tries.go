@@ -128,7 +128,7 @@ func (t *tries) ask(ctx context.Context, ports []int) (map[int]api.PortReach, er
 		peer := peers[(next+i)%len(peers)]
 		var outcomes []string
 		one, cancel := context.WithTimeout(ctx, mesh.TryTimeout+time.Second)
-		err = t.mesh.Links.Client(peer.Tags[mesh.TagMesh]).Post(one, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
+		err = t.mesh.Links.To(peer).Post(one, "/v1/try", nil, api.TryRequest{Ports: ports}, &outcomes)
 		cancel()
 		if err == nil {
 			found := map[int]api.PortReach{}

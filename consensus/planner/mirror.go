@@ -48,14 +48,14 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 		sound = p.soundHolders(a, h, m)
 	}
 	for _, x := range h.Holders {
-		if !slices.Contains(sound, x.Host) {
+		if !slices.Contains(sound, x.Host) && a.trusts(p.view.byName[x.Host]) {
 			spare = append(spare, x.Host)
 		}
 	}
 	isHome := func(host string) bool { return host == h.Host }
 	_, saved := a.Spec.Backup()
 	switch {
-	case len(sound) == 0 && saved: // restic needs a mirror, so the home holds one
+	case len(sound) == 0 && saved && !p.view.byName[h.Host].Worker: // restic needs a mirror, so the home holds one
 		sound, spare = []string{h.Host}, slices.DeleteFunc(spare, isHome)
 	case slices.ContainsFunc(sound, func(host string) bool { return p.view.mirrorOn(host, a, h).Taken == 0 }):
 	case len(sound) >= m.Hosts:
@@ -71,7 +71,7 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 func (p *mirrorPlanner) soundHolders(a *appPlan, h topology.Home, m intent.Mirror) (sound []string) {
 	var taken []string
 	for _, x := range h.Holders {
-		if taken = append(taken, x.Host); x.Host != h.Host && len(sound) < m.Hosts && !p.toReplace(a, p.view.byName[x.Host], m) {
+		if taken = append(taken, x.Host); x.Host != h.Host && len(sound) < m.Hosts && a.trusts(p.view.byName[x.Host]) && !p.toReplace(a, p.view.byName[x.Host], m) {
 			sound = append(sound, x.Host)
 		}
 	}
@@ -132,7 +132,7 @@ func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (
 	spread := a.Spec.Place.Spread
 	var least [4]int
 	for _, h := range p.view.hosts {
-		if !h.mayHold() || h.Name == home.Host || slices.Contains(taken, h.Name) {
+		if !h.mayHold() || !a.trusts(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
 			continue
 		}
 		p.countMirrors()
@@ -148,6 +148,20 @@ func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (
 		p.held[best.Name]++
 	}
 	return best
+}
+
+// trusts reports whether a host may hold the app's mirrors. A worker must be named by the app, and
+// never makes backups: the credentials of a target open those of all apps.
+func (a *appPlan) trusts(h *hostPlan) bool {
+	if !h.Worker {
+		return true
+	}
+	members := []*appPlan{a}
+	if a.group != nil {
+		members = a.group.apps
+	}
+	return !slices.ContainsFunc(members, func(a *appPlan) bool { _, saved := a.Spec.Backup(); return saved }) &&
+		slices.ContainsFunc(members, func(a *appPlan) bool { return slices.Contains(a.Spec.Place.NamedHosts(), h.Name) })
 }
 
 // mayHold reports whether a host can become a holder.

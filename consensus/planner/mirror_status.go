@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -67,18 +68,22 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 	}
 	if !st.Late && others < m.Hosts && sb.lacksHolder(a, h) {
 		st.Late, st.Why = true, fmt.Sprintf("it needs %s beside %s, and has %d", copiesText(m.Hosts, "host", "hosts"), h.Host, others)
+		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trusts(host) }) {
+			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
+		}
 	}
 	return st
 }
 
 // lacksHolder reports whether a copy with too few holders gets no further one. On a mesh of one
-// host that is normal for an app with a backup.
+// host, workers aside, that is normal for an app with a backup.
 func (sb *statusBuilder) lacksHolder(a *appPlan, h topology.Home) bool {
-	if _, saved := a.Spec.Backup(); saved && len(sb.view.hosts) == 1 || !sb.view.obs.Settled {
+	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != h.Host && !host.Worker })
+	if _, saved := a.Spec.Backup(); saved && alone || !sb.view.obs.Settled {
 		return false
 	}
 	for _, host := range sb.view.hosts {
-		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHold() {
+		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHold() && a.trusts(host) {
 			return false
 		}
 	}

@@ -170,8 +170,9 @@ func (h hostShare) targets() (list []TargetOrder) {
 		return nil
 	}
 	used := map[string]bool{}
+	host, _ := h.state.Host(h.host)
 	for o := range prefixed(h.state.mirrors.tree, h.host) {
-		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host
+		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // it may hold a mirror that has just got a backup
 	}
 	for x := range values(h.state.transfers) {
 		used[x.Source.Target] = used[x.Source.Target] || x.To == h.host

@@ -30,11 +30,11 @@ func Stubborn(name string, count int, grace time.Duration) intent.App {
 	return a
 }
 
-// Ask asks the agents of the named hosts in turn, all that are up if none is
+// Ask asks the agents of the named hosts in turn, all that are up but workers if none is
 // named, each for at most two seconds, until one has an answer or ctx ends.
 func (m *Mesh) Ask(ctx context.Context, f func(ctx context.Context, h *Host) error, hosts ...*Host) error {
 	if len(hosts) == 0 {
-		hosts = m.Up()
+		hosts = slices.DeleteFunc(m.Up(), (*Host).Worker)
 	}
 	err := errors.New("no agent runs")
 	for _, h := range hosts {
@@ -164,6 +164,9 @@ func (m *Mesh) AwaitMembers(within time.Duration, n int) time.Duration {
 func (m *Mesh) members(ctx context.Context, n int) error {
 	for _, h := range m.Up() {
 		for _, path := range []string{"/v1/local/hosts", "/v1/hosts"} {
+			if h.Worker() && path == "/v1/hosts" { // it lists only itself
+				continue
+			}
 			var hosts []api.Host
 			if err := m.Get(ctx, path, nil, &hosts, h); err != nil {
 				return fmt.Errorf("%s: %w", h.Name, err)

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -138,6 +139,11 @@ func (h *Host) Start() {
 	<-a.Ready()
 	h.Client = h.client()
 	h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.B == "" })
+}
+
+// Worker reports whether the host joins as a worker.
+func (h *Host) Worker() bool {
+	return slices.Index(h.mesh.Hosts, h) >= h.mesh.cfg.Hosts-h.mesh.cfg.Workers && h.mesh.cfg.Workers > 0
 }
 
 // MayLeave allows the host's agent to end by itself, as it does when the host leaves its mesh.

@@ -52,6 +52,8 @@ type Config struct {
 	Lease  topology.Timers // of singletons; default topology.DefaultTimers
 	Surge  int             // copies that an app may have beside its count at any time (S5)
 
+	Workers int // the last so many of Hosts join as workers
+
 	CertificateLife time.Duration // of hosts; default 90 days
 
 	HostPaths map[string][]string // by host
@@ -253,7 +255,7 @@ func (m *Mesh) Form() {
 		m.Join(h)
 	}
 	m.AwaitMembers(30*time.Second, len(m.Hosts))
-	m.AwaitVoters(60*time.Second, targetVoters(len(m.Hosts)))
+	m.AwaitVoters(60*time.Second, targetVoters(len(m.Hosts)-m.cfg.Workers))
 }
 
 func targetVoters(hosts int) int {
@@ -286,6 +288,13 @@ func (m *Mesh) Join(h *Host) {
 	seed := m.Up()[0].Addr
 	h.Start()
 	req := api.JoinRequest{Seeds: []string{seed}, Token: m.token}
+	if h.Worker() {
+		var made api.Token
+		if err := m.Up()[0].Post(m.t.Context(), "/v1/tokens", nil, api.TokenRequest{Role: "worker"}, &made); err != nil {
+			m.t.Fatalf("make a token for %s: %v", h.Name, err)
+		}
+		req.Token = made.Token
+	}
 	if err := h.Post(m.t.Context(), "/v1/join", nil, req, nil); err != nil {
 		m.t.Fatalf("join %s: %v", h.Name, err)
 	}

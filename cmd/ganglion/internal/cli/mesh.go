@@ -119,7 +119,10 @@ func leaveCommand(c *cli) *cobra.Command {
 			return fmt.Errorf("leave: host %s is in no mesh", v.Host)
 		}
 		reads := c.mesh().Stale()
-		if _, _ = reads.Peers(cmd.Context()); reads.Leaderless != nil { // Leave reports errors
+		if _, err := reads.Peers(cmd.Context()); isCode(err, api.CodeDenied) { // on a worker
+			_, _ = reads.Hosts(cmd.Context())
+		}
+		if reads.Leaderless != nil { // Leave reports errors
 			return leaveAlone(cmd.Context(), c, v, reads.Leaderless, force, yes)
 		}
 		data := findData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == v.Host && d.Kept != "" })
@@ -294,7 +297,11 @@ func labelText(labels map[string]string) string {
 // fewVoters returns a warning if the mesh has only one voter.
 func fewVoters(hosts []api.Host) string {
 	var voters []string
+	aside := ""
 	for _, h := range hosts {
+		if h.Worker {
+			aside = " that are no workers,"
+		}
 		if h.Role == "leader" || h.Role == "voter" {
 			voters = append(voters, h.Name)
 		}
@@ -302,7 +309,7 @@ func fewVoters(hosts []api.Host) string {
 	if len(voters) != 1 {
 		return ""
 	}
-	return fmt.Sprintf("One voter: while %s is away nothing can be changed. With three hosts the mesh makes three voters by itself.", voters[0])
+	return fmt.Sprintf("One voter: while %s is away nothing can be changed. With three hosts%s the mesh makes three voters by itself.", voters[0], aside)
 }
 
 func peersCommand(c *cli) *cobra.Command {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const removeLong = `Decommission a host: its copies move to other hosts, their data on it is moved
@@ -19,7 +20,10 @@ host.HOST.removed.
 Copies that no other host takes are named first, and are stopped with the host.
 
 A host that does not answer cannot be checked: --force removes it without that
-proof. If it comes back, it learns of its removal, stops its copies and cleans up.`
+proof. If it comes back, it learns of its removal, stops its copies and cleans up.
+With --force, a worker is removed at once, also if it answers.
+
+The tokens that were made on the host stay valid. They are named at the end.`
 
 func removeCommand(c *cli) *cobra.Command {
 	var yes, force bool
@@ -55,12 +59,31 @@ func removeCommand(c *cli) *cobra.Command {
 		printData(c.out, data)
 		printSeenSecrets(c, done)
 		printSeenCertificates(c, done)
+		fmt.Fprint(c.errs, tokensText(done))
 		if len(done.Unproved) > 0 {
 			fmt.Fprintf(c.errs, "host %s still knows the gossip key; change it if you do not trust the host:\n  ganglion keys rotate\n", host)
 		}
 		return nil
 	}
 	return cmd
+}
+
+// tokensText names the valid tokens that were made on a removed host, each with the command that ends it.
+func tokensText(r api.Removal) string {
+	if len(r.Tokens) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("tokens that were made on host %s are still valid; revoke them if you do not trust the host:\n", r.Host)
+	for _, t := range r.Tokens {
+		holder := "admits hosts"
+		if t.Role == trust.RoleWorker {
+			holder = "admits workers"
+		} else if t.Name != "" {
+			holder = "operator " + t.Name
+		}
+		text += fmt.Sprintf("  ganglion token revoke %s   # %s\n", t.ID, holder)
+	}
+	return text
 }
 
 // removalWords maps each proof to its description.

@@ -33,6 +33,9 @@ const tokenCreateLong = `Prints a new token, and nothing else on the standard ou
 A join token admits any number of hosts for a day, unless --uses, --host or --ttl
 say otherwise. Hosts stay in the mesh when their token ends.
 
+Root of such a host has all rights in the mesh. With --role worker, the hosts only
+run their copies: they never vote, and change and read nothing else.
+
 With --role operator the token is for a person or a script, who runs ganglion login
 with it once. The rights last until the token is revoked, or for 90 days.
 
@@ -42,7 +45,7 @@ rights on a host. Give such a token to a pipeline.`
 func tokenCreateCommand(c *cli) *cobra.Command {
 	var req api.TokenRequest
 	cmd := &cobra.Command{Use: "create", Short: "Print a new token", Long: tokenCreateLong, Args: args(cobra.NoArgs)}
-	cmd.Flags().StringVar(&req.Role, "role", trust.RoleAgent, "role that the token grants: agent or operator")
+	cmd.Flags().StringVar(&req.Role, "role", trust.RoleAgent, "role that the token grants: agent, worker or operator")
 	cmd.Flags().StringVar(&req.TTL, "ttl", "", "how long the token is valid, or never (default 1d, for an operator 90d)")
 	cmd.Flags().IntVar(&req.Uses, "uses", 0, "how many joins or logins it allows (default any number of joins, one login)")
 	cmd.Flags().StringVar(&req.Host, "host", "", "the only name under which a host may join")
@@ -85,7 +88,7 @@ func checkTokenFlags(cmd *cobra.Command, req api.TokenRequest) error {
 		return usagef("create token: an operator needs rights; say --can read or --can write")
 	case operator && req.Host != "":
 		return usagef("create token: --host is for join tokens; --name names an operator")
-	case req.Role == trust.RoleAgent && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" || req.Set != "" || req.Confined):
+	case (req.Role == trust.RoleAgent || req.Role == trust.RoleWorker) && (req.Can != "" || len(req.Apps) > 0 || req.Name != "" || req.Set != "" || req.Confined):
 		return usagef("create token: --can, --app, --set, --confined and --name are for operators; add --role operator")
 	case req.Confined && (req.Can != topology.CanWrite || len(req.Apps) == 0 && req.Set == ""):
 		return usagef("create token: --confined needs --can write, and --app or --set")

@@ -1,0 +1,79 @@
+package mesh
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// IsWorker reports whether a member gossips that it is a worker. An answer through Links.To proves
+// either result, because the certificate must agree.
+func IsWorker(m gossip.Member) bool { return m.Tags[TagWorker] != "" }
+
+// Worker reports whether this host is a worker.
+func (s *Self) Worker() bool { return s.Identity.Peer().Role == trust.RoleWorker }
+
+// To returns a client of one host, which may be a worker. Use it only for requests about that host.
+// Client refuses workers.
+func (l *Links) To(m gossip.Member) *api.Client {
+	return api.New("https://"+m.Tags[TagMesh], l.HTTPTo(m), m.Tags[TagMesh])
+}
+
+// HTTPTo returns the transport of To.
+func (l *Links) HTTPTo(m gossip.Member) http.RoundTripper {
+	if IsWorker(m) {
+		return toWorker{l.workers, m}
+	}
+	return l.HTTP
+}
+
+// BulkTo is like HTTPTo, for large transfers that are not urgent.
+func (l *Links) BulkTo(m gossip.Member) http.RoundTripper {
+	if IsWorker(m) {
+		return toWorker{l.workersBulk, m}
+	}
+	return l.Bulk
+}
+
+// toWorker sends requests to one worker. It puts the worker's name, address and id into the host of
+// the URL, so that the transport shares no connection with another worker that claims the address.
+type toWorker struct {
+	transport *http.Transport
+	member    gossip.Member
+}
+
+func (t toWorker) RoundTrip(r *http.Request) (*http.Response, error) {
+	out, u := *r, *r.URL
+	u.Host = hex.EncodeToString([]byte(t.member.Name + " " + t.member.Tags[TagMesh] + " " + t.member.Tags[TagHostID]))
+	out.URL, out.Host = &u, r.URL.Host
+	return t.transport.RoundTrip(&out)
+}
+
+// forWorkers returns a transport like t for toWorker.
+func (l *Links) forWorkers(t *http.Transport) *http.Transport {
+	t.DialTLSContext = func(ctx context.Context, _, target string) (net.Conn, error) {
+		encoded, _, _ := strings.Cut(target, ":")
+		decoded, _ := hex.DecodeString(encoded) // toWorker has encoded it
+		name, rest, _ := strings.Cut(string(decoded), " ")
+		addr, id, _ := strings.Cut(rest, " ")
+		conn, err := l.dial(ctx, addr, l.id.WorkerTLS())
+		if err != nil {
+			return nil, err
+		}
+		cs := conn.(*tls.Conn).ConnectionState()
+		if peer, _ := trust.PeerOf(cs); peer.Host != name || CertID(cs.PeerCertificates[0]) != id {
+			return nil, errors.Join(fmt.Errorf("call worker %s: another host answers at its address", name), conn.Close())
+		}
+		return conn, nil
+	}
+	return t
+}

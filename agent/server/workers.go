@@ -1,0 +1,126 @@
+package server
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// This file keeps workers to their own copies. The right of a route does not apply to a worker: a
+// route that this file does not name refuses it.
+
+// worker returns the name of the worker that is the original caller, if it is one.
+func (c caller) worker() (name string, ok bool) {
+	return strings.CutPrefix(c.origin(), trust.RoleWorker+"/")
+}
+
+// workerOf is caller.worker for the caller of r.
+func workerOf(r *http.Request) (name string, ok bool) {
+	c, _ := callerOf(r) // the route has refused an unknown caller
+	return c.worker()
+}
+
+// workerGate decides the requests of workers, and those at the socket of a worker.
+type workerGate struct {
+	self *mesh.Self
+	raft *mesh.RaftSlot
+}
+
+// admits reports whether the named worker may call a route.
+func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
+	switch pattern { // each of these handlers serves the caller only what is ordered for it
+	case "POST /v1/local/data/{id}/{what}", "POST /v1/local/mirrors/{app}/{id}", "POST /v1/try", "POST /v1/try/link", "POST /v1/duplicate":
+		return true
+	}
+	if g.self.Worker() && name != g.self.Name { // this host would forward the request as its own
+		return false
+	}
+	switch pattern {
+	case "GET /v1/slice", "POST /v1/report", "POST /v1/report/changes", "POST /v1/lease", "POST /v1/permit", "POST /v1/one-off-ends",
+		"POST /v1/secret-values", "POST /v1/hosts/{host}/retire":
+		return true // the handler serves only the host that the request is about
+	case "GET /v1/hosts", "GET /v1/artifacts/earlier":
+		return true // the handler leaves out the rest
+	case "GET /v1/names":
+		return true // its copies reach the others by this table
+	case "GET /v1/operators/{id}":
+		return true // it learns an id when that operator runs a command beside its copy
+	case "GET /v1/status": // see whereDataIs
+		return r.URL.Query().Get("app") != "" && len(r.URL.Query()) == 1
+	case "POST /v1/hosts/{host}/drain": // to leave
+		return r.PathValue("host") == name
+	case "GET /v1/artifacts/{digest}", "GET /v1/local/artifacts/{digest}":
+		node := g.raft.Node()
+		return node != nil && node.State().AssignmentsOf(name).NeedsPackage(r.PathValue("digest"))
+	}
+	return false
+}
+
+// refusal returns the error for a worker that calls a route which it may not, or nil.
+func (g *workerGate) refusal(pattern, name string, r *http.Request) error {
+	if g.admits(pattern, name, r) {
+		return nil
+	}
+	return api.Errorf(api.CodeDenied, "%s: host %s is a worker, and may only run its copies", operation(r), name)
+}
+
+// socketRefusal returns the error for a request at the socket of a worker that needs other hosts, or
+// nil. They would refuse it with a less helpful one.
+func (g *workerGate) socketRefusal(pattern string) error {
+	local := []string{"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug", "GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave"}
+	if !g.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
+		return nil
+	}
+	return api.Errorf(api.CodeDenied, "host %s is a worker, and may only run its copies; run this command on a host that is no worker, or use ganglion login. "+
+		"Here, status, logs, events, stop, start and restart work with --local", g.self.Name)
+}
+
+// ownHost returns the hosts that the caller of r may see.
+func ownHost(r *http.Request, hosts []api.Host) []api.Host {
+	name, ok := workerOf(r)
+	return slices.DeleteFunc(hosts, func(h api.Host) bool { return ok && h.Name != name })
+}
+
+// asWorker marks the line of a worker.
+func asWorker(line api.Host) api.Host {
+	line.Role, line.Worker, line.NeverVoter = trust.RoleWorker, true, true
+	return line
+}
+
+// whereDataIs returns the part of a status that a worker needs to remove the files that an app has left.
+func whereDataIs(st topology.AppStatus) topology.AppStatus {
+	out := topology.AppStatus{App: st.App}
+	for _, d := range st.Data {
+		out.Data = append(out.Data, topology.CopyData{Copy: d.Copy, Host: d.Host, OlderHost: d.OlderHost})
+	}
+	return out
+}
+
+// believed reports whether a member may have recorded an event that it has sent.
+func believed(m gossip.Member, e events.Event) bool {
+	return !mesh.IsWorker(m) || events.WorkerRecords(m.Name, e)
+}
+
+// keepPlaced removes the copies that the state does not give to a worker from its answer. Without a
+// leader, exec and cp go to the hosts that these answers name.
+func keepPlaced(state *topology.State, host string, answer []topology.AppStatus) []topology.AppStatus {
+	for i, st := range answer {
+		answer[i].Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool {
+			var key topology.CopyKey
+			return key.UnmarshalText([]byte(c.ID)) != nil || key.App != st.App || !topology.MayRun(state, host, key)
+		})
+	}
+	return slices.DeleteFunc(answer, func(st topology.AppStatus) bool { return len(st.Copies) == 0 })
+}
+
+// onlyWorkersBeside reports whether a mesh has no host with all rights but the named one.
+func onlyWorkersBeside(state *topology.State, name string) bool {
+	return !slices.ContainsFunc(state.Hosts(), func(h topology.Host) bool { return h.Name != name && !h.Worker })
+}
