@@ -338,6 +338,9 @@ func (m *member) applyAssignments(now, before topology.HostAssignments) {
 	if !slices.Equal(now.Revoked, before.Revoked) {
 		m.nats.HostsRemoved()
 	}
+	if !slices.Equal(mesh.SensedEvents(now), mesh.SensedEvents(before)) {
+		m.nats.SensesChanged()
+	}
 }
 
 // moveTo advertises another IP address. Copies keep running.

@@ -9,10 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -120,6 +124,42 @@ func TestWorker(t *testing.T) {
 		}
 		if err := joinWith(t, w1, token, "w3")(); !errors.Is(err, trust.ErrWorker) {
 			t.Errorf("join through a worker: %v", err)
+		}
+	})
+
+	t.Run("it hears only what senses select", func(t *testing.T) {
+		m := h1.agent.member.Load()
+		nc, err := nats.Connect(m.nats.URLs()[0], nats.Secure(w1.agent.member.Load().self.Identity.ClientTLS()), nats.PermissionErrOnSubscribe(true),
+			nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		all, _ := nc.SubscribeSync("ganglion.>")
+		if _, err := all.NextMsg(time.Minute); !errors.Is(err, nats.ErrPermissionViolation) {
+			t.Errorf("subscribe to all: %v", err)
+		}
+		if url := w1.agent.member.Load().nats.LocalURL(); url != "" {
+			t.Errorf("programs of the worker subscribe at %s", url)
+		}
+		h1.sense(t, "sense.count > 0", intent.Sense{Name: "execs", Events: []string{"app.web.*.exec"}})
+		waittest.Until(t, "w2 has heard an event of w1", func() bool {
+			h1.exec(t, "web", "", "", shell("true"))
+			return eventsOf(t, h1, "reflex.of-execs.w2.fired") != ""
+		})
+	})
+
+	t.Run("its events about other hosts are not shown", func(t *testing.T) {
+		for _, name := range []string{"h1", "w1"} {
+			w1.agent.member.Load().events.emit(events.New(events.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))
+		}
+		var story string
+		waittest.Until(t, "the event about itself", func() bool {
+			story = eventsOf(t, h1, "host.*.suspect")
+			return strings.Contains(story, "said of w1")
+		})
+		if strings.Contains(story, "said of h1") {
+			t.Error(story)
 		}
 	})
 

@@ -83,6 +83,7 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 			_ = s.Unsubscribe() // fails only if the connection, and so the subscription, is gone
 		}
 	}()
+	before := lk.LastError()
 	for _, f := range filters {
 		s, err := lk.ChanSubscribe(subjectRoot+"."+l.cfg.Mesh+"."+f.pattern(), messages)
 		if err != nil {
@@ -91,6 +92,10 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 		subs = append(subs, s)
 	}
 	if err := flush(ctx, lk.Conn); err != nil {
+		return ended(ctx, fmt.Errorf("subscribe: %w", err))
+	}
+	// A worker may learn of a sense before its server does.
+	if err := lk.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, before) {
 		return ended(ctx, fmt.Errorf("subscribe: %w", err))
 	}
 	began := time.Now()

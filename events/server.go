@@ -53,6 +53,9 @@ type ServerConfig struct {
 	// Only such a host may open routes and publish a leader's events (rollouts, intents,
 	// other hosts). Nil allows every authorized host.
 	Voter func(host string, from net.Addr) bool
+	// Worker returns the name of the worker of a verified connection that Authorize has refused, and
+	// the patterns of the events that it may hear. Nil admits no workers.
+	Worker func(tls.ConnectionState) (host string, hears []string, ok bool)
 	// Operator returns the scope of a verified connection that Authorize has refused, if it is
 	// an operator's. Nil admits no operators.
 	Operator func(tls.ConnectionState) (scope Scope, ok bool)

@@ -31,7 +31,7 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 	if state := c.GetTLSConnectionState(); state != nil {
 		host, ok := a.cfg.hostOf(state)
 		if !ok {
-			return a.checkOperator(c, state)
+			return a.checkWorker(c, state) || a.checkOperator(c, state)
 		}
 		c.RegisterUser(a.hostUser(host, a.cfg.Voter(host, c.RemoteAddress())))
 		return true

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -21,6 +22,23 @@ func IsWorker(m gossip.Member) bool { return m.Tags[TagWorker] != "" }
 
 // Worker reports whether this host is a worker.
 func (s *Self) Worker() bool { return s.Identity.Peer().Role == trust.RoleWorker }
+
+// AuthorizeWorker names the worker of a verified connection, and returns the events that it may hear.
+func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, hears []string, ok bool) {
+	peer, err := trust.PeerOf(cs)
+	if err != nil || peer.Role != trust.RoleWorker || r.Stranger(cs) != "" {
+		return "", nil, false
+	}
+	return peer.Host, SensedEvents(r.assignments.Current()), true
+}
+
+// SensedEvents returns the patterns of all senses that listen to events. Every host has the same senses.
+func SensedEvents(held topology.HostAssignments) (patterns []string) {
+	for _, s := range held.Senses {
+		patterns = append(patterns, s.Events...)
+	}
+	return patterns
+}
 
 // To returns a client of one host, which may be a worker. Use it only for requests about that host.
 // Client refuses workers.

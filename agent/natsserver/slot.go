@@ -224,6 +224,9 @@ func (n *Slot) recheck(srv *events.Server) {
 	}
 }
 
+// SensesChanged updates the events that workers may hear.
+func (n *Slot) SensesChanged() { notify.Send(n.removals) }
+
 // HostsRemoved closes the NATS connections of removed hosts.
 func (n *Slot) HostsRemoved() {
 	notify.Send(n.removals)
@@ -242,7 +245,7 @@ func (n *Slot) config() events.ServerConfig {
 		ClusterName: n.self.MeshID(), ClusterPort: n.cfg.ClusterPort,
 		Advertise: net.JoinHostPort(n.self.IP(), strconv.Itoa(n.cfg.ClusterPort)),
 		Routes:    n.routes(), TLS: n.self.Identity.PeerTLS(), RouteTLS: n.self.Identity.ClientTLS(),
-		Authorize: n.roster.AuthorizeHost, Voter: n.MayLead,
+		Authorize: n.roster.AuthorizeHost, Voter: n.MayLead, Worker: n.roster.AuthorizeWorker,
 		Operator: n.admitOperator, ClientPortTLS: n.clientPortTLS(),
 		Logger: n.log.With(slog.String("part", "nats")),
 	}
