@@ -37,7 +37,7 @@ func (a Attempt) Explain(err error) error {
 			why = fmt.Errorf("%s is no program for this machine, nor a script with #!", a.Path)
 		}
 	case errors.Is(err, syscall.E2BIG), errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.EINVAL),
-		errors.Is(err, syscall.EISDIR), errors.Is(err, syscall.ELIBBAD), errors.Is(err, syscall.ENAMETOOLONG):
+		errors.Is(err, syscall.EISDIR), errors.Is(err, errBadLibrary), errors.Is(err, syscall.ENAMETOOLONG):
 		why = fmt.Errorf("execute %s: %w", a.Path, err)
 	default:
 		return fmt.Errorf("start %s: execute %s: %w", a.ID, a.Path, err)
