@@ -282,10 +282,11 @@ func TestErrorsNameTheHosts(t *testing.T) {
 }
 
 func TestARevokedTokenWaitsForNoSilentHost(t *testing.T) {
-	m := newMesh(t, "h1", "h2")
-	m.transport.pace.grace = 2 * time.Second
-	m.hosts[0].refuse.Store(api.Errorf(api.CodeDenied, "the token was revoked"))
-	m.hosts[1].off.Store(true)
+	m := newMesh(t, "h1", "h2", "h3")
+	m.transport.pace.grace = 10 * time.Millisecond
+	m.hosts[0].refuse.Store(noLeader)
+	m.hosts[1].refuse.Store(api.Errorf(api.CodeDenied, "the token was revoked"))
+	m.hosts[2].off.Store(true)
 	if err := m.Get(t.Context(), "/v1/status", nil, nil); api.CodeOf(err) != api.CodeDenied || !strings.Contains(err.Error(), "was revoked") {
 		t.Error(err)
 	}

@@ -100,9 +100,13 @@ func (t *Transport) race(ctx context.Context, all []*candidate, least fitness) (
 	return fittest(all, least)
 }
 
-// fittest returns the first of the best candidates that may still serve a request.
+// fittest returns the first of the best candidates that may still serve a request. After a denial it
+// returns nil: a host without a leader may not know that the token was revoked.
 func fittest(all []*candidate, least fitness) (best *candidate) {
 	for _, c := range all {
+		if api.CodeOf(c.err) == api.CodeDenied {
+			return nil
+		}
 		if c.fitness >= least && !isDenial(c.err) && !refusesUs(c.err) && c.conn.Err() == nil && (best == nil || c.fitness > best.fitness) {
 			best = c
 		}
