@@ -92,8 +92,7 @@ func printWhy(ctx context.Context, c *cli, t target, f *format) error {
 // whyLine formats an event to fit the terminal. If it is too long, a second line has its
 // reason, or else its data, cut to the width.
 func whyLine(c *cli, e events.Event, wide bool) string {
-	plain := *c
-	plain.outTerm = false // colour codes have no width
+	plain := cli{env: c.env} // without a terminal: colour codes have no width
 	if wide || !c.outTerm || c.width() <= 0 || utf8.RuneCountInString(eventLine(&plain, e, false)) <= c.width() {
 		return eventLine(c, e, wide)
 	}
