@@ -21,6 +21,7 @@ import (
 	natsd "github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
@@ -161,4 +162,34 @@ func TestExternalNATSIsDescribedWithoutSecrets(t *testing.T) {
 	if _, note := (&Config{NATS: []string{"nats://c:4222"}}).describeNATS(); note != "" {
 		t.Errorf("nothing is left out: %s", note)
 	}
+}
+
+// A server that refuses events is a trouble of the host, until it takes them.
+func TestRefusedEventsAreATrouble(t *testing.T) {
+	t.Parallel()
+	options := func(port int, allow string) *natsd.Options {
+		rights := &natsd.Permissions{Publish: &natsd.SubjectPermission{Allow: []string{allow}}}
+		return &natsd.Options{Host: "127.0.0.1", Port: port, NoSigs: true, NoLog: true, Users: []*natsd.User{{Username: "agent", Password: "pw", Permissions: rights}}}
+	}
+	ns, err := natsd.NewServer(options(natsd.RANDOM_PORT, "other.>"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ns.Start()
+	t.Cleanup(func() { ns.Shutdown(); ns.WaitForShutdown() })
+	waittest.Until(t, "the server is ready", func() bool { return ns.ReadyForConnections(time.Second) })
+	h := startHost(t, "h1", func(c *Config) { c.NATS = []string{"nats://agent:pw@" + ns.Addr().String()} })
+	h.init(t)
+	noted := func(want bool) func() bool {
+		return func() bool {
+			var hosts []api.Host
+			return h.Get(t.Context(), "/v1/hosts", nil, &hosts) == nil && len(hosts) == 1 && strings.Contains(hosts[0].Note, "to publish on ganglion.") == want
+		}
+	}
+	waittest.Until(t, "the host has a note", noted(true))
+	if err := ns.ReloadOptions(options(natsd.RANDOM_PORT, "ganglion.>")); err != nil {
+		t.Fatal(err)
+	}
+	h.agent.member.Load().publisher.Reconnect() // in place of half a minute
+	waittest.Until(t, "the note ends", noted(false))
 }

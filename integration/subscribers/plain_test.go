@@ -139,6 +139,7 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 	}
 	nft("table ip nat { chain out { type nat hook output priority -100; ip daddr " + public + " dnat to " + h1.Addr + "; }; }")
 	whole, web := Login(t, outside, h1, public), Login(t, outside, h1, h2.Addr, "--app", "web")
+	expiring := Login(t, outside, h1, h1.Addr, "--ttl", "30s").Connect(r.Hosts[:1], nats.NoReconnect())
 
 	var outputs []func() string
 	for _, u := range []*User{Local(t, h2), whole, web} {
@@ -156,8 +157,7 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 		awaitText(t, outputs[len(outputs)-1], "Subscribing on")
 	}
 	waittest.For(t, "each command hears web", func() error {
-		h1.Must("restart", "db")
-		h1.Must("restart", "web")
+		h1.CLI("exec", "web/0", "--", "true") // fails until the copy runs
 		if i := slices.IndexFunc(outputs, func(out func() string) bool { return !strings.Contains(out(), `"ganglion.test.app.web.`) }); i >= 0 {
 			return fmt.Errorf("command %d has printed:\n%s", i, outputs[i]())
 		}
@@ -186,8 +186,7 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 		t.Errorf("the operator of web reads the stream: %v: %s", err, out)
 	}
 
-	brief := Login(t, outside, h1, h1.Addr, "--ttl", "15s")
-	expiring, staying := brief.Connect(r.Hosts[:1], nats.NoReconnect()), whole.Connect(r.Hosts[:1], nats.NoReconnect())
+	staying := whole.Connect(r.Hosts[:1], nats.NoReconnect())
 	h2.Must("token", "revoke", web.TokenID)
 	awaitText(t, outputs[2], "Disconnected")
 	waittest.Until(t, "an expired token ends its connection", expiring.IsClosed)

@@ -65,6 +65,7 @@ type User struct {
 
 	t      testing.TB
 	home   string
+	path   string // PATH
 	addr   string // GANGLION_ADDR
 	shells int
 }
@@ -76,7 +77,7 @@ func Local(t testing.TB, h *rig.Host) *User {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &User{Host: h, t: t, home: home, addr: "unix:" + h.Socket()}
+	return &User{Host: h, t: t, home: home, path: filepath.Dir(h.Binary) + ":" + Tool(t) + ":" + os.Getenv("PATH"), addr: "unix:" + h.Socket()}
 }
 
 // Login makes a token at a host with more flags, and logs in with it from outside, at addr.
@@ -91,8 +92,7 @@ func Login(t testing.TB, outside, at *rig.Host, addr string, flags ...string) *U
 }
 
 func (u *User) env() []string {
-	path := filepath.Dir(u.Host.Binary) + ":" + Tool(u.t) + ":" + os.Getenv("PATH")
-	return []string{"PATH=" + path, "HOME=" + u.home, "XDG_CONFIG_HOME=", "GANGLION_ADDR=" + u.addr, "NO_COLOR=1"}
+	return []string{"PATH=" + u.path, "HOME=" + u.home, "XDG_CONFIG_HOME=", "GANGLION_ADDR=" + u.addr, "NO_COLOR=1"}
 }
 
 // Run runs a shell command, and returns its stdout and stderr together.
