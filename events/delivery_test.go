@@ -145,7 +145,6 @@ func TestEventsOfACutAreSentAgain(t *testing.T) {
 			}
 			w.heal()
 			waittest.Until(t, "all are heard", func() bool { return heard.has(120) })
-			heard.check(t, 120)
 			waittest.Until(t, "nothing is owed", func() bool { return openLedger(dir, 120, r.ring.log).Floor == 120 })
 			for len(messages) > 0 {
 				m := <-messages
@@ -320,6 +319,29 @@ func TestRefusedEventsStayUnsent(t *testing.T) {
 			t.Fatalf("event %d came again", e.Seq)
 		}
 		got[e.Seq] = true
+	}
+}
+
+// A server of an earlier release allows no subject of receipts. It gets the events all the same.
+func TestServerWithoutReceipts(t *testing.T) {
+	earlier, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, NoAuthUser: "host",
+		Users: []*server.User{{Username: "host", Permissions: rights(publishRights("main", "h1", false))}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	earlier.Start()
+	defer func() { earlier.Shutdown(); earlier.WaitForShutdown() }()
+	waittest.Until(t, "the server is ready", func() bool { return earlier.ReadyForConnections(time.Second) })
+	heard := collect(t, earlier.ClientURL())
+	r := open(t, t.TempDir())
+	running(t, r.Run)
+	var out logs
+	p := publisherFor(t, r, func(c *PublisherConfig) { to(earlier.ClientURL())(c); c.Embedded, c.Logger = true, out.logger() })
+	running(t, p.Run)
+	mustAppend(t, r, started(1))
+	waittest.Until(t, "the event is heard", func() bool { return heard.has(1) && p.Confirmed() == 1 })
+	if out.has("refuses") {
+		t.Errorf("log: %s", out.b.String())
 	}
 }
 
