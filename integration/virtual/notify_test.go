@@ -154,6 +154,9 @@ func TestNotifyOfALostQuorum(t *testing.T) {
 					}
 				}
 				lost := voters[:c.lost]
+				if c.hosts > 3 { // hosts without a Raft server send nothing, and their search for a leader is slow to simulate
+					lost = slices.Concat(lost, m.but(voters...))
+				}
 				for _, h := range lost {
 					h.Crash()
 				}
