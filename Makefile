@@ -16,10 +16,10 @@ HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress compose docker address firewalls qemu package packages macos
+SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress stream compose docker address firewalls qemu package packages macos
 $(SHARED): export CGO_ENABLED := 0
 $(SHARED): export GOFLAGS += -trimpath
 quick soak: export RAPID_SEED = $(SEED)
@@ -114,6 +114,10 @@ firewalls: deps
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
 	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
+
+# Durable consumers in a mesh of five, with a cut of two minutes and an absence of ten; make test has a short one.
+stream: deps
+	$(GO) test -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
 mirrors: deps

@@ -19,28 +19,31 @@ const maxDevHosts = 20
 
 func devCommand(c *cli) *cobra.Command {
 	var hosts int
+	var stream bool
 	cmd := &cobra.Command{
-		Use: "dev [--hosts N]", Short: "Run a mesh on this machine to play with, until ^C",
+		Use: "dev [--hosts N] [--stream]", Short: "Run a mesh on this machine to play with, until ^C",
 		Long: `Starts a mesh of N hosts on loopback, each its own process, prints the address
 of its page and how to talk to it, and runs until it is interrupted. Then it ends
 every copy and agent and removes every file.`,
 		Args: args(cobra.NoArgs),
 	}
 	cmd.Flags().IntVar(&hosts, "hosts", 3, "number of hosts")
+	cmd.Flags().BoolVar(&stream, "stream", false, "keep events in a JetStream stream")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if hosts < 1 || hosts > maxDevHosts {
 			return usagef("dev: --hosts %d: want 1 to %d", hosts, maxDevHosts)
 		}
-		return runDev(cmd.Context(), c, hosts)
+		return runDev(cmd.Context(), c, hosts, stream)
 	}
 	return cmd
 }
 
-func runDev(ctx context.Context, c *cli, n int) (err error) {
+func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
 	m, err := demo.NewMesh("dev", n)
 	if err != nil {
 		return fmt.Errorf("dev: %w", err)
 	}
+	m.Stream = stream
 	defer func() {
 		err = errors.Join(err, m.Close())
 		if err == nil {

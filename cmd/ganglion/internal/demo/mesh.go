@@ -28,6 +28,8 @@ import (
 // process, with its own directory, ports and copies. All of it lives below one
 // directory, and Close leaves nothing of it.
 type Mesh struct {
+	Stream bool // turns nats_stream on; set it before Start
+
 	name  string
 	dir   string
 	bin   string // this binary, where every user may execute it
@@ -209,7 +211,7 @@ func (h *localHost) startAgent() error {
 		"--name", h.name, "--data-dir", h.dataDir(), "--socket", h.socket(),
 		"--bind", "127.0.0.1", "--advertise", "127.0.0.1", "--driver", "process",
 		"--ports", fmt.Sprintf("gossip=%d,mesh=%d,nats=%d,nats_cluster=%d", p.gossip, p.mesh, p.nats, p.cluster),
-		"--port-range", fmt.Sprintf("%d-%d", p.first, p.last))
+		"--port-range", fmt.Sprintf("%d-%d", p.first, p.last), fmt.Sprintf("--nats-stream=%t", h.mesh.Stream))
 	cmd.Env = PlainEnv()
 	cmd.Dir = h.dir
 	cmd.Stdout, cmd.Stderr = log, log
