@@ -122,7 +122,7 @@ func (l *natsLog) Warnf(format string, v ...any) {
 // another host that tries whether the port is open.
 func (l *natsLog) Errorf(format string, v ...any) {
 	level, msg := slog.LevelWarn, fmt.Sprintf(format, v...)
-	if strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
+	if routineOfJetStream(msg) || strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
 		level = slog.LevelDebug
 	}
 	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // it may quote the bytes of a stray client

@@ -20,6 +20,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
+// buildTries is how often a host asks a voter that is building the stream, before it connects anew.
+const buildTries = 15
+
 // StreamConfig configures a Stream.
 type StreamConfig struct {
 	Recorder *Recorder
@@ -106,7 +109,12 @@ func (s *Stream) session(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
-	if err := s.locate(ctx, nc, s.fed); err != nil {
+	err = s.locate(ctx, nc, s.fed)
+	for try := 0; try < buildTries && hasCode(err, codeUnavailable) && pause.For(ctx, time.Second); try++ {
+		s.failure.Store(new(err))
+		began, err = time.Now(), s.locate(ctx, nc, s.fed)
+	}
+	if err != nil {
 		return err
 	}
 	speed := newPace(time.Since(began))

@@ -124,5 +124,6 @@ func (s *Server) StopReplica() {
 func routineOfJetStream(warning string) bool {
 	return slices.ContainsFunc([]string{
 		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot", "ealth check", "on catchup request", "store is closed", "system account not setup",
+		"Unknown account", // of a server with another epoch, or with the stream on
 	}, func(text string) bool { return strings.Contains(warning, text) })
 }

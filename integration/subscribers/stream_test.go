@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -27,7 +28,7 @@ const streamName = "ganglion-test"
 // consumeAs runs a durable consumer as a user's program does, until stop is called.
 func consumeAs(t testing.TB, u *User, hosts []*rig.Host, name string, got func(event []byte)) (stop func()) {
 	t.Helper()
-	nc := u.Connect(hosts)
+	nc := u.Connect(hosts, nats.PingInterval(3*time.Second)) // or the client takes minutes to leave a dead server
 	js, err := jetstream.New(nc)
 	if err != nil {
 		t.Fatal(err)
@@ -216,9 +217,10 @@ func TestStreamIsTurnedOnHostByHost(t *testing.T) {
 	waittest.For(t, "all events", func() error { return durable.Lacks(Recorded(h1)) })
 
 	restart(h3)
-	if _, err := os.Stat(filepath.Join(h3.DataDir(), "stream")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the replica is left: %v", err)
-	}
+	waittest.Until(t, "the replica is deleted", func() bool {
+		_, err := os.Stat(filepath.Join(h3.DataDir(), "stream"))
+		return errors.Is(err, os.ErrNotExist)
+	})
 	before = Recorded(h1)
 	killCopy(t, h1, "web")
 	awaitExits(t, h1, &durable, before)
