@@ -103,6 +103,10 @@ func TestWorker(t *testing.T) {
 				}
 			}
 		}
+		permit := api.PermitRequest{Key: "k", Action: api.ActRequest{Host: "w1", Op: "drain_self", Why: "operator/ann"}}
+		if err := links.Client(h1.addr()).Post(t.Context(), "/v1/permit", nil, permit, nil); api.CodeOf(err) != api.CodeInvalid {
+			t.Errorf("a permit in an operator's name: %v", err)
+		}
 		second, _ := gossip.Find(h1.agent.member.Load().pool.Members(), "w2")
 		if err := links.To(second).Post(t.Context(), "/v1/lease", nil, api.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("through another worker: %v", err)

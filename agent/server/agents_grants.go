@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -42,6 +43,9 @@ func (s *agentsAPI) postPermit(r *http.Request, body []byte) (any, error) {
 	}
 	if _, err := s.access.onlyFor(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
+	}
+	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") { // events name it as the requester
+		return nil, api.Errorf(api.CodeInvalid, "request a permit: want the reflex that asks for it")
 	}
 	if req.Key == "" || len(req.Key) > api.MaxLoanKey {
 		return nil, api.Errorf(api.CodeInvalid, "request a permit: want a key of 1 to %d bytes", api.MaxLoanKey)

@@ -79,7 +79,7 @@ func (g *workerGate) socketRefusal(pattern string) error {
 		return nil
 	}
 	return api.Errorf(api.CodeDenied, "host %s is a worker, and may only run its copies; run this command on a host that is no worker, or use ganglion login. "+
-		"Here, status, logs, events, stop, start and restart work with --local", g.self.Name)
+		"Here, status, logs, stop, start and restart work with --local", g.self.Name)
 }
 
 // ownHost returns the hosts that the caller of r may see.

@@ -42,7 +42,7 @@ const Host = memo(({ host, away, fates, toggle, go }) => {
     <li class="host ${host.level} ${away ? 'away' : ''}">
       <div class="title">
         <h3><button class="link name" title="Show its story" onClick=${() => go.story({ host: host.name })}>${host.name}</button></h3>
-        ${(host.role === 'leader' || host.role === 'voter') && html`<span class="role ${host.role}">${host.role}</span>`}
+        ${['leader', 'voter', 'worker'].includes(host.role) && html`<span class="role ${host.role}">${host.role}</span>`}
         ${host.state !== 'alive' && html`<span class="state">${host.level !== 'well' && html`<${Icon} level=${host.level} /> `}${host.state}</span>`}
         ${host.state !== 'lost' && html`<button class="lose ${away ? 'primary' : ''}" aria-label="${host.name}: ${offer}" onClick=${() => toggle(host.name)}>${offer}</button>`}
       </div>
