@@ -74,7 +74,7 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 	if m == nil {
 		return nil
 	}
-	frozen, sent := m.freeze.View(), m.publisher.Confirmed()
+	frozen, sent := m.freeze.View(), m.publisher.Delivered()
 	s := &metrics.Snapshot{
 		Members: m.pool.Members(), HasLeader: m.router.Contact.Holds(), Copies: measureCopies(m), Leases: m.copies.LeasesLeft(),
 		Frozen: frozen.Whole(), FrozenApps: len(frozen.Apps()),

@@ -31,7 +31,7 @@ func TestCursorFormats(t *testing.T) {
 
 func TestUnwritableCursorIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
-	p := &Publisher{cursor: openCursor(t.TempDir() + "/missing")}
+	p := &Publisher{ledger: &ledger{}, cursor: openCursor(t.TempDir() + "/missing")}
 	p.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	p.confirm(1, 1)
 	p.confirm(2, 2)

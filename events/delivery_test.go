@@ -136,6 +136,9 @@ func TestEventsOfACutAreSentAgain(t *testing.T) {
 				p, _ = start()
 			}
 			record(10)
+			if how == "voter that restarts" {
+				waittest.Until(t, "events without a route count as unsent", func() bool { return p.Delivered() == 10 })
+			}
 			if heard.count() != 10 {
 				t.Fatal("the cut lets events pass")
 			}

@@ -22,8 +22,9 @@ type ledger struct {
 	// Held has the first unsent event of each subject that a server of the user has refused.
 	Held map[string]uint64 `json:"held"`
 
-	path  string
-	saved []byte // the content of the file
+	path    string
+	saved   []byte // the content of the file
+	failing bool   // the last write failed, and the publisher has logged it
 }
 
 // openLedger reads the ledger of a ring's directory. Without one, nothing up to cursor is owed.

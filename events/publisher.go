@@ -83,11 +83,13 @@ func orDefault(d *time.Duration, def time.Duration) {
 // so that a published seq is never reused.
 type Publisher struct {
 	cfg       PublisherConfig
-	cursor    *cursor // owned by Run, as the next three are
+	cursor    *cursor // owned by Run, as the next four are
 	trail     trail
 	ledger    *ledger
 	unsaved   bool // the cursor on disk must not move before the ledger is saved
+	cutOff    bool // the server of the connection reaches no majority of the mesh's servers
 	confirmed atomic.Uint64
+	delivered atomic.Uint64
 	connected atomic.Bool
 	retarget  atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
 }
@@ -112,6 +114,10 @@ func NewPublisher(cfg PublisherConfig) (*Publisher, error) {
 
 // Confirmed is the seq up to which a server has confirmed every event.
 func (p *Publisher) Confirmed() uint64 { return p.confirmed.Load() }
+
+// Delivered is Confirmed, except while the server is cut off from most servers of the mesh. It is
+// then the seq up to which all of them have got every event.
+func (p *Publisher) Delivered() uint64 { return p.delivered.Load() }
 
 // Connected reports whether there is a connection to a server.
 func (p *Publisher) Connected() bool { return p.connected.Load() }
@@ -183,6 +189,7 @@ func (p *Publisher) session(ctx context.Context) error {
 	}
 	s := &sender{Publisher: p, nc: nc, refused: refused, speed: newPace(time.Since(began)), next: p.resume()}
 	defer p.saveLedger()
+	p.cutOff = false
 	if len(p.ledger.Held) > 0 {
 		s.retrier.due.within(0)
 	} else {
@@ -209,16 +216,21 @@ func (p *Publisher) confirm(first, seq uint64) {
 	case p.unsaved:
 		p.cursor.seq = seq
 	default:
-		p.saved(p.cursor.set(seq))
+		p.logWrite(&p.cursor.failing, p.cursor.set(seq))
 	}
 }
 
-// showConfirmed sets the value of Confirmed.
+// showConfirmed sets the values of Confirmed and Delivered.
 func (p *Publisher) showConfirmed() {
 	seq := p.cursor.seq
 	for _, held := range p.ledger.Held {
 		seq = min(seq, held-1)
 	}
+	delivered := seq
+	if p.cutOff {
+		delivered = min(seq, p.ledger.Floor)
+	}
+	p.delivered.Store(delivered)
 	p.confirmed.Store(seq)
 }
 
@@ -228,15 +240,15 @@ func (p *Publisher) saveLedger() {
 	}
 	err := p.ledger.save()
 	p.unsaved = p.unsaved && err != nil
-	p.saved(err)
+	p.logWrite(&p.ledger.failing, err)
 }
 
-// saved logs the first of a series of failed writes.
-func (p *Publisher) saved(err error) {
-	if err != nil && !p.cursor.failing {
+// logWrite logs the first of a series of failed writes to one file.
+func (p *Publisher) logWrite(failing *bool, err error) {
+	if err != nil && !*failing {
 		p.cfg.Logger.Warn("events: cannot save the publish cursor; a restart will publish some events again", "err", err)
 	}
-	p.cursor.failing = err != nil
+	*failing = err != nil
 }
 
 // trouble reports on the servers of the user. Those of the mesh fail with their hosts or ports,

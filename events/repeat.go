@@ -97,6 +97,10 @@ func (s *sender) hear(m *nats.Msg) {
 	if json.Unmarshal(m.Data, &got) != nil {
 		return
 	}
+	if got.Server == r.spread.own {
+		s.cutOff = 1+len(got.Routes) <= got.Servers/2
+		s.showConfirmed()
+	}
 	if r.spread.hear(got, s.next-1, time.Now()) {
 		r.askDue.within(askDelay)
 		s.planRepeat()
