@@ -16,7 +16,7 @@ HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors singletons ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress stream compose docker address firewalls qemu package packages macos
@@ -110,6 +110,10 @@ address: deps
 # Own networks beside dockerd, ufw and firewalld of Debian 12 and 13. The first run installs Docker into two images.
 firewalls: deps
 	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
+
+# Singletons under 200 pairs of faults, in all combinations; make test takes 48 of them.
+singletons: deps
+	$(GO) test -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps

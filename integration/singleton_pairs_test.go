@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -19,13 +20,15 @@ const (
 	singletons = 8 // per mesh
 	// meshes take pairs of faults from one list. With four, two cores can fall behind for good:
 	// each lease that ends late starts a keeper and a copy, which delays more leases.
-	meshes     = 3
-	pairsLeast = 200 // in total: a slow machine takes longer and runs no fewer
+	meshes = 3
 
 	// patience bounds the time for all pairs, so that a slow machine has time left for the other
 	// tests of the package.
 	patience = 18 * time.Minute
 )
+
+// faultPairs is the total: a slow machine takes longer and runs no fewer.
+var faultPairs = flag.Int("pairs", 48, "how many pairs of faults TestSingletonsUnderFaults injects")
 
 // shortLease are lease timers that make failovers quick.
 var shortLease = topology.Timers{Hold: time.Second, Kill: 300 * time.Millisecond, Grace: 2 * time.Second}
@@ -65,14 +68,14 @@ func (c *campaign) next() (pair [2]fault, number int) {
 	return pair, c.begun
 }
 
-// Meshes of eight singletons each get two hundred pairs of faults, in all combinations. There
+// Meshes of eight singletons each get pairs of faults; make singletons has all combinations. There
 // is one copy of a singleton (S4): no copy finds its lock held, tokens rise, and each
 // singleton is back within the window of its timers. make soak sets a duration instead of a
 // count, and uses the default timers. No other test runs beside its fifteen agents.
 func TestSingletonsUnderFaults(t *testing.T) {
 	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
-		timers: shortLease, least: pairsLeast, most: pairsLeast, end: time.Now().Add(patience),
+		timers: shortLease, least: *faultPairs, most: *faultPairs, end: time.Now().Add(patience),
 		rnd: rand.New(rand.NewPCG(4, 4)), worst: map[string]time.Duration{},
 	}
 	if soak := os.Getenv("GANGLION_TEST_SOAK"); soak != "" {

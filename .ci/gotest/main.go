@@ -2,8 +2,8 @@
 //
 //	gotest [-seed N] [-packages PATTERNS] [-flags FLAGS] STAGE...
 //
-// A stage is prebuild, pure, realtime, timed or race; any other word is a target of make.
-// A stage that fails does not stop the later ones. gotest prints what go test prints, and the
+// A stage is prebuild, pure, realtime, timed, race or race-realtime; any other word is a target of
+// make. A stage that fails does not stop the later ones. gotest prints what go test prints, and the
 // tests that skipped. It ends with the slowest tests, and with each failure again: its
 // assertions, and the command that repeats it.
 //
@@ -84,8 +84,10 @@ func (r runner) stage(name string, pkgs []pkg) {
 		each(where(func(p pkg) bool { return p.dir == alone }), 1, test)
 	case timed:
 		each(in(pkgs, timed), 1, test)
-	case race:
-		r.race = true
+	case race, raceRealtime:
+		if r.race = true; stage(name) == raceRealtime {
+			pkgs = slices.DeleteFunc(slices.Clone(pkgs), func(p pkg) bool { return p.rest() == pure || p.onHosts() })
+		}
 		r.link(pkgs)
 		each(in(pkgs, pure), 2, func(p pkg) { r.test(p, pure) })
 		each(in(pkgs, realtime), 2, func(p pkg) { r.test(p, realtime) })

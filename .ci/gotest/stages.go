@@ -22,6 +22,8 @@ const (
 	realtime stage = "realtime" // the other tests of all other packages
 	timed    stage = "timed"    // the tests that call tiertest.Timed
 	race     stage = "race"     // pure and realtime again, as the quick tier under the race detector
+
+	raceRealtime stage = "race-realtime" // the part of race whose code runs in real time
 )
 
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
