@@ -9,6 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
+// removedPatience is how long why searches the stream while all hosts answer. It can then add only
+// the events of hosts that were removed.
+const removedPatience = 2 * time.Second
+
 // asksStream reports whether to read the stream for hosts that are dead or were removed. A stream
 // that is unwell may be slow to fail, so it is asked only if a host is missing.
 func (s *eventsAPI) asksStream(missing bool) bool {
@@ -39,8 +43,12 @@ func (src *eventSource) readStream(ctx context.Context, s *eventsAPI, q eventQue
 // streamInquiry returns a function that asks the stream what the hosts were asked, for those that
 // did not answer. It gives up for good after an error, or when its time is used up.
 func (s *eventsAPI) streamInquiry(ctx context.Context, q *events.Inquiry, missing map[string]bool) func(url.Values) {
-	left := whyPatience
+	var used time.Duration
 	return func(ask url.Values) {
+		left := whyPatience - used
+		if len(missing) == 0 {
+			left = removedPatience - used
+		}
 		if left <= 0 || !s.asksStream(len(missing) > 0) {
 			return
 		}
@@ -52,8 +60,8 @@ func (s *eventsAPI) streamInquiry(ctx context.Context, q *events.Inquiry, missin
 		ctx, cancel := context.WithTimeout(ctx, left)
 		defer cancel()
 		err := s.stream.Inquire(ctx, q, ask["about"], ask["id"], func(host string) bool { return answers[host] })
-		if left -= time.Since(began); err != nil {
-			left = 0
+		if used += time.Since(began); err != nil {
+			used = whyPatience
 			s.log.Warn("read the events of absent hosts", "error", err)
 		}
 	}
