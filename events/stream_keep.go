@@ -128,11 +128,14 @@ func (k *keeper) run(ctx context.Context, ns *server.Server) {
 // measure returns this voter's ballot at the start.
 func (k *keeper) measure(ctx context.Context) *ballot {
 	b := &ballot{Host: k.cfg.Name, Bounds: k.cfg.Replica.Bounds, Whole: k.dir.whole()}
-	err := k.dir.openOld(ctx, k.cfg, func(_ *nats.Conn, info *server.StreamInfo) error {
-		b.Old, b.Last, b.Consumers = true, info.State.LastSeq, info.State.Consumers
-		return nil
-	})
-	if err != nil {
+	err := errSilent
+	for errors.Is(err, errSilent) { // an overloaded host must not deny its replica
+		err = k.dir.openOld(ctx, k.cfg, func(_ *nats.Conn, info *server.StreamInfo) error {
+			b.Old, b.Last, b.Consumers = true, info.State.LastSeq, info.State.Consumers
+			return nil
+		})
+	}
+	if err != nil && ctx.Err() == nil {
 		k.cfg.Logger.Warn("events: this voter's replica of the earlier stream cannot be read", "err", err)
 	}
 	return b

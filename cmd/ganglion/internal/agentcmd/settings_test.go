@@ -12,6 +12,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -57,7 +58,9 @@ port_range  = "100-200"
 nats        = ["nats://x:4222"]
 nats_ca     = "/ca"
 nats_creds  = "/creds"
-nats_stream = false
+nats_stream = true
+nats_stream_age = "2d"
+nats_stream_size = "1GiB"
 http        = "[::1]:7980"
 driver      = "process"
 services = "forward"
@@ -86,8 +89,9 @@ func TestEveryKeyParses(t *testing.T) {
 		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
 		HostPaths:       []string{"/srv/music", "/mnt:ro"},
-		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980",
+		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980", NATSStream: true,
 	}
+	wanted.NATSStreamBounds.Age, wanted.NATSStreamBounds.Bytes = 48*time.Hour, 1<<30
 	if !reflect.DeepEqual(cfg, wanted) {
 		t.Errorf("got  %+v\nwant %+v", cfg, wanted)
 	}
