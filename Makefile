@@ -111,7 +111,7 @@ address: deps
 firewalls: deps
 	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
 
-# Singletons under 200 pairs of faults, in all combinations; make test takes 48 of them.
+# Singletons under 200 pairs of faults; make test takes each of the 36 combinations once.
 singletons: deps
 	$(GO) test -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
 

@@ -187,7 +187,9 @@ func TestNotifyOfAVoterThatIsCutOff(t *testing.T) {
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		leader := m.Leader()
 		lone := m.but(leader)[0].Name
-		m.CutLinks(func(from, to string) bool { return from == lone && to == leader.Name || from == leader.Name && to == lone })
+		m.CutLinks(func(from, to string) bool {
+			return from == lone && to == leader.Name || from == leader.Name && to == lone
+		})
 		Sleep(2 * time.Minute)
 		k.expect() // the third host shows that there is a leader
 
