@@ -66,6 +66,9 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if move, err = planner.Recovery(state, obs, move); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)
 	}
+	if err := checkRestoreHost(r, state, move, req.Host); err != nil {
+		return nil, err
+	}
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
@@ -76,6 +79,21 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// checkRestoreHost refuses to restore a backup on a worker, unless a caller with rights for the whole
+// mesh has named it. The host gets the credentials of the target, which open all backups there.
+func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, named string) error {
+	switch to, _ := state.Host(move.Host); {
+	case !to.Worker || move.Source.Target == "":
+		return nil
+	case rightsOf(r).Scoped():
+		return outOfScope(r, "restore a backup on the worker "+to.Name)
+	case named == "":
+		return api.Errorf(api.CodeRejected, "restore %s: host %s is a worker, and would get the credentials of backup target %s, which open all its backups; name another host with --host, or this one if you trust it",
+			topology.CopyKey{App: move.App, N: move.N}, to.Name, move.Source.Target)
+	}
+	return nil
 }
 
 // copyToRecover returns copy n, or the only copy of the app that has data if n is nil.

@@ -1,0 +1,31 @@
+package server
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+func TestABackupIsRestoredOnAWorkerOnlyByName(t *testing.T) {
+	w := latestWorld(t)
+	w.Enrol("h1")
+	w.Must(topology.Command{EnrolHost: &topology.EnrolHost{Name: "w1", ID: "id-w1", Worker: true}})
+	all, db := asOperator(w, "all", topology.Rights{}), asOperator(w, "db", topology.Rights{Apps: []string{"db"}})
+	for _, c := range []struct {
+		by                  *http.Request
+		host, named, target string
+		allowed             bool
+	}{
+		{db, "h1", "", "s3", true},
+		{db, "w1", "", "", true}, // from a mirror
+		{db, "w1", "w1", "s3", false},
+		{all, "w1", "", "s3", false},
+		{all, "w1", "w1", "s3", true},
+	} {
+		move := topology.MoveCopy{App: "db", Host: c.host, Source: topology.Source{Target: c.target}}
+		if err := checkRestoreHost(c.by, w.State, move, c.named); (err == nil) != c.allowed {
+			t.Errorf("%s to %+v, named %q: %v", rightsOf(c.by), move, c.named, err)
+		}
+	}
+}
