@@ -78,6 +78,9 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].Loss() + "; the files stay on their hosts; to go on anyway, say --yes"}
 	}
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
+	if rightsOf(r).Scoped() { // another version may be the earlier one by the commit
+		cmd.To = cmp.Or(req.To, before.Earlier())
+	}
 	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})
 	if err != nil {
 		return nil, err
