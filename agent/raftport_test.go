@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -134,8 +135,10 @@ func portsShowRenewal(t *testing.T, hosts []*host) {
 	}
 	renew(caller, time.Hour)
 	renew(h1.self.Identity, time.Hour)
+	renewed := h1.self.Identity.Certificate()
 	for name, connect := range ports {
-		if err := connect(); err != nil || !shown.Equal(h1.self.Identity.Certificate()) {
+		// The NATS port shows the same key and term with more names.
+		if err := connect(); err != nil || !shown.NotAfter.Equal(renewed.NotAfter) || !bytes.Equal(shown.RawSubjectPublicKeyInfo, renewed.RawSubjectPublicKeyInfo) {
 			t.Errorf("port %s: %v; its certificate ends at %s", name, err, shown.NotAfter)
 		}
 	}

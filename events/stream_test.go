@@ -292,8 +292,15 @@ func TestStreamOutlivesItsVoters(t *testing.T) {
 	m.start("h3")
 	m.await()
 	waittest.Until(t, "h3 has caught up", func() bool {
-		local := m.servers["h3"].keeper.local()
-		return local != nil && local.State.Msgs == 20 && local.State.Consumers == 2
+		k := m.servers["h3"].keeper
+		account, err := k.nats.JszAccount(&server.JSzOptions{Account: k.cfg.Replica.account(), Streams: true, Consumer: true})
+		if err != nil || len(account.Streams) == 0 {
+			return false
+		}
+		// The position of each consumer has a Raft log of its own, which may come after the messages.
+		behind := func(c *server.ConsumerInfo) bool { return c.Delivered.Stream != 10 }
+		local := account.Streams[0]
+		return local.State.Msgs == 20 && len(local.Consumer) == 2 && !slices.ContainsFunc(local.Consumer, behind)
 	})
 
 	m.stop("h3")

@@ -24,6 +24,9 @@ func emptiedLists() map[string][]Command {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
 			{NameImage: &NamedImage{Name: "web"}},
 		},
+		"topology.NamedImage.Owner": {
+			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}, Owner: Rights{Apps: []string{}}}},
+		},
 		"topology.image.Signing": {
 			{SetSigning: &SetSigning{Trust: &SigningKey{Name: "a", Key: "key"}}},
 			{SetSigning: &SetSigning{Distrust: "a"}},
