@@ -52,6 +52,8 @@ func TestImagesOfAConfinedPipeline(t *testing.T) {
 	h.Must("apply", "--set", "shop", root)
 	pipeline("ganglion exec shop-cron -- id", "but not app shop-cron", false)
 	h.Must("delete", "--yes", "shop-cron")
+	h.File("job.hcl", sleepers("shop-job", 1))
+	pipeline("ganglion apply --set shop job.hcl; ganglion delete --yes shop-job", "shop-job", true)
 
 	// The pipeline's name for an image does not hold for the apps of others.
 	other := h.File("other.hcl", "app \"other\" {\n  run {\n    image = \"shop/web:1\"\n    build { context = \".\" }\n  }\n}\n")

@@ -49,7 +49,7 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	}
 	cursor := s.cursor()
 	if app := q.Get("app"); app != "" {
-		if err := checkCovered(r, "read the status of", app); err != nil {
+		if err := checkCovered(r, "read the status of", app); err != nil && !s.leftSet(r, app) {
 			return nil, err
 		}
 		st, err := s.appStatus(r, app)
@@ -59,7 +59,19 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 		return cursored{st, cursor}, err
 	}
 	all, err := s.statuses(r)
-	return cursored{visibleStatus(r, all), cursor}, err
+	hidden := func(st topology.AppStatus) bool { return !rightsOf(r).Covers(st.App) && !s.leftSet(r, st.App) }
+	return cursored{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
+}
+
+// leftSet reports whether an app is deleted, and has a name of the caller's set. Its status shows the
+// caller when the copies are gone.
+func (s *statusAPI) leftSet(r *http.Request, app string) bool {
+	set, node := rightsOf(r).Set, s.raft.Node()
+	if set == "" || node == nil || !namedAfter(set, app) {
+		return false
+	}
+	_, exists := node.State().App(app)
+	return !exists
 }
 
 // cursor identifies this leader's current state and reports.
