@@ -147,8 +147,8 @@ func (s *Stream) session(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// locate sets the cursor to fed if the stream has what was fed. Otherwise it sets the cursor back
-// to the oldest event within the stream's age.
+// locate sets the cursor to fed if the stream holds all events up to that position. Otherwise it
+// sets the cursor back to the oldest event within the stream's age.
 func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) error {
 	info, err := s.info(ctx, nc)
 	if err != nil {
