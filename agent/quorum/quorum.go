@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -17,13 +16,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/secrets"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/gossip"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
-
-// gossipTime is how long gossip may take to notice that a host has died.
-const gossipTime = 15 * time.Second
 
 // Config configures a Recoverer. Every field is required.
 type Config struct {
@@ -67,6 +61,10 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	req.Lost = slices.Compact(slices.Sorted(slices.Values(req.Lost)))
 	if slices.Contains(req.Lost, m.Self.Name) {
 		return api.QuorumPlan{}, refuse("host %s answers: it is this host", m.Self.Name)
+	}
+	// The survey comes after this wait, in which a leader without voters steps down and copies change.
+	if err := r.awaitFailure(ctx, req.Lost); err != nil {
+		return api.QuorumPlan{}, err
 	}
 	answers, err := r.surveyAll(ctx, req.Lost)
 	if err != nil {
@@ -164,54 +162,6 @@ func hasQuorum(st consensus.Status, answers []answer) bool {
 	return 2*present > voters || slices.ContainsFunc(answers, func(a answer) bool {
 		return a.Leads && topology.Recoveries(a.LogEnd) == topology.Recoveries(st.LogEnd)
 	})
-}
-
-// confirmLost returns the named hosts once neither this host nor gossip gets an answer from them.
-func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *topology.State, names []string) ([]topology.Host, error) {
-	m := r.cfg.Mesh
-	members := mesh.ByName(m.Pool.Members())
-	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
-	inTurns(len(names), func(i int) {
-		h, enrolled := logged.Host(names[i])
-		if gone, ok := logged.RevokedName(names[i]); !enrolled {
-			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
-			if ok && h.ID == "" {
-				h.ID = gone.ID
-			}
-		}
-		addr := mesh.MemberOf(members, h).Tags[mesh.TagMesh]
-		if j := slices.IndexFunc(st.Peers, func(p consensus.Peer) bool { return consensus.HostOf(p.ID) == h.ID }); addr == "" && j >= 0 {
-			addr = st.Peers[j].Addr
-		}
-		switch lost[i] = h; {
-		case h.ID == "":
-			errs[i] = refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())
-		case addr != "" && m.Links.IDAt(ctx, addr) == h.ID:
-			errs[i] = refuse("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
-		}
-	})
-	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-		return nil, errs[i]
-	}
-	for late := time.After(m.Pace.Stretch(gossipTime)); ; {
-		changed := m.Pool.Changed()
-		var alive []string
-		for _, h := range m.Pool.Members() {
-			if h.Status == gossip.StatusAlive && slices.Contains(names, h.Name) {
-				alive = append(alive, h.Name)
-			}
-		}
-		if len(alive) == 0 {
-			return lost, nil
-		}
-		select {
-		case <-changed:
-		case <-late:
-			return nil, refuse("%s still answer gossip; leave them out of --lost, or switch them off", strings.Join(alive, ", "))
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
 }
 
 // awaitOffice waits until this host's server commits entries.

@@ -158,9 +158,10 @@ func (s *shop) follow(section string, names ...string) {
 	for _, line := range lines {
 		typed := strings.NewReplacer(names...).Replace(line[1]) + " --yes"
 		out, err := s.admin.Run(s.Context(), "env", "RESTIC_PASSWORD="+restictest.Password, "sh", "-c", typed+" 2>&1")
-		if s.Logf("%s\n%s", typed, out); err != nil {
-			s.Fatal(err)
+		if err != nil {
+			s.Fatalf("%v\n%s", err, out)
 		}
+		s.Logf("%s\n%s", typed, out)
 	}
 	returned := time.Since(begun)
 	s.awaitOrders()

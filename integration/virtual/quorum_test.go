@@ -223,6 +223,34 @@ func TestRecoveryOfAMeshOfTwo(t *testing.T) {
 	}
 }
 
+// The first request succeeds even if it arrives before the leader has noticed that its voters are gone.
+func TestRecoveryRightAfterTheLoss(t *testing.T) {
+	for _, at := range []string{"leader", "follower", "plain host"} {
+		t.Run(at, func(t *testing.T) {
+			Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
+				m.Form()
+				followers, others := m.byRole()
+				asked, lost := m.Leader(), followers
+				switch at {
+				case "follower":
+					asked, lost = followers[0], []*Host{asked, followers[1]}
+				case "plain host":
+					asked = others[0]
+				}
+				for _, h := range lost {
+					h.removed = true
+					h.Crash()
+				}
+				if _, err := tryRecover(t.Context(), asked, lost...); err != nil {
+					t.Fatal(err)
+				}
+				m.Apply(App("web", 2))
+				m.AwaitReady(time.Minute, "web", 2)
+			})
+		})
+	}
+}
+
 func TestRecoveryRefuses(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -1,0 +1,87 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
+
+// gossipTime is how long gossip may take to notice that a host has died.
+const gossipTime = 15 * time.Second
+
+// awaitFailure waits until gossip calls none of the named hosts alive. It refuses at once if one answers.
+func (r *Recoverer) awaitFailure(ctx context.Context, names []string) error {
+	m := r.cfg.Mesh
+	living := func() []gossip.Member {
+		return slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
+			return h.Status != gossip.StatusAlive || !slices.Contains(names, h.Name)
+		})
+	}
+	alive := living()
+	errs := make([]error, len(alive))
+	inTurns(len(alive), func(i int) {
+		h := alive[i]
+		errs[i] = r.checkSilent(ctx, topology.Host{Name: h.Name, ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh])
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	for late := time.After(m.Pace.Stretch(gossipTime)); ; {
+		changed := m.Pool.Changed()
+		var left []string
+		for _, h := range living() {
+			left = append(left, h.Name)
+		}
+		if len(left) == 0 {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-late:
+			return refuse("%s still answer gossip; leave them out of --lost, or switch them off", strings.Join(left, ", "))
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// confirmLost returns the named hosts if the mesh knows them and they do not answer this host.
+func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged *topology.State, names []string) ([]topology.Host, error) {
+	members := mesh.ByName(r.cfg.Mesh.Pool.Members())
+	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
+	inTurns(len(names), func(i int) {
+		h, enrolled := logged.Host(names[i])
+		if gone, ok := logged.RevokedName(names[i]); !enrolled {
+			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
+			if ok && h.ID == "" {
+				h.ID = gone.ID
+			}
+		}
+		if h.ID == "" {
+			errs[i] = refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())
+			return
+		}
+		addr := mesh.MemberOf(members, h).Tags[mesh.TagMesh]
+		if j := slices.IndexFunc(st.Peers, func(p consensus.Peer) bool { return consensus.HostOf(p.ID) == h.ID }); addr == "" && j >= 0 {
+			addr = st.Peers[j].Addr
+		}
+		lost[i], errs[i] = h, r.checkSilent(ctx, h, addr)
+	})
+	return lost, cmp.Or(errs...)
+}
+
+// checkSilent refuses the recovery if h answers at addr.
+func (r *Recoverer) checkSilent(ctx context.Context, h topology.Host, addr string) error {
+	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.IDAt(ctx, addr) == h.ID {
+		return refuse("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
+	}
+	return nil
+}
