@@ -1,0 +1,129 @@
+//go:build linux
+
+package install
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/integration/images"
+	"github.com/ganglion-mesh/ganglion/integration/nspawn"
+)
+
+const (
+	pipelineProject = `name: shop
+secrets: {key: {file: key.txt}}
+services:
+  web:
+    image: shop/web:1
+    ports: ["8080:80"]
+    secrets: [key]
+    deploy: {mode: global}
+`
+	pipelineProgram = `app "shop-cron" {
+  per_host = true
+  run { command = ["sleep", "86422"] }
+  update { healthy_for = "200ms" }
+}
+`
+)
+
+// TestConfinedTokenAndWorker has a pipeline with a confined token deploy to a voter and a worker, both
+// with the package. Then it upgrades both.
+func TestConfinedTokenAndWorker(t *testing.T) {
+	t.Parallel()
+	opt := nspawn.Options{Disk: "/var/lib/ganglion"}
+	voter, worker := bootWith(t, opt, "voter", "10.88.5.1"), bootWith(t, opt, "worker", "10.88.5.2")
+	wire(t, voter, worker)
+	both := []*host{voter, worker}
+	for _, h := range both {
+		h.write(configFile, "allow_upgrade = true\n", 0o640)
+		h.CopyIn(t, build(t, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
+		h.must("sh", "-ec", "dpkg --force-confold --install /tmp/ganglion.deb </dev/null")
+	}
+	voter.must("ganglion", "init")
+	worker.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create", "--role", "worker"))
+	voter.hostsAlive(2)
+
+	// The pipeline is a plain user on the worker.
+	worker.must("useradd", "--create-home", "ci")
+	worker.CopyIn(t, images.Archive(t, "nginx"), "/home/ci/web.tar", 0o644)
+	for name, text := range map[string]string{"compose.yaml": pipelineProject, "key.txt": "sesame", "cron.hcl": pipelineProgram} {
+		worker.write("/home/ci/"+name, text, 0o644)
+	}
+	pipeline := func(script string) (string, error) {
+		out, err := worker.Run(t.Context(), "runuser", "-l", "ci", "-c", "export GANGLION_ADDR=https://"+voter.addr+":7947; set -e; exec 2>&1; "+script)
+		return string(out), err
+	}
+	deploy := func(script string) string {
+		t.Helper()
+		out, err := pipeline(script)
+		if err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return out
+	}
+	deploy("ganglion login " + voter.addr + " --token " + voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
+	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m compose.yaml; ganglion apply --set shop cron.hcl")
+	serves := func() {
+		t.Helper()
+		for i, h := range both {
+			h.await(func() error {
+				_, err := h.try("python3", "-c", "import sys, urllib.request as r; r.urlopen(sys.argv[1], timeout=10)", "http://"+both[1-i].addr+":8080/")
+				return err
+			})
+		}
+	}
+	serves()
+	st, err := voter.status("shop-web")
+	if err != nil || len(st.Copies) != 2 || st.Copies[0].Host == st.Copies[1].Host {
+		t.Fatalf("the image does not run on both hosts: %+v, %v", st.Copies, err)
+	}
+	for _, c := range st.Copies {
+		if got := deploy("ganglion exec " + c.ID + " -- cat /run/secrets/key"); !strings.Contains(got, "sesame") {
+			t.Errorf("%s has the secret %q", c.ID, got)
+		}
+	}
+	if st, err = voter.status("shop-cron"); err != nil || len(st.Copies) != 2 {
+		t.Fatalf("the program does not run on both hosts: %+v, %v", st.Copies, err)
+	}
+	for _, c := range st.Copies {
+		for _, try := range []string{"ls /var/lib/ganglion/identity", "ganglion hosts", "touch /etc/x"} {
+			if out := deploy("ganglion exec " + c.ID + " -- sh -c '" + try + " || echo refused'"); !strings.Contains(out, "refused") {
+				t.Errorf("%s may %s:\n%s", c.ID, try, out)
+			}
+		}
+	}
+
+	before := map[*host]map[string]int{}
+	for _, h := range both {
+		before[h] = h.units("shop")
+	}
+	voter.CopyIn(t, build(t, newVersion, "deb"), "/root/new.deb", 0o644)
+	(&shop{T: t, admin: voter}).ganglion("upgrade", "--yes", "/root/new.deb")
+	for _, h := range both {
+		if runs := h.must(fmt.Sprintf("/proc/%d/exe", h.agent()), "version"); !strings.Contains(runs, "v"+newVersion+" ") {
+			t.Errorf("%s runs %q", h.Name, runs)
+		}
+		if now := h.units("shop"); len(now) < 2 || !maps.Equal(now, before[h]) {
+			t.Errorf("%s: the copies were %v and are %v", h.Name, before[h], now)
+		}
+	}
+	serves()
+	if out, err := worker.try("ganglion", "token", "create"); err == nil || !strings.Contains(err.Error(), "is a worker") {
+		t.Errorf("root of the upgraded worker makes a token: %s, %v", out, err)
+	}
+
+	deploy("ganglion delete --yes shop")
+	for _, h := range both {
+		h.await(func() error {
+			if left := h.running("nginx|sleep 86422"); left != "" {
+				return errors.New(left)
+			}
+			return nil
+		})
+	}
+}
