@@ -8,7 +8,7 @@ type Settings struct {
 	Umask         string `json:"umask,omitempty"`          // octal; empty: DefaultUmask
 	OpenFiles     int    `json:"open_files,omitempty"`     // soft and hard limit; 0: the driver's own
 	RuntimeDir    string `json:"runtime_dir,omitempty"`    // name of the copy's directory in /run; empty: none
-	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below FirstUnprivilegedPort
+	LowPorts      bool   `json:"low_ports,omitempty"`      // the copy may bind ports below 1024
 	NoCore        bool   `json:"no_core,omitempty"`        // the copy has secrets, and leaves no core dump
 	WritableFiles string `json:"writable_files,omitempty"` // a directory outside of its own that a plain program writes to
 }
@@ -19,9 +19,6 @@ const NoCoreLimit = 1
 
 // DefaultUmask keeps a copy's files from all other users.
 const DefaultUmask = 0o077
-
-// FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
-const FirstUnprivilegedPort = 1024
 
 // Mask returns the umask as a number.
 func (s Settings) Mask() int {

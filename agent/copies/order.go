@@ -129,7 +129,7 @@ func volumes(app intent.App) (out []workload.Volume) {
 // hasLowPort reports whether the app declares a port that takes a privilege to bind.
 func hasLowPort(app intent.App) bool {
 	for _, p := range app.Ports {
-		if p.Static > 0 && p.Static < workload.FirstUnprivilegedPort {
+		if p.Static > 0 && p.Static < topology.FirstUnprivilegedPort {
 			return true
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
-	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // permitConfined refuses a confined operator a declaration that gives rights on a host, or that takes
@@ -25,7 +24,7 @@ func permitConfined(op api.Operator, state *topology.State, set string, app inte
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		p, had := app.Ports[name], stored.Spec.Ports[name]
 		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
-		if p.Publish != "" && p.Published().Port() < workload.FirstUnprivilegedPort && !same {
+		if p.Publish != "" && p.Published().Port() < topology.FirstUnprivilegedPort && !same {
 			return confined(op, app, topology.HostRight{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
 		}
 	}

@@ -18,8 +18,8 @@ type HostRight struct {
 
 func (h HostRight) String() string { return h.Field + " " + h.Does }
 
-// firstUnprivilegedPort is the lowest port that any user may bind.
-const firstUnprivilegedPort = 1024
+// FirstUnprivilegedPort is the lowest port that any user may bind, by Linux's default.
+const FirstUnprivilegedPort = 1024
 
 // HostRightOf returns the first HostRight of an app. The apps of beside take the place of those
 // of the state.
@@ -97,7 +97,7 @@ func programRights(app intent.App) (rights []HostRight) {
 	}
 	for _, name := range sortedKeys(app.Ports) {
 		static := app.Ports[name].Static
-		add(static > 0 && static < firstUnprivilegedPort, "ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")
+		add(static > 0 && static < FirstUnprivilegedPort, "ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")
 	}
 	return rights
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -36,7 +37,7 @@ func (h home) logIn(t *testing.T, as, mesh, addr string) (l Login, ca string) {
 	}
 	must(t, os.MkdirAll(l.Dir, 0o700))
 	for _, path := range l.Files() {
-		must(t, Write(path, authority.CertPEM))
+		must(t, durable.ReplacePrivate(path, authority.CertPEM))
 	}
 	must(t, l.Save())
 	return l, ca

@@ -178,7 +178,7 @@ func (s Store) SetDefault(name string) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err
 	}
-	return Write(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
+	return durable.ReplacePrivate(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
 }
 
 // Place returns the login that a token of the authority ca creates or replaces. name may be empty;
@@ -246,7 +246,7 @@ func (l Login) Save() error {
 	if err != nil {
 		return err
 	}
-	return Write(filepath.Join(l.Dir, loginFile), append(b, '\n'))
+	return durable.ReplacePrivate(filepath.Join(l.Dir, loginFile), append(b, '\n'))
 }
 
 // Remember stores the address that works, and the hosts unless they are nil. It leaves a login
@@ -289,20 +289,4 @@ func (s Store) Forget(l Login) error {
 		_ = os.Remove(l.Dir) // it fails if the user keeps other files there
 	}
 	return nil
-}
-
-// Write writes a private file atomically and durably. Several processes may write the same file.
-func Write(path string, data []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // with mode 0600
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return durable.SyncDir(filepath.Dir(path))
 }

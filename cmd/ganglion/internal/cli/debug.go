@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 )
 
 // shownGaps is how many missing parts of an archive the command prints.
@@ -48,7 +48,7 @@ of env, no commands or URLs, and no output of programs.`,
 		if err != nil {
 			return err
 		}
-		if err := credentials.Write(file, archive.Bytes()); err != nil {
+		if err := durable.ReplacePrivate(file, archive.Bytes()); err != nil {
 			return fmt.Errorf("debug: write %s: %w", file, err)
 		}
 		if f.json() {

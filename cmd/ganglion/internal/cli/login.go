@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/failover"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -182,7 +183,7 @@ func (l *login) key() (k loginKey, err error) {
 		err = os.MkdirAll(l.entry.Dir, 0o700)
 	}
 	if err == nil {
-		err = credentials.Write(path, b)
+		err = durable.ReplacePrivate(path, b)
 	}
 	return k, err
 }
@@ -209,15 +210,15 @@ func (l *login) trade(ctx context.Context) (res loginResult, err error) {
 	// The certificate comes last, because it makes the directory a login. The authority comes first, so
 	// that prepare accepts a second attempt.
 	paths := l.entry.Files()
-	err = credentials.Write(paths[2], resp.CA)
+	err = durable.ReplacePrivate(paths[2], resp.CA)
 	if err == nil {
 		err = l.remember(&res)
 	}
 	if err == nil {
-		err = credentials.Write(paths[1], k.Key)
+		err = durable.ReplacePrivate(paths[1], k.Key)
 	}
 	if err == nil {
-		err = credentials.Write(paths[0], resp.Cert)
+		err = durable.ReplacePrivate(paths[0], resp.Cert)
 	}
 	if err != nil {
 		return res, fmt.Errorf("store credentials: %w; run the command again", err)

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -121,7 +121,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, bare, asJSON bool) e
 		_, err := c.out.Write(file.Bytes())
 		return err
 	}
-	if err := credentials.Write(path, file.Bytes()); err != nil {
+	if err := durable.ReplacePrivate(path, file.Bytes()); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	if line.Keys {
