@@ -9,7 +9,8 @@ import (
 
 // CreateToken makes a token for hosts that join, or for an operator.
 func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Token, error) {
-	return postOnce[api.Token](ctx, c, "/v1/tokens", req)
+	t, err := postOnce[api.Token](ctx, c, "/v1/tokens", req)
+	return t, knownRole(err)
 }
 
 // Tokens lists the tokens, without their secrets.

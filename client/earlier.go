@@ -33,6 +33,14 @@ func fromOlderAgent(what string, err error) error {
 	return err
 }
 
+// knownRole explains the refusal of a worker's token by a leader of an earlier release.
+func knownRole(err error) error {
+	if err != nil && strings.Contains(err.Error(), `for role "worker": `) {
+		return api.Errorf(api.CodeOf(err), "create token: the leader is of an earlier release, which has no workers: upgrade the agents of all voters first (ganglion peers lists them)")
+	}
+	return err
+}
+
 // addLaterFields fills the fields of a status that leaders up to release eba3b67 do not send.
 // It matches their wording, which is final, and changes no field that the leader has set.
 func addLaterFields(st *AppStatus) {

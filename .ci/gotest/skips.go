@@ -37,6 +37,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestBuildReleases", "needs the history of the repository: an archive of the source has none"},
 	{"integration", "TestHostsOfTwoReleasesMix", "needs the history of the repository: an archive of the source has none"},
+	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", "needs the history of the repository: an archive of the source has none"},
 	{"integration", "TestPermitsOfTwoReleases", "needs the history of the repository: an archive of the source has none"},
 }
 
