@@ -22,14 +22,13 @@ func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint
 	if err := s.saveSuperseded(n); err != nil {
 		return err
 	}
-	defer s.Reopen()
-	return s.end(ctx, n, func() error {
+	return s.end(ctx, ending{node: n, reopen: true, then: func() error {
 		n, err := consensus.New(s.config())
 		if err != nil {
 			return err
 		}
 		return errors.Join(n.Recover(state, term), n.Close())
-	})
+	}})
 }
 
 // Superseded reports whether this host's server has a log from before the given number of recoveries.
@@ -57,7 +56,7 @@ func (s *RaftSlot) drop(ctx context.Context, n *consensus.Node, why string) erro
 	if err := s.saveSuperseded(n); err != nil { // two logs are worse than a missing file
 		s.log.Error("end superseded raft server", "error", err)
 	}
-	return s.end(ctx, n, func() error { return consensus.Wipe(s.dir) })
+	return s.end(ctx, ending{node: n, then: func() error { return consensus.Wipe(s.dir) }})
 }
 
 // saveSuperseded writes the state of a log that is about to be replaced, as ganglion snapshot save

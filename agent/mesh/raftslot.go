@@ -46,9 +46,10 @@ type RaftSlot struct {
 
 // ending asks Run to end a server, and then to change its files.
 type ending struct {
-	node  *consensus.Node
-	then  func() error
-	reply chan error // cap 1
+	node   *consensus.Node
+	then   func() error
+	reopen bool       // open the server again afterwards
+	reply  chan error // cap 1
 }
 
 // The pause before a failed server is opened again doubles from reopenMin to
@@ -210,12 +211,15 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 		case n := <-s.begin:
 			began := time.Now()
 			s.announce()
-			err := s.runOne(ctx, n)
+			reopen, err := s.runOne(ctx, n)
 			if ctx.Err() != nil {
-				return err
+				return errors.Join(err, s.close())
 			}
 			s.fail(err)
 			s.announce()
+			if reopen {
+				s.Reopen()
+			}
 			if time.Since(began) >= steadyRun {
 				wait = reopenMin
 			}
@@ -223,7 +227,7 @@ func (s *RaftSlot) Run(ctx context.Context) error {
 	}
 }
 
-// close closes a server that was opened and never run.
+// close closes a server that was opened and never run, and lets no other open.
 func (s *RaftSlot) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -237,7 +241,7 @@ func (s *RaftSlot) close() error {
 }
 
 // runOne runs n until ctx ends, n fails, or it is asked to end.
-func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) error {
+func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) (reopen bool, err error) {
 	nctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan error, 1)
@@ -245,7 +249,7 @@ func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) error {
 	for {
 		select {
 		case err := <-done:
-			return err
+			return false, err
 		case e := <-s.finish:
 			if e.node != n {
 				e.reply <- consensus.ErrStopped
@@ -259,14 +263,14 @@ func (s *RaftSlot) runOne(ctx context.Context, n *consensus.Node) error {
 			defer s.mu.Unlock()
 			s.cur.Store(nil)
 			e.reply <- e.then()
-			return nil
+			return e.reopen, nil
 		}
 	}
 }
 
-// end ends the server n, and calls then before another can be opened.
-func (s *RaftSlot) end(ctx context.Context, n *consensus.Node, then func() error) error {
-	e := ending{n, then, make(chan error, 1)}
+// end ends e.node, and calls e.then before another server can be opened.
+func (s *RaftSlot) end(ctx context.Context, e ending) error {
+	e.reply = make(chan error, 1)
 	select {
 	case s.finish <- e:
 		return <-e.reply
@@ -290,10 +294,10 @@ func (s *RaftSlot) End(ctx context.Context, term uint64) error {
 	if term < st.Term {
 		return fmt.Errorf("end raft server: asked by a leader of term %d, but term %d has begun", term, st.Term)
 	}
-	return s.end(ctx, n, func() error {
+	return s.end(ctx, ending{node: n, then: func() error {
 		s.log.Info("raft server ended: it is in no quorum; its log is wiped")
 		return consensus.Wipe(s.dir)
-	})
+	}})
 }
 
 // InQuorum reports whether a server counts in the quorum it knows of.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,18 +34,23 @@ func (s deafStreams) Dial(string, string, time.Duration) (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// runSlot opens the server state in dir, and runs the Raft slot of a host without peers until
-// the test ends.
-func runSlot(t *testing.T, dir string) *RaftSlot {
-	t.Helper()
+// newSlot opens the server state in dir, for a host without peers.
+func newSlot(t *testing.T, dir string) *RaftSlot {
 	s := &RaftSlot{
-		dir: dir, addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
+		dir: dir, superseded: dir + ".snap", addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
 		log:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		note:  func(string) {},
 		begin: make(chan *consensus.Node, 1), finish: make(chan ending), onMove: func() {},
 	}
 	s.moved.Store(new(make(chan struct{})))
 	s.Reopen()
+	return s
+}
+
+// runSlot runs a new slot until the test ends.
+func runSlot(t *testing.T, dir string) *RaftSlot {
+	t.Helper()
+	s := newSlot(t, dir)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
@@ -137,4 +143,61 @@ func TestRaftSlotOpensLater(t *testing.T) {
 			t.Errorf("it is not open: %v", s.failed())
 		}
 	})
+}
+
+// The agent stops while a recovery replaces the log. The next agent in this process can open it.
+func TestRaftSlotStopsDuringARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "raft")
+		s := newSlot(t, dir)
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { _ = s.Run(ctx) })
+		s.recoverWith(t, stop)
+		running.Wait()
+		if next := runSlot(t, dir); next.Node() == nil {
+			t.Errorf("the log does not open: %v", next.failed())
+		}
+	})
+}
+
+// The replaced log cannot be opened at first.
+func TestRaftSlotOpensLaterAfterARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "raft")
+		s := runSlot(t, dir)
+		var other *consensus.Node // holds the lock of the log
+		opened, streams := 0, s.streams
+		s.recoverWith(t, func() {
+			if opened++; opened == 2 {
+				other, _ = consensus.New(consensus.Config{Dir: dir, Addr: "h1:1", Streams: streams()})
+			}
+		})
+		if time.Sleep(time.Minute); s.Node() != nil {
+			t.Fatal("two servers have the log")
+		}
+		if err := other.Close(); err != nil {
+			t.Fatal(err)
+		}
+		waittest.Within(t, time.Minute, "a leader", func() error { return s.write(t.Context(), "last", 1) })
+	})
+}
+
+// recoverWith founds a quorum and recovers it. From then on, it calls opening before a server is opened.
+func (s *RaftSlot) recoverWith(t *testing.T, opening func()) {
+	t.Helper()
+	n, err := s.Found()
+	if err != nil {
+		t.Fatal(err)
+	}
+	waittest.Within(t, 10*time.Second, "a leader", func() error { return s.write(t.Context(), "first", 1) })
+	state, _, err := n.State().Recovered(topology.QuorumRecovery{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	streams := s.streams
+	s.streams = func() consensus.StreamLayer { opening(); return streams() }
+	if err := s.Recover(t.Context(), state, 0); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -73,7 +73,7 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	best, node := bestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, refuse("no host that answers has the Raft log; bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")
+		return api.QuorumPlan{}, refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
