@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 )
@@ -54,17 +55,13 @@ func TestConfinedTokenAndWorker(t *testing.T) {
 	for name, text := range map[string]string{"compose.yaml": pipelineProject, "key.txt": "sesame", "cron.hcl": pipelineProgram} {
 		worker.write("/home/ci/"+name, text, 0o644)
 	}
-	pipeline := func(script string) (string, error) {
-		out, err := worker.Run(t.Context(), "runuser", "-l", "ci", "-c", "export GANGLION_ADDR=https://"+voter.addr+":7947; set -e; exec 2>&1; "+script)
-		return string(out), err
-	}
 	deploy := func(script string) string {
 		t.Helper()
-		out, err := pipeline(script)
+		out, err := worker.Run(t.Context(), "runuser", "-l", "ci", "-c", "export GANGLION_ADDR=https://"+voter.addr+":7947; set -e; exec 2>&1; "+script)
 		if err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		return out
+		return string(out)
 	}
 	deploy("ganglion login " + voter.addr + " --token " + voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
 	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m compose.yaml; ganglion apply --set shop cron.hcl")
@@ -78,19 +75,21 @@ func TestConfinedTokenAndWorker(t *testing.T) {
 		}
 	}
 	serves()
-	st, err := voter.status("shop-web")
-	if err != nil || len(st.Copies) != 2 || st.Copies[0].Host == st.Copies[1].Host {
-		t.Fatalf("the image does not run on both hosts: %+v, %v", st.Copies, err)
+	copiesOf := func(app string) []topology.CopyStatus {
+		t.Helper()
+		hosts := voter.ready(app, 2)
+		st, err := voter.status(app)
+		if err != nil || len(hosts) != 2 {
+			t.Fatalf("%s does not run on both hosts: %+v, %v", app, st.Copies, err)
+		}
+		return st.Copies
 	}
-	for _, c := range st.Copies {
+	for _, c := range copiesOf("shop-web") {
 		if got := deploy("ganglion exec " + c.ID + " -- cat /run/secrets/key"); !strings.Contains(got, "sesame") {
 			t.Errorf("%s has the secret %q", c.ID, got)
 		}
 	}
-	if st, err = voter.status("shop-cron"); err != nil || len(st.Copies) != 2 {
-		t.Fatalf("the program does not run on both hosts: %+v, %v", st.Copies, err)
-	}
-	for _, c := range st.Copies {
+	for _, c := range copiesOf("shop-cron") {
 		for _, try := range []string{"ls /var/lib/ganglion/identity", "ganglion hosts", "touch /etc/x"} {
 			if out := deploy("ganglion exec " + c.ID + " -- sh -c '" + try + " || echo refused'"); !strings.Contains(out, "refused") {
 				t.Errorf("%s may %s:\n%s", c.ID, try, out)

@@ -2,7 +2,6 @@ package subscribers
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -32,9 +31,13 @@ func TestStreamIsTurnedOnDuringAnUpgrade(t *testing.T) {
 	confined := []string{"token", "create", "--role", "operator", "--can", "write", "--app", "web", "--confined"}
 	refused := func() {
 		for _, args := range [][]string{worker, notify, confined} {
-			if out, errs, code := h1.CLI(args...); code == 0 || !strings.Contains(errs, "upgrade the agents of all voters") {
-				t.Errorf("%v: exit %d: %s%s", args, code, out, errs)
-			}
+			awaitText(t, func() string { // an election may be under way
+				out, errs, code := h1.CLI(args...)
+				if code == 0 {
+					t.Fatalf("%v succeeds: %s", args, out)
+				}
+				return errs
+			}, "upgrade the agents of all voters")
 		}
 	}
 	upgrade(h1)
