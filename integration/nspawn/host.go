@@ -284,7 +284,7 @@ func descendants(pid int) ([]int, error) {
 
 // poll repeats try until it is done, fails, the host ends or ctx does.
 func (h *Host) poll(ctx context.Context, try func() (bool, error)) error {
-	tick := time.NewTicker(20 * time.Millisecond)
+	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		if done, err := try(); done || err != nil {

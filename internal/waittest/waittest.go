@@ -45,9 +45,10 @@ func Within(t T, limit time.Duration, what string, cond func() error) time.Durat
 			t.Fatalf("%s: not within %s: %v", what, limit, err)
 			return waited
 		}
-		// A short wait ends soon, and a costly condition leaves CPU time to the product.
-		pause := min(time.Millisecond+waited/10, 20*time.Millisecond)
-		<-time.After(min(max(pause, time.Since(asked)), 100*time.Millisecond))
+		// A short wait ends soon. In a long one, a costly condition leaves the CPU to the product.
+		cost := time.Since(asked)
+		pause := max(min(time.Millisecond+waited/10, 20*time.Millisecond), min(cost+waited/5, 10*cost))
+		<-time.After(min(pause, 300*time.Millisecond))
 	}
 }
 

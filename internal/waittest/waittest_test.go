@@ -26,6 +26,22 @@ func TestWaitEndsSoonAfterTheConditionHolds(t *testing.T) {
 	})
 }
 
+func TestCostlyConditionTakesLittleOfALongWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const cost = 30 * time.Millisecond // of a command
+		var spent time.Duration
+		at := time.Now().Add(10 * time.Second)
+		took := Until(t, "the time has come", func() bool {
+			time.Sleep(cost)
+			spent += cost
+			return time.Now().After(at)
+		})
+		if spent > took/8 || took > 10500*time.Millisecond {
+			t.Errorf("the condition ran for %s of %s", spent, took)
+		}
+	})
+}
+
 func TestFailureHasTheLastError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got failure
