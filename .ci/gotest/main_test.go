@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -49,29 +50,40 @@ func TestStagesOfAModule(t *testing.T) {
 	tiertest.Slow(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
-		"go.mod":           {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},
-		"intent/p_test.go": {Data: []byte(sample)},
-		"intent/fail":      {},
-		"new/p_test.go":    {Data: []byte(sample)},
+		"go.mod":                    {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},
+		"intent/p_test.go":          {Data: []byte(sample)},
+		"intent/fail":               {},
+		"new/p_test.go":             {Data: []byte(sample)},
+		"integration/new/p_test.go": {Data: []byte(strings.Replace(sample, "../ran", "../../ran", 1))},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var out strings.Builder
 	r := runner{dir: dir, seed: 7, report: &report{out: &out, sources: os.DirFS(dir)}}
-	if r.run([]string{"./..."}, []string{"prebuild", "pure", "realtime", "timed"}) {
+	if r.run(t.Context(), []string{"./..."}, []string{"prebuild", "pure", "realtime", "timed"}) {
 		t.Error("the run passed, but a test failed")
 	}
 
 	ran, _ := os.ReadFile(filepath.Join(dir, "ran"))
 	got := strings.Fields(string(ran))
-	slices.Sort(got[:min(2, len(got))]) // the builds run at the same time
-	if want := []string{"intent.build", "new.build", "intent.rest", "new.rest", "intent.timed", "new.timed"}; !slices.Equal(got, want) {
+	for atOnce := range slices.Chunk(got, 3) {
+		slices.Sort(atOnce)
+	}
+	if want := strings.Fields("intent.build new.build new.build intent.rest new.rest new.rest intent.timed new.timed new.timed"); !slices.Equal(got, want) {
 		t.Errorf("ran %v, want %v", got, want)
 	}
 	before, end, _ := strings.Cut(out.String(), "slowest tests:")
 	if !strings.Contains(before, "ok  \t"+module+"new\t") || !strings.Contains(before, "a later log") {
 		t.Errorf("Go's summary or the failed test's log is missing:\n%s", before)
+	}
+	for _, row := range []string{"link", "prebuild", "pure", "realtime", "timed", "new", "integration/new TestFastest"} {
+		if !regexp.MustCompile(`(?m)^ +[0-9.]+s +[0-9.]+s ` + row + `$`).MatchString(end) {
+			t.Errorf("the wall and CPU time of %s are missing:\n%s", row, end)
+		}
+	}
+	if r.report.cpuOf(link) == 0 || !strings.Contains(end, "\n8 passed, 1 failed, 0 skipped\n") {
+		t.Errorf("the links took no CPU time, or the count is wrong:\n%s", end)
 	}
 	if strings.Count(end, "FAIL") != 1 || strings.Count(end, "a long assertion") != 200 || !strings.Contains(end, "its end") || strings.Contains(end, " log") {
 		t.Errorf("want one failure at the end, with its whole assertion and no log:\n%s", end)
@@ -88,8 +100,28 @@ func TestStagesOfAModule(t *testing.T) {
 func TestFailedStepIsRepeatedAtTheEnd(t *testing.T) {
 	var out strings.Builder
 	r := runner{dir: ".", report: &report{out: &out}}
-	r.step("sh", "-c", "echo finding; exit 3")
+	r.step(t.Context(), "sh", "-c", "echo finding; exit 3")
 	if want := "\nFAIL: exit status 3\nfinding\nrepeat: sh -c 'echo finding; exit 3'\n"; r.report.end() || !strings.HasSuffix(out.String(), want) {
 		t.Errorf("printed\n%s\nwant a failure, and at the end\n%s", &out, want)
+	}
+}
+
+func TestIdlePriority(t *testing.T) {
+	if got, err := (runner{idle: true}).output(t.Context(), "sh", "-c", "ps -o nice= -p $$"); strings.TrimSpace(got) != "19" {
+		t.Errorf("the nice value is %q (%v), want 19", got, err)
+	}
+}
+
+func TestLongJobsExist(t *testing.T) {
+	tiertest.Slow(t, "reads all tests")
+	pkgs, err := list("../..", []string{"./..."})
+	if err != nil {
+		t.Fatal(err)
+	}
+	jobs := slices.Concat(runner{}.jobs(pkgs, pure), runner{}.jobs(pkgs, realtime))
+	for _, l := range long {
+		if !slices.ContainsFunc(jobs, func(j job) bool { return j.name == l.name }) {
+			t.Errorf("there is no job %s", l.name)
+		}
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
 const module = "github.com/ganglion-mesh/ganglion/"
@@ -49,20 +49,16 @@ func (f failure) String() string {
 	return fmt.Sprintf("FAIL: %s\n%srepeat: %s\n", f.name, f.text, f.repeat)
 }
 
-type duration struct {
-	test    string
-	seconds float64
-}
-
 // report prints the results of commands that may run at the same time.
 type report struct {
 	sources fs.FS // the module
 	all     bool  // a test may skip only if maySkip allows it
 
-	mu        sync.Mutex
-	out       io.Writer
-	failures  []failure
-	durations []duration
+	mu              sync.Mutex
+	out             io.Writer
+	failures        []failure
+	passed, skipped int // tests, without their subtests
+	costs
 }
 
 func (r *report) print(text string) {
@@ -79,8 +75,9 @@ func (r *report) fail(f failure) {
 	r.failures = append(r.failures, f)
 }
 
-// read takes the events of one package. An error of in is the failure of the command.
-func (r *report) read(in io.Reader, from origin) {
+// read takes the events of one job, and reports whether it passed. An error of in is the failure of
+// the command.
+func (r *report) read(in io.Reader, from origin) (passed bool) {
 	said := map[string]string{} // by test, until it ends; the package's own output has no name
 	var failed []string
 	fail := func(test string) {
@@ -118,7 +115,7 @@ func (r *report) read(in io.Reader, from origin) {
 		}
 	}
 	if errors.Is(err, io.EOF) {
-		return
+		return len(failed) == 0
 	}
 	for _, test := range slices.Sorted(maps.Keys(said)) { // tests that never ended
 		if test != "" {
@@ -130,6 +127,7 @@ func (r *report) read(in io.Reader, from origin) {
 		said[""] += err.Error() + "\n"
 	}
 	fail("")
+	return false
 }
 
 // noise matches the lines that go test prints only with -json or -shuffle.
@@ -150,25 +148,22 @@ func (r *report) took(e event, from origin) {
 	if strings.Contains(e.Test, "/") {
 		return
 	}
-	name := from.dir + " " + e.Test
-	if from.quick {
-		name += " (race)"
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.durations = append(r.durations, duration{name, e.Elapsed})
+	r.tests = append(r.tests, cost{name: from.dir + " " + e.Test + raceSuffix(from.quick), wall: time.Duration(e.Elapsed * float64(time.Second))})
+	switch e.Action {
+	case "pass":
+		r.passed++
+	case "skip":
+		r.skipped++
+	}
 }
 
-// end prints the slowest tests and then the failures, because CI keeps only the end of the
-// output. It reports whether nothing failed.
+// end prints the times and then the failures, because CI keeps only the end of the output. It
+// reports whether nothing failed.
 func (r *report) end() bool {
-	slices.SortStableFunc(r.durations, func(a, b duration) int { return cmp.Compare(b.seconds, a.seconds) })
-	for i, d := range r.durations[:min(len(r.durations), 10)] {
-		if i == 0 {
-			r.print("slowest tests:\n")
-		}
-		r.print(fmt.Sprintf("%7.1fs %s\n", d.seconds, d.test))
-	}
+	r.print(r.tables(10))
+	r.print(fmt.Sprintf("%d passed, %d failed, %d skipped\n", r.passed, len(r.failures), r.skipped))
 	for _, f := range r.failures {
 		r.print("\n" + f.String())
 	}

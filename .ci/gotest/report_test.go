@@ -59,7 +59,7 @@ func TestSlowestTestsComeFirst(t *testing.T) {
 	got, _ := reportOf(`{"Action":"pass","Test":"A","Elapsed":1}
 {"Action":"pass","Test":"B/x","Elapsed":2}
 {"Action":"pass","Test":"B","Elapsed":2.5}`, io.EOF, origin{dir: "p"}, false)
-	if want := "slowest tests:\n    2.5s p B\n    1.0s p A\n"; got != want {
+	if want := "slowest tests:\n    2.5s p B\n    1.0s p A\n2 passed, 0 failed, 0 skipped\n"; got != want {
 		t.Errorf("printed\n%s\nwant\n%s", got, want)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"go/types"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -17,13 +18,15 @@ import (
 type stage string
 
 const (
-	prebuild stage = "prebuild" // test binaries, and the tests named TestBuild…
+	link     stage = "link"     // the test binaries; implied by the stages that run them
+	prebuild stage = "prebuild" // the tests named TestBuild…
 	pure     stage = "pure"     // the other tests of purePackages
 	realtime stage = "realtime" // the other tests of all other packages
 	timed    stage = "timed"    // the tests that call tiertest.Timed
 	race     stage = "race"     // pure and realtime again, as the quick tier under the race detector
 
 	raceRealtime stage = "race-realtime" // the part of race whose code runs in real time
+	raceLink     stage = "race-link"     // its binaries; implied
 )
 
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
@@ -34,12 +37,11 @@ var purePackages = []string{
 	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
 }
 
-// longPackages begin first in their stage, so that short ones fill its end.
-var longPackages = []string{"integration/virtual", "consensus/planner", "agent", "workload/process", "integration", "integration/install"}
-
 // pkg is a package that has tests.
 type pkg struct {
-	dir     string // below the root of the module
+	root    string // of the module
+	dir     string // below root
+	batch   int    // packages of one batch have different base names, so their binaries can share a directory
 	tests   map[stage][]string
 	virtual bool // some tests run in virtual time
 }
@@ -54,20 +56,6 @@ func (p pkg) rest() stage {
 	return realtime
 }
 
-// selection is the flag of go test that selects the tests of stage s. The stage rest runs all
-// that the other two do not, so each test runs exactly once.
-func (p pkg) selection(s stage) string {
-	if s == p.rest() {
-		return "-skip=^(" + strings.Join(slices.Concat(p.tests[prebuild], p.tests[timed]), "|") + ")$"
-	}
-	return "-run=^(" + strings.Join(p.tests[s], "|") + ")$"
-}
-
-// in returns the packages that take part in stage s.
-func in(pkgs []pkg, s stage) []pkg {
-	return slices.DeleteFunc(slices.Clone(pkgs), func(p pkg) bool { return s != p.rest() && len(p.tests[s]) == 0 })
-}
-
 // list returns the packages with tests that match the patterns in the module at root.
 func list(root string, patterns []string) ([]pkg, error) {
 	var errs strings.Builder
@@ -78,6 +66,7 @@ func list(root string, patterns []string) ([]pkg, error) {
 		return nil, fmt.Errorf("list packages: %w: %s", err, &errs)
 	}
 	var pkgs []pkg
+	namesakes := map[string]int{}
 	for listed := json.NewDecoder(strings.NewReader(string(out))); listed.More(); {
 		var l struct {
 			Dir                       string
@@ -92,7 +81,7 @@ func list(root string, patterns []string) ([]pkg, error) {
 		if l.Error.Err != "" {
 			return nil, fmt.Errorf("list packages: %s", l.Error.Err)
 		}
-		p := pkg{dir: cmp.Or(strings.TrimPrefix(l.Dir[len(l.Module.Dir):], "/"), "."), tests: map[stage][]string{}}
+		p := pkg{root: l.Module.Dir, dir: cmp.Or(strings.TrimPrefix(l.Dir[len(l.Module.Dir):], "/"), "."), tests: map[stage][]string{}}
 		p.virtual = slices.ContainsFunc(slices.Concat(l.TestImports, l.XTestImports, []string{"/" + p.dir}), func(path string) bool {
 			return path == "testing/synctest" || strings.HasSuffix(path, "/integration/virtual")
 		})
@@ -103,15 +92,18 @@ func list(root string, patterns []string) ([]pkg, error) {
 			}
 		}
 		if len(files) > 0 {
+			p.batch = namesakes[filepath.Base(p.dir)]
+			namesakes[filepath.Base(p.dir)]++
 			pkgs = append(pkgs, p)
 		}
 	}
-	rank := func(p pkg) uint { return uint(slices.Index(longPackages, p.dir)) } // -1 is last
-	slices.SortStableFunc(pkgs, func(a, b pkg) int { return cmp.Compare(rank(a), rank(b)) })
 	return pkgs, nil
 }
 
-// scan records the tests of a file that ask for the stage prebuild or timed.
+// testName matches the functions that go test runs without -bench.
+var testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
+
+// scan assigns each test of a file to one stage.
 func (p pkg) scan(path string) error {
 	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 	if err != nil {
@@ -120,11 +112,13 @@ func (p pkg) scan(path string) error {
 	for _, decl := range file.Decls {
 		f, ok := decl.(*ast.FuncDecl)
 		switch {
-		case !ok || f.Recv != nil || !strings.HasPrefix(f.Name.Name, "Test"):
+		case !ok || f.Recv != nil || !testName.MatchString(f.Name.Name) || f.Name.Name == "TestMain":
 		case strings.HasPrefix(f.Name.Name, "TestBuild"):
 			p.tests[prebuild] = append(p.tests[prebuild], f.Name.Name)
 		case callsTimed(f):
 			p.tests[timed] = append(p.tests[timed], f.Name.Name)
+		default:
+			p.tests[p.rest()] = append(p.tests[p.rest()], f.Name.Name)
 		}
 	}
 	return nil

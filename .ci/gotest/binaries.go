@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// environment is that of builds and tests, as a prefix of a command line.
+func (r runner) environment() []string {
+	cgo := "CGO_ENABLED=0"
+	if r.race {
+		cgo = "CGO_ENABLED=1"
+	}
+	return []string{"env", cgo, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed)}
+}
+
+func (r runner) goTest(args ...string) []string {
+	if r.race {
+		args = append([]string{"-race"}, args...)
+	}
+	return append([]string{"go", "test", "-trimpath"}, args...)
+}
+
+// binary returns the path of the test binary of p.
+func (r runner) binary(p pkg) string {
+	kind := "plain"
+	if r.race {
+		kind = "race"
+	}
+	return filepath.Join(p.root, "bin", "tests", kind, strconv.Itoa(p.batch), path.Base(p.dir)+".test")
+}
+
+// link writes the test binaries, with one command for each batch. Go leaves a binary that is up to date.
+func (r runner) link(ctx context.Context, pkgs []pkg) {
+	for rest := slices.Clone(pkgs); len(rest) > 0; {
+		dir := filepath.Dir(r.binary(rest[0]))
+		argv := slices.Concat(r.environment(), []string{"GOGC=400"}, r.goTest("-c", "-vet=off", "-ldflags=-s -w", "-o", dir+"/"))
+		rest = slices.DeleteFunc(rest, func(p pkg) bool {
+			inBatch := filepath.Dir(r.binary(p)) == dir
+			if inBatch {
+				argv = append(argv, "./"+p.dir)
+			}
+			return inBatch
+		})
+		if !r.step(ctx, argv...) {
+			_ = os.RemoveAll(dir) // it may hold binaries of earlier sources; the run has failed anyway
+		}
+	}
+}
+
+// execute runs one job as go test would, and reports whether it passed.
+func (r runner) execute(ctx context.Context, j job) (c cost, passed bool) {
+	flags := append([]string{"-count=1", fmt.Sprint("-shuffle=", r.seed)}, r.flags...)
+	if r.race {
+		flags = append(flags, "-short")
+	}
+	if r.race && j.virtual {
+		// The timers of a synctest bubble share one context of the race detector, which crashes
+		// if two threads fire timers at once (go.dev/issue/78156).
+		flags = append(flags, "-cpu=1")
+	}
+	own := []string{"-paniconexit0", "-fullpath", "-timeout=45m", j.selection}
+	if j.rest() == realtime && j.onHosts() {
+		own = append(own, "-parallel=4")
+	}
+	test := r.command(ctx, slices.Concat(r.environment(), []string{r.binary(j.pkg)}, binaryFlags(own, flags, []string{"-v=test2json"}))...)
+	test.Dir = filepath.Join(j.root, j.dir)
+
+	// test2json could start the test itself, but the test would then ignore SIGINT.
+	convert := r.command(ctx, r.test2json, "-t")
+	text, textEnd := io.Pipe()
+	events, eventsEnd := io.Pipe()
+	test.Stdout, test.Stderr, convert.Stdin, convert.Stdout = textEnd, textEnd, text, eventsEnd
+	converted := make(chan error)
+	go func() {
+		err := convert.Run()
+		text.Close()
+		converted <- err
+	}()
+	go func() {
+		var err error
+		c, err = measure(test)
+		textEnd.Close()
+		eventsEnd.CloseWithError(errors.Join(err, <-converted))
+	}()
+	repeat := strings.Join(append(r.environment(), r.goTest(flags...)...), " ")
+	passed = r.report.read(events, origin{dir: j.dir, command: repeat, quick: r.race})
+	return c, passed
+}
+
+// testingFlags are the flags that go test hands to a test binary with the prefix "test.".
+var testingFlags = strings.Fields("count cpu failfast fullpath paniconexit0 parallel run short shuffle skip timeout v")
+
+// binaryFlags turns flags of go test into those of a test binary.
+func binaryFlags(lists ...[]string) []string {
+	flags := slices.Concat(lists...)
+	for i, f := range flags {
+		if name, _, _ := strings.Cut(f, "="); strings.HasPrefix(name, "-") && slices.Contains(testingFlags, name[1:]) {
+			flags[i] = "-test." + f[1:]
+		}
+	}
+	return flags
+}
