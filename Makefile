@@ -15,13 +15,18 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
+TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons race release
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race lint fuzz bench demo screenshots soak scale mutants mirrors singletons ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+# Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
+export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
+
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
-SHARED := demo vet check quick test test-prebuild test-pure test-realtime test-timed race lint soak ingress stream compose docker address firewalls qemu package packages macos
-$(SHARED): export CGO_ENABLED := 0
-$(SHARED): export GOFLAGS += -trimpath
+export CGO_ENABLED := 0
+export GOFLAGS += -trimpath
+# Compilers, linkers and linters need less CPU time with more memory.
+vet check quick lint deps package packages macos: export GOGC ?= 400
 quick soak: export RAPID_SEED = $(SEED)
 quick soak: export GANGLION_TEST_SEED = $(SEED)
 
@@ -55,9 +60,12 @@ test-pure:
 race:
 	$(GOTEST) race
 
-# A cache of this checkout's own: findings of another one would come under its paths.
+# The suites that CI leaves out, one after the other. The same command resumes an interrupted run.
+trials:
+	$(GO) run ./.ci/gotest -trials $(TRIALS)
+
 lint:
-	GOLANGCI_LINT_CACHE=$(CURDIR)/bin/lint $(GO) run $(LINT) run $(PKGS)
+	.ci/lint $(GO) run $(LINT) run $(PKGS)
 
 fuzz:
 	@for pkg in $$($(GO) list $(PKGS)); do \

@@ -42,12 +42,11 @@ made=$DIST/share
 rm -rf "$made"
 trap 'rm -rf "$made"' EXIT
 mkdir -p "$made/man" "$made/completion"
-go test -trimpath -count=1 -run '^TestManPages$' ./cmd/ganglion/internal/cli -man "$made/man" >/dev/null
+go test -trimpath -vet=off -ldflags="-s -w" -count=1 -run '^TestManPages$' ./cmd/ganglion/internal/cli -man "$made/man" >/dev/null
 binary "$(go env GOHOSTARCH)" "$made/ganglion"
 for shell in bash zsh fish; do
 	"$made/ganglion" completion "$shell" >"$made/completion/$shell"
 done
-rm "$made/ganglion"
 packaging/docs.sh "$made/doc"
 packaging/notices.sh >"$made/third-party-licenses"
 cat >"$made/changelog" <<END
@@ -61,7 +60,7 @@ gzip -9n "$made"/man/* "$made/changelog" "$made/third-party-licenses"
 
 for arch in ${ARCHS:-amd64 arm64}; do
 	bin=$DIST/ganglion-linux-$arch
-	binary "$arch" "$bin"
+	if [ "$arch" = "$(go env GOHOSTARCH)" ]; then mv "$made/ganglion" "$bin"; else binary "$arch" "$bin"; fi
 	for format in ${FORMATS:-deb rpm}; do
 		ARCH=$arch BIN=$bin MADE=$made go run "$NFPM" package \
 			--config packaging/nfpm.yaml --packager "$format" --target "$DIST/"

@@ -21,23 +21,30 @@ elif [ "${1-}" = docker ]; then
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
 fi
-# Debian 12 has no S3 server. workload/restic/restictest looks for this one.
-minio=$(cd "$(dirname "$0")/.." && pwd)/bin/minio
-if [ $# = 0 ] && [ ! -x "$minio/bin/minio" ] && ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
-	micromamba create -y -q -p "$minio" -c conda-forge minio-server >/dev/null ||
-		echo "test-deps: could not install minio-server; the tests that need it will skip" >&2
-fi
-# The ACME authority of agent/certificates/pebbletest. Debian's is too old to advise on renewals.
-pebble=$(dirname "$minio")/pebble
-if [ $# = 0 ] && [ ! -x "$pebble/pebble" ]; then
-	GOBIN=$pebble go install github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3 ||
-		echo "test-deps: could not install pebble; the tests that need it will skip" >&2
-fi
-# The stock client of integration/subscribers. Neither Debian 12 nor conda-forge has it.
-nats=$(dirname "$minio")/nats
-if [ $# = 0 ] && [ ! -x "$nats/nats" ]; then
-	GOBIN=$nats go install github.com/nats-io/natscli/nats@v0.5.0 ||
-		echo "test-deps: could not install the nats tool; the tests that need it will skip" >&2
+
+# tool NAME VERSION INSTALLER PACKAGE installs a program that Debian lacks into the cache, once
+# for each version, and links bin/NAME to it.
+tool() {
+	dir=${GANGLION_TEST_CACHE:?run make deps}/tools/$1-$2
+	if [ -e "$dir/installed" ] || { rm -rf "$dir" && "$3" "$4" "$2" && touch "$dir/installed"; }; then
+		[ "$(readlink "bin/$1")" = "$dir" ] || { mkdir -p bin && rm -rf "bin/${1:?}" && ln -s "$dir" "bin/$1"; }
+	else
+		echo "test-deps: could not install $1; the tests that need it will skip" >&2
+	fi
+}
+from_go() { GOBIN=$dir go install -ldflags='-s -w' "$1@$2"; }
+from_conda() { micromamba create -y -q -p "$dir" -c conda-forge "$1" >/dev/null; }
+
+cd "$(dirname "$0")/.."
+if [ $# = 0 ]; then
+	# The S3 server of workload/restic/restictest.
+	if ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
+		tool minio any from_conda minio-server
+	fi
+	# The ACME authority of agent/certificates/pebbletest. Debian's is too old to advise on renewals.
+	tool pebble v2.10.3 from_go github.com/letsencrypt/pebble/v2/cmd/pebble
+	# The stock client of integration/subscribers.
+	tool nats v0.5.0 from_go github.com/nats-io/natscli/nats
 fi
 missing=
 for pair in $want; do

@@ -88,7 +88,7 @@ func ownModule(t *testing.T) string {
 		return errors.Join(
 			tiertest.Run(dir, "sh", "-ec", readPage(t).setUp),
 			os.CopyFS(dir, os.DirFS("testdata/user")),
-			tiertest.Run(dir, "go", "test", "-c", "-trimpath", "-vet=off", "-o", "user.test"),
+			tiertest.Run(dir, "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", "user.test"),
 		)
 	})
 }

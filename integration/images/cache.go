@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // format must change whenever this package's code makes other bytes from the same recipe.
@@ -40,13 +42,7 @@ func check(t testing.TB, what string, err error) {
 }
 
 // cachePath returns the path of a file that is kept between runs, outside any checkout.
-func cachePath(name string) string {
-	dir := os.Getenv("GANGLION_TEST_CACHE")
-	if dir == "" {
-		dir = "/var/cache/ganglion-test"
-	}
-	return filepath.Join(dir, "images", name)
-}
+func cachePath(name string) string { return filepath.Join(tiertest.Cache(), "images", name) }
 
 // key returns a part of a file name that changes with any of the inputs.
 func key(inputs ...any) string {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 var daemons = flag.Bool("daemons", false, "run the slow daemons of the cookbook too")
@@ -105,7 +106,7 @@ func (d daemon) installConda() {
 	if _, err := exec.LookPath("micromamba"); err != nil {
 		d.t.Skipf("needs micromamba, to install %s of conda-forge", d.conda)
 	}
-	dir := filepath.Join(cacheDir(), "conda-"+d.conda)
+	dir := filepath.Join(tiertest.Cache(), "conda-"+d.conda)
 	program := filepath.Join(dir, "bin", d.app)
 	if _, err := os.Stat(program); err != nil {
 		if err := command("micromamba", "create", "--yes", "--no-deps", "--prefix", dir, "--channel", "conda-forge", d.conda); err != nil {

@@ -49,7 +49,7 @@ func TestHost(t *testing.T) {
 		if got := h.MustRun(t, "sh", "-c", "cat /tmp/in/f; test -x /tmp/in/f"); got != "hello" {
 			t.Errorf("copied %q", got)
 		}
-		if _, err := os.Stat(filepath.Join(cacheDir(), string(Debian12)+imageSerial, "tmp/in")); err == nil {
+		if _, err := os.Stat(filepath.Join(tiertest.Cache(), string(Debian12)+imageSerial, "tmp/in")); err == nil {
 			t.Error("the image was written to")
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // Debian is a release of Debian.
@@ -36,14 +38,6 @@ const neighbours = "systemd-resolved,firewalld,ufw"
 
 const mirror = "http://deb.debian.org/debian"
 
-// cacheDir is where images are kept between runs, outside any checkout.
-func cacheDir() string {
-	if dir := os.Getenv("GANGLION_TEST_CACHE"); dir != "" {
-		return dir
-	}
-	return "/var/cache/ganglion-test"
-}
-
 // Unavailable is why this machine cannot boot hosts.
 type Unavailable struct{ Why string }
 
@@ -57,7 +51,7 @@ func Image(ctx context.Context, release Debian) (string, error) {
 	if err := prerequisites(ctx); err != nil {
 		return "", err
 	}
-	cache := cacheDir()
+	cache := tiertest.Cache()
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", fmt.Errorf("make image: %w", err)
 	}

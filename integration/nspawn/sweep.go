@@ -10,11 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
 // runDir holds the disks of running hosts, each named after the test process
 // that booted it.
-func runDir() string { return filepath.Join(cacheDir(), "run") }
+func runDir() string { return filepath.Join(tiertest.Cache(), "run") }
 
 // sweep ends the hosts of test processes that were killed, where they did not end
 // with them, and removes their disks and namespaces.

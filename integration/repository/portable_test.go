@@ -28,12 +28,22 @@ func (c checked) Import(path string) (*types.Package, error) {
 	return nil, fmt.Errorf("package %s was not listed", path)
 }
 
-// A build for macOS takes minutes, and only make check does it. This finds the same errors in our
-// own code: it checks its types for that system, against the declarations of all that it imports.
-func TestClientCompilesForMacOS(t *testing.T) {
+func TestClientCompilesForMacOS(t *testing.T) { checkTypes(t, "darwin") }
+
+func TestAgentCompilesForARM(t *testing.T) {
+	checkTypes(t, "linux")
+	if err := tiertest.Run(".", "env", "GOOS=linux", "GOARCH=arm64", "go", "build", "./internal/spawn"); err != nil {
+		t.Errorf("assemble: %v", err)
+	}
+}
+
+// checkTypes checks our own code for a system on arm64, against the declarations of all that it
+// imports. It finds the same errors as a build, which takes minutes and is left to make release.
+func checkTypes(t *testing.T, system string) {
+	t.Helper()
 	tiertest.Slow(t, "reads the sources of all dependencies")
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Module", "./cmd/ganglion")
-	list.Env, list.Stderr = append(os.Environ(), "GOOS=darwin", "GOARCH=arm64", "CGO_ENABLED=0"), os.Stderr
+	list.Env, list.Stderr = append(os.Environ(), "GOOS="+system, "GOARCH=arm64", "CGO_ENABLED=0"), os.Stderr
 	out, err := list.Output()
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func Released(t testing.TB, release Release) string {
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		t.Skipf("needs commit %s in the history of the repository", commit)
 	}
-	return Public(t, tiertest.Built(t, "ganglion-"+commit, func(path string) error {
+	return Public(t, tiertest.Cached(t, "ganglion-"+commit, func(path string) error {
 		dir := t.TempDir()
 		if err := tiertest.Run(tiertest.Root(t), "git", "archive", "-o", filepath.Join(dir, "src.tar"), commit); err != nil {
 			return err
@@ -36,6 +36,6 @@ func Released(t testing.TB, release Release) string {
 		if err := tiertest.Run(dir, "tar", "-xf", "src.tar"); err != nil {
 			return err
 		}
-		return tiertest.Run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-o", path, "./cmd/ganglion")
+		return tiertest.Run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/ganglion")
 	}))
 }

@@ -56,7 +56,7 @@ func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 			overlay := seed(t, filepath.Join(root, b.File), b)
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-vet=off", "-failfast", "-overlay", overlay,
+			out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-vet=off", "-ldflags=-s -w", "-failfast", "-overlay", overlay,
 				"-run", "^("+strings.Join(tests, "|")+")$", ".").CombinedOutput()
 			_, caught, ok := strings.Cut(string(out), "--- FAIL: ")
 			switch line, _, _ := strings.Cut(caught, "\n"); {

@@ -1,6 +1,7 @@
 package tiertest
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -42,6 +44,27 @@ func Built(t testing.TB, name string, build func(path string) error) string {
 	return path
 }
 
+// Cache returns the directory of the files that outlive a checkout: GANGLION_TEST_CACHE, or a
+// default that the user can write.
+func Cache() string {
+	base := "/var/cache"
+	if os.Geteuid() != 0 {
+		base = filepath.Join(os.Getenv("HOME"), ".cache")
+	}
+	return cmp.Or(os.Getenv("GANGLION_TEST_CACHE"), filepath.Join(base, "ganglion-test"))
+}
+
+// Cached is Built for a result that depends only on its name and on the version of Go. It stays in Cache.
+func Cached(t testing.TB, name string, build func(path string) error) string {
+	t.Helper()
+	Slow(t, "builds "+name)
+	path, err := once(filepath.Join(Cache(), "built", name), runtime.Version(), build)
+	if err != nil {
+		t.Fatalf("build %s: %v", name, err)
+	}
+	return path
+}
+
 // Program is Built for a main package, given by its directory in the module, such as "cmd/ganglion".
 // It leaves out debug information, with which ganglion is too large to be the demo's live program.
 func Program(t testing.TB, dir string) string {
@@ -55,7 +78,7 @@ func Program(t testing.TB, dir string) string {
 func Run(dir string, argv ...string) error {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir = dir
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOGC=400")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w\n%s", strings.Join(argv, " "), err, out)
 	}
