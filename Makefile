@@ -15,12 +15,12 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons race release
+TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons safeguards race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons safeguards ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -95,7 +95,7 @@ soak: deps
 	$(GOTEST) prebuild pure realtime
 	GANGLION_SEEDS=10 $(GO) test -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
 	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
-	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration
+	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
 	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_NETWORKS=1000 $(GO) test -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
 	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
@@ -122,6 +122,10 @@ firewalls: deps
 # Singletons under 200 pairs of faults; make test takes each of the 36 combinations once.
 singletons: deps
 	$(GO) test -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
+
+# The action budget, the freeze and the failure gate on real agents; make test proves them in virtual time.
+safeguards: deps
+	$(GO) test -count=1 -v -run '^(TestBudgetOnIslands|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps

@@ -169,6 +169,9 @@ func TestNoLeader(t *testing.T) {
 			t.Errorf("copy %s ended when the leader was lost", id)
 		}
 	}
+	if _, errs, code := h.CLI("status"); code != 1 || errs == "" {
+		t.Errorf("status without a leader: exit %d, %q", code, errs)
+	}
 	if out := h.Must("status", "--local"); !strings.Contains(out, "web") {
 		t.Errorf("status --local: %s", out)
 	}

@@ -3,6 +3,7 @@ package integration
 import (
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -35,8 +36,13 @@ type herd struct {
 
 const herdHosts = 5
 
+var safeguards = flag.Bool("safeguards", false, "try the action budget, the freeze and the failure gate on real agents")
+
 func newHerd(t *testing.T, seed uint64) *herd {
 	t.Helper()
+	if !*safeguards {
+		t.Skip("takes minutes: asked for by -safeguards")
+	}
 	h := &herd{Rig: rig.New(t, herdHosts), t: t, rnd: rand.New(rand.NewPCG(seed, 1))}
 	dir := newWitness(t).dir // sense commands can read it without privileges
 	h.metric = filepath.Join(dir, "metric")

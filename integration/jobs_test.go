@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -105,89 +103,4 @@ func TestOneShotRunsToItsEndAndNeverAgain(t *testing.T) {
 	if n := len(w.lines("migrate")); n != 4 {
 		t.Errorf("%d lines after a restart that was asked for, want 4", n)
 	}
-}
-
-// Every due time has at most one run, and none is missed while there is a leader.
-func TestScheduleOverALeaderChange(t *testing.T) {
-	t.Parallel()
-	r := rig.New(t, 3)
-	w := newWitness(t)
-	r.Start()
-	awaitVoters(t, r, 3)
-	leader := r.Leader()
-	rest := others(r, leader)
-	begun := time.Now()
-	rest[0].Must("apply", rest[0].File("tick.hcl", w.job("tick", `schedule = "@every 2s"`, "exit 0")))
-	rest[0].Must("apply", rest[0].File("slow.hcl", w.job("slow", `schedule = "@every 2s"`, "exec sleep 5")))
-	enough := func(n int) {
-		t.Helper()
-		rig.Await(t, func() error {
-			if got := len(w.lines("tick")); got < n {
-				return fmt.Errorf("%d runs, want %d", got, n)
-			}
-			return nil
-		})
-	}
-	enough(3)
-	leader.Kill()
-	n := len(w.lines("tick"))
-	enough(n + 3)
-	leader.StartAgent()
-	enough(len(w.lines("tick")) + 1) // stop just after a run, not between the placement and the start of one
-	rest[0].Must("stop", "tick")
-	ran, most := len(w.lines("tick")), int(time.Since(begun)/(2*time.Second))+1
-	if ran > most {
-		t.Errorf("%d runs in a time in which %d were due", ran, most)
-	}
-	due := map[string]int{}
-	for _, e := range eventsOf(t, rest[0], "app.tick.>") {
-		if e.Type == "dev.ganglion.app.placed" {
-			due[e.Data.Reason]++
-		}
-	}
-	for reason, times := range due {
-		if times != 1 {
-			t.Errorf("%s: begun %d times", reason, times)
-		}
-	}
-	// The killed leader may have begun a run without emitting its event, and a run on its host may
-	// have been repeated elsewhere.
-	if len(due) > ran || len(due) < ran-2 {
-		t.Errorf("%d runs for %d due times", ran, len(due))
-	}
-	skipped := false
-	for _, e := range eventsOf(t, rest[0], "app.slow.>") {
-		skipped = skipped || strings.Contains(e.Data.Reason, "is skipped: the one before it still runs on")
-	}
-	if got := len(w.lines("slow")); !skipped || got > ran/2+1 {
-		t.Errorf("a run of 5s every 2s: %d runs, skips told: %v", got, skipped)
-	}
-	st, err := status(rest[0], "slow")
-	if err != nil || (st.State == topology.AppSteady) != (st.Skipped == 0) || st.Next.IsZero() || st.Kind != "schedule" {
-		t.Errorf("%+v, %v", st, err)
-	}
-}
-
-type told struct {
-	ID   string `json:"id"`
-	Type string `json:"type"`
-	Data struct {
-		Reason string `json:"reason"`
-	} `json:"data"`
-}
-
-// eventsOf reads the events that match a filter, once each: an event that two leaders have
-// emitted has one id.
-func eventsOf(t *testing.T, h *rig.Host, filter string) (list []told) {
-	t.Helper()
-	for line := range strings.Lines(h.Must("events", "--since", "1h", "-o", "json", filter)) {
-		var e told
-		if err := json.Unmarshal([]byte(line), &e); err != nil {
-			t.Fatalf("event %q: %v", line, err)
-		}
-		if !slices.ContainsFunc(list, func(o told) bool { return o.ID == e.ID }) {
-			list = append(list, e)
-		}
-	}
-	return list
 }

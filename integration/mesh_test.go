@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -198,85 +197,6 @@ func TestLeaderAndLostHostAtOnce(t *testing.T) {
 	leader.Crash()
 	_, took := awaitReady(t, rest[0], "web", 10, leader.Name)
 	t.Logf("the lost leader's copies ran elsewhere after %s", took.Round(time.Millisecond))
-}
-
-// A leader that is cut off alone stops leading; its copies are replaced, and
-// when it is back there are as many as declared.
-func TestLeaderCutOff(t *testing.T) {
-	t.Parallel()
-	r := startMesh(t, 5, 3)
-	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
-	leader := r.Leader()
-	rest := others(r, leader)
-	r.Partition([]*rig.Host{leader}, rest)
-	awaitReady(t, rest[0], "web", 10, leader.Name)
-	for id, pid := range pids(before, leader.Name) {
-		if !alive(pid) {
-			t.Errorf("copy %s on the cut-off host was stopped: only a lease may stop work", id)
-		}
-	}
-	// No leader there: reads of the mesh fail clearly, local ones work.
-	if _, errs, code := leader.CLI("status"); code != 1 || errs == "" {
-		t.Errorf("status on a cut-off host: exit %d, %q", code, errs)
-	}
-	leader.Must("status", "--local")
-	r.Heal()
-	awaitReady(t, leader, "web", 10)
-	rig.Await(t, func() error {
-		for id, pid := range pids(before, leader.Name) {
-			if alive(pid) {
-				return fmt.Errorf("copy %s still runs on %s besides its replacement", id, leader.Name)
-			}
-		}
-		return nil
-	})
-}
-
-// While too many hosts look dead, nothing moves.
-func TestPopulationGate(t *testing.T) {
-	t.Parallel()
-	r := startMesh(t, 5, 3)
-	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
-	before, _ := awaitReady(t, r.Hosts[0], "web", 10)
-	leader := r.Leader()
-	dead := slices.DeleteFunc(others(r, leader), votersOf(t, leader))
-	if len(dead) != 2 {
-		t.Fatalf("%d hosts without a vote, want 2", len(dead))
-	}
-	for _, h := range dead {
-		h.Crash()
-	}
-	// Both are known to be dead, and well past every grace.
-	rig.Await(t, func() error {
-		var hosts []api.Host
-		if err := leader.Get("/v1/hosts", &hosts); err != nil {
-			return err
-		}
-		failed := 0
-		for _, h := range hosts {
-			if h.Status == "failed" {
-				failed++
-			}
-		}
-		if failed != 2 {
-			return errors.New("not yet seen dead")
-		}
-		return nil
-	})
-	for begun := time.Now(); time.Since(begun) < 12*time.Second; time.Sleep(500 * time.Millisecond) {
-		st, err := status(leader, "web")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, c := range st.Copies {
-			for _, b := range before.Copies {
-				if c.ID == b.ID && c.Host != b.Host && c.Host != "" {
-					t.Fatalf("copy %s moved from %s to %s while 2 of 5 hosts looked dead", c.ID, b.Host, c.Host)
-				}
-			}
-		}
-	}
 }
 
 // A leader that was paused neither acts on its stale state nor serves it.

@@ -4,6 +4,8 @@ import (
 	"strings"
 )
 
+const noHistory = "needs the history of the repository: an archive of the source has none"
+
 // maySkip are the tests that no one machine can run all of, by package and the
 // beginning of their names.
 var maySkip = []struct{ pkg, test, why string }{
@@ -22,6 +24,9 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"integration/virtual", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"integration", "TestBudgetOnIslands", "takes minutes: make safeguards runs it"},
+	{"integration", "TestFreezeAndGateHoldTheHerd", "takes minutes: make safeguards runs it"},
 	{"workload/output", "TestRotateWithoutRoom", "needs an ordinary user"},
 	{"reflexes/senses", "TestUnits", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
 	{"reflexes/senses", "TestPressureOfTheCPU", "needs a kernel that knows pressure, and one that tells of it"},
@@ -35,10 +40,14 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
-	{"integration", "TestBuildReleases", "needs the history of the repository: an archive of the source has none"},
-	{"integration", "TestHostsOfTwoReleasesMix", "needs the history of the repository: an archive of the source has none"},
-	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", "needs the history of the repository: an archive of the source has none"},
-	{"integration", "TestPermitsOfTwoReleases", "needs the history of the repository: an archive of the source has none"},
+	{"integration", "TestBuildReleases", noHistory},
+	{"integration", "TestHostsOfTwoReleasesMix", noHistory},
+	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", noHistory},
+	{"integration/subscribers", "TestBuildReleases", noHistory},
+	{"integration/https", "TestBuildReleases", noHistory},
+	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", noHistory},
+	{"integration", "TestImagesOfAProjectOfTheEarlierForm", noHistory},
+	{"integration", "TestPermitsOfTwoReleases", noHistory},
 }
 
 // skipped is a test that did not run, with what it said.

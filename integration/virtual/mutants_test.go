@@ -2,6 +2,7 @@ package virtual
 
 import (
 	"flag"
+	"slices"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
@@ -10,7 +11,7 @@ import (
 var mutants = flag.Bool("mutants", false, "build each seeded bug of what reflexes do, and see it caught")
 
 // seededBugs are defects in the last checks before a reflex action. Each replaces Old, which
-// occurs once in the file. The first bug is built in every run.
+// occurs once in the file.
 var seededBugs = []mutanttest.Bug{
 	{Name: "freeze checked at enqueue", File: "agent/reflexer/action_copies.go", Old: "may := func() error { return unfrozen(c.freeze, id.App, o.Revives) }", New: "may := func() error { return nil }"},
 	{Name: "nobody is listened for", File: "agent/reflexer/disruption.go", Old: "now.Sub(w.since) < budgetListen", New: "false"},
@@ -26,21 +27,28 @@ var dataBugs = []mutanttest.Bug{
 	{Name: "the older directory is used", File: "agent/data/settle.go", Old: "	case brought:\n		return stepPlace\n", New: "	case brought:\n		return stepAdopt\n"},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", append(dataBugs, seededBugs...)) }
+// leaderBugs are defects in the failure gate and in schedules.
+var leaderBugs = []mutanttest.Bug{
+	{Name: "a shut gate holds no copy", File: "consensus/planner/failure_gate.go", Old: "return g.shut || g.wary }", New: "return g.wary }"},
+	{Name: "one host shuts the gate", File: "consensus/planner/failure_gate.go", Old: "unhealthy*10 > max(10, hosts*3)", New: "unhealthy > 0"},
+	{Name: "runs overlap", File: "consensus/planner/job.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
+}
+
+func TestSeededBugsFit(t *testing.T) {
+	mutanttest.Fit(t, "../..", slices.Concat(seededBugs, dataBugs, leaderBugs))
+}
 
 func TestSeededBugsAreCaught(t *testing.T) {
-	bugs := seededBugs
 	if !*mutants {
-		bugs = bugs[:1]
+		t.Skip("builds the package once for each: asked for by -mutants")
 	}
-	mutanttest.Caught(t, "../..", bugs,
+	mutanttest.Caught(t, "../..", seededBugs,
 		"TestFreezeInTheMiddleOfAnAct",
 		"TestRestartOfAnAppLeavesTheLastReadyCopy",
 		"TestReflexesTakeTurns",
 		"TestCopiesOfOneHostTakeTurns",
 		"TestReflexesMakeWayForARollout",
 	)
-	if *mutants {
-		mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataOutlivesTroubleOnItsWay")
-	}
+	mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataOutlivesTroubleOnItsWay")
+	mutanttest.Caught(t, "../..", leaderBugs, "TestPopulationGate", "TestLeaderCutOff", "TestScheduleOverALeaderChange", "TestBudgetUnderFaults")
 }
