@@ -26,9 +26,9 @@ import (
 
 // eachRelease runs test on the files of each release in testdata: the data directory of a stopped
 // host, a snapshot of its mesh, and their expected content. d73614f is the oldest release whose
-// files are supported. eba3b67 adds a secret, a volume and an image.
+// files are supported. The later ones add a secret, a volume and an image.
 func eachRelease(t *testing.T, test func(t *testing.T, released string)) {
-	for _, commit := range []string{"d73614f", "eba3b67"} {
+	for _, commit := range []string{"d73614f", "eba3b67", "0715f4f"} {
 		t.Run(commit, func(t *testing.T) { test(t, filepath.Join("testdata", commit)) })
 	}
 }
