@@ -52,15 +52,15 @@ func askProject(t *testing.T, h *rig.Host, name string, port int) (hits int) {
 	return hits
 }
 
-// A project that the last release has deployed keeps its name, its data and its port, before and
+// A project of the earlier form, which has no set, keeps its name, its data and its port before and
 // after the upgrade of the agent. A second project with the same service takes none of them.
-func TestImagesOfAProjectOfTheLastRelease(t *testing.T) {
+func TestImagesOfAProjectOfTheEarlierForm(t *testing.T) {
 	t.Parallel()
-	last := rig.Released(t, rig.LastRelease)
+	earlier := rig.Released(t, rig.Level6Release)
 	r := rig.New(t, 1)
 	h := r.Hosts[0]
 	now := h.Binary
-	h.Binary = last
+	h.Binary = earlier
 	r.Start()
 	pushSite(t, h)
 	shop, wiki := projectOf(t, h, "shop", "data", "8081"), projectOf(t, h, "wiki", "data", "8082")

@@ -329,6 +329,7 @@ func (m *mix) tell(h *rig.Host) {
   run {
     command = ["/bin/sh", "-c", "echo %d >$STATE_DIR/told; exec sleep 100000"]
   }
+  restart { limit = 1000 }
   update {
     parallel    = 3
     healthy_for = "100ms"
@@ -365,16 +366,27 @@ func (m *mix) eachState(app string, want func(id string) string) (err error) {
 // checkStory checks that every host receives the events of every host.
 func (m *mix) checkStory() {
 	m.t.Helper()
-	begun, told := time.Now(), time.Time{}
+	begun, killed := time.Now(), time.Time{}
 	for _, h := range m.r.Hosts {
 		rig.Await(m.t, func() error {
 			err := heardSince(h, begun, len(m.r.Hosts))
-			if err != nil && time.Since(told) > 3*time.Second { // servers that have not found each other yet pass nothing on
-				told = time.Now()
-				m.tell(m.r.Hosts[0])
+			if err != nil && time.Since(killed) > 3*time.Second { // servers that have not found each other yet pass nothing on
+				killed = time.Now()
+				m.causeEvents()
 			}
 			return err
 		})
+	}
+}
+
+// causeEvents makes each host emit events: it kills the copies of the app that tell applies.
+func (m *mix) causeEvents() {
+	m.t.Helper()
+	st, _ := awaitReady(m.t, m.r.Hosts[0], "told", len(m.r.Hosts))
+	for _, c := range st.Copies {
+		if c.Pid > 0 {
+			_ = syscall.Kill(c.Pid, syscall.SIGKILL) // the status may still name a killed process
+		}
 	}
 }
 

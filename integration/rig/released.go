@@ -13,7 +13,10 @@ type Release string
 
 const (
 	// LastRelease is the release before this one. Tests of mixed releases use it.
-	LastRelease Release = "eba3b67"
+	LastRelease Release = "0715f4f"
+	// Level6Release has no projects, no event stream and no other feature of level 7. It is for
+	// tests of an upgrade that brings them.
+	Level6Release Release = "eba3b67"
 	// FirstRelease is at level 0 and has other routes for permits. It is for tests that
 	// LastRelease cannot serve.
 	FirstRelease Release = "d73614f"

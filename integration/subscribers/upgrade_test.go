@@ -1,21 +1,23 @@
 package subscribers
 
 import (
-	"errors"
+	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
+func TestBuildReleases(t *testing.T) { rig.Released(t, rig.Level6Release) }
+
 // Each host gets the stream with its upgrade. Meanwhile an operator hears the hosts of both releases,
-// and features of the new level are refused with the remedy.
+// and features of level 7 are refused with the remedy. They work right after the last voter's upgrade.
 func TestStreamIsTurnedOnDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	r, outside := New(t, 3)
 	h1, now := r.Hosts[0], r.Hosts[0].Binary
 	for _, h := range r.Hosts {
-		h.Binary = rig.Released(t, rig.LastRelease)
+		h.Binary = rig.Released(t, rig.Level6Release)
 	}
 	r.Start()
 	awaitVoters(t, h1, 3)
@@ -31,13 +33,9 @@ func TestStreamIsTurnedOnDuringAnUpgrade(t *testing.T) {
 	confined := []string{"token", "create", "--role", "operator", "--can", "write", "--app", "web", "--confined"}
 	refused := func() {
 		for _, args := range [][]string{worker, notify, confined} {
-			awaitText(t, func() string { // an election may be under way
-				out, errs, code := h1.CLI(args...)
-				if code == 0 {
-					t.Fatalf("%v succeeds: %s", args, out)
-				}
-				return errs
-			}, "upgrade the agents of all voters")
+			if out, errs, code := h1.CLI(args...); code == 0 || !strings.Contains(errs, "upgrade the agents of all voters") {
+				t.Fatalf("%v: exit %d, want a refusal with the remedy: %s%s", args, code, out, errs)
+			}
 		}
 	}
 	upgrade(h1)
@@ -49,15 +47,10 @@ func TestStreamIsTurnedOnDuringAnUpgrade(t *testing.T) {
 	upgrade(r.Hosts[1])
 	refused()
 	upgrade(r.Hosts[2])
+	for _, args := range [][]string{worker, notify, confined} {
+		h1.Must(args...)
+	}
 	var durable Heard
 	consumeAs(t, ann, r.Hosts, "audit", durable.Add)
 	waittest.For(t, "all events", func() error { return durable.Lacks(Recorded(h1)) })
-	for _, args := range [][]string{worker, notify, confined} {
-		waittest.For(t, args[0], func() error {
-			if _, errs, code := h1.CLI(args...); code != 0 {
-				return errors.New(errs)
-			}
-			return nil
-		})
-	}
 }
