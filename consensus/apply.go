@@ -23,7 +23,7 @@ const proposeTimeout = 10 * time.Second
 // anything was proposed.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
 	cmd = n.State().Proposal(cmd)
-	if err := n.CheckLevel(ctx, cmd); err != nil {
+	if err := n.checkLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 	cmd.At = time.Now().UnixMilli()

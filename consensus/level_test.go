@@ -64,7 +64,7 @@ func TestVotersOfTwoReleasesMix(t *testing.T) {
 // Voters can go back to the earlier release for one day, unless a new feature is used.
 func TestLevelRestsBeforeItRises(t *testing.T) {
 	var l levels
-	if _, known := l.in(1); known {
+	if _, noted := l.in(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
 	}
 	now := time.Now()
@@ -82,8 +82,8 @@ func TestLevelRestsBeforeItRises(t *testing.T) {
 		if got := l.note(c.term, c.all, now); got != c.want {
 			t.Errorf("term %d, level %d, %s later: rested %v", c.term, c.all, c.after, got)
 		}
-		if all, known := l.in(c.term); !known || all != c.all {
-			t.Errorf("term %d: level %d, known %v", c.term, all, known)
+		if all, noted := l.in(c.term); !noted.Equal(now) || all != c.all {
+			t.Errorf("term %d: level %d, noted at %v", c.term, all, noted)
 		}
 	}
 }
@@ -119,6 +119,64 @@ func TestLevelIsUnknownWithoutARoster(t *testing.T) {
 		r.tendUntil(time.Second, "a plan", func(VoterPlan) bool { return true })
 		if err := <-written; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// A request can arrive before the leader has heard of the last voter's upgrade.
+func TestCheckLevelWaitsForNewsOfAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.alter = func(_ string, n *Node) { n.machine.release = releases()[1] }
+		r.mesh(3)
+		r.lead("h1")
+		n, cmd := r.hosts["h1"].node, topology.Command{PutToken: &topology.PutToken{ID: "new", Role: "field"}}
+		hear := func(level uint) {
+			r.hosts["h3"].level = level
+			r.tendUntil(time.Second, "a plan", func(VoterPlan) bool { return true })
+		}
+		check := func(meanwhile func()) error {
+			hear(0)
+			checked := make(chan error)
+			go func() { checked <- n.CheckLevel(t.Context(), cmd) }()
+			time.Sleep(time.Second)
+			hear(0)
+			time.Sleep(4 * time.Second) // the leader of a large mesh tends its voters so rarely
+			meanwhile()
+			return <-checked
+		}
+		if err := check(func() { hear(0) }); !errors.As(err, new(*topology.AboveLevelError)) {
+			t.Errorf("without an upgrade: %v", err)
+		}
+		begun := time.Now()
+		if _, err := n.Apply(t.Context(), cmd); err == nil || time.Since(begun) > 0 {
+			t.Errorf("Apply holds the leader's loop for %s: %v", time.Since(begun), err)
+		}
+		if err := check(func() { r.lead("h2") }); !errors.As(err, new(*NotLeaderError)) {
+			t.Errorf("at a former leader: %v", err)
+		}
+		r.lead("h1")
+		if err := check(func() { hear(1) }); err != nil {
+			t.Errorf("after the upgrade: %v", err)
+		}
+	})
+}
+
+// A command with features of two levels needs the higher one.
+func TestCheckLevelChecksEveryFeature(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.alter = func(_ string, n *Node) {
+			n.machine.release = topology.Release{Level: 2, Features: []topology.Feature{
+				{Level: 1, Fields: []string{"topology.PutToken.ID"}}, {Level: 2, Fields: []string{"topology.PutToken.Role"}},
+			}}
+		}
+		r.mesh(3)
+		r.hosts["h3"].level = 1
+		r.tendUntil(time.Second, "a plan", func(VoterPlan) bool { return true })
+		n := r.leader().node
+		if err := put(t.Context(), n, "new", "field"); !errors.As(err, new(*topology.AboveLevelError)) || n.State().Level() != 0 {
+			t.Errorf("the mesh is at level %d: %v", n.State().Level(), err)
 		}
 	})
 }

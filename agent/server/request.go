@@ -71,6 +71,9 @@ func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topolog
 	if cmd.By == "" {
 		cmd.By = requester(r)
 	}
+	if err := node.CheckLevel(r.Context(), cmd); err != nil {
+		return topology.Result{}, err
+	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	res, err := node.Apply(ctx, cmd)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
@@ -24,7 +25,9 @@ func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 	sets := visibleSets(r, state)
 	sets.Level, sets.OwnNetworks = state.Level(), mayRunOwnNetworks(obs)
 	if node := s.raft.Node(); node != nil {
-		sets.Level = node.UsableLevel(r.Context())
+		if sets.Level = node.UsableLevel(r.Context()); !node.Status().Leader {
+			return nil, &consensus.NotLeaderError{}
+		}
 	}
 	return sets, nil
 }
