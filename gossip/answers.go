@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -50,6 +51,23 @@ func (p *Pool) Answers(host string, udp bool, timeout time.Duration) error {
 		return fmt.Errorf("try gossip port of host %s: %w", host, err)
 	}
 	return nil
+}
+
+// Seek exchanges state, in the background, with some failed members and peers of an earlier run.
+// It is for a caller that waits for them: serf tries only one failed member at a time, and rarely.
+func (p *Pool) Seek(ctx context.Context) {
+	p.mu.Lock()
+	known := slices.Clone(p.earlier)
+	p.mu.Unlock()
+	for _, m := range p.Members() {
+		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusFailed {
+			known = append(known, netip.AddrPortFrom(ip, uint16(m.Port)))
+		}
+	}
+	absent := p.candidates(ctx, known)
+	for _, at := range absent[:min(len(absent), maxAsked)] {
+		p.begin(func(m *memberlist.Memberlist) { _, _ = m.Join([]string{at.String()}) }) // Members shows the result
+	}
 }
 
 // begin runs f in the background, unless the pool does not run. Run waits for it.

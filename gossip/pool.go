@@ -59,6 +59,7 @@ type Pool struct {
 	mu        sync.Mutex // guards the fields below; a leaf, never held over a call
 	self      netip.AddrPort
 	former    []netip.AddrPort // where others reached this host before
+	earlier   []netip.AddrPort // the peers before the last start or move
 	held      bool             // members stay as they are, see Move
 	serf      *serf.Serf       // nil unless Run is running
 	tags      map[string]string
@@ -141,7 +142,7 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 		return "", errors.Join(fmt.Errorf("start gossip: %w", err), p.transport.Shutdown())
 	}
 	p.mu.Lock()
-	p.serf = s
+	p.serf, p.earlier = s, known
 	if p.unmet = p.cfg.Seeds; known != nil { // they were joined before
 		p.unmet = texts(known)
 	}

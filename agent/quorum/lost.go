@@ -66,7 +66,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 			}
 		}
 		if h.ID == "" {
-			errs[i] = refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())
+			errs[i] = incompleteError{refuse("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())} // a better log may have it
 			return
 		}
 		addr := mesh.MemberOf(members, h).Tags[mesh.TagMesh]

@@ -4,6 +4,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,18 +63,39 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	if slices.Contains(req.Lost, m.Self.Name) {
 		return api.QuorumPlan{}, refuse("host %s answers: it is this host", m.Self.Name)
 	}
-	// The survey comes after this wait, in which a leader without voters steps down and copies change.
-	if err := r.awaitFailure(ctx, req.Lost); err != nil {
-		return api.QuorumPlan{}, err
+	for late := time.Now().Add(m.Pace.Stretch(survivorTime)); ; {
+		// The survey comes after this wait, in which a leader without voters steps down and copies change.
+		if err := r.awaitFailure(ctx, req.Lost); err != nil {
+			return api.QuorumPlan{}, err
+		}
+		answers, err := r.surveyAll(ctx, req.Lost)
+		if err != nil {
+			return api.QuorumPlan{}, err
+		}
+		plan, err := r.recoverWith(ctx, req, by, answers)
+		incomplete, ok := errors.AsType[incompleteError](err)
+		if !ok {
+			return plan, err
+		}
+		if time.Now().After(late) {
+			return plan, cmp.Or(r.checkUnheard(ctx, req.Lost, answers), incomplete.error)
+		}
+		if m.Pool.Seek(ctx); !pause.For(ctx, m.Pace.Stretch(surveyPause)) {
+			return plan, ctx.Err()
+		}
 	}
-	answers, err := r.surveyAll(ctx, req.Lost)
-	if err != nil {
-		return api.QuorumPlan{}, err
-	}
+}
+
+// incompleteError holds a refusal that the answer of another host could lift.
+type incompleteError struct{ error }
+
+// recoverWith is Recover with the answers of one survey.
+func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by string, answers []answer) (api.QuorumPlan, error) {
+	m := r.cfg.Mesh
 	best, node := bestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")
+		return api.QuorumPlan{}, incompleteError{refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
@@ -122,7 +144,9 @@ func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c to
 		c.Survivors, term = append(c.Survivors, a.Survivor), max(term, a.Term, a.Assignments.Term)
 	}
 	next, adopted, err := logged.Recovered(c)
-	if err != nil {
+	if why, ok := errors.AsType[*topology.Rejected](err); ok && why.Kind == topology.RejectConflict {
+		return api.QuorumPlan{}, incompleteError{refuse("%v", err)}
+	} else if err != nil {
 		return api.QuorumPlan{}, refuse("%v", err)
 	}
 	// Only the servers of the old configuration share keys. Those of the lost hosts fail, as expected.

@@ -17,6 +17,9 @@ import (
 const (
 	surveyTime  = 5 * time.Second // for the answer of one host
 	surveyAtOne = 64              // hosts that are asked at once
+
+	survivorTime = 2 * gossipTime // for gossip to find the survivors, after a partition or a restart
+	surveyPause  = time.Second    // between two surveys in that time
 )
 
 // Survey returns this host's answer.
@@ -74,6 +77,23 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]answer, err
 	answers = append(slices.DeleteFunc(answers, func(a answer) bool { return a.Name == "" }), answer{own, m.Self.Addr()})
 	slices.SortFunc(answers, func(a, b answer) int { return cmp.Compare(a.Name, b.Name) })
 	return answers, ctx.Err()
+}
+
+// checkUnheard refuses the recovery if a host runs that is neither named lost nor among the answers.
+// Any other refusal would advise giving up that host or its log.
+func (r *Recoverer) checkUnheard(ctx context.Context, lost []string, answers []answer) error {
+	members := r.cfg.Mesh.Pool.Members()
+	errs := make([]error, len(members))
+	inTurns(len(members), func(i int) {
+		h := members[i]
+		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a answer) bool { return a.Name == h.Name }) {
+			return
+		}
+		if h.Status == gossip.StatusAlive || r.checkSilent(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
+			errs[i] = refuse("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again", h.Name, r.cfg.Mesh.Self.Name)
+		}
+	})
+	return cmp.Or(errs...)
 }
 
 // inTurns calls do with each number below n, for surveyAtOne of them at once.

@@ -18,7 +18,8 @@ type quorumAPI struct {
 
 func (s *quorumAPI) getSurvey(*http.Request, []byte) (any, error) { return s.recoverer.Survey() }
 
-// postRecover serves the request here, or forwards it once to the host with the best log.
+// postRecover serves the request here, or forwards it to the host with the best log. That host may
+// find a survivor with a still better one.
 func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 	var req api.QuorumRequest
 	body, err := ReadBody(r)
@@ -31,11 +32,11 @@ func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 	}
 	plan, err := s.recoverer.Recover(r.Context(), req, requester(r))
 	best, elsewhere := errors.AsType[*quorum.ElsewhereError](err)
-	if !elsewhere || hopsOf(r) > 0 {
+	if !elsewhere || hopsOf(r) >= maxHops {
 		s.to.respond(w, r, plan, err)
 		return
 	}
-	out, err := outgoing(r, body, best.Addr, 1)
+	out, err := outgoing(r, body, best.Addr, hopsOf(r)+1)
 	var resp *http.Response
 	if err == nil {
 		resp, err = s.links.HTTP.RoundTrip(out) //nolint:bodyclose // passBack closes it
