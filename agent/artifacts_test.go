@@ -93,9 +93,9 @@ func TestPackagesOfAMesh(t *testing.T) {
 	if err := hosts[2].Delete(t.Context(), "/v1/apps/web", nil); err != nil {
 		t.Fatal(err)
 	}
-	waittest.For(t, "it can be removed", func() error {
-		return hosts[2].Delete(t.Context(), "/v1/artifacts/"+digest, nil)
-	})
+	if err := hosts[2].Delete(t.Context(), "/v1/artifacts/"+digest, nil); err != nil {
+		t.Fatal(err)
+	}
 	if has, err := hosts[1].HasArtifact(t.Context(), digest); has || err != nil {
 		t.Errorf("after the removal: %v, %v", has, err)
 	}

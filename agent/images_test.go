@@ -122,7 +122,9 @@ func imageNames(t *testing.T, leader, h *host) {
 		t.Fatal(err)
 	}
 	failsWith(t, h.Delete(t.Context(), "/v1/images/"+url.PathEscape(name), nil), api.CodeNotFound, name)
-	waittest.For(t, "the layer can be removed", func() error { return h.Delete(t.Context(), "/v1/artifacts/"+layer, nil) })
+	if err := h.Delete(t.Context(), "/v1/artifacts/"+layer, nil); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // imageChecks: a host checks an image that another host has. A refusal names the field and the reason.

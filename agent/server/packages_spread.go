@@ -276,7 +276,12 @@ func (s *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 	return s.removeEverywhere(r.Context(), d)
 }
 
+// releaseTime is how long the hosts may take to hear of a deletion, and to stop its copies.
+const releaseTime = 15 * time.Second
+
+// removeEverywhere removes a package from all hosts. A host that still uses it gets releaseTime.
 func (s *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) (any, error) {
+	late := time.Now().Add(releaseTime)
 	var hosts []string
 	var failed []error
 	for host, list := range s.localLists(ctx) {
@@ -284,7 +289,12 @@ func (s *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) (
 			continue
 		}
 		m, _ := gossip.Find(s.pool.Members(), host)
-		if err := s.links.To(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil); err != nil {
+		remove := func() error { return s.links.To(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil) }
+		err := remove()
+		for api.CodeOf(err) == api.CodeRejected && time.Now().Before(late) && pause.For(ctx, 200*time.Millisecond) {
+			err = remove()
+		}
+		if err != nil {
 			failed = append(failed, err)
 			continue
 		}
