@@ -171,8 +171,11 @@ func (w *world) renew(keys bool, names ...string) {
 	w.t.Helper()
 	waittest.For(w.t, "the request to renew", func() error {
 		put, _ := topology.NewRenewal(w.State(), names, keys)
-		if res, err := w.Apply(context.Background(), topology.Command{PutCertificates: &put}); err != nil || res.Err != nil {
-			return fmt.Errorf("%v %v", err, res.Err)
+		res, err := w.Apply(context.Background(), topology.Command{PutCertificates: &put})
+		if res.Err != nil && res.Err.Kind == topology.RejectConflict { // the agent repeats only this
+			return res.Err
+		} else if err != nil || res.Err != nil {
+			w.t.Fatal(err, res.Err)
 		}
 		return nil
 	})

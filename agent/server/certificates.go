@@ -41,14 +41,21 @@ func (s *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
 	if len(req.Names) > topology.MaxRoutes {
 		return nil, api.Errorf(api.CodeInvalid, "renew certificates: %d names, the limit is %d", len(req.Names), topology.MaxRoutes)
 	}
-	state, err := s.raft.Settled(r.Context())
-	if err != nil {
-		return nil, err
+	for try := 1; ; try++ { // the leader may record a certificate between the read and the commit
+		state, err := s.raft.Settled(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		put, rejected := topology.NewRenewal(state, req.Names, req.Keys)
+		if rejected != nil {
+			return nil, mesh.Rejection(rejected)
+		}
+		res, err := commit(r, s.raft, topology.Command{PutCertificates: &put})
+		if res.Err == nil || res.Err.Kind != topology.RejectConflict || try == renewTries {
+			return api.ApplyResponse{Revision: res.Revision}, err
+		}
 	}
-	put, rejected := topology.NewRenewal(state, req.Names, req.Keys)
-	if rejected != nil {
-		return nil, mesh.Rejection(rejected)
-	}
-	res, err := commit(r, s.raft, topology.Command{PutCertificates: &put})
-	return api.ApplyResponse{Revision: res.Revision}, err
 }
+
+// renewTries bounds how often one request to renew is proposed.
+const renewTries = 10
