@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // postBackup asks for a backup of each copy of an app, or of one.
@@ -33,7 +35,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.instant(r.Context())
+	state, err := s.raft.Settled(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -59,9 +61,12 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 		resp.Backup, move.Source = &b, topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli()}
-		if state, obs, err = s.view.instant(r.Context()); err != nil { // the list has taken seconds
-			return nil, err
-		}
+	} else {
+		s.awaitNewsOfHome(r.Context(), state, key)
+	}
+	state, obs, err := s.view.instant(r.Context()) // seconds may have passed
+	if err != nil {
+		return nil, err
 	}
 	if move, err = planner.Recovery(state, obs, move); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)
@@ -79,6 +84,24 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// homePatience is how long gossip may take to notice that the home of a copy has died.
+const homePatience = 15 * time.Second
+
+// awaitNewsOfHome waits until the home of a copy reports again, or gossip calls it failed. A host
+// that has just died would otherwise be said to answer.
+func (s *appsAPI) awaitNewsOfHome(ctx context.Context, state *topology.State, key topology.CopyKey) {
+	ctx, cancel := context.WithTimeout(ctx, homePatience)
+	defer cancel()
+	app, _ := state.App(key.App)
+	home, _ := app.Home(key.N)
+	const tick = 250 * time.Millisecond // also the time for a last report that is on its way
+	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && pause.For(ctx, tick); {
+		if s.view.reports.Age(home.Host, time.Now()) < time.Since(after) {
+			return
+		}
+	}
 }
 
 // checkRestoreHost refuses to restore a backup on a worker, unless a caller with rights for the whole
