@@ -31,7 +31,7 @@ func Stubborn(name string, count int, grace time.Duration) intent.App {
 }
 
 // Ask asks the agents of the named hosts in turn, all that are up but workers if none is
-// named, each for at most two seconds, until one has an answer or ctx ends.
+// named, each for at most two seconds, until one has an answer or ctx ends. It is for reads.
 func (m *Mesh) Ask(ctx context.Context, f func(ctx context.Context, h *Host) error, hosts ...*Host) error {
 	if len(hosts) == 0 {
 		hosts = slices.DeleteFunc(m.Up(), (*Host).Worker)
@@ -65,10 +65,10 @@ func (m *Mesh) Get(ctx context.Context, path string, q url.Values, out any, host
 	return m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.Get(ctx, path, q, out) }, hosts...)
 }
 
-// Apply commits apps, by any agent that answers within half a minute.
+// Apply commits apps with one request.
 func (m *Mesh) Apply(apps ...intent.App) {
 	m.t.Helper()
-	m.Await(30*time.Second, "apply", func(ctx context.Context) error { return m.TryApply(ctx, apps) })
+	m.must("apply", m.TryApply(m.t.Context(), apps))
 }
 
 // TryApply sends one request to commit apps. A higher count is recorded as wanted at once,
@@ -80,9 +80,7 @@ func (m *Mesh) TryApply(ctx context.Context, apps []intent.App, hosts ...*Host) 
 	}
 	req := api.ApplyRequest{Intents: intent.Intents{Apps: apps}}
 	key := rand.Text() // idempotency key, as the command sends
-	err := m.Ask(ctx, func(ctx context.Context, h *Host) error {
-		return h.PostOnce(ctx, "/v1/apply", key, req, nil)
-	}, hosts...)
+	err := m.writeAt(ctx, hosts...).PostOnce(ctx, "/v1/apply", key, req, nil)
 	for _, a := range apps {
 		if err == nil {
 			m.ledger.want(a.Name, m.copies(a))
@@ -104,7 +102,7 @@ func (m *Mesh) copies(a intent.App) int {
 
 // Delete removes an app.
 func (m *Mesh) Delete(ctx context.Context, app string) error {
-	err := m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.Delete(ctx, "/v1/apps/"+app, nil) })
+	err := m.writeAt(ctx).Delete(ctx, "/v1/apps/"+app, nil)
 	if err == nil {
 		m.ledger.want(app, 0)
 	}
@@ -117,14 +115,12 @@ func (m *Mesh) Drain(ctx context.Context, host string, undrain bool) error {
 	if undrain {
 		verb = "undrain"
 	}
-	return m.Ask(ctx, func(ctx context.Context, h *Host) error {
-		return h.Post(ctx, "/v1/hosts/"+host+"/"+verb, nil, nil, nil)
-	})
+	return m.writeAt(ctx).PostOnce(ctx, "/v1/hosts/"+host+"/"+verb, rand.Text(), nil, nil)
 }
 
 // Set changes settings of the mesh.
 func (m *Mesh) Set(ctx context.Context, set api.MeshSettings) error {
-	return m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.Post(ctx, "/v1/mesh", nil, set, nil) })
+	return m.writeAt(ctx).Post(ctx, "/v1/mesh", nil, set, nil)
 }
 
 // Status returns the leader's status of an app.

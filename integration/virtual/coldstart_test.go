@@ -88,11 +88,9 @@ func coldStart(t *testing.T, m *Mesh, seed uint64) {
 		if err := errors.Join(m.Ready(ctx, "web", n), m.Ready(ctx, "single", 1)); err != nil {
 			return err
 		}
-		if err := m.members(ctx, n); err != nil {
-			return err
-		}
-		return m.TryApply(ctx, []intent.App{App("new", 1)})
+		return m.members(ctx, n)
 	})
+	m.Apply(App("new", 1))
 	t.Logf("%d hosts are a mesh %s after the last boot", n, took)
 	m.AwaitReady(30*time.Second, "new", 1)
 	m.AwaitVoters(time.Minute, targetVoters(n))

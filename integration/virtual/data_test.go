@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -78,11 +77,7 @@ func TestDataMovesWithItsCopy(t *testing.T) {
 				if to.Name == from {
 					to = m.Hosts[(int(seed)+round+1)%4]
 				}
-				m.Await(30*time.Second, "move", func(ctx context.Context) error {
-					return m.Ask(ctx, func(ctx context.Context, h *Host) error {
-						return h.Post(ctx, "/v1/apps/db/move", url.Values{"copy": {"0"}}, api.MoveRequest{Host: to.Name}, nil)
-					})
-				})
+				m.Post("/v1/apps/db/move?copy=0", api.MoveRequest{Host: to.Name}, nil)
 				leader := m.Leader()
 				if round%2 == 1 {
 					leader.Kill()
@@ -148,11 +143,9 @@ func TestDataOutlivesTroubleOnItsWay(t *testing.T) {
 			for range 5 {
 				from := m.Host(m.History().Running("db")[0].Host)
 				to := m.Hosts[rng.IntN(4)]
-				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-				_ = m.Ask(ctx, func(ctx context.Context, h *Host) error { // a move to the current host is refused
-					return h.Post(ctx, "/v1/apps/db/move", url.Values{"copy": {"0"}}, api.MoveRequest{Host: to.Name}, nil)
-				})
-				cancel()
+				if to != from {
+					m.Post("/v1/apps/db/move?copy=0", api.MoveRequest{Host: to.Name}, nil)
+				}
 				for range rng.IntN(30) {
 					if err := c.step(); err != nil {
 						t.Fatal(err)

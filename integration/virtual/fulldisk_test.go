@@ -33,8 +33,9 @@ func TestLeaderWithAFullDisk(t *testing.T) {
 				if err != nil || about.Leader == full.Name {
 					return errors.Join(err, fmt.Errorf("%s leads", about.Leader))
 				}
-				return m.TryApply(ctx, []intent.App{App("moved", 0)}, others...)
+				return nil
 			})
+			m.must("apply", m.TryApply(t.Context(), []intent.App{App("moved", 0)}, others...))
 			t.Logf("another host leads after %s", took)
 
 			// Without the third voter, changes need the disk that is full.
@@ -129,7 +130,13 @@ func makeRoom(t *testing.T, m *Mesh, hosts ...*Host) {
 			}
 		}
 	}
-	took := m.Await(30*time.Second, "a change is committed", func(ctx context.Context) error { return m.TryApply(ctx, bulky(-1)) })
+	begun := time.Now()
+	m.Leader()
+	m.Apply(bulky(-1)...)
+	took := time.Since(begun)
+	if took > 30*time.Second {
+		t.Error("want a change to be committed within 30 s")
+	}
 	t.Logf("a change is committed %s after there is room", took)
 	for _, h := range m.Hosts {
 		if !h.Up() {

@@ -29,7 +29,7 @@ func shutGate(m *Mesh) []*Host {
 // Without the removed host, one of four is dead, which would not have shut the gate.
 func TestGateOpensWhenDeadHostsAreRemoved(t *testing.T) {
 	Run(t, Config{Hosts: 5}, func(t *testing.T, m *Mesh) {
-		forceRemove(m, shutGate(m)[0])
+		m.forceRemove(shutGate(m)[0])
 		m.AwaitReady(5*time.Second, "web", 5)
 	})
 }

@@ -89,9 +89,7 @@ func (s shop) expect(h *Host, text string) {
 
 func (s shop) post(path string, body any) {
 	s.t.Helper()
-	s.m.Await(2*time.Minute, path, func(ctx context.Context) error {
-		return s.m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.Post(ctx, path, nil, body, nil) })
-	})
+	s.m.Post(path, body, nil)
 }
 
 // A group moves with the data of all members, whether its lender has copies or none.

@@ -293,7 +293,7 @@ func (h *Host) client() *api.Client {
 		}
 		return c, nil
 	}
-	return api.New("http://agent", &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, "unix:"+h.Name)
+	return api.New("http://agent", writeGuard{&http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, h.mesh.t.Errorf}, "unix:"+h.Name)
 }
 
 // Stop shuts the agent down gracefully, as an upgrade does, and waits for it.

@@ -29,7 +29,7 @@ func TestNewHostIsJoining(t *testing.T) {
 		leader := m.Leader()
 		m.Hosts[3].Crash()
 		awaitStatus(m, leader, "h4", "failed at "+m.Hosts[3].Addr)
-		forceRemove(m, m.Hosts[3])
+		m.forceRemove(m.Hosts[3])
 		enrolOnly(t, m, "h4")
 		enrolOnly(t, m, "h5")
 		Sleep(2 * time.Second)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -80,13 +81,15 @@ func (m *Mesh) rotate() {
 
 func (m *Mesh) forceRemove(h *Host) {
 	m.t.Helper()
-	m.Await(time.Minute, "remove "+h.Name, func(ctx context.Context) error {
-		var out api.Removal
-		if err := m.Leader().Post(ctx, "/v1/hosts/"+h.Name+"/remove", nil, api.RemoveRequest{Force: true}, &out); err != nil || out.Done {
-			return err
-		}
-		return errors.New(out.Waiting)
-	})
+	m.remove(m.Leader(), h, api.RemoveRequest{Force: true})
+}
+
+// remove removes h through the client, which repeats its request until the removal is done.
+func (m *Mesh) remove(at, h *Host, req api.RemoveRequest) api.Removal {
+	m.t.Helper()
+	removal, err := client.New(client.Config{Agent: at.Client}).RemoveHost(m.t.Context(), h.Name, req, 2*time.Minute)
+	m.must("remove "+h.Name, err)
+	return removal
 }
 
 // byRole returns the voters that follow, and the hosts without a vote.

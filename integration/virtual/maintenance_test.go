@@ -47,9 +47,7 @@ func runMaintained(t *testing.T, hosts int, f func(t *testing.T, m *maintained))
 
 func (m *maintained) begin(req api.MaintenanceRequest) (plan topology.MaintenancePlan) {
 	m.t.Helper()
-	m.Await(30*time.Second, "begin", func(ctx context.Context) error {
-		return m.Up()[0].PostOnce(ctx, "/v1/maintenance", fmt.Sprint(req), req, &plan)
-	})
+	m.must("begin", m.writeAt(m.t.Context()).PostOnce(m.t.Context(), "/v1/maintenance", fmt.Sprint(req), req, &plan))
 	return plan
 }
 
@@ -230,13 +228,14 @@ func TestCancelledRebootIsNotCarriedOutLater(t *testing.T) {
 		host := m.Hosts[slices.IndexFunc(m.Hosts, func(h *Host) bool { return h != m.Leader() })]
 		m.Apply(withVolume(App("db", 1), host.Name))
 		m.AwaitReady(time.Minute, "db", 1)
-		m.obey = func(h *Host, _ topology.MaintenanceStatus) {
-			h.Kill()
-			if err := m.Leader().Post(t.Context(), "/v1/maintenance/cancel", nil, nil, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
 		m.begin(api.MaintenanceRequest{Step: topology.StepReboot, Hosts: []string{host.Name}})
+		select {
+		case name := <-m.orders:
+			m.Host(name).Kill()
+		case <-time.After(20 * time.Minute):
+			t.Fatal("no host has got the order")
+		}
+		m.Post("/v1/maintenance/cancel", nil, nil)
 		st := m.finish()
 		host.Start()
 		if m.AwaitReady(time.Minute, "db", 1); st.Outcome != topology.MaintenanceCancelled || len(m.orders) > 0 {

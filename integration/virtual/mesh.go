@@ -301,7 +301,7 @@ func (m *Mesh) Join(h *Host) {
 }
 
 // Await polls until cond succeeds, for at most within, and returns how long that took. On
-// timeout it fails the test with the label what and the last error.
+// timeout it fails the test with the label what and the last error. A write in cond fails the test.
 func (m *Mesh) Await(within time.Duration, what string, cond func(ctx context.Context) error) time.Duration {
 	m.t.Helper()
 	took, err := m.TryAwait(within, cond)

@@ -2,7 +2,6 @@ package virtual
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -34,26 +33,31 @@ func TestHostsJoinAndRunCopies(t *testing.T) {
 	ready.hold(t, "ten copies ready", 5*time.Second)
 }
 
-// accepts waits until the mesh takes an intent, and returns how long that took.
+// accepts applies an app at the first of hosts that finds a leader, and returns how long that took.
 // Every host is asked at once, for a second at a time.
 func accepts(m *Mesh, app string, hosts ...*Host) time.Duration {
-	return m.Await(60*time.Second, "intent accepted", func(ctx context.Context) error {
+	begun := time.Now()
+	var at *Host
+	m.Await(60*time.Second, "a leader", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		answers := make(chan error, len(hosts))
+		led := make(chan *Host, len(hosts))
 		for _, h := range hosts {
-			go func() { answers <- m.TryApply(ctx, []intent.App{App(app, 1)}, h) }()
+			go func() {
+				if h.Get(ctx, "/v1/sets", nil, nil) == nil {
+					led <- h
+				}
+			}()
 		}
-		var errs []error
-		for range hosts {
-			err := <-answers
-			if err == nil {
-				return nil
-			}
-			errs = append(errs, err)
+		select {
+		case at = <-led:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
 		}
-		return errors.Join(errs...)
 	})
+	m.must("apply", m.TryApply(m.t.Context(), []intent.App{App(app, 1)}, at))
+	return time.Since(begun)
 }
 
 // others returns the hosts that are up, without some.

@@ -82,14 +82,10 @@ func (d mirrored) awaitOn(within time.Duration, h *Host) {
 	d.m.AwaitReady(time.Minute, "db", 1)
 }
 
-// recover starts the copy from its mirror on a host, once the leader has noticed the loss of its home.
+// recover starts the copy from its mirror on a host.
 func (d mirrored) recover(to *Host) {
 	d.t.Helper()
-	d.m.Await(2*time.Minute, "a recovery", func(ctx context.Context) error {
-		return d.m.Ask(ctx, func(ctx context.Context, h *Host) error {
-			return h.Post(ctx, "/v1/apps/db/recover", nil, api.RecoverRequest{Host: to.Name}, nil)
-		})
-	})
+	d.m.Post("/v1/apps/db/recover", api.RecoverRequest{Host: to.Name}, nil)
 	d.awaitOn(2*time.Minute, to)
 }
 
@@ -191,9 +187,7 @@ func TestMirrorFollowsItsCopy(t *testing.T) {
 		d.await(time.Minute, "one holder", func(c topology.CopyData) bool { return len(c.Mirror.Holders) == 1 && !c.Mirror.Late })
 
 		d.write("second")
-		m.Await(time.Minute, "a move", func(ctx context.Context) error {
-			return holder.Post(ctx, "/v1/apps/db/move", nil, api.MoveRequest{Host: holder.Name}, nil)
-		})
+		m.must("move", holder.Post(t.Context(), "/v1/apps/db/move", nil, api.MoveRequest{Host: holder.Name}, nil))
 		d.awaitOn(time.Minute, holder)
 		d.expect("second")
 
@@ -223,9 +217,7 @@ func TestMirrorOutlivesTrouble(t *testing.T) {
 				home, holder := d.home(), d.awaitMirror()
 				home.Crash()
 				to := m.Up()[rng.IntN(3)]
-				m.Await(2*time.Minute, "a recovery", func(ctx context.Context) error {
-					return to.Post(ctx, "/v1/apps/db/recover", nil, api.RecoverRequest{Host: to.Name}, nil)
-				})
+				m.Post("/v1/apps/db/recover", api.RecoverRequest{Host: to.Name}, nil)
 				Sleep(time.Duration(rng.IntN(150)) * time.Millisecond)
 				hit := []*Host{to, holder, m.Leader()}[rng.IntN(3)]
 				troubles[rng.IntN(len(troubles))](hit)

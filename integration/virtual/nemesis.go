@@ -262,10 +262,11 @@ func (n *Nemesis) Mend(within time.Duration) time.Duration {
 			h.Start()
 		}
 	}
-	return m.Await(within, "all is as it should be", func(ctx context.Context) error {
-		if err := n.settle(ctx); err != nil {
-			return err
-		}
+	begun := time.Now()
+	m.AwaitMembers(within, len(m.Hosts))
+	m.must("settle", n.settle(m.t.Context()))
+	settled := time.Since(begun)
+	return settled + m.Await(within-settled, "all is as it should be", func(ctx context.Context) error {
 		if err := m.members(ctx, len(m.Hosts)); err != nil {
 			return err
 		}
@@ -286,16 +287,13 @@ func (n *Nemesis) Mend(within time.Duration) time.Duration {
 	})
 }
 
-// settle repeats the last requests until they have succeeded once.
+// settle sends the last requests once more, because a fault may have hidden their outcome.
 func (n *Nemesis) settle(ctx context.Context) error {
 	for host := range n.drains {
 		if err := n.m.Drain(ctx, host, true); err != nil {
 			return fmt.Errorf("undrain %s: %w", host, err)
 		}
 		delete(n.drains, host)
-	}
-	if n.Done["settled"] > 0 {
-		return nil
 	}
 	for name, count := range n.counts {
 		if count == 0 {
@@ -308,7 +306,6 @@ func (n *Nemesis) settle(ctx context.Context) error {
 			return fmt.Errorf("apply %s: %w", name, err)
 		}
 	}
-	n.Done["settled"] = 1
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package virtual
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -71,9 +70,7 @@ func withHook(t *testing.T, hosts int, f func(t *testing.T, m *Mesh, k *hook)) {
 		m.Form()
 		m.setSecret("http://" + addr.String() + "/topic\n")
 		in := intent.Intents{Notifies: []intent.Notify{{Name: "ops", URLSecret: "pw", After: 30 * intent.Second}}}
-		m.Await(time.Minute, "declare notify", func(ctx context.Context) error {
-			return m.Hosts[0].Post(ctx, "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil)
-		})
+		m.Post("/v1/apply", api.ApplyRequest{Intents: in}, nil)
 		Sleep(20 * time.Second) // for the Raft server of the second host of two
 		f(t, m, k)
 	})

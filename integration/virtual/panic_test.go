@@ -77,7 +77,7 @@ func TestPoisonedAppCrashesNoAgent(t *testing.T) {
 				Sleep(time.Minute)
 				awaitNote(m, part)
 
-				m.Await(time.Minute, "delete", func(ctx context.Context) error { return m.Delete(ctx, "bad") })
+				m.must("delete", m.Delete(t.Context(), "bad"))
 				awaitNote(m, "")
 				m.Apply(App("late", 3))
 				m.AwaitReady(time.Minute, "late", 3)
@@ -121,7 +121,7 @@ func TestVersionThatPanicsIsRolledBack(t *testing.T) {
 				awaitApps(func(st topology.AppStatus) bool {
 					return st.Rollout.Outcome == topology.OutcomeRolledBack && strings.Contains(st.Rollout.Reason, bugText) && st.Ready == st.Want
 				})
-				m.Await(time.Minute, "delete", func(ctx context.Context) error { return m.Delete(ctx, "fresh") })
+				m.must("delete", m.Delete(t.Context(), "fresh"))
 				m.Await(time.Minute, "fresh is gone", func(ctx context.Context) error { return m.Gone(ctx, "fresh") })
 			})
 		})

@@ -30,16 +30,13 @@ func tryRecover(ctx context.Context, at *Host, lost ...*Host) (plan api.QuorumPl
 	return plan, at.Post(ctx, "/v1/recover", nil, api.QuorumRequest{Lost: hostNames(lost)}, &plan)
 }
 
-// recoverAt repeats the request, because gossip may not have found all survivors again.
-func (m *Mesh) recoverAt(at *Host, lost ...*Host) (plan api.QuorumPlan) {
+func (m *Mesh) recoverAt(at *Host, lost ...*Host) api.QuorumPlan {
 	m.t.Helper()
 	for _, h := range lost {
 		h.removed = true
 	}
-	m.Await(2*time.Minute, "recover", func(ctx context.Context) (err error) {
-		plan, err = tryRecover(ctx, at, lost...)
-		return err
-	})
+	plan, err := tryRecover(m.t.Context(), at, lost...)
+	m.must("recover", err)
 	return plan
 }
 
@@ -57,7 +54,7 @@ func stored(name string, on *Host) intent.App {
 // fill applies an app with a volume, and writes a file there.
 func (m *Mesh) fill(app intent.App, via ...*Host) (file string) {
 	m.t.Helper()
-	m.Await(time.Minute, "apply "+app.Name, func(ctx context.Context) error { return m.TryApply(ctx, []intent.App{app}, via...) })
+	m.must("apply "+app.Name, m.TryApply(m.t.Context(), []intent.App{app}, via...))
 	on, _ := m.moved(time.Minute, app.Name, "")
 	file = filepath.Join(m.Host(on).CopyDir(app.Name+"/0"), "state/row")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("row"), 0o644)); err != nil {
@@ -251,6 +248,36 @@ func TestRecoveryRightAfterTheLoss(t *testing.T) {
 	}
 }
 
+// The survivors were cut off from each other. No advice gives up a host that runs, and the first
+// request succeeds although gossip has not found the other survivor again.
+func TestRecoveryFindsTheSurvivors(t *testing.T) {
+	seeds(t, 4, func(t *testing.T, seed uint64) {
+		Run(t, Config{Hosts: 4, Seed: seed}, func(t *testing.T, m *Mesh) {
+			m.Hosts[3].voter = "never"
+			m.Form()
+			lost, at := m.Hosts[:2], m.Hosts[2+seed%2]
+			for _, h := range lost {
+				h.Crash()
+			}
+			m.Isolate(at)
+			Sleep(time.Minute)
+			m.Heal()
+			m.Net.gossip.Cut(func(_, _ string) bool { return true })
+			if _, err := tryRecover(t.Context(), at, lost...); err == nil || !strings.Contains(err.Error(), m.Hosts[3-seed%2].Name+" runs, but") {
+				t.Errorf("with closed gossip ports: %v", err)
+			}
+			if seed%4 >= 2 { // it forgets the failed hosts
+				at.Kill()
+				at.Start()
+			}
+			m.Net.gossip.Cut(m.Net.holdUp)
+			if plan := m.recoverAt(at, lost...); len(plan.Survivors) != 2 {
+				t.Errorf("the plan is %+v", plan)
+			}
+		})
+	})
+}
+
 func TestRecoveryRefuses(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -362,7 +389,7 @@ func TestLostVotersGiveWayAfterARotation(t *testing.T) {
 		m.fill(stored("db", lost[0]))
 		m.Isolate(voter)
 		m.recoverAt(voter, lost...)
-		m.Await(time.Minute, "apply", func(ctx context.Context) error { return m.TryApply(ctx, []intent.App{App("old", 1)}, lost...) })
+		m.must("apply", m.TryApply(t.Context(), []intent.App{App("old", 1)}, lost...))
 		if err := voter.Post(t.Context(), "/v1/keys/rotate", nil, nil, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -203,12 +203,7 @@ func emptied(t *testing.T, m *Mesh, host string) {
 		Limit: "1/1h", Cooldown: intent.Duration(time.Hour),
 	}
 	leader := m.Leader().Name
-	err := m.Ask(t.Context(), func(ctx context.Context, h *Host) error {
-		return h.Post(ctx, "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{last}}}, nil)
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{last}}}, nil)
 	m.Await(4*time.Minute, leader+" drained", func(ctx context.Context) error {
 		var hosts []api.Host
 		err := m.Get(ctx, "/v1/hosts", nil, &hosts)
@@ -234,11 +229,7 @@ func TestCommonCause(t *testing.T) {
 		flee := intent.Reflex{
 			Name: "flee", When: "peers.alive < 100", Act: []intent.Action{{Op: "drain_self"}}, Limit: "100/10m", Cooldown: intent.Duration(time.Second),
 		}
-		m.Await(10*time.Second, "declare", func(ctx context.Context) error {
-			return m.Ask(ctx, func(ctx context.Context, h *Host) error {
-				return h.Post(ctx, "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{flee}}}, nil)
-			})
-		})
+		m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{flee}}}, nil)
 		Sleep(2 * time.Minute)
 		m.CutLinks(func(from, to string) bool { return (from <= "h3") != (to <= "h3") })
 		Sleep(time.Minute)

@@ -1,14 +1,10 @@
 package virtual
 
 import (
-	"context"
-	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
-
-	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
 // A host that joins under the name of a removed one counts at once, so the mesh does not
@@ -27,7 +23,7 @@ func TestReinstalledHostCostsNoOtherVote(t *testing.T) {
 		h.Crash()
 		Sleep(20 * time.Second)
 		h.rest()
-		forceRemove(m, h)
+		m.forceRemove(h)
 		if err := os.RemoveAll(h.dataDir()); err != nil {
 			t.Fatal(err)
 		}
@@ -36,17 +32,5 @@ func TestReinstalledHostCostsNoOtherVote(t *testing.T) {
 		if after := servers(); after != before {
 			t.Errorf("the other hosts had the servers %q, and have %q", before, after)
 		}
-	})
-}
-
-// forceRemove removes a host that does not answer.
-func forceRemove(m *Mesh, h *Host) {
-	m.t.Helper()
-	m.Await(time.Minute, "it is removed", func(ctx context.Context) error {
-		var out api.Removal
-		if err := m.Up()[0].Post(ctx, "/v1/hosts/"+h.Name+"/remove", nil, api.RemoveRequest{Force: true}, &out); err != nil || out.Done {
-			return err
-		}
-		return errors.New(out.Waiting)
 	})
 }

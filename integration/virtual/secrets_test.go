@@ -3,7 +3,6 @@ package virtual
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -32,12 +31,7 @@ func withSecret(name string, count int, onChange string) intent.App {
 
 func (m *Mesh) setSecret(value string) {
 	m.t.Helper()
-	key := rand.Text()
-	m.Await(30*time.Second, "set secret", func(ctx context.Context) error {
-		return m.Ask(ctx, func(ctx context.Context, h *Host) error {
-			return h.PostOnce(ctx, "/v1/secrets/pw", key, api.SetSecretRequest{Value: []byte(value)}, nil)
-		})
-	})
+	m.Post("/v1/secrets/pw", api.SetSecretRequest{Value: []byte(value)}, nil)
 }
 
 // awaitValue waits until the rollout of an app has ended, and all its copies run with a value.
@@ -213,13 +207,7 @@ func TestWhoHasASecret(t *testing.T) {
 
 		voter.Start()
 		voter.removed = true
-		var removal api.Removal
-		m.Await(2*time.Minute, "remove the only voter", func(ctx context.Context) error {
-			if err := worker.Post(ctx, "/v1/hosts/"+voter.Name+"/remove", nil, nil, &removal); err != nil || !removal.Done {
-				return errors.Join(err, errors.New(removal.Waiting))
-			}
-			return nil
-		})
+		removal := m.remove(worker, voter, api.RemoveRequest{})
 		if fmt.Sprint(removal.Secrets) != "[{pw false}]" || !bytes.Equal(wrappingKey(t, worker), key) {
 			t.Errorf("removal %+v; or the new voter has another key", removal)
 		}

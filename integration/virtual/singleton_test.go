@@ -31,7 +31,7 @@ func alone(t *testing.T, h History, app string) {
 
 func (m *Mesh) drain(host string, undrain bool) {
 	m.t.Helper()
-	m.Await(30*time.Second, "drain", func(ctx context.Context) error { return m.Drain(ctx, host, undrain) })
+	m.must("drain", m.Drain(m.t.Context(), host, undrain))
 }
 
 // moved waits until an app runs on a host other than from. It returns that host and how long

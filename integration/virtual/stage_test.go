@@ -56,11 +56,7 @@ func steps(t *testing.T, m *Mesh, rule string) (list []events.ReflexStaged, reve
 // declare declares reflexes outside of apps.
 func declare(t *testing.T, m *Mesh, list ...intent.Reflex) (resp api.ApplyResponse) {
 	t.Helper()
-	m.Await(20*time.Second, "declare", func(ctx context.Context) error {
-		return m.Ask(ctx, func(ctx context.Context, h *Host) error {
-			return h.Post(ctx, "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Reflexes: list}}, &resp)
-		})
-	})
+	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: list}}, &resp)
 	return resp
 }
 

@@ -153,15 +153,12 @@ func (r *toldRun) change(i int) {
 	key, host := rand.Text(), r.m.Hosts[r.pick.IntN(len(r.m.Hosts))].Name
 	var resp api.ApplyResponse
 	post := func(path string, body any) bool {
-		_, err := r.m.TryAwait(20*time.Second, func(context.Context) error {
-			return r.m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.PostOnce(ctx, path, key, body, &resp) })
-		})
-		return err == nil
+		return r.m.writeAt(ctx).PostOnce(ctx, path, key, body, &resp) == nil
 	}
 	switch what := r.pick.IntN(6); {
 	case what == 0 && len(r.want) > 1:
 		name := r.any()
-		if err := r.m.Delete(ctx, name); err == nil { // the answer may be that of a second try
+		if err := r.m.Delete(ctx, name); err == nil {
 			delete(r.want, name)
 		}
 	case what == 1:
@@ -223,7 +220,7 @@ func (r *toldRun) mend() {
 func (r *toldRun) settle() {
 	r.m.AwaitMembers(time.Minute, len(r.m.Hosts))
 	for _, h := range r.m.Hosts {
-		r.m.Await(time.Minute, "undrain", func(ctx context.Context) error { return r.m.Drain(ctx, h.Name, true) })
+		r.m.drain(h.Name, true)
 	}
 	r.m.Await(5*time.Minute, "all run", func(ctx context.Context) error {
 		var list []topology.AppStatus

@@ -87,11 +87,10 @@ func (c *counter) write(t *testing.T, seconds int) {
 	}
 }
 
-// post sends a request until a leader accepts it.
+// post is Mesh.Post with a query.
 func post(m *Mesh, path string, q url.Values, body any) {
-	m.Await(30*time.Second, path, func(ctx context.Context) error {
-		return m.Ask(ctx, func(ctx context.Context, h *Host) error { return h.Post(ctx, path, q, body, nil) })
-	})
+	m.t.Helper()
+	m.Post(path+"?"+q.Encode(), body, nil)
 }
 
 // awaitWhy waits until the reason of db or of its copy contains text.

@@ -20,8 +20,8 @@ func aboutOneHost(req *http.Request) bool {
 	return strings.HasPrefix(req.URL.Path, "/v1/local/")
 }
 
-// harmless reports whether a request declares nothing, so that it may be sent any number of times.
-func harmless(req *http.Request) bool {
+// Harmless reports whether a request declares nothing, so that it may be sent any number of times.
+func Harmless(req *http.Request) bool {
 	if req.Method != http.MethodPost {
 		return req.Method == http.MethodGet || req.Method == http.MethodHead
 	}
@@ -37,7 +37,7 @@ func harmless(req *http.Request) bool {
 func repeatable(req *http.Request) bool {
 	ignoresKey := aboutOneHost(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
 		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh"}, req.URL.Path)
-	return harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
+	return Harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
 }
 
 // streamsBody reports whether the body of a request can be read only once.

@@ -138,7 +138,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.moveOn(ctx, l) && again: // nothing was changed
 			resp.Body.Close()
 			continue
-		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && again && repeatable(req) && !harmless(req): // as from a leader that shuts down
+		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && again && repeatable(req) && !Harmless(req): // as from a leader that shuts down
 			doubt = refusalIn(resp)
 			continue
 		case err == nil && resp.StatusCode >= 300 && doubt != nil: // the first try may be the cause
@@ -156,7 +156,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			return nil, doubted(req, doubt, api.Errorf(api.CodeInternal, "connect agent %v; %s", err, t.hint))
 		case sent && !(again && repeatable(req)):
 			return nil, err
-		case sent && !harmless(req):
+		case sent && !Harmless(req):
 			doubt = err
 		}
 	}
