@@ -219,22 +219,18 @@ func hostRefuses(t *testing.T, hosts []*host, release signer) {
 		t.Fatal(err)
 	}
 	put := topology.Command{PutSignature: &topology.PutSignature{Digest: digest, Key: key.String(), Text: release.sign([]byte("x"))}}
-	committed := false
-	waittest.For(t, "the leader commits it", func() error {
-		for _, h := range hosts {
-			if n := h.agent.member.Load().raft.Node(); n != nil && n.Status().Leader && !committed {
-				res, err := n.Apply(t.Context(), put)
-				if err != nil {
-					return err
-				}
-				committed = res.Err == nil
+	var leader int
+	waittest.Until(t, "a leader", func() bool {
+		for leader = range hosts {
+			if n := hosts[leader].agent.member.Load().raft.Node(); n != nil && n.Status().Leader {
+				return true
 			}
 		}
-		if !committed {
-			return fmt.Errorf("no leader")
-		}
-		return nil
+		return false
 	})
+	if res, err := hosts[leader].agent.member.Load().raft.Node().Apply(t.Context(), put); err != nil || res.Err != nil {
+		t.Fatal(err, res.Err)
+	}
 	h.apply(t, packaged("web", 3, digest))
 	waittest.For(t, "hosts refuse it", func() error {
 		var st topology.AppStatus

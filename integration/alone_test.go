@@ -47,9 +47,8 @@ func TestLeaderFrozen(t *testing.T) {
 	applied := 0
 	for begun := time.Now(); time.Since(begun) < 30*time.Second; time.Sleep(2 * time.Second) {
 		name := fmt.Sprintf("load%d", applied%3)
-		if _, _, code := rest[0].CLI("apply", "--detach", rest[0].File("load.hcl", sleepers(name, 1+applied%2))); code == 0 {
-			applied++
-		}
+		rest[0].Must("apply", "--detach", rest[0].File("load.hcl", sleepers(name, 1+applied%2)))
+		applied++
 	}
 	if applied < 5 {
 		t.Errorf("%d changes were accepted while the old leader hung, want at least 5", applied)
@@ -254,12 +253,7 @@ func TestCutOffFromTheLeaderAlone(t *testing.T) {
 	for _, h := range []*rig.Host{siteWithoutQuorum(t, r)[0], others(r, leader)[0]} { // with a vote, and without
 		r.Partition([]*rig.Host{leader}, []*rig.Host{h})
 		app := "by-" + h.Name
-		rig.Await(t, func() error { // until connections that are cut have been given up
-			if out, errs, code := h.CLI("apply", "--timeout", "15s", h.File(app+".hcl", sleepers(app, 8))); code != 0 {
-				return fmt.Errorf("apply: %s %s", out, errs)
-			}
-			return nil
-		})
+		h.Must("apply", h.File(app+".hcl", sleepers(app, 8)))
 		st, _ := awaitReady(t, h, app, 8)
 		if len(pids(st, h.Name)) == 0 {
 			t.Errorf("%s, which reports through others, gets no copies", h.Name)

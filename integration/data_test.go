@@ -55,14 +55,7 @@ func TestDataIsMovedWhileItIsWritten(t *testing.T) {
 	w := newWitness(t) // first, so that it is removed after its writers have ended
 	r := rig.New(t, 3)
 	r.Start()
-	file := r.Hosts[0].File("db.hcl", w.database())
-	rig.Await(t, func() error { // until the leader knows that all voters support volumes
-		_, stderr, code := r.Hosts[0].CLI("apply", "--detach", file)
-		if code != 0 {
-			return errors.New(stderr)
-		}
-		return nil
-	})
+	r.Hosts[0].Must("apply", "--detach", r.Hosts[0].File("db.hcl", w.database()))
 	st, _ := awaitReady(t, r.Hosts[0], "db", 1)
 	for round := range 3 {
 		wrote := w.checkStory(t)

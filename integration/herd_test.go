@@ -2,7 +2,6 @@ package integration
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -321,12 +320,7 @@ func TestFreezeAndGateHoldTheHerd(t *testing.T) {
 		x.Crash()
 	}
 	h.AwaitHosts(herdHosts - len(dead))
-	rig.Await(t, func() error {
-		if out, errs, code := lead.CLI("thaw"); code != 0 {
-			return errors.New(out + errs)
-		}
-		return nil
-	})
+	lead.Must("thaw")
 	awaitFrozen(t, false, rest...)
 	h.turn("0")
 	h.awaitCalm(rest)

@@ -81,12 +81,7 @@ app "exporter" {
 	flags := []string{"--host-paths", h.Dir + "/..:ro," + music + ":ro"}
 	h.StopAgent()
 	h.StartAgent(flags...)
-	rig.Await(t, func() error {
-		if _, stderr, code := h.CLI("apply", "--detach", file); code != 0 {
-			return errors.New(stderr)
-		}
-		return nil
-	})
+	h.Must("apply", "--detach", file)
 	awaitReady(t, h, "worker", 1)
 	awaitReady(t, h, "exporter", 1)
 	h.Must("cp", h.File("cat.png", "cat\n"), "worker:thumbs/")

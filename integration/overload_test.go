@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -92,12 +91,8 @@ func formUnderLoad(t *testing.T, r *rig.Rig) {
 	first.Must("init", "--name", "test")
 	token := r.Token()
 	for _, h := range r.Hosts[1:] {
-		waittest.Within(t, time.Minute, "the host joins", func() error {
-			if _, errs, code := h.CLI("join", first.Addr, "--token", token); code != 0 {
-				return errors.New(errs)
-			}
-			return nil
-		})
+		rig.Await(t, func() error { return first.Get("/v1/sets", new(any)) }) // needs a leader
+		h.Must("join", first.Addr, "--token", token)
 	}
 	r.AwaitHosts(len(r.Hosts))
 }

@@ -39,7 +39,15 @@ func startAgentCommand(t *testing.T, dir string, env []string, flags ...string) 
 	return cmd, &log
 }
 
-// await repeats a command until it has an exit code and prints a text.
+// succeeds runs a command once, and wants it to print a text.
+func succeeds(t *testing.T, env []string, contains string, args ...string) {
+	t.Helper()
+	if got := command(t, env, args...); got.code != 0 || !strings.Contains(got.out+got.errs, contains) {
+		t.Fatalf("%v: want exit 0 and %q, got %+v", args, contains, got)
+	}
+}
+
+// await repeats a read until it has an exit code and prints a text.
 func await(t *testing.T, env []string, code int, contains string, args ...string) {
 	t.Helper()
 	waittest.For(t, "ganglion "+strings.Join(args, " "), func() error {
@@ -113,7 +121,7 @@ func TestAgentThatLeavesUnderSystemd(t *testing.T) {
 	cmd, _ := startAgentCommand(t, dir, env, "--init")
 	m.hears(t, "READY=1")
 	at := []string{"GANGLION_ADDR=unix:" + dir + "/s"}
-	await(t, at, 0, "", "leave", "--yes") // refused until the new mesh knows its host
+	succeeds(t, at, "", "leave", "--yes")
 	m.hears(t, "READY=1", "STOPPING=1")
 	m.hears(t, "WATCHDOG=1", "STOPPING=1")
 	cmd.Process.Signal(syscall.SIGTERM)
@@ -126,9 +134,9 @@ func TestAgentThatLeaves(t *testing.T) {
 	startAgentCommand(t, dir, nil, "--init")
 	env := []string{"GANGLION_ADDR=unix:" + dir + "/s"}
 	await(t, env, 0, "main", "mesh")
-	await(t, env, 0, "has left mesh main", "leave", "--yes")
+	succeeds(t, env, "has left mesh main", "leave", "--yes")
 	await(t, env, 1, "has no mesh yet", "mesh")
-	await(t, env, 0, "Mesh second is there", "init", "--name", "second")
+	succeeds(t, env, "Mesh second is there", "init", "--name", "second")
 	await(t, env, 0, "second", "mesh")
 }
 

@@ -126,9 +126,10 @@ func start(t *testing.T, name string) *program {
 		{Name: "shop", Run: intent.Run{Command: sleep, Env: map[string]string{"DB": "${app.db.pg}"}}},
 		{Name: "single", Run: intent.Run{Command: sleep}, Singleton: true},
 	}
-	waittest.For(t, "the apps are applied", func() error {
-		return p.client.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Apps: apps}}, nil)
-	})
+	waittest.For(t, "the mesh", func() error { return p.client.Get(t.Context(), "/v1/mesh", nil, nil) })
+	if err := p.client.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Apps: apps}}, nil); err != nil {
+		t.Fatal(err)
+	}
 	return p
 }
 

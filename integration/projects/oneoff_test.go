@@ -68,7 +68,8 @@ func checkSetting(m *mesh) {
 	m.feed(strings.NewReader("input"), "declared ${copy.n} sesame copy 0 input", "run", "-e", "B=${copy.n}", "tool", "--",
 		"sh", "-c", `echo $A $B $TOKEN $(cat /etc/tool.conf) $(cat) | tee /data/kept /scratch >/dev/stdout`)
 	m.must("input\n999\n", "run", "-u", "redis", "--entrypoint", "sh", "tool", "--", "-c", "cat /data/kept; test ! -e /scratch && id -u")
-	m.await("OK", "run", "tool", "redis-cli", "-h", "db", "set", "key", "value")
+	m.await("PONG", "exec", "db", "redis-cli", "-h", "db", "ping") // db has no check
+	m.must("OK", "run", "tool", "redis-cli", "-h", "db", "set", "key", "value")
 	m.must("one_off", "events", "--json")
 	if out, code := m.try(nil, "run", "tool", "sh", "-c", "exit 7"); code != 7 || out != "" {
 		m.t.Errorf("exit %d, want 7: %s", code, out)
@@ -86,7 +87,7 @@ func checkStates(m *mesh) {
 	m.must("input", "run", "tool", "cat", "/data/kept")
 	m.must("", "run", "plain", "sh", "-c", "cp $CREDENTIALS_DIRECTORY/token /mnt/note")
 	m.must("", "scale", "plain", "1", "--detach")
-	m.await("sesame", "run", "plain")
+	m.must("sesame", "run", "plain")
 	m.await("3", "logs", "--runs", "plain")
 	m.must("sesame", "run", "plain", "cat", "/mnt/note")
 }
@@ -148,7 +149,7 @@ func checkEnds(m *mesh) {
 	m.killAgent()
 	gone("the kill of the agent", cmd)
 
-	m.await("value", "run", "db", "redis-cli", "-h", "db", "get", "key")
+	m.must("value", "run", "db", "redis-cli", "-h", "db", "get", "key")
 	cmd, _ = begin()
 	m.must("", "delete", "db", "--yes")
 	gone("the deletion of the app", cmd)

@@ -157,7 +157,7 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 		awaitText(t, outputs[len(outputs)-1], "Subscribing on")
 	}
 	waittest.For(t, "each command hears web", func() error {
-		h1.CLI("exec", "web/0", "--", "true") // fails until the copy runs
+		h1.Must("exec", "web/0", "--", "true") // emits an event
 		if i := slices.IndexFunc(outputs, func(out func() string) bool { return !strings.Contains(out(), `"ganglion.test.app.web.`) }); i >= 0 {
 			return fmt.Errorf("command %d has printed:\n%s", i, outputs[i]())
 		}

@@ -162,12 +162,7 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 		lost = append(lost, h.Name)
 	}
 	killCopy(t, live[0], "web")
-	waittest.For(t, "recover", func() error {
-		if out, errs, code := live[0].CLI("recover", "--lost", strings.Join(lost, ","), "--yes"); code != 0 {
-			return errors.New(out + errs)
-		}
-		return nil
-	})
+	live[0].Must("recover", "--lost", strings.Join(lost, ","), "--yes")
 	check("recover", &stays)
 
 	time.Sleep(time.Until(left.Add(*absence)))
