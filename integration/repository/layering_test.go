@@ -161,7 +161,7 @@ var house = map[string]room{
 	"cmd/ganglion/internal/demo/infra/program": {may: []string{"intent", "cmd/ganglion/internal/demo/infra"}, why: "likewise"},
 	"cmd/ganglion/internal/demo":               {may: []string{"cmd/ganglion/internal/demo/infra", "agent/api", "client", "consensus/topology", "events", "intent", "agent/services/forward", "workload/artifact", "workload/netns", "workload/output", "workload/program", "workload/secretfiles", "internal/pause", "internal/statustext", "internal/textfile"}, why: "sees its agents only from outside"},
 
-	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "client", "integration/"}, why: "tests may see everything"},
+	"integration/": {may: []string{"internal/tiertest", "internal/waittest", "internal/durable/", "internal/failover", "intent/", "consensus/", "gossip/", "events", "trust", "reflexes/", "workload/", "agent/", "client", "integration/"}, why: "tests may see everything"},
 	"examples/":    {may: []string{"intent/"}, why: "what users write"},
 }
 
