@@ -118,7 +118,6 @@ func TestUpgradeKeepsWhatTheLastReleaseWrote(t *testing.T) {
 	h1.Must("backup", "restore", "saved", "--id", newBackup, "--yes")
 	u.checkRows("saved", "s1\ns2\ns3\n")
 
-	u.awaitOutput(h1, "--from-mirror", "status", "mirrored") // a new leader first counts h3 as alive
 	h1.Must("move", "mirrored", h2.Name, "--from-mirror", "--yes")
 	u.checkRows("mirrored", "m1\nm2\n")
 
