@@ -24,7 +24,7 @@ func (r runner) environment() []string {
 
 func (r runner) goTest(args ...string) []string {
 	if r.race {
-		args = append([]string{"-race"}, args...)
+		args = append([]string{"-race", "-gcflags=all=-dwarf=false"}, args...) // no other build shares these objects
 	}
 	return append([]string{"go", "test", "-trimpath"}, args...)
 }
