@@ -95,7 +95,7 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 	best, node := bestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, incompleteError{refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
+		return api.QuorumPlan{}, incompleteError{refuse("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
