@@ -87,7 +87,9 @@ func checkStates(m *mesh) {
 	m.must("input", "run", "tool", "cat", "/data/kept")
 	m.must("", "run", "plain", "sh", "-c", "cp $CREDENTIALS_DIRECTORY/token /mnt/note")
 	m.must("", "scale", "plain", "1", "--detach")
-	m.must("sesame", "run", "plain")
+	if out, code := m.try(nil, "run", "plain"); code != 3 || !strings.Contains(out, "sesame") {
+		m.t.Errorf("exit %d, want 3 and the note: %s", code, out)
+	}
 	m.await("3", "logs", "--runs", "plain")
 	m.must("sesame", "run", "plain", "cat", "/mnt/note")
 }

@@ -144,11 +144,11 @@ func (n *Nemesis) exit(h *Host) bool {
 	return h.Kernel().Exit(running[n.rng.IntN(len(running))].Copy, 1)
 }
 
-// ask gives a request some seconds, at hosts in random order.
+// ask gives a request some seconds, and reports whether it succeeded.
 func (n *Nemesis) ask(f func(ctx context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(n.m.t.Context(), 6*time.Second)
 	defer cancel()
-	return f(ctx) == nil
+	return n.m.accepted(f(ctx))
 }
 
 // apply makes an app or changes the number of its copies.

@@ -390,10 +390,8 @@ func (b *budgetRun) held(frozen, shut time.Duration) {
 		h.Crash()
 	}
 	Sleep(15 * time.Second) // until all have detected each lost host (L2)
-	m.Await(time.Minute, "thaw", func(ctx context.Context) error {
-		_, err := thaw(ctx, rest[0])
-		return err
-	})
+	_, err := thaw(b.t.Context(), rest[0])
+	m.must("thaw", err)
 	awaitFrozen(m, time.Minute, 0, rest...)
 	Sleep(shut)
 	b.never = append(b.never, [2]time.Time{from, time.Now()})

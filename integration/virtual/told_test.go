@@ -153,12 +153,12 @@ func (r *toldRun) change(i int) {
 	key, host := rand.Text(), r.m.Hosts[r.pick.IntN(len(r.m.Hosts))].Name
 	var resp api.ApplyResponse
 	post := func(path string, body any) bool {
-		return r.m.writeAt(ctx).PostOnce(ctx, path, key, body, &resp) == nil
+		return r.m.accepted(r.m.writeAt(ctx).PostOnce(ctx, path, key, body, &resp))
 	}
 	switch what := r.pick.IntN(6); {
 	case what == 0 && len(r.want) > 1:
 		name := r.any()
-		if err := r.m.Delete(ctx, name); err == nil {
+		if r.m.accepted(r.m.Delete(ctx, name)) {
 			delete(r.want, name)
 		}
 	case what == 1:

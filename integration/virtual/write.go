@@ -50,6 +50,16 @@ func (m *Mesh) must(what string, err error) {
 	}
 }
 
+// accepted reports whether a write succeeded while faults ran. A fault may hide the outcome, also
+// that of an earlier deletion. Any other refusal fails the test.
+func (m *Mesh) accepted(err error) bool {
+	m.t.Helper()
+	if final(err) && api.CodeOf(err) != api.CodeNotFound {
+		m.t.Errorf("a write was refused: %v", err)
+	}
+	return err == nil
+}
+
 // writeGuard fails a test that writes in the condition of a wait. The wait would repeat the write,
 // and hide a refusal that a user gets.
 type writeGuard struct {
