@@ -34,6 +34,8 @@ type bus struct {
 	log    *slog.Logger
 	wg     sync.WaitGroup // readers
 
+	reloads reloads
+
 	mu       sync.Mutex
 	conn     *dbus.Conn
 	closed   chan struct{}
@@ -41,7 +43,7 @@ type bus struct {
 }
 
 func newBus(socket string, log *slog.Logger) *bus {
-	return &bus{socket: socket, log: log, closed: make(chan struct{}), watchers: map[dbus.ObjectPath]watcher{}}
+	return &bus{socket: socket, log: log, reloads: reloads{turn: make(chan struct{}, 1)}, closed: make(chan struct{}), watchers: map[dbus.ObjectPath]watcher{}}
 }
 
 // get returns the connection, connecting if there is none.
@@ -139,7 +141,7 @@ func (b *bus) refresh(conn pid1.Conn, path dbus.ObjectPath) {
 	seen := &dbus.Signal{Name: refreshSignal, Path: path}
 	for _, iface := range []string{pid1.Service, pid1.Unit} {
 		var props map[string]dbus.Variant
-		ctx, cancel := context.WithTimeout(context.Background(), pid1.Answers)
+		ctx, cancel := context.WithTimeout(context.Background(), reloadTime) // the next reload may have begun
 		err := conn.Object(pid1.Name, path).CallWithContext(ctx, pid1.Properties+"GetAll", 0, iface).Store(&props)
 		cancel()
 		if err != nil {
@@ -234,7 +236,12 @@ func (b *bus) unwatch(unit string) {
 // itself anew, send waits for it and repeats a call that could not be written. It also
 // repeats a call whose answer was lost, unless that could start a unit or send a signal twice.
 func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
+	return b.sendWithin(ctx, pid1.Answers, path, method, args, out...)
+}
+
+// sendWithin is send with another timeout.
+func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.ObjectPath, method string, args []any, out ...any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	repeatable := method != pid1.OfManager+"StartTransientUnit" && method != pid1.OfManager+"KillUnit"
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {

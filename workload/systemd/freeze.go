@@ -98,7 +98,7 @@ func (f *freezer) align(ctx context.Context, frozen func(app string) bool) error
 			errs = append(errs, err)
 		}
 		if changed {
-			errs = append(errs, f.bus.call(ctx, "Reload", nil))
+			errs = append(errs, f.bus.reload(ctx))
 		}
 		if err := errors.Join(errs...); err != nil || !changed {
 			return err

@@ -38,7 +38,7 @@ func (b *bus) changeStopRule(ctx context.Context, unit string, sig syscall.Signa
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		return nil, err
 	}
-	return remove, b.call(ctx, "Reload", nil)
+	return remove, b.reload(ctx)
 }
 
 // sinceUSec converts a monotonic timestamp to wall time, for display.
