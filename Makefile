@@ -15,18 +15,18 @@ SOAK     ?= 1h
 HISTORY  ?= 3m
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons safeguards race release
+TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons safeguards ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
 export GOFLAGS += -trimpath
 # Compilers, linkers and linters need less CPU time with more memory.
-vet check quick lint deps package packages macos: export GOGC ?= 400
+vet check quick lint deps mutants package packages macos: export GOGC ?= 400
 quick soak: export RAPID_SEED = $(SEED)
 quick soak: export GANGLION_TEST_SEED = $(SEED)
 
@@ -127,6 +127,10 @@ singletons: deps
 safeguards: deps
 	$(GO) test -count=1 -v -run '^(TestBudgetOnIslands|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
 
+# Service addresses through a hundred cuts in virtual time; make test has 25.
+cuts:
+	GANGLION_SEEDS=4 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' ./integration/virtual
+
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
 	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
@@ -164,9 +168,9 @@ qemu:
 	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
-# and of what holds reflexes back, each of which tests must catch; about ten minutes.
+# and of what holds reflexes back, each of which tests must catch.
 mutants:
-	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 60m ./consensus/planner ./agent/addresses ./reflexes ./integration/virtual -mutants
+	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/leases ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:

@@ -35,7 +35,7 @@ const trafficCopies = 4
 
 // A client calls a service address 200 times a second through everything that moves or ends copies.
 func TestNoRequestIsLost(t *testing.T) {
-	t.Parallel()
+	tiertest.Timed(t) // requests to a lost host must end within a second
 	r := rig.New(t, 5)
 	r.Start()
 	s := &traffic{T: t, r: r, first: r.Hosts[0]}

@@ -18,9 +18,9 @@ import (
 
 const (
 	singletons = 8 // per mesh
-	// meshes take pairs of faults from one list. With four, two cores can fall behind for good:
+	// meshes take pairs of faults from one list. With three, two cores can fall behind for good:
 	// each lease that ends late starts a keeper and a copy, which delays more leases.
-	meshes = 3
+	meshes = 2
 
 	// patience bounds the time for all pairs, so that a slow machine has time left for the other
 	// tests of the package.
@@ -71,7 +71,7 @@ func (c *campaign) next() (pair [2]fault, number int) {
 // Meshes of eight singletons each get pairs of faults, in all combinations. There
 // is one copy of a singleton (S4): no copy finds its lock held, tokens rise, and each
 // singleton is back within the window of its timers. make soak sets a duration instead of a
-// count, and uses the default timers. No other test runs beside its fifteen agents.
+// count, and uses the default timers. No other test runs beside its agents.
 func TestSingletonsUnderFaults(t *testing.T) {
 	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
@@ -103,12 +103,15 @@ func TestSingletonsUnderFaults(t *testing.T) {
 }
 
 // form makes a mesh of five hosts with its singletons. The meshes form one after the other:
-// starting fifteen agents at once would only test the machine.
+// starting all agents at once would only test the machine.
 func (c *campaign) form(t *testing.T, seed uint64) (*nemesis, witness) {
 	c.forming.Lock()
 	defer c.forming.Unlock()
 	r := rig.New(t, 5)
 	r.Env = []string{fmt.Sprintf("GANGLION_TEST_LEASE=%s,%s,%s", c.timers.Hold, c.timers.Kill, c.timers.Grace)}
+	for _, h := range r.Hosts {
+		h.Session = true // or each starting keeper would get as much CPU time as all agents together
+	}
 	r.Start()
 	awaitVoters(t, r, 3)
 	w := newWitness(t)

@@ -15,11 +15,11 @@ import (
 
 // environment is that of builds and tests, as a prefix of a command line.
 func (r runner) environment() []string {
-	cgo := "CGO_ENABLED=0"
+	env := []string{"env", "CGO_ENABLED=0"}
 	if r.race {
-		cgo = "CGO_ENABLED=1"
+		env = []string{"env", "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0"} // the default is a second for each process
 	}
-	return []string{"env", cgo, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed)}
+	return append(env, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed))
 }
 
 func (r runner) goTest(args ...string) []string {

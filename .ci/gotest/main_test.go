@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -112,16 +113,16 @@ func TestIdlePriority(t *testing.T) {
 	}
 }
 
-func TestLongJobsExist(t *testing.T) {
+func TestListedJobsExist(t *testing.T) {
 	tiertest.Slow(t, "reads all tests")
 	pkgs, err := list("../..", []string{"./..."})
 	if err != nil {
 		t.Fatal(err)
 	}
 	jobs := slices.Concat(runner{}.jobs(pkgs, pure), runner{}.jobs(pkgs, realtime))
-	for _, l := range long {
-		if !slices.ContainsFunc(jobs, func(j job) bool { return j.name == l.name }) {
-			t.Errorf("there is no job %s", l.name)
+	for _, name := range slices.AppendSeq(slices.Clone(long), maps.Keys(heavy)) {
+		if !slices.ContainsFunc(jobs, func(j job) bool { return j.name == name || j.dir == name }) {
+			t.Errorf("there is no job %s", name)
 		}
 	}
 }

@@ -10,22 +10,27 @@ import (
 	"time"
 )
 
-// realtimeSlots is the number of test processes that run at once in real time. Most of them wait.
-const realtimeSlots = 6
+// realtimeSlots is the capacity of two cores. The tests in real time should leave some CPU time, which
+// the stages at idle priority then use.
+const realtimeSlots = 12
 
-// long lists the jobs that begin first in their stage, so that short ones fill its end. A job that
-// runs several meshes, or keeps a core busy, takes several slots.
-var long = []longJob{
-	{"integration/virtual", 1},
-	{"consensus/planner", 1},
-	{"integration TestSingletonsUnderFaults", realtimeSlots},
-	{"integration/install TestShop", 1},
-	{"workload/process", 1},
+// long lists the jobs that begin first in their stage, so that short ones fill its end.
+var long = []string{
+	"consensus/planner", "integration/install", "integration TestSingletonsUnderFaults",
+	"workload/process", "workload/restic", "cmd/ganglion/internal/cli", "workload/transfer", "workload/artifact",
 }
 
-type longJob struct {
-	name  string
-	slots int
+// heavy has the slots of a job in real time, by its name or else by its package. Without an entry,
+// a test on hosts takes 3 slots, and any other job 2.
+var heavy = map[string]int{
+	"integration TestSingletonsUnderFaults": realtimeSlots,
+	"integration/nspawn TestCookbook":       8,
+	"integration/nspawn":                    4,
+	"integration/install":                   4,
+	"workload/process":                      5,
+	"cmd/ganglion/internal/cli":             4,
+	"workload/transfer":                     3,
+	"workload/artifact":                     3,
 }
 
 // job is one process of a test binary.
@@ -35,21 +40,26 @@ type job struct {
 	selection string // the flag that selects its tests
 }
 
-// rank returns the place of the job in the queue, and the slots that it takes.
-func (j job) rank() (place, slots int) {
-	if i := slices.IndexFunc(long, func(l longJob) bool { return l.name == j.name }); i >= 0 {
-		return i, long[i].slots
+// slots returns how many slots the job takes in stage s.
+func (j job) slots(s stage) int {
+	if s != realtime {
+		return 1
 	}
-	return len(long), 1
+	usual := 2
+	if j.onHosts() {
+		usual = 3
+	}
+	return cmp.Or(heavy[j.name], heavy[j.dir], usual)
 }
 
-// jobs returns the queue of stage s. Each test with real agents is a job of its own, so that no
+// jobs returns the queue of stage s. Each test with whole agents is a job of its own, so that no
 // package waits for its last test. With flags, which may select tests, a package is one job.
 func (r runner) jobs(pkgs []pkg, s stage) (jobs []job) {
 	for _, p := range pkgs {
+		agents := s == realtime && (p.onHosts() || p.dir == "agent") || s == pure && p.dir == "integration/virtual"
 		switch names := p.tests[s]; {
 		case len(names) == 0:
-		case s == realtime && (p.onHosts() || p.dir == "agent") && !r.race && len(r.flags) == 0:
+		case agents && !r.race && len(r.flags) == 0:
 			for _, name := range names {
 				jobs = append(jobs, job{p, p.dir + " " + name, "-run=^" + name + "$"})
 			}
@@ -57,11 +67,8 @@ func (r runner) jobs(pkgs []pkg, s stage) (jobs []job) {
 			jobs = append(jobs, job{p, p.dir, "-run=^(" + strings.Join(names, "|") + ")$"})
 		}
 	}
-	slices.SortStableFunc(jobs, func(a, b job) int {
-		first, _ := a.rank()
-		second, _ := b.rank()
-		return cmp.Compare(first, second)
-	})
+	rank := func(j job) uint { return uint(slices.Index(long, j.name)) } // -1 is last
+	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(rank(a), rank(b)) })
 	return jobs
 }
 
@@ -83,8 +90,7 @@ func (r runner) test(ctx context.Context, jobs []job, n int) {
 	defer running.Wait()
 	taken := make(chan struct{}, n)
 	for _, j := range jobs {
-		_, slots := j.rank()
-		for range min(slots, n) {
+		for range j.slots(r.stage) {
 			taken <- struct{}{}
 		}
 		if ctx.Err() != nil {
@@ -102,7 +108,7 @@ func (r runner) test(ctx context.Context, jobs []job, n int) {
 			if packages[j.dir] = p; p.left == 0 {
 				r.report.print(p.summary(j.dir))
 			}
-			for range min(slots, n) {
+			for range j.slots(r.stage) {
 				<-taken
 			}
 		})

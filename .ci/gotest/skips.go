@@ -23,6 +23,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"agent/leases", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"integration/virtual", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"integration", "TestBudgetOnIslands", "takes minutes: make safeguards runs it"},

@@ -1,10 +1,13 @@
 package leases
 
 import (
+	"flag"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/internal/mutanttest"
 )
+
+var mutants = flag.Bool("mutants", false, "build each seeded bug of the action budget, and see it caught")
 
 // seededBugs are defects of the action budget (S7), between the log and the host that spends it.
 // Each replaces Old, which occurs once in the file.
@@ -14,9 +17,12 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "no token is needed", File: "agent/mesh/permit.go", Old: "if loan.Tokens == 0 {", New: "if loan.Tokens < 0 {"},
 }
 
-// The bugs are few, so every run builds them. They show that the test covers the real budget and
-// not only a model.
+func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+
+// The bugs show that the test covers the real budget and not only a model (make mutants).
 func TestSeededBugsAreCaught(t *testing.T) {
-	mutanttest.Fit(t, "../..", seededBugs)
+	if !*mutants {
+		t.Skip("builds the package once for each: asked for by -mutants")
+	}
 	mutanttest.Caught(t, "../..", seededBugs, "TestBudgetFreezeAndGateHold")
 }

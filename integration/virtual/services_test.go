@@ -48,7 +48,7 @@ func reachesAll(ctx context.Context, m *Mesh, apps ...string) error {
 func TestServicesAfterACut(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	var took figures
-	seeds(t, 4, func(t *testing.T, seed uint64) {
+	seeds(t, 1, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()
 			one, kept, each := served("one", 1), served("kept", 1), served("each", 1)

@@ -1,6 +1,7 @@
 package workloadtest
 
 import (
+	"context"
 	"sync"
 	"syscall"
 	"testing"
@@ -80,7 +81,8 @@ func testAdoptThenStart(t *testing.T, b *bench) {
 }
 
 func testMany(t *testing.T, b *bench) {
-	ctx := b.ctx()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // for forty starts and stops
+	defer cancel()
 	var wg sync.WaitGroup
 	for n := range 20 {
 		s := b.spec("web", n, b.p.Sleep)
