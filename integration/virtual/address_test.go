@@ -143,6 +143,11 @@ func TestAddressMovesWhenItsAgentIsStopped(t *testing.T) {
 // A host that has just shut down still looks alive, and must not get the address.
 func TestAddressAvoidsAHostThatHasShutDown(t *testing.T) {
 	eachClaimant(t, 5, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {
+		// Any host may have asked first. The next choice must not be the leader, whose successor would wait for it.
+		if holder != m.Hosts[0] {
+			during(m, func() { holder.StopForLong(); Sleep(time.Second); holder.Start() })
+			holder = m.Holder(frontAddress)
+		}
 		m.Hosts[slices.IndexFunc(m.Hosts, func(h *Host) bool { return h != holder })].ShutDown() // the next choice
 		if _, moved := during(m, holder.ShutDown); moved == 0 || moved > 2*time.Second {
 			t.Errorf("moved after %s", moved)

@@ -19,9 +19,9 @@ func TestScheduleOverALeaderChange(t *testing.T) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()
 			leader := m.Leader()
-			scheduled := func(name string, command ...string) intent.App {
+			scheduled := func(name string, host int, command ...string) intent.App {
 				a := intent.App{Name: name, Schedule: "@every " + every.String(), Run: intent.Run{Command: command}}
-				a.Place.Host = others(m, leader)[0].Name
+				a.Place.Host = others(m, leader)[host].Name
 				return a
 			}
 			runs := func(app string) (n int) {
@@ -48,7 +48,7 @@ func TestScheduleOverALeaderChange(t *testing.T) {
 				}
 			}
 			begun := time.Now()
-			m.Apply(scheduled("tick", "exit", "0"), scheduled("slow", "sleep"))
+			m.Apply(scheduled("tick", 0, "exit", "0"), scheduled("slow", 1, "sleep"))
 			fiveRuns("under the first leader")
 			Sleep(every/2 + time.Duration(seed%8)*time.Millisecond) // a run is being committed
 			leader.Kill()
