@@ -26,7 +26,7 @@ type recipe struct {
 }
 
 // tcpCheck makes a copy ready only when it listens. Its signal handlers are installed by then.
-const tcpCheck = "check \"tcp\" {\n every = \"200ms\"\n live = false\n}\n"
+const tcpCheck = "check \"tcp\" {\n every = \"200ms\"\n grace = \"1m\"\n live = false\n}\n"
 
 // ownersVolume holds a file of a foreign owner. Unlike the data, the entrypoint does not chown it.
 const ownersVolume = "volume \"owners\" { path = \"/owners\" }\n"
@@ -61,7 +61,7 @@ var recipes = map[string]recipe{
 	"node":   {source: fromPush, uid: 1000, port: "port-3000", blocks: tcpCheck},
 	"python": {source: fromArchive, uid: 999, port: "port-8000", volume: true, blocks: tcpCheck, started: "Listening at"},
 	"supervisord": {
-		uid: 33, port: "port-80", blocks: "check \"tcp\" {\n port = \"port-80\"\n every = \"200ms\"\n live = false\n}\n",
+		uid: 33, port: "port-80", blocks: "check \"tcp\" {\n port = \"port-80\"\n every = \"200ms\"\n grace = \"1m\"\n live = false\n}\n",
 		started: "supervisord started", reloaded: "received SIGHUP", stopped: "received SIGTERM",
 	},
 }
