@@ -75,11 +75,11 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		"TestVersionThatTakesHostsDown",
 		"TestRollouts",
 		"TestDrainsStartFirst",
-		"TestRandomHistories",
-		"TestRandomHistoriesRebalanced",
-		"TestHastyHistories",
 		"TestStages",
 		"TestRecoveryIsPaced",
 		"TestDataHistories",
+		"TestRandomHistories",
+		"TestRandomHistoriesRebalanced",
+		"TestHastyHistories",
 	)
 }

@@ -3,11 +3,11 @@
 package mutanttest
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +23,7 @@ type Bug struct {
 	New  string
 }
 
-// patience is how long the tests may take to catch one bug.
+// patience is how long one test may take to catch one bug.
 const patience = 5 * time.Minute
 
 // Fit fails t unless the Old text of each bug occurs exactly once in its file. Root is the
@@ -42,8 +42,8 @@ func Fit(t *testing.T, root string, bugs []Bug) {
 }
 
 // Caught builds the package of the test once with each bug, and fails t unless one of
-// the tests with these names fails by a check of its own. Files of the source are left
-// as they are.
+// the tests with these names fails by a check of its own. They run in the given order, so name
+// the quick ones first. Files of the source are left as they are.
 func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	t.Helper()
 	tiertest.Slow(t, "compiles the package once for each bug")
@@ -53,22 +53,30 @@ func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	}
 	for _, b := range bugs {
 		t.Run(b.Name, func(t *testing.T) {
-			overlay := seed(t, filepath.Join(root, b.File), b)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
-			defer cancel()
-			out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-vet=off", "-ldflags=-s -w", "-failfast", "-overlay", overlay,
-				"-run", "^("+strings.Join(tests, "|")+")$", ".").CombinedOutput()
-			_, caught, ok := strings.Cut(string(out), "--- FAIL: ")
-			switch line, _, _ := strings.Cut(caught, "\n"); {
-			case err == nil:
+			overlay, binary := seed(t, filepath.Join(root, b.File), b), filepath.Join(t.TempDir(), "test")
+			build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, "-vet=off", "-ldflags=-s -w", "-overlay", overlay, ".")
+			if out, err := build.CombinedOutput(); err != nil {
+				t.Fatalf("build: %v\n%s", err, out)
+			}
+			if !slices.ContainsFunc(tests, func(test string) bool { return catches(t, binary, test) }) {
 				t.Error("not caught")
-			case !ok:
-				t.Errorf("not by a check: %.400s", out)
-			default:
-				t.Logf("caught by %s", line)
 			}
 		})
 	}
+}
+
+// catches reports whether a test of the binary fails by a check. Any other failure ends t.
+func catches(t *testing.T, binary, test string) bool {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), binary, "-test.failfast", "-test.timeout="+patience.String(), "-test.run=^"+test+"$").CombinedOutput()
+	if err == nil {
+		return false
+	}
+	if !strings.Contains(string(out), "--- FAIL: ") {
+		t.Fatalf("%s fails, but not by a check: %v\n%.400s", test, err, out)
+	}
+	t.Logf("caught by %s", test)
+	return true
 }
 
 // seed returns the path of an overlay that has the bug in the file at path.
