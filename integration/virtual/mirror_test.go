@@ -224,7 +224,10 @@ func TestMirrorOutlivesTrouble(t *testing.T) {
 				Sleep(time.Duration(rng.IntN(10)) * time.Second)
 				hit.Start()
 				if d.await(3*time.Minute, "the end of the recovery", func(c topology.CopyData) bool { return c.Moving == nil }).Host == home.Name {
-					d.recover(to) // it was given up, and the mirror must have stayed
+					// It was given up, and the mirror must have stayed. The host that was hit has yet to report.
+					m.AwaitMembers(time.Minute, 3)
+					Sleep(topology.LeaderWindow)
+					d.recover(to)
 				}
 				d.awaitOn(time.Minute, to)
 				d.expect(text)
