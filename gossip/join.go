@@ -47,7 +47,8 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		}
 		attempt = 0
 		after := seedRetry * time.Duration(p.cfg.Slowdown())
-		if soon > 0 {
+		moved := soon > 0
+		if moved {
 			after, soon = seedRetrySoon, soon-1
 		}
 		timer := time.NewTimer(after + rand.N(after))
@@ -62,6 +63,11 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		}
 		if strangers := p.candidates(ctx, nil); len(strangers) > 0 {
 			p.join(ctx, strangers[:1])
+		}
+		if moved && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
+			// A host that has learnt another's old address refuses the new one until the old one has
+			// been dead for some time. Gossip has stopped repeating the new one by then.
+			p.exchange(ctx, maxAsked)
 		}
 	}
 }
@@ -94,16 +100,20 @@ func (p *Pool) resync(ctx context.Context) {
 	for range 2 {
 		after := resyncAfter * time.Duration((1+p.Size()/(3*SmallMesh))*p.cfg.Slowdown())
 		pause.For(ctx, after+rand.N(after))
-		var others []netip.AddrPort
-		for _, m := range p.Members() {
-			if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && m.Name != p.cfg.Name {
-				others = append(others, netip.AddrPortFrom(ip, uint16(m.Port)))
-			}
+		p.exchange(ctx, 1)
+	}
+}
+
+// exchange exchanges state with up to n random members.
+func (p *Pool) exchange(ctx context.Context, n int) {
+	var others []netip.AddrPort
+	for _, m := range p.Members() {
+		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && m.Name != p.cfg.Name {
+			others = append(others, netip.AddrPortFrom(ip, uint16(m.Port)))
 		}
-		if len(others) > 0 {
-			i := rand.N(len(others))
-			p.join(ctx, others[i:i+1])
-		}
+	}
+	for _, i := range rand.Perm(len(others))[:min(n, len(others))] {
+		p.join(ctx, others[i:i+1])
 	}
 }
 

@@ -129,13 +129,15 @@ func TestMoveAlone(t *testing.T) {
 }
 
 // The resolver is silent at first, and all hosts get other addresses at once. They
-// find each other by the name of the first, which has no seed itself.
+// find each other by the name of the first, which has no seed itself. They must not need the
+// regular exchange, which meets the right host only by chance.
 func TestWholeMeshMovesAndFindsItselfByName(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		var first atomic.Pointer[netip.Addr] // of the name; nil: no answer
 		var hosts []*host
 		for i := 1; i <= 5; i++ {
 			cfg := m.config(i)
+			cfg.Timing.PushPullInterval = 24 * time.Hour
 			if i > 1 {
 				cfg.Seeds = []string{"first.example"}
 			}
@@ -159,12 +161,14 @@ func TestWholeMeshMovesAndFindsItselfByName(t *testing.T) {
 			t.Error("joined though no name was resolved")
 		}
 		all := func() bool { return allSee(hosts, StatusAlive, "h1", "h2", "h3", "h4", "h5") }
-		for _, network := range []string{"10.0.0.", "10.1.0.", "10.2.0."} {
+		first.Store(new(netip.MustParseAddr("10.0.0.1")))
+		m.within(30*time.Second, "all have joined the first", func() bool { return len(hosts[0].names(StatusAlive)) == 5 })
+		pass(30 * time.Second)
+		for n := range 10 { // in about one move of ten, a host learns an old address from another
+			network := fmt.Sprintf("10.%d.0.", n+1)
 			ip := netip.MustParseAddr(network + "1")
-			if network != "10.0.0." {
-				for i, h := range hosts {
-					h.Move(fmt.Sprintf("%s%d", network, i+1))
-				}
+			for i, h := range hosts {
+				h.Move(fmt.Sprintf("%s%d", network, i+1))
 			}
 			first.Store(&ip)
 			took := m.within(30*time.Second, "they find each other in "+network, func() bool {
