@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	mathrand "math/rand/v2"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -38,7 +39,9 @@ func tellings(t *testing.T, m *Mesh) telling {
 	t.Helper()
 	out := telling{told: map[string]events.Event{}}
 	seqs := map[string]uint64{}
-	err := m.Up()[0].Stream(t.Context(), "/v1/events", url.Values{"since": {"24h"}}, func(line []byte) bool {
+	var missing []string
+	head := func(h http.Header) { missing = h.Values(api.HeaderMissing) }
+	err := m.Up()[0].StreamWithHeader(t.Context(), "/v1/events", url.Values{"since": {"24h"}}, head, func(line []byte) bool {
 		e, err := events.Parse(line)
 		if err != nil {
 			t.Fatal(err)
@@ -59,8 +62,8 @@ func tellings(t *testing.T, m *Mesh) telling {
 		out.order = append(out.order, e)
 		return true
 	})
-	if err != nil || len(seqs) != len(m.Hosts) {
-		t.Fatalf("read the story: %d of %d hosts, %v", len(seqs), len(m.Hosts), err)
+	if err != nil || len(missing) > 0 {
+		t.Fatalf("read the events: %v; missing hosts: %q", err, missing)
 	}
 	slices.SortStableFunc(out.order, func(a, b events.Event) int { return strings.Compare(a.ID[10:], b.ID[10:]) })
 	return out
