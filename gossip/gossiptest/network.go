@@ -159,6 +159,8 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	ours, theirs := net.Pipe()
+	// A pipe has no buffer, and memberlist writes its label before it sets a deadline.
+	_ = ours.SetWriteDeadline(time.Now().Add(timeout))
 	c := &conn{Conn: theirs, from: to, to: t}
 	select {
 	case to.streams <- c:

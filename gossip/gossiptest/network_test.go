@@ -121,3 +121,17 @@ func TestStreams(t *testing.T) {
 		}
 	})
 }
+
+func TestWriteToAHostThatNeverReadsEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := NewNetwork(1)
+		n.Transport("b", "10.0.0.2:1")
+		c, err := n.Transport("a", "10.0.0.1:1").DialTimeout("10.0.0.2:1", time.Second)
+		if err == nil {
+			_, err = c.Write([]byte("label"))
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error(err)
+		}
+	})
+}
