@@ -123,6 +123,19 @@ func (h *host) init(t *testing.T) string {
 	return r.Token
 }
 
+// Commands such as leave take a version without a mesh for a host without one.
+func TestVersionNamesTheMeshFromTheStart(t *testing.T) {
+	h := startHost(t, "a", func(c *Config) { c.Init = true })
+	for range 2 {
+		var v api.Version
+		if err := h.Get(t.Context(), "/v1/version", nil, &v); err != nil || v.Mesh != "main" {
+			t.Errorf("%+v, %v", v, err)
+		}
+		h.stop(t)
+		h.run(t)
+	}
+}
+
 func sleeper(name string, count int) intent.App {
 	return intent.App{Name: name, Count: &count, Run: intent.Run{Command: []string{"sleep", "1000"}}}
 }

@@ -39,7 +39,7 @@ func (a *Agent) localAPI() http.Handler {
 	}))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m := a.member.Load()
-		if _, own := mux.Handler(r); m == nil && own == "/" && (a.known != nil || a.cfg.Init && checkClock(time.Now(), a.cfg.Built) == nil) {
+		if m == nil && a.copied == nil && (a.known != nil || a.cfg.Init && checkClock(time.Now(), a.cfg.Built) == nil) {
 			select { // the member is about to start
 			case <-a.lives:
 			case <-r.Context().Done():
