@@ -64,13 +64,23 @@ func openIndex(dir, boot string, tree uint64) (*index, error) {
 	if err != nil {
 		return nil, err
 	}
-	db, err := bbolt.Open(filepath.Join(dir, name), 0o600, &bbolt.Options{
-		Timeout: time.Second, NoSync: true, NoGrowSync: true, NoFreelistSync: true, NoStatistics: true, FreelistType: bbolt.FreelistMapType,
-	})
+	db, err := openScratch(filepath.Join(dir, name), bbolt.Options{NoFreelistSync: true})
 	if err != nil {
 		return nil, err
 	}
 	return &index{db}, nil
+}
+
+// openScratch opens a database that is never flushed. It replaces a file whose first four pages a full
+// disk has cut short, because bbolt would read past its end and crash the process.
+func openScratch(path string, o bbolt.Options) (*bbolt.DB, error) {
+	if st, err := os.Stat(path); err == nil && st.Size() < 4*int64(os.Getpagesize()) {
+		if err := os.Remove(path); err != nil {
+			return nil, err
+		}
+	}
+	o.Timeout, o.NoSync, o.NoGrowSync, o.NoStatistics, o.FreelistType = time.Second, true, true, true, bbolt.FreelistMapType
+	return bbolt.Open(path, 0o600, &o)
 }
 
 // begin empties the buckets of the previous pass, and also the records if forget

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"go.etcd.io/bbolt"
@@ -97,9 +96,7 @@ func openLedger(dir, boot string, batch int, fresh bool) (*ledger, error) {
 	if err != nil {
 		return nil, err
 	}
-	db, err := bbolt.Open(filepath.Join(dir, name), 0o600, &bbolt.Options{
-		Timeout: time.Second, NoSync: true, NoGrowSync: true, NoStatistics: true, FreelistType: bbolt.FreelistMapType,
-	})
+	db, err := openScratch(filepath.Join(dir, name), bbolt.Options{})
 	if err != nil && !fresh {
 		return openLedger(dir, boot, batch, true)
 	}

@@ -1,0 +1,20 @@
+//go:build linux
+
+package transfer
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"go.etcd.io/bbolt"
+)
+
+func TestScratchFileThatWasCutShortIsReplaced(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "scratch")
+	for pages := range 4 {
+		db, err := openScratch(path, bbolt.Options{})
+		must(t, err)
+		must(t, db.Close(), os.Truncate(path, int64((3-pages)*os.Getpagesize())))
+	}
+}
