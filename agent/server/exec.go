@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -61,13 +62,25 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", op, clip.Text(host)))
 		return
 	}
-	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, r.Body)
+	// The transport reports a lost connection only after its read of the body, and it can end only the read of a pipe.
+	body, input := io.Pipe()
+	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, body)
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	forwardCaller(req, r, who)
-	defer endInputWith(r.Context(), w)() // the transport resets the stream only after its read of the body
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		_, err := io.Copy(input, r.Body)
+		input.CloseWithError(err)
+	})
+	defer func() {
+		body.Close()
+		endInput(w)
+		reading.Wait()
+	}()
+	defer endInputWith(r.Context(), w)() // likewise for a client that goes
 	resp, err := s.links.BulkTo(m).RoundTrip(req)
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", op, host, err))
