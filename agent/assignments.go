@@ -16,8 +16,6 @@ type assignmentStore struct {
 	store *store
 	log   *slog.Logger
 
-	clearing sync.Mutex // held while the files of an earlier app are removed; before mu
-
 	mu  sync.Mutex // held while they are written
 	cur atomic.Pointer[storedAssignments]
 }

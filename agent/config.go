@@ -121,7 +121,9 @@ type Seams struct {
 	// NoWatch polls files instead of watching them, and turns the disk watch off. Virtual time
 	// stands still while a goroutine waits for the kernel.
 	NoWatch bool
-	Fstab   string // in place of /etc/fstab
+	// WatchDisk keeps the disk watch on in spite of NoWatch.
+	WatchDisk bool
+	Fstab     string // in place of /etc/fstab
 	// RunProgram runs a live program in place of the sandbox. It gets the content of the executable.
 	RunProgram func(program, view []byte) (output []byte, err error)
 	// CertificateLife is the life of the certificates that this host signs for hosts; default 90 days.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -99,7 +100,7 @@ func (c *decommission) step(ctx context.Context) (pending bool) {
 	if !sl.Removing && sl.Gone == nil {
 		return false
 	}
-	if len(sl.Assignments) > 0 || len(c.copies.Reports()) > 0 || c.ingress.Runs() {
+	if sl.Drain != topology.DrainDrained || len(sl.Assignments) > 0 || len(c.copies.Reports()) > 0 || c.ingress.Runs() {
 		return true
 	}
 	if sl.Gone != nil && sl.Gone.Left {
@@ -126,18 +127,15 @@ func (c *decommission) step(ctx context.Context) (pending bool) {
 
 // clearOut removes all files of copies from this host, and verifies that they are gone.
 func (c *decommission) clearOut(ctx context.Context) error {
-	errs := []error{c.data.Clear()}
+	var errs []error
 	for _, dir := range append(appDirs(c.store, c.driver), c.store.path(dirOutput)) {
 		ids, err := copiesIn(dir)
 		errs = append(errs, err)
 		for _, id := range ids {
-			errs = append(errs, c.copies.Purge(ctx, id))
+			errs = append(errs, c.data.Purge(ctx, id, math.MaxUint64, c.copies.Purge))
 		}
 	}
-	for _, dir := range appDirs(c.store, c.driver) {
-		errs = append(errs, c.driver.removed.Clear(dir))
-	}
-	errs = append(errs, empty(c.store.path(dirOutput)))
+	errs = append(errs, c.data.Clear(appDirs(c.store, c.driver)), empty(c.store.path(dirOutput)))
 	return errors.Join(errs...)
 }
 

@@ -54,9 +54,13 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	if d := cfg.Seams.Driver; d != nil {
 		apps := filepath.Join(cfg.DataDir, dirApps)
 		kept := removed.Open(apps)
+		dirs, ok := d.(workload.Dirs)
+		if !ok {
+			dirs = data.Plain{Apps: apps, Removed: kept}
+		}
 		return hostDriver{
 			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitDone, close: func() error { return nil },
-			removed: kept, dirs: data.Plain{Apps: apps, Removed: kept}, setNeighbours: func(container.Neighbours) {},
+			removed: kept, dirs: dirs, setNeighbours: func(container.Neighbours) {},
 		}, nil
 	}
 	root := os.Getuid() == 0

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"context"
 	"io/fs"
 	"path/filepath"
 
@@ -36,10 +35,5 @@ func (m *member) newPathGuard() *hostpaths.Guard {
 // sharedVolumes implements copies.Volumes.
 type sharedVolumes struct {
 	workload.Dirs
-	data  *data.Keeper
-	clear data.ClearFunc
-}
-
-func (v sharedVolumes) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
-	return v.data.Share(ctx, id, dir, subdir, starts, v.clear)
+	*data.Keeper
 }

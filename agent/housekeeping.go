@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net/url"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
+	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -30,6 +32,7 @@ type housekeeper struct {
 	notes       *mesh.Notes
 	assignments *assignmentStore
 	copies      *copies.Manager
+	data        *data.Keeper
 	guard       *identityGuard
 	log         *slog.Logger
 }
@@ -69,16 +72,16 @@ func certificateNote(id *trust.Identity, now time.Time) string {
 
 // purge makes one pass over the files of deleted apps.
 func (h *housekeeper) purge(ctx context.Context) {
-	gone, purged := map[string]bool{}, kept{}
+	ended, purged := map[string]uint64{}, kept{}
 	for key, created := range h.leftBehind() {
-		if _, asked := gone[key.App]; !asked {
-			gone[key.App] = h.deleted(ctx, key.App)
+		if _, asked := ended[key.App]; !asked {
+			ended[key.App] = h.deletedBefore(ctx, key.App)
 		}
-		if !gone[key.App] {
+		if before := ended[key.App]; before != math.MaxUint64 && (created == 0 || created >= before) {
 			continue
 		}
 		h.log.Info("app was deleted: removing its files from this host", "copy", key.String())
-		if err := h.copies.Purge(ctx, workload.CopyID(key)); err != nil {
+		if err := h.data.Purge(ctx, workload.CopyID(key), ended[key.App], h.copies.Purge); err != nil {
 			h.log.Warn("remove the files of a copy", "copy", key.String(), "error", err)
 			continue
 		}
@@ -92,28 +95,36 @@ func (h *housekeeper) purge(ctx context.Context) {
 	}
 }
 
-// leftBehind returns the directories of apps that have no copy on this host.
+// leftBehind returns the directories that may be of a deleted app: no copy on this host is of their app.
 func (h *housekeeper) leftBehind() kept {
 	held := h.assignments.stored()
-	here := map[string]bool{}
-	for _, a := range held.Assignments {
-		here[a.Placement.App] = true
-	}
-	for _, c := range h.copies.Reports() {
-		here[c.ID.App] = true
-	}
 	left := maps.Clone(held.Kept)
-	maps.DeleteFunc(left, func(key topology.CopyKey, _ uint64) bool { return here[key.App] })
+	here := map[string]uint64{} // when each app was declared; 0: not known
+	for _, c := range h.copies.Reports() {
+		here[c.ID.App] = 0
+	}
+	for _, a := range held.Assignments {
+		here[a.Placement.App] = a.Created
+		delete(left, a.Placement.Key())
+	}
+	maps.DeleteFunc(left, func(key topology.CopyKey, _ uint64) bool {
+		created, ok := here[key.App]
+		return ok && !left.stale(key, created)
+	})
 	return left
 }
 
-// deleted asks the leader whether an app is gone for good.
-func (h *housekeeper) deleted(ctx context.Context, app string) bool {
+// deletedBefore asks the leader for the index before which all apps of a name are deleted. It
+// returns 0 without an answer.
+func (h *housekeeper) deletedBefore(ctx context.Context, app string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var st topology.AppStatus
 	err := h.links.Client(h.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {app}}, &st)
-	return api.CodeOf(err) == api.CodeNotFound && err != nil
+	if err != nil && api.CodeOf(err) == api.CodeNotFound {
+		return math.MaxUint64
+	}
+	return st.Created
 }
 
 // rejoinHint returns why this host has not joined gossip, empty if it has.

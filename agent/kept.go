@@ -1,8 +1,6 @@
 package agent
 
 import (
-	"context"
-	"fmt"
 	"maps"
 
 	"github.com/ganglion-mesh/ganglion/agent/data"
@@ -37,20 +35,15 @@ func (k kept) stale(key topology.CopyKey, created uint64) bool {
 	return k[key] != 0 && k[key] < created
 }
 
-// clear removes the files of an earlier app of the same name before a copy starts.
-func (s *assignmentStore) clear(ctx context.Context, d workload.Driver, id workload.CopyID, created uint64) error {
+// earlier is data.Config.Earlier.
+func (s *assignmentStore) earlier(id workload.CopyID, created uint64, clear func() error) error {
 	key := topology.CopyKey(id)
 	if !s.stored().Kept.stale(key, created) {
 		return nil
 	}
-	s.clearing.Lock()
-	defer s.clearing.Unlock()
-	if !s.stored().Kept.stale(key, created) { // a borrower of its volume has come first
-		return nil
-	}
 	s.log.Info("the app was deleted and declared again: removing its files from this host", "copy", id.String())
-	if err := d.Purge(ctx, id); err != nil {
-		return fmt.Errorf("remove the files of a deleted app of this name: %w", err)
+	if err := clear(); err != nil {
+		return err
 	}
 	return s.amend(func(k kept) { k[key] = created })
 }

@@ -175,20 +175,6 @@ func (h *host) bringBack(t *testing.T, from, app string) {
 	}
 }
 
-func TestExpired(t *testing.T) {
-	now := time.Unix(1e9, 0)
-	list := []removed.Entry{{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now}, {App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)}}
-	for _, c := range []struct {
-		list []removed.Entry
-		full bool
-		want int
-	}{{list, false, 2}, {list, true, 2}, {list[2:], false, 0}, {list[2:], true, 1}, {nil, true, 0}} {
-		if got := expired(c.list, now, c.full); len(got) != c.want {
-			t.Errorf("of %v, full %t: %v", c.list, c.full, got)
-		}
-	}
-}
-
 func write(t *testing.T, file string) {
 	t.Helper()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("data"), 0o644)); err != nil {

@@ -200,7 +200,7 @@ func (m *member) run(ctx context.Context) error {
 	m.keys = newKeyKeeper(m, watch.accept)
 	down := &shutdown{
 		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.frozen, reportNow: m.reportNow, log: m.log,
-		raft: m.raft,
+		raft: m.raft, mirrors: m.mirrors,
 	}
 	reports := &reporter{
 		mesh: m.membership(), leader: m.leader, copies: m.copies, freeze: m.freeze, notes: m.notes, prober: m.prober,
@@ -261,7 +261,7 @@ func (m *member) run(ctx context.Context) error {
 		{"identity", m.guard.run},
 		{"leave", m.decommission.awaitLeft},
 	}
-	if !m.cfg.Seams.NoWatch {
+	if !m.cfg.Seams.NoWatch || m.cfg.Seams.WatchDisk {
 		parts = append(parts, service{"room on the disk", m.events.room.Run})
 	}
 	if !m.cfg.Seams.NoNATS {

@@ -9,7 +9,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
@@ -17,21 +16,19 @@ import (
 // secretPatience is for how long a backup waits for the voters to send the secrets of its target.
 const secretPatience = 30 * time.Second
 
-// openData builds the keepers of the copies' data and of the mirrors, which call each other.
+// openData builds the keepers of the copies' data and of the mirrors.
 func (m *member) openData() (err error) {
 	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
 	cfg := m.dataConfig(locator)
-	m.mirrors = mirrors.New(mirrors.Config{
-		Host: m.self.Name, Mesh: m.self.MeshName(), Dir: cfg.Dir, Removed: m.driver.removed, Home: locator.mirrorHome,
-		Source:   func(id workload.CopyID, want topology.Data) (string, uint64, error) { return m.data.Source(id, want) },
-		Promised: func(id workload.CopyID, mirror uint64) bool { return m.data.Promised(id, mirror) },
+	cfg.Mirrors = mirrors.Config{
+		Mesh: m.self.MeshName(), Home: locator.mirrorHome, Repository: m.repository,
 		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (func() error, error) {
 			return m.copies.Pause(ctx, id, limit)
 		},
-		Repository: m.repository, Changed: func() { notify.Send(m.reportNow) }, Logger: m.log,
-	})
-	cfg.Mirrors = m.mirrors
-	m.data, err = data.New(cfg)
+	}
+	if m.data, err = data.New(cfg); err == nil {
+		m.mirrors = m.data.Mirrors
+	}
 	return err
 }
 

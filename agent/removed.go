@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -31,33 +31,14 @@ func (m *member) dataRemoved(e removed.Entry) {
 // expireRemoved deletes removed data that has been kept for long enough, until ctx ends.
 // A host that has left its mesh does it too.
 func (a *Agent) expireRemoved(ctx context.Context) error {
+	needed := func(e removed.Entry) bool {
+		m := a.member.Load()
+		return m != nil && m.data.Needs(e)
+	}
 	for next := expireEvery; pause.For(ctx, next); {
-		next = expireEvery
-		list := a.driver.removed.List()
-		full := len(list) > 0 && room.Full(list[0].Path)
-		for _, e := range expired(list, time.Now(), full) {
-			a.cfg.Logger.Info("delete removed data", "path", e.Path, "kept_until", e.Until, "disk_full", full)
-			if err := a.driver.removed.Delete(e); err != nil {
-				a.cfg.Logger.Warn("delete removed data", "error", err)
-				continue
-			}
-			if full {
-				next = expireNext
-			}
+		if next = expireEvery; data.Expire(a.driver.removed, needed, a.cfg.Logger) {
+			next = expireNext
 		}
 	}
 	return nil
-}
-
-// expired returns the entries to delete from a list that is sorted oldest first. On a full disk
-// it returns at least the oldest.
-func expired(list []removed.Entry, now time.Time, full bool) []removed.Entry {
-	n := 0
-	for n < len(list) && !list[n].Until.After(now) {
-		n++
-	}
-	if n == 0 && full && len(list) > 0 {
-		n = 1
-	}
-	return list[:n]
 }

@@ -178,6 +178,7 @@ func (r *reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	r.survey.shutdown.reported.Store(leaving)
 	r.keys.Acknowledged(ack)
 	r.held(ack.Holder)
+	r.survey.mirrors.Fetch(ack.Rounds)
 	if ack.Paths != nil {
 		r.survey.paths.Ask(*ack.Paths)
 	}

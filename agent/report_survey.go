@@ -78,6 +78,11 @@ func (r *hostSurvey) report() api.Report {
 	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
+	inv := r.data.Inventory()
+	rep.Lineages, rep.Kept, rep.Free = inv.Lineages, inv.Kept, inv.Free
+	if index != 0 { // the running copies are adopted
+		rep.Rests = r.mirrors.Rests(func(id workload.CopyID) (uint64, bool) { return r.copies.WritersStopped(all, id) })
+	}
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
 	rep.Maintenance = r.maintainer.report()
 	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -22,6 +23,7 @@ const (
 	shutdownAsk    = 2 * time.Second  // for PID 1 to say whether the host shuts down
 	shutdownStop   = 20 * time.Second // for the singletons to end
 	shutdownReport = 3 * time.Second  // for a leader to take the leases back
+	shutdownRound  = 10 * time.Second // for the last rounds of their mirrors, within shutdownStop
 	shutdownMove   = time.Second      // for addresses to reach their next holders
 	shutdownPoll   = 20 * time.Millisecond
 )
@@ -35,6 +37,7 @@ type shutdown struct {
 	raft        *mesh.RaftSlot
 	copies      *copies.Manager
 	addresses   *addresses.Keeper
+	mirrors     *mirrors.Keeper
 	frozen      func(app string) workload.Freeze
 	reportNow   chan struct{}
 	log         *slog.Logger
@@ -54,12 +57,16 @@ func (s *shutdown) run(ctx context.Context) error {
 	}
 	switch {
 	case s.ask(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
+		begun := time.Now()
 		s.begun.Store(true)
 		s.haltAddresses()
 		s.copies.HaltSingletons()
 		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
 		if s.await(ctx, shutdownStop, inUse) && s.await(ctx, shutdownReport, assigned) {
 			s.log.Info("this host shuts down, and has given its leases back")
+			for until := min(time.Since(begun)+shutdownRound, shutdownStop); !s.mirrors.Sent() && time.Since(begun) < until; {
+				pause.For(ctx, shutdownPoll)
+			}
 		} else {
 			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 		}

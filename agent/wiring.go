@@ -175,7 +175,7 @@ func (m *member) openAPI() {
 		Copies: m.copies, Usage: &m.usage, Traffic: m.traffic, Sample: m.sample, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
 		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
-		Clear: m.clearCopy, Log: m.cfg.keptLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
+		Log: m.cfg.keptLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
 		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.survivor, Logger: m.log}),
 	})
 }
@@ -183,7 +183,7 @@ func (m *member) openAPI() {
 func (m *member) housekeeper() *housekeeper {
 	return &housekeeper{
 		self: m.self, pool: m.pool, links: m.links, notes: m.notes,
-		assignments: m.assignments, copies: m.copies, guard: m.guard, log: m.log,
+		assignments: m.assignments, copies: m.copies, data: m.data, guard: m.guard, log: m.log,
 	}
 }
 
@@ -214,8 +214,8 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.boot,
 		Emit: recorded.emitCopy, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.lastOutput, Frozen: m.frozen,
-		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.clearCopy, Data: m.data.Settle, Flush: m.data.Flush,
-		Volumes: sharedVolumes{m.driver.dirs, m.data, m.clearCopy}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
+		Networks: netns.New(m.cfg.networks(m.log)), Clear: m.data.Claim, Data: m.data.Settle, Flush: m.data.Flush,
+		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},
@@ -224,11 +224,6 @@ func (m *member) copiesConfig(recorded *copyEvents, directory *services.Director
 			return ok && v.Pressure > starvedAbove || m.load.Own() > 1
 		},
 	}
-}
-
-// clearCopy removes the files of an earlier app of the same name.
-func (m *member) clearCopy(ctx context.Context, id workload.CopyID, created uint64) error {
-	return m.assignments.clear(ctx, m.driver.driver, id, created)
 }
 
 // frozen returns the freeze that applies to an app's copies.
@@ -247,7 +242,7 @@ func (m *member) dataConfig(locator *dataLocator) data.Config {
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.dataSource, Where: locator.whereData, Changed: func() { notify.Send(m.reportNow) }, Logger: m.log,
-		Usage: m.stored.Copy,
+		Usage: m.stored.Copy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.earlier,
 		Runs: func(p topology.Placement) bool {
 			all, _ := m.copies.Survey()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {

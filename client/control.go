@@ -60,11 +60,11 @@ type control struct {
 	revision uint64
 }
 
-// pauses reports whether the default timeout stands still: while a copy stops, and while the run
+// pauses reports whether the default timeout stands still: while a copy stops or has its last round, and while the run
 // that a restart began is at work or between two tries.
 func (a control) pauses(st AppStatus) bool {
 	awaitsRun := a.verb == Restart && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
-	return anyCopyIs(st, topology.CopyStopping) || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff)
+	return anyCopyIs(st, topology.CopyStopping) || a.lastRound(st) != "" || awaitsRun && anyCopyIs(st, topology.CopyRunning, topology.CopyBackoff)
 }
 
 // judge checks whether the stop, start or restart has taken effect.
@@ -102,7 +102,18 @@ func (a control) judge(_ context.Context, list []AppStatus) verdict {
 	if a.verb == Restart && st.State == topology.AppRolling {
 		return verdict{wait: statustext.NotSteady(st)}
 	}
-	return verdict{done: true}
+	wait := a.lastRound(st)
+	return verdict{done: wait == "", wait: wait}
+}
+
+// lastRound returns a line while a stop waits for a mirror.
+func (a control) lastRound(st AppStatus) string {
+	for _, d := range st.Data {
+		if a.verb == Stop && (a.copy == "" || d.Copy == a.copy) && d.Mirror != nil && d.Mirror.LastRound {
+			return d.Copy + ": its mirror gets the last writes"
+		}
+	}
+	return ""
 }
 
 func heldVerdict(st AppStatus) verdict {

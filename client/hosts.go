@@ -73,7 +73,9 @@ func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 	data := map[string]topology.CopyData{}
 	for _, st := range list {
 		for _, d := range st.Data {
-			data[d.Copy] = d
+			if data[d.Copy] = d; d.Host == h.Name && d.Mirror != nil && d.Mirror.LastRound {
+				first = d.Copy + ": its mirror gets the last writes"
+			}
 		}
 		for _, cp := range st.Copies {
 			if cp.Host != h.Name {

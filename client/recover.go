@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"strings"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/statustext"
 )
 
-// Recover starts a copy such as "db/0" from its mirror or from a backup. Its present data goes to
+// Recover starts a copy such as "db/0" from its mirror, a backup or kept data. Its present data goes to
 // removed/. An app with one copy needs no number. Do not wait for a dry run.
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
@@ -59,6 +60,20 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 	return verdict{done: true}
 }
 
+// Kept lists the data that hosts keep and no copy uses. Agents of earlier releases report none.
+func (c *Client) Kept(ctx context.Context) ([]topology.KeptData, error) {
+	list, err := get[[]topology.KeptData](ctx, c, "/v1/kept", nil)
+	if lacksRoute(err) {
+		return nil, nil
+	}
+	return list, err
+}
+
+// DeleteKept deletes kept data for good.
+func (c *Client) DeleteKept(ctx context.Context, id string) error {
+	return knownRoute(errOf(remove[ignored](ctx, c, "/v1/kept/"+url.PathEscape(id))))
+}
+
 // BackUp backs up each copy of an app, or one such as "db/0", apart from its schedule.
 func (c *Client) BackUp(ctx context.Context, target string) (*Change[api.BackupResponse], error) {
 	app, query := splitTarget(target)
@@ -76,6 +91,7 @@ func judgeBackup(target string, list []AppStatus) verdict {
 	for _, d := range list[0].Data {
 		switch {
 		case d.Copy != target && list[0].App != target:
+		case d.Backup == nil && list[0].Data[0].Backup != nil: // its volumes are shared, and copy 0 has their files
 		case d.Backup == nil:
 			return failed(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
 		case d.Backup.Pending:

@@ -123,6 +123,7 @@ type Place struct {
 	Hosts   []string `json:"hosts,omitempty"`   // as Host, for several
 	Avoid   []string `json:"avoid,omitempty"`   // apps with which it shares no host; binds those apps too
 	With    []string `json:"with,omitempty"`    // apps with which it forms a group on one host
+	Holders []string `json:"holders,omitempty"` // the only hosts for its mirrors
 }
 
 // CheckType is the kind of a check.

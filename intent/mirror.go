@@ -12,6 +12,9 @@ type Mirror struct {
 	// LostAfter is how long a host must be off before another one takes its place: as a holder, or
 	// as the home with OnLossMirror. Default 10m, which is longer than a reboot.
 	LostAfter Duration `json:"lost_after,omitempty"`
+	// MaxAge is how old a mirror may have been at the loss of the home, for OnLossMirror to take it.
+	// By default it must not have been late.
+	MaxAge Duration `json:"max_age,omitempty"`
 }
 
 // Backup has restic save the mirror of an app's volumes.
@@ -159,6 +162,9 @@ func (m Mirror) check(f field) {
 		if d.is < d.least || d.is > d.most {
 			f.at(d.name).fail("%s is out of bounds; want %s to %s", d.is, d.least, d.most)
 		}
+	}
+	if m.MaxAge != 0 && m.MaxAge <= m.Every {
+		f.at("max_age").fail("%s is not longer than a round; want more than every = %s", m.MaxAge, m.Every)
 	}
 	f.at("hosts").count(m.Hosts, 1, MaxMirrors)
 }

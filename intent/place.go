@@ -53,6 +53,7 @@ func (p Place) checkNames(f field, app string) {
 		}
 	}
 	names(f.at("hosts"), p.Hosts, MaxPlaceHosts)
+	names(f.at("holders"), p.Holders, MaxPlaceHosts)
 	names(f.at("avoid"), p.Avoid, MaxRules)
 	names(f.at("with"), p.With, MaxRules)
 	if i := slices.Index(p.With, app); i >= 0 {

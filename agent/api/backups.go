@@ -28,6 +28,10 @@ type Backup struct {
 	Bytes  int64     `json:"bytes,omitempty"` // unknown with restic before 0.17
 	UID    int       `json:"uid"`             // owner of the copy's directory
 	GID    int       `json:"gid"`
+
+	// Backups of earlier releases lack these two.
+	Lineage topology.Lineage `json:"lineage,omitempty"`
+	OnDisk  int64            `json:"on_disk,omitempty"` // bytes without holes
 }
 
 // BackupTarget is the state of a backup target.

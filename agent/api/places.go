@@ -37,6 +37,7 @@ func UnknownPlaces(in intent.Intents, s *topology.State) (out []string) {
 			key = "host"
 		}
 		hosts("app."+a.Name+".place."+key, a.Place.NamedHosts())
+		hosts("app."+a.Name+".place.holders", a.Place.Holders)
 		for _, name := range a.Place.Avoid {
 			if _, ok := s.AppEntry(name); !ok && len(out) < most && !slices.ContainsFunc(in.Apps, func(b intent.App) bool { return b.Name == name }) {
 				out = append(out, fmt.Sprintf("app.%s.place.avoid: app %q is not declared, so the rule has no effect until it is", a.Name, name))

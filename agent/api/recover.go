@@ -1,12 +1,17 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
 
 // RecoverRequest is the body of POST /v1/apps/{app}/recover: a copy gives up its data, and starts
-// from a mirror or a backup.
+// from a mirror, a backup or kept data.
 type RecoverRequest struct {
 	Host   string        `json:"host,omitempty"`    // empty: the holder of the mirror, or the copy's home for a backup
-	Backup *BackupChoice `json:"backup,omitempty"`  // nil: the newest mirror
+	Backup *BackupChoice `json:"backup,omitempty"`  // nil: Kept, or else the newest mirror
+	Kept   string        `json:"kept,omitempty"`    // the id of kept data
 	DryRun bool          `json:"dry_run,omitempty"` // only answer
 }
 
@@ -26,12 +31,15 @@ type RecoverResponse struct {
 	From     string    `json:"from"` // the home that has its present data
 	To       string    `json:"to"`
 	Taken    time.Time `json:"taken"`            // the time of the data
-	Holder   string    `json:"holder,omitempty"` // has the mirror
+	Holder   string    `json:"holder,omitempty"` // has the mirror or the kept data
 	Backup   *Backup   `json:"backup,omitempty"`
 	// Group lists the apps that stop and start with the copy, if its app is in a group.
 	Group []string `json:"group,omitempty"`
 	// Waits names a member of that group whose data has no source yet, and the remedy.
-	Waits string `json:"waits,omitempty"`
+	Waits string             `json:"waits,omitempty"`
+	Kept  *topology.KeptData `json:"kept,omitempty"`
+	// Warnings name newer data, and the danger of two writers.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // BackupResponse is the answer of POST /v1/apps/{app}/backup.

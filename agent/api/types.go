@@ -232,6 +232,8 @@ type ApplyResponse struct {
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
 	// BackupWarnings are about the passwords of backup targets, and about hosts without restic.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
+	// EarlierData names the copies that begin empty while a host keeps data of their name.
+	EarlierData []string `json:"earlier_data,omitempty"`
 	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
 	LinkWarnings []string `json:"link_warnings,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
@@ -435,6 +437,12 @@ type Report struct {
 
 	Mirrors []topology.MirrorObs `json:"mirrors,omitempty"` // that the host holds
 
+	// These are as in topology.HostObs.
+	Lineages []topology.CopyLineage `json:"lineages,omitempty"`
+	Rests    []topology.CopyRest    `json:"rests,omitempty"`
+	Kept     []topology.KeptData    `json:"kept,omitempty"`
+	Free     int64                  `json:"free,omitempty"`
+
 	Address *AddressReport `json:"address,omitempty"` // null: nothing keeps the host from holding the address of the ingress
 
 	Trials []TrialReport `json:"trials,omitempty"` // requests to versions on trial, by app
@@ -592,6 +600,9 @@ type ReportAck struct {
 
 	Freeze  string   `json:"freeze,omitempty"`  // digest of the leader's freeze records
 	Freezes [][]byte `json:"freezes,omitempty"` // the records, if the host's digest differs
+
+	// Rounds asks for the last round of mirrors that the host holds.
+	Rounds []topology.CopyRest `json:"rounds,omitempty"`
 
 	// Paths replaces the paths of the host on which it is to report; null: they stay.
 	Paths *[]string `json:"paths,omitempty"`

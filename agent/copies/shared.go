@@ -104,6 +104,21 @@ func (m *Manager) writersOf(id workload.CopyID) []workload.CopyID {
 	return slices.Compact(ids)
 }
 
+// WritersStopped reports whether a survey shows no copy that writes to a copy's directory.
+// runs is the sum of their generations.
+func (m *Manager) WritersStopped(survey []CopyReport, id workload.CopyID) (runs uint64, stopped bool) {
+	writers := m.writersOf(id)
+	for _, c := range survey {
+		if !slices.Contains(writers, c.ID) && c.ID.Owner() != id {
+			continue
+		}
+		if runs += c.Generation; c.Pid != 0 || !c.Over() && c.State != topology.CopyFailed && c.State != topology.CopyPending {
+			return 0, false
+		}
+	}
+	return runs, true
+}
+
 // mountBinds returns the binds of the paths of the host. The host decides anew at each start.
 func (r *runner) mountBinds(context.Context, bool) (binds []workload.Bind, err error) {
 	for _, at := range slices.Sorted(maps.Keys(r.order.app.Mounts)) {

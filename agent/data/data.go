@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package data moves the data of copies between hosts, as the assignments of both order it. It
-// ensures that a copy starts on its own data or not at all. DESIGN.md has the states on disk.
+// Package data owns the data of a host's copies. It moves data between hosts, starts a copy on its own
+// data or not at all, and decides what is overwritten, kept and deleted. DESIGN.md explains the lineage.
 package data
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/transfer"
+	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
 // DirName is the directory of a Keeper beside those of the apps.
@@ -33,20 +33,26 @@ type Config struct {
 	Host string // this host
 	// Dir is a directory of the Keeper's own, on the file system of the copies' directories.
 	// It is made when it is needed.
-	Dir  string
-	Dirs workload.Dirs
+	Dir     string
+	Dirs    workload.Dirs
+	Removed *removed.Store
+	// Purge is that of the driver.
+	Purge func(context.Context, workload.CopyID) error
+	// Earlier calls clear if a copy's directory was made for an app of its name that was declared
+	// before the index created.
+	Earlier func(id workload.CopyID, created uint64, clear func() error) error
 	// Source returns the client and URL that fetch a transfer from another host.
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
 	// Where asks the leader which hosts have the data of an app's copies. Known is false if
 	// there is no such app.
 	Where func(ctx context.Context, app string) (data []topology.CopyData, known bool, err error)
-	// Mirrors has the mirrors that this host holds, and restores backups.
-	Mirrors *mirrors.Keeper
+	// Mirrors configures the keeper of mirrors, apart from its Host, Dir, Owner, Changed and Logger.
+	Mirrors mirrors.Config
 	// Usage returns the last measurement of a copy's files.
 	Usage func(workload.CopyID) Usage
 	// Runs reports whether a copy runs in the generation of its placement.
 	Runs func(topology.Placement) bool
-	// Changed is called after a significant change of Reports or Checkpoints.
+	// Changed is called after a significant change of Reports, Checkpoints or Inventory.
 	// It must not block.
 	Changed func()
 	Logger  *slog.Logger
@@ -54,31 +60,40 @@ type Config struct {
 
 // Keeper manages the data of a host's copies. Its methods may be called from any goroutine.
 type Keeper struct {
+	// Mirrors has the mirrors that this host holds, and restores backups. It has its own Set and Run.
+	Mirrors *mirrors.Keeper
+
 	cfg  Config
 	log  *slog.Logger
 	wake chan struct{} // cap 1: the assignments or a marker have changed
 
-	unsaved map[string]note // by path; see noteSent. It belongs to Run
+	unsaved  map[string]note   // by path; see noteSent. It belongs to Run
+	measured map[keptDir]tally // likewise
 
 	settling sync.Mutex // held while a copy's directory is looked at or changed; before mu
 	markers  markers
 
-	mu       sync.Mutex
-	assigned topology.HostAssignments
-	heard    bool // Set was called
-	pulls    map[uint64]*pull
-	news     []topology.CopyCheckpoint
+	mu        sync.Mutex
+	assigned  topology.HostAssignments
+	heard     bool // Set was called
+	pulls     map[uint64]*pull
+	news      []topology.CopyCheckpoint
+	inventory Inventory
 }
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) (*Keeper, error) {
-	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Mirrors == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
+	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil || cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
-	return &Keeper{
+	k := &Keeper{
 		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), pulls: map[uint64]*pull{}, unsaved: map[string]note{},
-		markers: markers{cfg: &cfg, sized: map[workload.CopyID]time.Time{}},
-	}, nil
+		markers: markers{cfg: &cfg, sized: map[workload.CopyID]time.Time{}, issued: map[workload.CopyID]topology.Lineage{}},
+	}
+	m := cfg.Mirrors
+	m.Host, m.Dir, m.Owner, m.Changed, m.Logger = cfg.Host, cfg.Dir, k, cfg.Changed, cfg.Logger
+	k.Mirrors = mirrors.New(m)
+	return k, nil
 }
 
 // Set replaces the current assignments.
@@ -102,20 +117,24 @@ func (k *Keeper) Run(ctx context.Context) error {
 	defer pulling.Wait()
 	look := time.NewTicker(tidyEvery)
 	defer look.Stop()
-	for {
+	for changed := true; ; {
 		var inspect <-chan time.Time
 		if s, heard := k.current(); heard {
 			k.reconcile(ctx, s, &pulling)
-			k.checkpoint()
+			if k.checkpoint() || changed {
+				k.takeInventory()
+			}
 			if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Data.ID != 0 }) {
 				inspect = time.After(inspectEvery)
 			}
 		}
+		changed = true
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-k.wake:
 		case <-inspect:
+			changed = false
 		case <-look.C:
 			k.tidy(ctx)
 		}
@@ -157,12 +176,12 @@ func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments, pull
 	k.noteSent(s)
 }
 
-// checkpoint updates the markers and the result of Checkpoints.
-func (k *Keeper) checkpoint() {
+// checkpoint updates the markers and the result of Checkpoints, and reports whether that has changed.
+func (k *Keeper) checkpoint() bool {
 	k.settling.Lock()
 	defer k.settling.Unlock()
 	s, _ := k.current()
-	news := k.markers.updateAll(s)
+	news := k.markers.updateAll(s, k.has)
 	k.mu.Lock()
 	changed := len(news) > 0 && !slices.Equal(news, k.news)
 	k.news = news
@@ -170,6 +189,7 @@ func (k *Keeper) checkpoint() {
 	if changed {
 		k.cfg.Changed()
 	}
+	return changed
 }
 
 // Checkpoints returns the checkpoints that the mesh has yet to record.
@@ -217,12 +237,10 @@ func (k *Keeper) incoming(id uint64) string {
 // done returns the path of the file that marks a transfer as complete.
 func (k *Keeper) done(id uint64) string { return filepath.Join(k.incoming(id), doneFile) }
 
-// brought reports whether a transfer is complete here. One with the same number from an earlier
-// era does not count, unless n names no era.
-func (k *Keeper) brought(n note) bool {
-	var got note
-	err := durable.Read(k.done(n.ID), fileFormat, &got)
-	return err == nil && got.App == n.App && got.N == n.N && (got.Era == n.Era || n.Era == 0)
+// brought returns the note of a transfer, and reports whether that transfer is complete here.
+func (k *Keeper) brought(id workload.CopyID, transfer uint64) (n note, ok bool) {
+	ok = transfer != 0 && durable.Read(k.done(transfer), fileFormat, &n) == nil && n.copy() == id
+	return n, ok
 }
 
 func (c *Config) file(id workload.CopyID, suffix string) string {
@@ -241,17 +259,4 @@ func (c *Config) save(path string, v any) error {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
-}
-
-// Clear removes all that the Keeper has on the disk. It is not to be used afterwards.
-func (k *Keeper) Clear() error {
-	k.settling.Lock()
-	defer k.settling.Unlock()
-	if err := removeIncoming(filepath.Join(k.cfg.Dir, incomingDir)); err != nil {
-		return err
-	}
-	if err := k.cfg.Mirrors.Clear(); err != nil {
-		return err
-	}
-	return transfer.Remove(k.cfg.Dir)
 }

@@ -19,7 +19,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -47,10 +46,10 @@ func TestNextStep(t *testing.T) {
 		{"begins empty", data(9, topology.DataEmpty), 7, false, stepClear},
 		{"begins empty, nothing known", data(9, topology.DataEmpty), 0, false, stepClear},
 		{"came with it", data(9, topology.DataMoved), 7, true, stepPlace},
-		{"it did not come", data(9, topology.DataMoved), 7, false, stepFail},
+		{"it did not come", data(9, topology.DataMoved), 7, false, stepLose},
 		{"placed, and a crash before that was noted", data(9, topology.DataMoved), 9, true, stepPlace},
 	} {
-		if got := next(c.want, c.held, c.brought); got != c.step {
+		if got := next(topology.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
 			t.Errorf("%s: step %d, want %d", c.name, got, c.step)
 		}
 	}
@@ -117,7 +116,9 @@ func (n *net) start(h *host) {
 		Where: func(context.Context, string) ([]topology.CopyData, bool, error) {
 			return []topology.CopyData{{Copy: db.String(), Host: n.where["db"]}}, true, nil
 		},
-		Mirrors: mirrors.New(mirrors.Config{Dir: filepath.Join(h.apps, DirName)}),
+		Removed: removed.Open(h.apps),
+		Purge:   func(ctx context.Context, id workload.CopyID) error { return h.cfg.Dirs.ReplaceDir(ctx, id, "") },
+		Earlier: func(workload.CopyID, uint64, func() error) error { return nil },
 		Usage:   func(workload.CopyID) Usage { return Usage{} },
 		Runs:    func(topology.Placement) bool { return false },
 		Changed: func() {
@@ -366,7 +367,7 @@ func TestEnough(t *testing.T) {
 // A transfer is given up after a lasting error, not for a restart of an agent.
 func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := &Keeper{cfg: Config{Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
+		k := &Keeper{cfg: Config{Host: "b", Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
 		o := order(10, "a", "b", true)
 		p := newPull(k, note{}, o)
 		p.retry = retryAfter

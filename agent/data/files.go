@@ -29,10 +29,6 @@ import (
 // stateDir is STATE_DIR in a copy's directory. It is also its name in a user's path.
 const stateDir = "state"
 
-// ClearFunc removes a copy's directory if it was left by an app of the same name that was declared
-// before the index created.
-type ClearFunc func(ctx context.Context, id workload.CopyID, created uint64) error
-
 // locate returns the directory of the volume that a user's path names, relative to that of the
 // copy, and the path inside it. The path keeps a slash at its end.
 func locate(app intent.App, p string) (dir, inside string, err error) {
@@ -73,16 +69,16 @@ func (k *Keeper) assignedHere(id workload.CopyID) (a topology.Assignment, moving
 
 // prepare does what the first start of a copy would do to its directory. Otherwise a user could
 // read other data than the copy's, or write files that the start removes.
-func (k *Keeper) prepare(ctx context.Context, a topology.Assignment, clearDir ClearFunc) error {
+func (k *Keeper) prepare(ctx context.Context, a topology.Assignment) error {
 	id := copyOf(a)
-	if err := clearDir(ctx, id, a.Created); err != nil {
+	if err := k.Claim(ctx, id, a.Created); err != nil {
 		return err
 	}
 	k.settling.Lock()
 	defer k.settling.Unlock()
 	settled := func() bool {
 		held, err := k.markers.read(a)
-		return err == nil && next(a.Data, held.ID, k.has(id, a.Data)) == stepNone
+		return err == nil && next(a, held.ID, k.has(id, a.Data)) == stepNone
 	}
 	if settled() {
 		return nil
@@ -94,7 +90,7 @@ func (k *Keeper) prepare(ctx context.Context, a topology.Assignment, clearDir Cl
 }
 
 // ReadFiles writes the file or directory p of a copy to w, as filecopy.Pack does.
-func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer, clearDir ClearFunc) (skipped int, err error) {
+func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer) (skipped int, err error) {
 	a, _, err := k.assignedHere(id)
 	if err != nil {
 		return 0, err
@@ -104,13 +100,13 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 		return 0, err
 	}
 	if b, ok := borrowedAt(a, dir); ok {
-		err = k.withBorrowed(ctx, a, b, false, clearDir, func(volume *os.Root) (err error) {
+		err = k.withBorrowed(ctx, a, b, false, func(volume *os.Root) (err error) {
 			skipped, err = filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
 			return err
 		})
 		return skipped, err
 	}
-	if err := k.prepare(ctx, a, clearDir); err != nil {
+	if err := k.prepare(ctx, a); err != nil {
 		return 0, err
 	}
 	volume, err := k.openVolume(id, dir)
@@ -125,8 +121,8 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 }
 
 // WriteFiles puts the stream r at the path p of a copy, as filecopy.Unpack does.
-func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, clearDir ClearFunc) error {
-	return k.write(ctx, id, p, r, clearDir, false)
+func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
+	return k.write(ctx, id, p, r, false)
 }
 
 // assignmentWait bounds how long FillVolume waits for the assignment of its copy.
@@ -137,7 +133,7 @@ var ErrVolumeExists = errors.New("the volume exists already")
 
 // FillVolume makes a volume of a copy from the stream r of a directory. The files of an image's
 // copy keep their owners.
-func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader, clearDir ClearFunc) error {
+func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader) error {
 	if err := intent.CheckName(volume); err != nil {
 		return err
 	}
@@ -145,12 +141,12 @@ func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume stri
 	defer cancel()
 	for { // the leader has just placed the copy
 		if _, _, err := k.assignedHere(id); err == nil || !pause.For(arrival, 50*time.Millisecond) {
-			return k.write(ctx, id, volume, r, clearDir, true)
+			return k.write(ctx, id, volume, r, true)
 		}
 	}
 }
 
-func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, clearDir ClearFunc, first bool) error {
+func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, first bool) error {
 	a, moving, err := k.assignedHere(id)
 	if err != nil {
 		return err
@@ -167,9 +163,9 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: !first || a.Spec.Run.Image == "", Whole: first})
 	}
 	if b, ok := borrowedAt(a, dir); ok {
-		return k.withBorrowed(ctx, a, b, true, clearDir, unpack)
+		return k.withBorrowed(ctx, a, b, true, unpack)
 	}
-	if err := k.prepare(ctx, a, clearDir); err != nil {
+	if err := k.prepare(ctx, a); err != nil {
 		return err
 	}
 	volume, err := k.openVolume(id, dir)

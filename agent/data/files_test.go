@@ -5,7 +5,6 @@ package data
 import (
 	"archive/tar"
 	"bytes"
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -40,7 +39,8 @@ func writeRows(t *testing.T, k *Keeper, clearDir func() error) error {
 	if err := errors.Join(w.WriteHeader(&tar.Header{Name: "rows", Mode: 0o600}), w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return k.WriteFiles(t.Context(), workload.CopyID{App: "db"}, "state", &stream, func(context.Context, workload.CopyID, uint64) error { return clearDir() })
+	k.cfg.Earlier = func(workload.CopyID, uint64, func() error) error { return clearDir() }
+	return k.WriteFiles(t.Context(), workload.CopyID{App: "db"}, "state", &stream)
 }
 
 func TestWriteFilesOnlyWhereTheyStay(t *testing.T) {

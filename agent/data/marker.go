@@ -32,13 +32,15 @@ const (
 type marker struct {
 	ID         uint64              `json:"id"` // topology.Data.ID; 0: not known
 	Checkpoint topology.Checkpoint `json:"checkpoint"`
+	Lineage    topology.Lineage    `json:"lineage,omitempty"` // unknown while a volume is missing
 }
 
 // markers keeps the markers of a host's copies, and compares them with the directories and with
 // the mesh's checkpoints. Keeper.settling guards it.
 type markers struct {
-	cfg   *Config
-	sized map[workload.CopyID]time.Time // when a checkpoint last took the copy's usage
+	cfg    *Config
+	sized  map[workload.CopyID]time.Time        // when a checkpoint last took the copy's usage
+	issued map[workload.CopyID]topology.Lineage // the last result of advance in this process
 }
 
 // assignmentOf returns the assignment of a copy with the wanted data. If s has none, the result
@@ -52,6 +54,49 @@ func assignmentOf(s topology.HostAssignments, id workload.CopyID, want topology.
 }
 
 func copyOf(a topology.Assignment) workload.CopyID { return workload.CopyID(a.Placement.Key()) }
+
+// stored returns the marker of a copy as it is on disk, or the zero marker.
+func (ms *markers) stored(id workload.CopyID) (m marker) {
+	if durable.Read(ms.cfg.file(id, idSuffix), fileFormat, &m) != nil {
+		return marker{}
+	}
+	return m
+}
+
+// all returns the copies that have a marker.
+func (ms *markers) all() (ids []workload.CopyID) {
+	list, _ := os.ReadDir(ms.cfg.Dir) // there may be none
+	for _, e := range list {
+		name, ok := strings.CutSuffix(e.Name(), idSuffix)
+		if id, err := workload.ParseCopyID(strings.Replace(name, ".", "/", 1)); ok && err == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// newTimeline returns a random id that is above all indexes, which name the timelines of transfers.
+func newTimeline() uint64 { return rand.Uint64() | 1<<63 }
+
+// following returns a name for the present state of a copy's data. A marker that this process has not
+// written may come from an older disk, whose next positions were used already, so it gets a new timeline.
+func (ms *markers) following(id workload.CopyID, m marker) topology.Lineage {
+	if ms.issued[id] == m.Lineage {
+		return m.Lineage.Next()
+	}
+	return m.Lineage.Fork(newTimeline())
+}
+
+// advance saves the result of following. After an error it returns m.
+func (ms *markers) advance(id workload.CopyID, m marker) (marker, error) {
+	next := m
+	next.Lineage = ms.following(id, m)
+	if err := ms.cfg.save(ms.cfg.file(id, idSuffix), next); err != nil {
+		return m, err
+	}
+	ms.issued[id] = next.Lineage
+	return next, nil
+}
 
 // read returns the marker of a copy. The mesh's checkpoint replaces a lost one, because it proves
 // that this host has held the data.
@@ -67,7 +112,7 @@ func (ms *markers) read(a topology.Assignment) (m marker, err error) {
 	case !damaged: // the host's files may be from before the marker was written
 		return marker{ID: a.Data.ID}, nil
 	}
-	m = marker{a.Data.ID, a.Checkpoint}
+	m = marker{ID: a.Data.ID, Checkpoint: a.Checkpoint}
 	ms.cfg.Logger.Warn("replace a damaged file with the mesh's record", "error", errors.Join(err, ms.cfg.save(path, m)))
 	return m, nil
 }
@@ -75,18 +120,24 @@ func (ms *markers) read(a topology.Assignment) (m marker, err error) {
 // update inspects the volumes of a copy, and saves its marker if that has changed. A start
 // counts as a change. The returned marker is valid even if it could not be saved.
 func (ms *markers) update(a topology.Assignment, held marker, starts bool) (marker, error) {
-	id, mesh, c := copyOf(a), a.Checkpoint, held.Checkpoint
+	id, mesh, c, lineage := copyOf(a), a.Checkpoint, held.Checkpoint, held.Lineage
 	if held.ID != a.Data.ID {
-		c = topology.Checkpoint{}
+		c, lineage = topology.Checkpoint{}, ""
 	}
 	if c.Serial < mesh.Serial || c.Serial == mesh.Serial && c.Nonce != mesh.Nonce {
-		c = mesh
+		c, lineage = mesh, lineage.Fork(newTimeline())
 		c.Loss = newLoss("the files of " + ms.cfg.Host + " were older than the mesh's record, as after a restore from a backup")
 	} else if c.Serial == 0 {
 		c = mesh // a move carries the description along
 	}
+	loss := c.Loss
 	if len(a.Spec.Volumes) > 0 {
 		c = ms.inspect(id, a.Spec, c)
+	}
+	if c.Missing != "" {
+		lineage = ""
+	} else if lineage == "" || c.Loss != loss { // the files need not have come from any known state
+		lineage = a.Lineage.Anew(newTimeline())
 	}
 	if u := ms.cfg.Usage(id); !u.Written.IsZero() && time.Since(ms.sized[id]) >= checkpointEvery && (u.Bytes != c.Bytes || u.Written.UnixMilli() != c.Written) {
 		c.Bytes, c.Written, ms.sized[id] = u.Bytes, u.Written.UnixMilli(), time.Now()
@@ -94,7 +145,7 @@ func (ms *markers) update(a topology.Assignment, held marker, starts bool) (mark
 	if c.Serial == mesh.Serial && (starts || c != mesh || c.Serial == 0) {
 		c.Serial, c.Nonce = c.Serial+1, rand.Uint32()
 	}
-	m := marker{a.Data.ID, c}
+	m := marker{a.Data.ID, c, lineage}
 	if m == held {
 		return m, nil
 	}
@@ -144,26 +195,16 @@ func readEntry(dir string) error {
 	return err
 }
 
-// missing returns an error if a volume of the copy is gone.
-func (ms *markers) missing(id workload.CopyID, m marker) error {
-	dir, _, _ := strings.Cut(string(m.Checkpoint.Missing), " ")
-	if dir == "" {
-		return nil
-	}
-	return fmt.Errorf("its data is missing: put %s back (ganglion cp BACKUP/. %s:%s) and run ganglion restart %s, or begin without the data: ganglion move %s %s --empty",
-		filepath.Join(ms.cfg.Dirs.CopyDir(id), dir), id, filepath.Base(dir), id, id, ms.cfg.Host)
-}
-
 // updateAll updates the markers of all assigned copies, and returns the checkpoints that the mesh
 // lacks. It returns only saved ones, or the host would seem restored after a restart.
-func (ms *markers) updateAll(s topology.HostAssignments) (news []topology.CopyCheckpoint) {
+func (ms *markers) updateAll(s topology.HostAssignments, arrives func(workload.CopyID, topology.Data) bool) (news []topology.CopyCheckpoint) {
 	for id, at := range ms.sized {
 		if time.Since(at) >= checkpointEvery {
 			delete(ms.sized, id)
 		}
 	}
 	for _, a := range s.Assignments {
-		if a.Data.ID == 0 {
+		if a.Data.ID == 0 || arrives(copyOf(a), a.Data) {
 			continue
 		}
 		m, err := ms.read(a)

@@ -45,8 +45,8 @@ func TestCheckpointFindsLoss(t *testing.T) {
 		}
 		a := assignmentOf(topology.HostAssignments{}, db, topology.Data{ID: 7})
 		a.Spec.Volumes, a.Checkpoint = map[string]intent.Volume{"data": {OnLoss: c.onLoss}}, at(5, 1)
-		m, err := ms.update(a, marker{7, c.held}, false)
-		if got := m.Checkpoint; err != nil || got.Serial != c.serial || (got.Loss.Why != "") != c.loss || (ms.missing(db, m) != nil) != c.missing {
+		m, err := ms.update(a, marker{ID: 7, Checkpoint: c.held}, false)
+		if got := m.Checkpoint; err != nil || got.Serial != c.serial || (got.Loss.Why != "") != c.loss || (got.Missing != "") != c.missing || (m.Lineage == "") != c.missing {
 			t.Errorf("%s: %+v, %v", c.name, got, err)
 		}
 	}

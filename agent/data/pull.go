@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -39,11 +41,15 @@ const (
 type note struct {
 	App string `json:"app"`
 	N   int    `json:"n"`
-	Era uint64 `json:"era"` // in which ID counts
+	Era uint64 `json:"era"` // earlier releases compare it
 	ID  uint64 `json:"id"`
 	To  string `json:"to"`
 	// Mirror names the mirror on this host that has the data of a complete transfer.
 	Mirror uint64 `json:"mirror,omitempty"`
+	// Kept likewise names kept data.
+	Kept string `json:"kept,omitempty"`
+	// Lineage is that of the data at its source.
+	Lineage topology.Lineage `json:"lineage,omitempty"`
 }
 
 func noteOf(era uint64, o topology.TransferOrder) note {
@@ -148,7 +154,7 @@ func (p *pull) run(ctx context.Context) {
 
 // step runs one pass, if one is needed. It returns after how long the next one is due.
 func (p *pull) step(ctx context.Context, order topology.TransferOrder, news <-chan struct{}) (rest time.Duration) {
-	if p.k.brought(p.note) {
+	if _, ok := p.k.brought(p.id, p.note.ID); ok {
 		p.set(func(o *topology.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
 		return time.Hour
 	}
@@ -195,7 +201,8 @@ func (p *pull) failed(order topology.TransferOrder, err error) (rest time.Durati
 		p.trouble = time.Now()
 	}
 	if errors.As(err, new(*transfer.RoomError)) || order.Source.Snapshot != "" || time.Since(p.trouble) >= patience {
-		p.set(func(o *topology.TransferObs) { o.Why = whyNot(order, err) })
+		why := p.k.whyNot(order, err)
+		p.set(func(o *topology.TransferObs) { o.Why = why })
 	}
 	rest = p.retry
 	p.retry = min(2*p.retry, retryMost)
@@ -267,8 +274,9 @@ func (p *pull) receive(ctx context.Context, o topology.TransferOrder, from strin
 	if err != nil {
 		return transfer.Result{}, err
 	}
+	answers := &labelled{RoundTripper: client.Transport}
 	r, err := transfer.Open(transfer.Config{
-		Dir: p.k.incoming(o.ID), Client: client, URL: url, Owner: &transfer.Owner{UID: uid, GID: gid},
+		Dir: p.k.incoming(o.ID), Client: &http.Client{Transport: answers}, URL: url, Owner: &transfer.Owner{UID: uid, GID: gid},
 	})
 	if err != nil {
 		return transfer.Result{}, err
@@ -278,7 +286,25 @@ func (p *pull) receive(ctx context.Context, o topology.TransferOrder, from strin
 		p.track(nil)
 		r.Close()
 	}()
-	return r.Pass(ctx)
+	res, err := r.Pass(ctx)
+	if label := answers.last.Load(); label != nil {
+		p.note.Lineage = topology.ParseLineage(*label)
+	}
+	return res, err
+}
+
+// labelled remembers the label of the last answer.
+type labelled struct {
+	http.RoundTripper
+	last atomic.Pointer[string]
+}
+
+func (l *labelled) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := l.RoundTripper.RoundTrip(req)
+	if err == nil {
+		l.last.Store(new(resp.Header.Get(transfer.HeaderLabel)))
+	}
+	return resp, err
 }
 
 // track sets the receiver whose progress is reported, and keeps the last figures of the previous one.
@@ -292,11 +318,11 @@ func (p *pull) track(r *transfer.Receiver) {
 }
 
 // whyNot formats an error for the user who waits for the copy.
-func whyNot(o topology.TransferOrder, err error) string {
+func (k *Keeper) whyNot(o topology.TransferOrder, err error) string {
 	var room *transfer.RoomError
 	switch {
 	case errors.As(err, &room):
-		return fmt.Sprintf("no room on the disk of host %s: %d MB are needed and %d MB are free", o.To, room.Need>>20+1, room.Free>>20)
+		return k.NoRoom(room)
 	case errors.Is(err, os.ErrPermission), o.Source.Snapshot != "":
 		return err.Error()
 	}

@@ -3,10 +3,14 @@
 package data
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
@@ -23,25 +27,26 @@ const (
 	stepAdopt             // the content of its directory becomes that data
 	stepPlace             // the transferred data replaces its directory
 	stepClear             // it begins with an empty directory
-	stepFail              // its data is not here
+	stepLose              // its data is not here
 )
 
 // next decides on the step. Held is the number of the data that the directory holds, 0 if
-// that is not known; brought says that the transfer of that number is complete here.
-func next(want topology.Data, held uint64, brought bool) step {
-	switch {
+// that is not known; brought says that the transfer of the wanted number is complete here.
+func next(a topology.Assignment, held uint64, brought bool) step {
+	switch want := a.Data; {
 	case want.ID == 0: // an app without volumes
 		return stepNone
 	case brought:
 		return stepPlace
 	case held == want.ID:
 		return stepNone
+	case a.Checkpoint.Serial > 0: // this host has had the data
 	case want.Origin == topology.DataFound:
 		return stepAdopt
 	case want.Origin == topology.DataEmpty:
 		return stepClear
 	}
-	return stepFail
+	return stepLose
 }
 
 // Settle puts the wanted data into the directory of a stopped copy. If the data is not here, it
@@ -58,57 +63,78 @@ func (k *Keeper) settle(ctx context.Context, id workload.CopyID, want topology.D
 	}
 	s, _ := k.current()
 	a := assignmentOf(s, id, want)
+	if err := k.claim(ctx, id, a.Created); err != nil {
+		return err
+	}
 	held, err := k.markers.read(a)
 	if err != nil {
 		return err
 	}
-	in := k.incoming(want.ID)
-	todo := next(want, held.ID, k.has(id, want))
-	switch todo {
-	case stepFail:
-		return &workload.StartError{ID: id, Err: fmt.Errorf(
-			"its data, which was moved to this host, is not here (number %d in %s); if it is lost, have the copy begin without it: ganglion move %s OTHER_HOST --empty", want.ID, k.cfg.Dir, id)}
-	case stepClear:
-		if err := k.cfg.Dirs.ReplaceDir(ctx, id, ""); err != nil {
+	todo := next(a, held.ID, k.has(id, want))
+	if todo != stepNone && slices.ContainsFunc(s.Assignments, func(b topology.Assignment) bool { return copyOf(b) == id && b.Data != want }) {
+		return errors.New("its data is being replaced")
+	}
+	if todo == stepPlace {
+		if held, err = k.place(ctx, id, want); errors.Is(err, errNotBrought) {
+			todo = stepLose
+		} else if err != nil {
 			return err
 		}
-	case stepPlace:
-		tree := filepath.Join(in, transfer.Data)
-		if err := k.takeMirror(ctx, want.ID, tree); err != nil {
+	}
+	if todo == stepLose && len(a.Spec.Volumes) == 0 { // no marker could say what is missing
+		return &workload.StartError{ID: id, Err: fmt.Errorf("its data is not on this host%s", k.remedies(id))}
+	}
+	if todo == stepLose && a.Checkpoint.Serial == 0 {
+		a.Checkpoint.Filled = cmp.Or(a.Checkpoint.Filled, topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " ")))
+	}
+	if todo == stepClear || todo == stepLose {
+		if err := k.setAside(ctx, id); err != nil {
 			return err
 		}
-		if exists(tree) { // else it took its place before a crash
-			if err := k.cfg.Dirs.ReplaceDir(ctx, id, tree); err != nil {
-				return err
-			}
-			k.log.Info("data of a copy has taken its place", "copy", id.String(), "transfer", want.ID)
-		}
-	case stepNone, stepAdopt:
 	}
 	held, err = k.markers.update(a, held, true)
 	if todo != stepNone { // otherwise the old marker is enough: a full disk must not prevent a restart
 		if err != nil {
 			return err
 		}
-		if err := removeIncoming(in); err != nil {
+		if err := removeIncoming(k.incoming(want.ID)); err != nil {
 			return err
 		}
 	}
 	notify.Send(k.wake)
-	if err := k.markers.missing(id, held); err != nil {
+	if err := k.missing(id, held); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
 	return nil
 }
 
+// missing returns an error if a volume of the copy is gone.
+func (k *Keeper) missing(id workload.CopyID, m marker) error {
+	dir := m.Checkpoint.Missing.First()
+	if dir == "" {
+		return nil
+	}
+	r := k.remedies(id)
+	r.Volume = filepath.Base(dir)
+	return fmt.Errorf("its data is missing: %s is gone%s", filepath.Join(k.cfg.Dirs.CopyDir(id), dir), r)
+}
+
+// remedies returns those that this host knows of. The leader's status has all.
+func (k *Keeper) remedies(id workload.CopyID) topology.Remedies {
+	r := topology.Remedies{Copy: topology.CopyKey(id), Host: k.cfg.Host, Empty: true}
+	s, _ := k.current()
+	for _, o := range s.Mirrors {
+		if o.Copy == r.Copy {
+			r.Mirror, r.Backup = true, r.Backup || o.Backup.To != ""
+		}
+	}
+	return r
+}
+
 // has reports whether a transfer has brought the data for a copy.
 func (k *Keeper) has(id workload.CopyID, want topology.Data) bool {
-	s, _ := k.current()
-	n := note{App: id.App, N: id.N, Era: s.Era, ID: want.ID}
-	if topology.Recoveries(want.ID) < topology.Recoveries(s.Index) { // a recovery changes the era, and uses no number again
-		n.Era = 0
-	}
-	return want.ID != 0 && k.brought(n)
+	_, ok := k.brought(id, want.ID)
+	return ok
 }
 
 func exists(path string) bool {

@@ -49,12 +49,12 @@ func WithLenders(placed []topology.Assignment) []topology.Assignment {
 // Share makes a directory in a volume of the copy id ready to be mounted by other copies, or by that
 // copy itself. dir is the volume in the copy's directory, and subdir may be empty. It fails while the
 // data that the latest assignments name is not here. With starts, the use counts as a change of the data.
-func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool, clearDir ClearFunc) error {
+func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
 	a, _, err := k.assignedHere(id)
 	if err != nil || a.Data.ID == 0 {
 		return fmt.Errorf("host %s does not have it", k.cfg.Host)
 	}
-	if err := k.prepare(ctx, a, clearDir); err != nil {
+	if err := k.prepare(ctx, a); err != nil {
 		return err
 	}
 	k.settling.Lock()
@@ -67,7 +67,7 @@ func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir stri
 		return errors.New("it is being replaced")
 	}
 	held, _ = k.markers.update(a, held, false) // a full disk must not prevent a start
-	if err := k.markers.missing(id, held); err != nil {
+	if err := k.missing(id, held); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
 	if err := makeShared(k.cfg.Dirs.CopyDir(id), path.Join(dir, subdir)); err != nil {
@@ -134,7 +134,7 @@ func borrowedAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
 }
 
 // withBorrowed calls use with the directory that a copy sees in a borrowed volume.
-func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, clearDir ClearFunc, use func(*os.Root) error) error {
+func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
 	before, moving, _ := k.assignedHere(id) // Share reports a lender that is not here
 	switch {
@@ -143,7 +143,7 @@ func (k *Keeper) withBorrowed(ctx context.Context, a topology.Assignment, b topo
 	case writes && moving:
 		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
 	}
-	if err := k.Share(ctx, id, b.Dir, v.Subdir, false, clearDir); err != nil {
+	if err := k.Share(ctx, id, b.Dir, v.Subdir, false); err != nil {
 		if lasting, ok := errors.AsType[*workload.StartError](err); ok {
 			err = lasting.Err
 		}

@@ -60,13 +60,12 @@ func (k *Keeper) tidy(ctx context.Context) {
 			k.log.Warn("read a note of data of a copy", "error", err)
 			continue
 		}
-		if moves(s, n.copy()) || strings.HasSuffix(path, sentSuffix) && k.mirrored(s, n.copy()) {
+		sent := strings.HasSuffix(path, sentSuffix)
+		if moves(s, n.copy()) || sent && k.mirrored(s, n.copy()) {
 			continue
 		}
-		if placed(s, n.copy()) { // it has stayed, or come back
-			if strings.HasSuffix(path, sentSuffix) {
-				_ = os.Remove(path) // retried next time
-			}
+		if sent && placed(s, n.copy()) { // it has stayed, or come back
+			_ = os.Remove(path) // retried next time
 			continue
 		}
 		if asked[n.App] == nil {
@@ -123,30 +122,33 @@ func (p *place) of(id workload.CopyID) topology.CopyData {
 	return topology.CopyData{}
 }
 
-// tidyOne resolves the note of a copy that the assignments do not name.
+// tidyOne resolves the note of a transfer that has ended. A leader of an earlier release may leave
+// at.Number out.
 func (k *Keeper) tidyOne(ctx context.Context, path string, n note, at topology.CopyData) error {
 	k.settling.Lock()
 	defer k.settling.Unlock()
 	id := n.copy()
-	here := at.Host == k.cfg.Host
-	if strings.HasSuffix(path, sentSuffix) {
-		if at.Host != "" && !here && at.OlderHost != k.cfg.Host {
+	s, _ := k.current() // the leader's answer took time
+	here, held := at.Host == k.cfg.Host, k.markers.stored(id)
+	switch {
+	case moves(s, id) || !exists(path):
+		return nil
+	case strings.HasSuffix(path, sentSuffix):
+		if at.Host != "" && !here && at.OlderHost != k.cfg.Host && !placed(s, id) && (at.Number == 0 || held.ID < at.Number) {
 			k.log.Info("a copy has gone with its data: removing its old directory", "copy", id.String(), "to", at.Host)
-			if err := k.cfg.Dirs.ReplaceDir(ctx, id, ""); err != nil {
-				return err
-			}
-			if err := os.Remove(k.cfg.file(id, idSuffix)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			if err := k.setAside(ctx, id); err != nil {
 				return err
 			}
 		}
 		return os.Remove(path)
-	}
-	if held, err := k.markers.read(topology.Assignment{Placement: topology.Placement{App: id.App, N: id.N}}); err != nil {
-		return err
-	} else if here && held.ID < n.ID { // the data arrived, but the copy is not to run now
+	case here && (at.Number == n.ID || at.Number == 0 && held.ID <= n.ID && !placed(s, id)): // the copy is not to run now
 		return k.settle(ctx, id, topology.Data{ID: n.ID, Origin: topology.DataMoved})
+	case at.Number != 0 && at.Number < n.ID: // the copy has kept its data
+		return removeIncoming(filepath.Dir(path))
+	case slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return copyOf(a) == id && a.Data.ID == n.ID }):
+		return nil
 	}
-	return removeIncoming(filepath.Dir(path))
+	return k.setTransferAside(n)
 }
 
 // notes lists the files of all notes.

@@ -18,7 +18,7 @@ var admitted = map[string]string{
 	"intent.Check":        "Type Port Scheme",
 	"intent.Disconnect":   "Policy",
 	"intent.Notify":       "Name Format",
-	"intent.Place":        "Spread Host Hosts Avoid",
+	"intent.Place":        "Spread Host Hosts Holders Avoid",
 	"intent.Port":         "Protocol Publish",
 	"intent.Reflex":       "Name Limit Scope Mode",
 	"intent.Restart":      "On",

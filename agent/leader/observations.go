@@ -118,6 +118,9 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()
 		ack.Paths = l.paths.of(node.State(), rep, now)
 	}
+	if d := l.Decision(); d != nil {
+		ack.Rounds = d.Rounds[rep.Host]
+	}
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()
 	}

@@ -192,7 +192,7 @@ func sameReport(a, b api.Report) bool {
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
-		slices.Equal(a.Paths, b.Paths) &&
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
@@ -217,7 +217,7 @@ func sameTransfer(a, b api.TransferReport) bool {
 func sameMirror(a, b topology.MirrorObs) bool {
 	lasting := func(o topology.MirrorObs) topology.MirrorObs {
 		o.Backup.Done, o.Backup.Total = 0, 0
-		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Backup: o.Backup}
+		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Served: o.Served, Backup: o.Backup}
 	}
 	return lasting(a) == lasting(b)
 }
@@ -397,6 +397,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths = r.Data, r.paths
+	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
 	if m.Name == "" && !r.Volumes { // gossip has not given its level yet, and only level 0 lacks volumes
 		ho.LevelsBehind = topology.Level
 	}
@@ -421,6 +422,7 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 			ho.Mirrors = make(map[topology.CopyKey]topology.MirrorObs)
 		}
 		m.Why, m.Backup.Why, m.Backup.Snapshot = topology.Clip(m.Why), topology.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
+		m.Emptied = topology.DirSet(topology.Clip(string(m.Emptied)))
 		ho.Mirrors[m.Copy] = m
 	}
 	ho.Ingress = r.Ingress != nil && r.Ingress.Ready

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
@@ -146,7 +147,7 @@ func (h *holder) backUpOnce(ctx context.Context, o topology.MirrorOrder, target 
 	began := time.Now()
 	var old error
 	if err := h.round(ctx); err != nil {
-		old = fmt.Errorf("its mirror is old: %s", whyNot(o, err))
+		old = fmt.Errorf("its mirror is old: %s", h.k.whyNot(o, err))
 		if taken := h.report().Taken; taken == 0 || taken == last.Taken && last.Repository == target.Spec.Repository {
 			return old
 		}
@@ -189,7 +190,7 @@ func (h *holder) snapshot(ctx context.Context, o topology.MirrorOrder, repo rest
 	}
 	return repo.Backup(ctx, restic.Backup{
 		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy),
-		Dir:     tree, Paths: volumes, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(),
+		Dir:     tree, Paths: volumes, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
 		Progress: func(done, total int64) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
@@ -224,7 +225,7 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	if err := repo.Restore(ctx, o.Source.Snapshot, dir, progress); err != nil {
 		return err
 	}
-	if err := matchVolumes(dir, o.Spec.VolumeDirs()); err != nil {
+	if err := MatchVolumes(dir, o.Spec.VolumeDirs()); err != nil {
 		return err
 	}
 	if os.Geteuid() != 0 {
@@ -233,20 +234,26 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	return os.Chown(dir, o.Source.UID, o.Source.GID) // a driver hands this owner's files over
 }
 
-// matchVolumes checks that a copy with the wanted directories would see restored data. If both the
+// MatchVolumes checks that a copy with the wanted directories would see restored data. If both the
 // backup and the copy have one volume, their names may differ.
-func matchVolumes(tree string, wanted []string) error {
+func MatchVolumes(tree string, wanted []string) error {
 	have := []string{"state"}
 	entries, _ := os.ReadDir(filepath.Join(tree, "volumes")) // there may be none
 	for _, e := range entries {
 		have = append(have, filepath.Join("volumes", e.Name()))
 	}
 	have = slices.DeleteFunc(have, func(dir string) bool { return !isOwnDir(tree, dir) })
+	if slices.ContainsFunc(have, func(dir string) bool { return dir != "state" && slices.Contains(wanted, dir) }) {
+		return nil
+	}
+	if len(have) > 1 && have[0] == "state" && syscall.Rmdir(filepath.Join(tree, "state")) == nil { // each copy has one, mostly empty
+		have = have[1:]
+	}
 	switch {
 	case slices.ContainsFunc(have, func(dir string) bool { return slices.Contains(wanted, dir) }):
 		return nil
 	case len(have) != 1 || len(wanted) != 1:
-		return fmt.Errorf("the backup has the directories %q, and the app's volumes are %q; give the volumes the names that they had", have, wanted)
+		return fmt.Errorf("the data has the directories %q, and the app's volumes are %q; give the volumes the names that they had", have, wanted)
 	}
 	root, err := os.OpenRoot(tree)
 	if err != nil {

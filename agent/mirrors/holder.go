@@ -41,6 +41,7 @@ type holder struct {
 	mirror  *transfer.Mirror // nil until it is open
 	order   topology.MirrorOrder
 	obs     topology.MirrorObs
+	asked   int64     // topology.CopyRest.Since of the last round that the leader has asked for
 	failing time.Time // since when rounds fail; zero: the last one did not
 
 	endBackup context.CancelCauseFunc // of the last run of restic
@@ -133,6 +134,16 @@ func (h *holder) set(change func(*topology.MirrorObs)) {
 	h.k.cfg.Changed()
 }
 
+// state returns the last whole state of the mirror, and reports whether there is one.
+func (h *holder) state() (transfer.MirrorState, bool) {
+	m, done, err := h.use()
+	if err != nil {
+		return transfer.MirrorState{}, false
+	}
+	defer done()
+	return m.State()
+}
+
 func (h *holder) report() topology.MirrorObs {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -142,6 +153,7 @@ func (h *holder) report() topology.MirrorObs {
 	}
 	if st, whole := h.mirror.State(); whole {
 		obs.Taken, obs.Serial, obs.Bytes, obs.PauseMS = st.Taken.UnixMilli(), st.Serial, st.Bytes, st.Pause.Milliseconds()
+		obs.Lineage, obs.Emptied = topology.ParseLineage(st.Label), topology.DirSet(st.Emptied)
 	} else {
 		obs.Done, obs.Total = h.mirror.Progress()
 	}
@@ -169,7 +181,8 @@ func (h *holder) keep(ctx context.Context) {
 
 // lasting reports whether a round has failed for a reason that a quick retry does not change.
 func lasting(err error) bool {
-	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.RoomError)) || errors.As(err, new(*transfer.EmptiedError))
+	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.RoomError)) || errors.As(err, new(*transfer.EmptiedError)) ||
+		errors.Is(err, transfer.ErrHomeFull)
 }
 
 var errRecovering = errors.New("a copy starts from it")
@@ -185,6 +198,9 @@ func (h *holder) round(ctx context.Context) error {
 		return ctx.Err()
 	}
 	begun, before := time.Now(), h.report()
+	h.mu.Lock()
+	asked := h.asked
+	h.mu.Unlock()
 	err := h.fetch(ctx, h.current())
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -192,10 +208,11 @@ func (h *holder) round(ctx context.Context) error {
 	if err != nil {
 		h.k.cfg.Logger.Debug("mirror a copy", "copy", h.name.copy.String(), "error", err)
 	}
+	why := h.k.whyNot(h.current(), err)
 	h.set(func(o *topology.MirrorObs) {
 		switch {
 		case err == nil:
-			h.failing, o.Why = time.Time{}, ""
+			h.failing, o.Why, o.Full, o.Served = time.Time{}, "", false, asked
 			if before.Taken != 0 { // the first round says nothing about the next
 				o.TookMS = time.Since(begun).Milliseconds()
 			}
@@ -203,7 +220,7 @@ func (h *holder) round(ctx context.Context) error {
 		case h.failing.IsZero() && !lasting(err):
 			h.failing = begun
 		case lasting(err) || time.Since(h.failing) >= patience:
-			o.Why = whyNot(h.order, err)
+			o.Why, o.Full, o.Served = why, errors.As(err, new(*transfer.RoomError)), asked
 		}
 	})
 	if after := h.report(); after.Why != before.Why && after.Why != "" {
@@ -215,11 +232,19 @@ func (h *holder) round(ctx context.Context) error {
 	return err
 }
 
-func (h *holder) fetch(ctx context.Context, o topology.MirrorOrder) error {
-	s, _ := h.k.current()
-	if slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool {
+// recoversFrom reports whether a copy is to start from a mirror.
+func (k *Keeper) recoversFrom(o topology.MirrorOrder) bool {
+	s, _ := k.current()
+	return slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool {
 		return x.App == o.Copy.App && x.N == o.Copy.N && x.Source.Holder == o.Holder
-	}) {
+	})
+}
+
+var errNoAncestor = errors.New("the mirror has writes that the home lacks")
+
+// fetch runs one round. A mirror that the owner does not let it overwrite is set aside first.
+func (h *holder) fetch(ctx context.Context, o topology.MirrorOrder) error {
+	if h.k.recoversFrom(o) {
 		return errRecovering
 	}
 	m, done, err := h.use()
@@ -232,17 +257,31 @@ func (h *holder) fetch(ctx context.Context, o topology.MirrorOrder) error {
 		return err
 	}
 	// The files belong to the agent's user. A driver hands them over at the copy's start.
-	_, err = m.Round(ctx, transfer.RoundConfig{Client: client, URL: url, Volumes: o.Volumes})
+	owner, round := h.k.cfg.Owner, transfer.RoundConfig{Client: client, URL: url, Volumes: o.Volumes}
+	round.Accept = func(held transfer.MirrorState, label string) error {
+		if !owner.Overwrites(h.current(), held, topology.ParseLineage(label)) {
+			return errNoAncestor
+		}
+		return nil
+	}
+	if _, err = m.Round(ctx, round); !errors.Is(err, errNoAncestor) || owner.Promised(h.name.copy, h.name.id) || h.k.recoversFrom(o) {
+		return err
+	}
+	if err := m.Surrender(ctx, func(tree string, st transfer.MirrorState) error { return owner.SetMirrorAside(h.name.copy, tree, st) }); err != nil {
+		return fmt.Errorf("%w; set it aside: %w", errNoAncestor, err)
+	}
+	h.k.cfg.Changed()
+	_, err = m.Round(ctx, round)
 	return err
 }
 
 // whyNot formats the error of a round for users.
-func whyNot(o topology.MirrorOrder, err error) string {
+func (k *Keeper) whyNot(o topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; raise that, or back up a dump that a job writes to a volume of its own", e.Limit)
 	}
 	if e, ok := errors.AsType[*transfer.RoomError](err); ok {
-		return fmt.Sprintf("no room on the disk of host %s: %d MB are needed and %d MB are free", o.Holder.Host, e.Need>>20+1, e.Free>>20)
+		return k.cfg.Owner.NoRoom(e)
 	}
 	if e, ok := errors.AsType[*transfer.EmptiedError](err); ok {
 		return fmt.Sprintf("its directory %s is empty or missing on %s, so the mirror keeps its files; if that is intended, put a file there", e.Volume, o.Home)

@@ -21,26 +21,44 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
-	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
+
+// Owner decides what becomes of the data on this host. Package agent/data implements it.
+type Owner interface {
+	// Source returns the directory of a local copy, if that holds the wanted data. mirror is the
+	// state that the holder has.
+	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
+	// Advance returns a new name for the present state of that data.
+	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
+	// Overwrites reports whether the arriving data may replace a mirror.
+	Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool
+	// SetMirrorAside moves the tree of a mirror to removed/.
+	SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error
+	// Promised reports whether a copy is to start on the files of a mirror.
+	Promised(id workload.CopyID, mirror uint64) bool
+	// NoRoom explains a lack of room on this host.
+	NoRoom(*transfer.RoomError) string
+}
+
+// Source is the data of a local copy.
+type Source struct {
+	Dir     string
+	Lineage topology.Lineage
+	Serial  uint64 // of its checkpoint, for leaders of earlier releases
+}
 
 // Config of a Keeper.
 type Config struct {
 	Host, Mesh string
 	// Dir is a directory on the file system of the copies' directories. It is made when it is needed.
-	Dir     string
-	Removed *removed.Store
+	Dir   string
+	Owner Owner
 	// Home returns the client and URL that fetch a round from the home of a mirror.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
-	// Source returns the directory of a local copy, if that holds the wanted data, and the serial of
-	// its checkpoint.
-	Source func(workload.CopyID, topology.Data) (dir string, serial uint64, err error)
 	// Pause is transfer.Capture.Pause for a local copy.
 	Pause func(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error)
-	// Promised reports whether a copy is to start on the files of a mirror.
-	Promised func(id workload.CopyID, mirror uint64) bool
 	// Repository returns the repository of a target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.
@@ -61,6 +79,7 @@ type Keeper struct {
 	heard    bool // Set was called
 	holders  map[name]*holder
 	senders  map[string]sender // by senderName
+	rests    map[topology.CopyKey]rest
 }
 
 // name identifies a mirror on its holder.
@@ -185,7 +204,7 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 		n, ok := parseName(e.Name())
 		switch {
 		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == k.cfg.Host && nameOf(o) == n }):
-		case k.cfg.Promised(n.copy, n.id):
+		case k.cfg.Owner.Promised(n.copy, n.id):
 			err = errors.Join(err, errPromised)
 		default:
 			err = errors.Join(err, k.setAside(n))
@@ -194,41 +213,21 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 	return err
 }
 
-// setAside moves a whole mirror to removed/, and deletes the rest.
+// setAside gives a whole mirror to the owner, and deletes the rest.
 func (k *Keeper) setAside(n name) error {
-	whole, err := finish(context.Background(), k.dir(n))
+	return k.surrender(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
+}
+
+// surrender calls take if a mirror that no holder uses is whole, and then deletes its directory.
+func (k *Keeper) surrender(ctx context.Context, n name, take func(tree string, st transfer.MirrorState) error) error {
+	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.dir(n)})
 	if err != nil {
 		return err
 	}
-	if whole {
-		root, err := os.OpenRoot(k.dir(n))
-		if err != nil {
-			return err
-		}
-		defer root.Close()
-		if err := k.cfg.Removed.Remove(root, transfer.Data, n.copy.App, fmt.Sprintf("%d-mirror", n.copy.N)); err != nil {
-			return err
-		}
+	if err := errors.Join(m.Surrender(ctx, take), m.Close()); err != nil {
+		return err
 	}
 	return transfer.Remove(k.dir(n))
-}
-
-// finish brings the tree of a mirror that no holder uses to its last whole state, if it has one.
-func finish(ctx context.Context, dir string) (whole bool, err error) {
-	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: dir})
-	if err != nil {
-		return false, err
-	}
-	defer m.Close()
-	if _, whole = m.State(); !whole {
-		return false, nil
-	}
-	_, _, release, err := m.Rest(ctx)
-	if err != nil {
-		return true, err
-	}
-	release()
-	return true, nil
 }
 
 // Clear gives up all mirrors, for a host that is being removed.

@@ -6,10 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
@@ -40,30 +38,34 @@ func (k *Keeper) Refresh(ctx context.Context, id workload.CopyID, mirror uint64)
 		return transfer.MirrorState{}, err
 	}
 	_, st, release, err := h.rest(ctx)
-	if err == nil {
-		release()
+	if err != nil {
+		return st, err
 	}
-	return st, err
+	release()
+	if st, _ = h.state(); st.Emptied != "" { // a backup may hold the tree at an older state
+		return st, ErrUnfit
+	}
+	return st, nil
 }
 
 var errYielded = errors.New("it has given way to the start of the copy from its mirror")
 
 // Rest returns the tree of a mirror in its newest state, which stays unchanged until release is
 // called. A backup that holds the tree at an older state is ended, and the call has to be repeated.
-func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, release func(), err error) {
+func (k *Keeper) Rest(ctx context.Context, id workload.CopyID, mirror uint64) (tree string, _ topology.Lineage, release func(), err error) {
 	h := k.all()[name{id, mirror}]
 	if h == nil {
-		return "", nil, errEnded
+		return "", "", nil, errEnded
 	}
 	tree, st, release, err := h.rest(ctx)
 	if err != nil || st.Taken.UnixMilli() == h.report().Taken {
-		return tree, release, err
+		return tree, topology.ParseLineage(st.Label), release, err
 	}
 	release()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.endBackup(errYielded)
-	return "", nil, errors.New("a backup still reads the mirror")
+	return "", "", nil, errors.New("a backup still reads the mirror")
 }
 
 func (h *holder) rest(ctx context.Context) (tree string, st transfer.MirrorState, release func(), err error) {
@@ -82,7 +84,7 @@ func (h *holder) rest(ctx context.Context) (tree string, st transfer.MirrorState
 }
 
 // Take ends a mirror, and renames its tree to the unused path to. After a crash it can be called
-// again: it does nothing if the tree has gone.
+// again: it does nothing if the tree has gone, or is not whole.
 func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to string) error {
 	n := name{id, mirror}
 	if h := k.all()[n]; h != nil {
@@ -90,19 +92,8 @@ func (k *Keeper) Take(ctx context.Context, id workload.CopyID, mirror uint64, to
 	}
 	k.moving.Lock()
 	defer k.moving.Unlock()
-	tree := filepath.Join(k.dir(n), transfer.Data)
-	if _, err := os.Lstat(tree); errors.Is(err, fs.ErrNotExist) {
-		return transfer.Remove(k.dir(n))
-	}
-	whole, err := finish(ctx, k.dir(n))
-	if err == nil && !whole {
-		err = errors.New("it is not whole")
-	}
-	if err == nil {
-		err = program.MoveDir(tree, to)
-	}
-	if err != nil {
+	if err := k.surrender(ctx, n, func(tree string, _ transfer.MirrorState) error { return program.MoveDir(tree, to) }); err != nil {
 		return fmt.Errorf("start %s from its mirror in %s: %w", id, k.dir(n), err)
 	}
-	return transfer.Remove(k.dir(n))
+	return nil
 }

@@ -18,7 +18,7 @@ import (
 // ErrNotOrdered means that this host's assignments have no such mirror on the caller.
 var ErrNotOrdered = errors.New("that host holds no such mirror of a copy here")
 
-// stoppedPause replaces max_pause for a copy that has stopped for a move: nothing waits for it.
+// stoppedPause replaces max_pause for a copy that has stopped: nothing waits for it.
 const stoppedPause = 10 * time.Minute
 
 func senderName(o topology.MirrorOrder) string { return nameOf(o).String() + "." + o.Holder.Host }
@@ -35,17 +35,19 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 	}
 	o := s.Mirrors[i]
 	capture := transfer.Capture{
-		MaxPause: o.Mirror.MaxPause.Std(),
+		MaxPause: o.Mirror.MaxPause.Std(), MayBeEmpty: o.Borrows,
 		Pause: func(ctx context.Context, limit time.Duration) (func() error, error) {
 			return k.cfg.Pause(ctx, id, limit)
 		},
 	}
-	if slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
+	if k.resting(o.Copy) || slices.ContainsFunc(s.Transfers, func(x topology.TransferOrder) bool { return x.App == id.App && x.N == id.N && x.Final }) {
 		capture.MaxPause = stoppedPause
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := k.send(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
 			http.Error(w, err.Error(), http.StatusGone)
+		} else if transfer.NoRoom(err) {
+			http.Error(w, err.Error(), http.StatusInsufficientStorage)
 		} else if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 		}
@@ -54,16 +56,22 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 
 // send answers with one round. It returns an error only if it has written nothing.
 func (k *Keeper) send(w http.ResponseWriter, r *http.Request, o topology.MirrorOrder, c transfer.Capture) error {
-	dir, serial, err := k.cfg.Source(workload.CopyID(o.Copy), o.Data)
+	id, begun := workload.CopyID(o.Copy), time.Now()
+	from, err := k.cfg.Owner.Source(id, o.Data, topology.ParseLineage(r.Header.Get(transfer.HeaderLabel)))
 	if err != nil {
 		return err
 	}
-	sender, err := k.senderFor(senderName(o), dir)
+	sender, err := k.senderFor(senderName(o), from.Dir)
 	if err != nil {
 		return err
 	}
-	c.Serial = serial
+	c.Serial, c.Label = from.Serial, string(from.Lineage)
+	c.Relabel = func() (string, error) {
+		next, err := k.cfg.Owner.Advance(id, o.Data)
+		return string(next), err
+	}
 	sender.Serve(w, r, c)
+	k.noteRound(o.Copy, begun)
 	return nil
 }
 

@@ -99,6 +99,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
 	obs := s.view.leader.Observations(state)
 	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
+	resp.EarlierData = planner.EarlierData(state, obs, in)
 	resp.LinkWarnings = api.LinkWarnings(in, state)
 	if obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)
@@ -258,7 +259,7 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = slices.Concat(preview.Warnings, uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
+	preview.Warnings = slices.Concat(preview.Warnings, planner.EarlierData(state, obs, in), uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")

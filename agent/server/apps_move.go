@@ -47,12 +47,11 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		}
 	}
 	if hasData && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
-		way := "begin without the data: ganglion move " + key.String() + " " + req.Host + " --empty"
-		mirrored := mirroredMember(state, key)
-		if _, err := planner.Recovery(state, obs, topology.MoveCopy{App: mirrored.App, N: mirrored.N, Host: req.Host}); err == nil {
-			way = "start from the mirror: ganglion move " + key.String() + " " + req.Host + " --from-mirror"
-		}
-		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host, or %s", key, from.Host, way)
+		remedies := planner.RemediesFor(state, obs, mirroredMember(state, key), req.Host)
+		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host%s", key, from.Host, remedies)
+	}
+	if h, ok := a.Home(key.N); ok && state.Stranded(h) && !req.Empty && !req.Restore {
+		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s", key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
 	left := slices.DeleteFunc(s.view.undeclared(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})

@@ -25,7 +25,7 @@ func (s *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
 	return api.BackupResponse{Revision: res.Revision}, err
 }
 
-// postRecover starts a copy from a mirror or a backup.
+// postRecover starts a copy from a mirror, a backup or kept data.
 func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := checkGroupCovered(r, state, "recover", name); err != nil {
 		return nil, err
 	}
-	if state.Group(name) != nil && req.Backup == nil { // any member stands for the group
+	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" { // any member stands for the group
 		mirrored := mirroredMember(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
 	}
@@ -55,15 +55,10 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeNotFound, "recover %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
 	}
 	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
-	if req.Backup != nil {
-		b, err := s.findBackup(r, state, key, *req.Backup)
-		if err != nil {
-			return nil, err
-		}
-		resp.Backup, move.Source = &b, topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli()}
-	} else {
-		s.awaitNewsOfHome(r.Context(), state, key)
+	if move.Source, err = s.findSource(r, state, key, req, &resp); err != nil {
+		return nil, err
 	}
+	s.awaitNewsOfHome(r.Context(), state, key)
 	state, obs, err := s.view.instant(r.Context()) // seconds may have passed
 	if err != nil {
 		return nil, err
@@ -74,16 +69,40 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := checkRestoreHost(r, state, move, req.Host); err != nil {
 		return nil, err
 	}
+	if req.Kept != "" && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
+		return nil, api.Errorf(api.CodeRejected, "recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
+	}
 	app, _ := state.App(key.App)
 	home, _ := app.Home(key.N)
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
 	resp.Group, resp.Waits = membersOf(state, key.App), planner.RecoveryWaits(state, obs, move)
+	resp.Warnings = planner.RecoveryWarnings(state, obs, move)
 	if req.DryRun {
 		return resp, nil
 	}
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// findSource returns the backup or the kept data that a request names, and adds it to resp. It returns
+// no source for a mirror.
+func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
+	switch {
+	case req.Backup != nil && req.Kept != "":
+		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
+	case req.Backup != nil:
+		b, err := s.findBackup(r, state, key, *req.Backup)
+		resp.Backup = &b
+		return topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}, err
+	case req.Kept == "":
+		return topology.Source{}, nil
+	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an app of that name may have been somebody else's
+		return topology.Source{}, outOfScope(r, "restore kept data")
+	}
+	k, err := s.view.findKept(r.Context(), "restore", req.Kept)
+	resp.Kept = &k
+	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
 }
 
 // homePatience is how long gossip may take to notice that the home of a copy has died.

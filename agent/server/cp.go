@@ -19,8 +19,7 @@ import (
 // filesAPI copies files into and out of the volumes of copies.
 type filesAPI struct {
 	*outputAPI
-	data  *data.Keeper
-	clear data.ClearFunc
+	data *data.Keeper
 }
 
 // postCp forwards both streams to the host of the copy.
@@ -67,13 +66,13 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).Flush() // seen at the next write
 	var end api.CpEnd
 	if start.Into && start.Fill != "" {
-		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body}, s.clear)
+		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
 		end.Exists = errors.Is(err, data.ErrVolumeExists)
 	} else if start.Into {
-		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body}, s.clear)
+		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else {
 		out := bufio.NewWriterSize(api.FrameWriter{W: whileActive{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
-		if end.Skipped, err = s.data.ReadFiles(r.Context(), id, start.Path, out, s.clear); err == nil {
+		if end.Skipped, err = s.data.ReadFiles(r.Context(), id, start.Path, out); err == nil {
 			err = out.Flush()
 		}
 	}

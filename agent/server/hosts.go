@@ -187,12 +187,20 @@ func (s *hostsAPI) moveData(r *http.Request, host string) error {
 	}
 	moves, stay := planner.Evacuation(state, obs, host)
 	if len(stay) > 0 {
-		var why []string
-		for _, u := range stay {
-			why = append(why, fmt.Sprintf("%s: %s", u.Copy, u.Reason))
-		}
-		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, strings.Join(why, "; "))
+		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, reasons(stay))
 	}
+	return s.beginMoves(r, moves)
+}
+
+func reasons(stay []topology.Unplaced) string {
+	var why []string
+	for _, u := range stay {
+		why = append(why, fmt.Sprintf("%s: %s", u.Copy, u.Reason))
+	}
+	return strings.Join(why, "; ")
+}
+
+func (s *hostsAPI) beginMoves(r *http.Request, moves []topology.MoveCopy) error {
 	request := r.Header.Get(api.HeaderRequest)
 	defer r.Header.Set(api.HeaderRequest, request)
 	for _, m := range moves {

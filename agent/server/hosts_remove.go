@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
@@ -73,6 +74,9 @@ func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
 // wait, empty when done.
 func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
 	if !h.Removing {
+		if waits, err := s.dataMoved(r, h, force); err != nil || waits != "" {
+			return waits, err
+		}
 		if _, err := s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
 			return "", err
 		}
@@ -97,6 +101,27 @@ func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Ho
 		return "it is removing the files of its copies", nil
 	}
 	return "", nil
+}
+
+// dataMoved moves the data off a host that is to be removed, and drains it. It returns the reason to
+// wait, empty when done. With force, data that cannot move is left to the removal.
+func (s *hostsAPI) dataMoved(r *http.Request, h topology.Host, force bool) (string, error) {
+	state, obs, err := s.view.instant(r.Context())
+	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
+		return "", err
+	}
+	plan := planner.Removal(state, obs, h.Name)
+	if len(plan.Stay) > 0 && !force {
+		again := "remove it again"
+		if h.Drain != topology.DrainNone {
+			again = "run ganglion undrain " + h.Name + " and " + again
+		}
+		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Mend that, then %s; or give the data up with --force", h.Name, reasons(plan.Stay), again)
+	}
+	if err = s.beginMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
+		_, err = s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
+	}
+	return plan.Waits, err
 }
 
 // stillOn explains why a host is not drained yet, with the reason for one copy if it is known.

@@ -39,6 +39,11 @@ func (s *Server) routeApps(cfg *Config, to *dispatcher, view *leaderView, pkgs *
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, to.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, to.atLeader(apps.postAppVerb))
 
+	kept := &keptAPI{view: view, links: cfg.Mesh.Links, data: cfg.Data}
+	s.mux.HandleFunc("GET /v1/kept", readAny, to.atLeader(kept.getKept))
+	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, to.atLeader(kept.deleteKept))
+	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, to.here(kept.deleteLocalKept))
+
 	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live}
 	s.status = status
 	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.or(status.getStatus, s.stale.getStatus))
@@ -200,7 +205,7 @@ func (s *Server) routeStreams(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("POST /v1/one-offs/{app}/{host}/{id}", execApp, logs.postRun)
 	s.mux.HandleFunc("POST /v1/local/one-offs/{app}/{id}", execApp, logs.postLocalRun)
 
-	files := &filesAPI{outputAPI: logs, data: cfg.Data, clear: cfg.Clear}
+	files := &filesAPI{outputAPI: logs, data: cfg.Data}
 	s.mux.HandleFunc("POST /v1/cp/{app}", execApp, files.postCp)
 	s.mux.HandleFunc("POST /v1/local/cp/{app}/{n}", execApp, files.postLocalCp)
 }

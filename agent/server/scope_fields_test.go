@@ -41,9 +41,9 @@ var allowedFields = map[string]string{
 	"Apps.Run.Build":      "Context Dockerfile Inline Target Args Options", // the client builds
 	"Apps.Ports":          "Service Protocol Scrape Count",
 	"Apps.Volumes":        "OnLoss Shared Subdir ReadOnly Source",
-	"Apps.Volumes.Mirror": "Every Hosts MaxPause LostAfter",
+	"Apps.Volumes.Mirror": "Every Hosts MaxPause LostAfter MaxAge",
 	"Apps.Resources":      "CPU Memory CPULimit MemoryLimit",
-	"Apps.Place":          "Require Prefer Spread Host Hosts",
+	"Apps.Place":          "Require Prefer Spread Host Hosts Holders",
 	"Apps.Checks":         "Type Path Port Command Every Timeout Grace Failures Live Scheme Headers Status",
 	"Apps.Restart":        "Limit Window BackoffMax Never On",
 	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate",

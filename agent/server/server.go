@@ -65,7 +65,6 @@ type Config struct {
 	Vault     *secrets.Vault
 	Redact    func(app, text string) string // masks secrets in the output of copies
 
-	Clear      data.ClearFunc
 	TestNotify func(ctx context.Context, state *topology.State, name string) error
 
 	Recorder *events.Recorder

@@ -96,9 +96,9 @@ func asWorker(line api.Host) api.Host {
 
 // whereDataIs returns the part of a status that a worker needs to remove the files that an app has left.
 func whereDataIs(st topology.AppStatus) topology.AppStatus {
-	out := topology.AppStatus{App: st.App}
+	out := topology.AppStatus{App: st.App, Created: st.Created}
 	for _, d := range st.Data {
-		out.Data = append(out.Data, topology.CopyData{Copy: d.Copy, Host: d.Host, OlderHost: d.OlderHost})
+		out.Data = append(out.Data, topology.CopyData{Copy: d.Copy, Host: d.Host, OlderHost: d.OlderHost, Number: d.Number})
 	}
 	return out
 }

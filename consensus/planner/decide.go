@@ -151,4 +151,6 @@ type Decision struct {
 	Calm     bool                // few enough hosts are unhealthy for the gate to open in time
 	OpensIn  time.Duration       // when a shut gate opens if the mesh stays calm; 0: it is open, or the mesh is not calm
 	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
+
+	Rounds map[string][]topology.CopyRest // the last rounds that each holder is to fetch
 }

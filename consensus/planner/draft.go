@@ -216,9 +216,10 @@ func (d *draft) decision() Decision {
 			d.out.Commands = append(d.out.Commands, topology.Command{SetDrain: &topology.SetDrain{Host: h.Name, Drain: topology.DrainDrained}})
 		}
 	}
-	if list := newCheckpoints(d.view.state, d.view.hosts); len(list) > 0 {
-		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.RecordData{Checkpoints: list}})
+	if list, lines := newCheckpoints(d.view.state, d.view.hosts), d.view.newLineages(); len(list)+len(lines) > 0 {
+		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.RecordData{Checkpoints: list, Lineages: lines}})
 	}
+	d.out.Rounds = d.view.lastRounds()
 	for _, name := range d.expired {
 		d.out.Commands = append(d.out.Commands, topology.Command{DeleteApp: &topology.DeleteApp{Name: name, DecidedAt: d.view.state.Revision()}})
 	}

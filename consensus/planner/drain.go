@@ -92,7 +92,7 @@ func (p *movePlanner) stopUnmovable() {
 }
 
 // drained reports whether a draining host is drained: nothing was placed on it
-// when this decision began, and no process is left, as far as can be known.
+// when this decision began, no process is left as far as can be known, and the mirrors have had their last round.
 func (v *meshView) drained(h *hostPlan) bool {
 	if h.Drain != topology.DrainDraining || h.reboots || h.copies > 0 || len(v.state.PlacementsOn(h.Name)) > 0 {
 		return false
@@ -110,5 +110,5 @@ func (v *meshView) drained(h *hostPlan) bool {
 			return false
 		}
 	}
-	return h.fresh && h.orphans == 0
+	return h.fresh && h.orphans == 0 && v.awaitsLastRound(h) == ""
 }

@@ -286,6 +286,8 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 			return "host " + holder.Name + ", which has the mirror of " + x.Key().String() + ", is lost"
 		case !x.Recovers() && gone && !(x.Final && got.Done) && (g.held || g.lead().Recovers() || g.startsElsewhere()):
 			return "host " + x.From + " is lost"
+		case !x.Recovers() && !got.Done && g.member(x.App).lacksData(x.N):
+			return "the data of " + x.Key().String() + " is missing on " + x.From
 		case got.Why != "" && !got.Done && to.fresh && (x.Recovers() && !x.Source.Auto || x.Final && from != nil && from.fresh):
 			return x.Key().String() + ": " + got.Why
 		}
@@ -329,7 +331,7 @@ func (p *groupPlanner) accompany(g *groupPlan) (complete bool) {
 			move.Source.Auto = lead.Source.Auto && move.Source.Holder.ID != 0
 		}
 		if why != "" {
-			g.waits = noSourceReason(h.Key(), why, g.to.Name)
+			g.waits = p.view.noSourceReason(h, why, g.to.Name)
 		} else if len(p.draft.mirrors) < maxOps {
 			move.App, move.N, move.Host, move.With = h.App, h.N, g.to.Name, lead.ID
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
@@ -341,18 +343,17 @@ func (p *groupPlanner) accompany(g *groupPlan) (complete bool) {
 // recoverySource returns how the data of a member follows the recovery of another member: from its
 // home, from its mirror, or not at all if it may begin empty. Otherwise it returns why it cannot.
 func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
-	home := v.homeHost(&h)
 	holder, newest := v.newestMirror(a, h)
 	switch {
-	case home != nil && home.obs.Alive && h.Checkpoint.Missing == "":
+	case v.hasData(h):
 	case newest.Taken != 0:
-		move.Source = topology.Source{Holder: holder, Taken: newest.Taken}
+		move.Source = v.source(holder, newest)
 	case slices.ContainsFunc(h.Holders, func(x topology.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].fresh }):
-		why = noMirrorReason(v, a, h)
-	case a.BeginsWithout(h), h.N > 0 && !slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared }):
-		move.Empty = true // the files of a shared volume are those of copy 0
+		why = noMirrorReason(v, h)
+	case a.BeginsWithout(h), !a.HasFiles(h):
+		move.Empty = true
 	default:
-		why = noMirrorReason(v, a, h)
+		why = noMirrorReason(v, h)
 	}
 	return move, why
 }
@@ -364,14 +365,16 @@ func (v *meshView) recoveryGap(g *groupPlan, recovered topology.CopyKey, to stri
 			continue
 		}
 		if _, why := v.recoverySource(g.member(h.App), h.Home); why != "" {
-			return noSourceReason(h.Key(), why, cmp.Or(to, "HOST"))
+			return v.noSourceReason(h, why, to)
 		}
 	}
 	return ""
 }
 
-func noSourceReason(key topology.CopyKey, why, to string) string {
-	return "waits for the data of " + key.String() + ": " + why + "; to begin without that data: ganglion move " + key.String() + " " + to + " --empty"
+func (v *meshView) noSourceReason(h topology.AppHome, why, to string) string {
+	r := v.remedies(v.app(h.App), h.Home, to)
+	r.Stranded = false // --restore is for the whole group
+	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
 // RecoveryWaits returns what the group of a copy would wait for after a result of Recovery, or "".

@@ -46,12 +46,11 @@ func (sc *scheduler) releaseHome(n *need) {
 // changing numbers, because every new text emits an event.
 func (sc *scheduler) dataWaitReason(n *need) string {
 	h := sc.view.homeHost(n.home)
-	_, saved := n.app.Spec.Backup()
 	switch {
-	case h == nil && saved && n.home.Foreign():
-		return fmt.Sprintf("waits for %s, %s and is of the former mesh; to start from its backup: ganglion backup restore %s; to begin without the data: ganglion move %[3]s HOST --empty", n.home.Host, hasDataText, n.key)
+	case h == nil && n.home.Foreign():
+		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.home.Host, hasDataText, sc.remedies(n.app, *n.home))
 	case h == nil:
-		return fmt.Sprintf("waits for %s, %s and was removed from the mesh; to begin without the data: ganglion move %s HOST --empty; with a backup of it: --restore", n.home.Host, hasDataText, n.key)
+		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.home.Host, hasDataText, sc.remedies(n.app, *n.home))
 	case !h.obs.Alive:
 		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
 	}
@@ -83,7 +82,7 @@ func (p *transferPlanner) plan(a *appPlan) {
 		return
 	}
 	for _, c := range a.copies {
-		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !c.touched && !p.draft.full() {
+		if x, ok := p.view.state.Transfer(c.Key()); ok && !x.Recovers() && !x.Unplaced && !c.touched && !p.draft.full() {
 			if why := p.step(a, c, x); why != "" {
 				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Ended: topology.Clip(why)})
 			}
@@ -104,6 +103,8 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return ""
 	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty() || a.Spec.BeginsFromMirror()):
 		return "host " + x.From + " is lost"
+	case !ready && a.lacksData(c.N):
+		return "its data is missing on " + x.From
 	}
 	n := a.need(c.Key(), c.Version, c.Ports)
 	n.home, n.moving, n.tried = nil, true, nil
@@ -134,6 +135,12 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 	p.draft.put(a, c, n.placeOn(to, c.Version), why)
 	p.draft.ops[len(p.draft.ops)-1].transfer = x.ID
 	return ""
+}
+
+// lacksData reports whether a volume of a copy is missing at its home.
+func (a *appPlan) lacksData(n int) bool {
+	h, _ := a.Home(n)
+	return h.Checkpoint.Missing != ""
 }
 
 // leased reports whether a singleton's copy may still run under its lease.

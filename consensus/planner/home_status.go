@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,9 +20,9 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 	}
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
-		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(key), Number: h.Data.ID}
+		d := topology.CopyData{Copy: key.String(), Host: h.Host, Stayed: h.Stayed, Moving: sb.moving(a, h), Number: h.Data.ID}
+		d.Lineage, d.Missing = sb.view.lineageOf(a, h), h.Checkpoint.Missing != ""
 		d.Bytes, d.Written = dataUsage(sb.view.homeHost(&h), key, h.Checkpoint)
-		sb.addMirror(a, h, &d, st)
 		if why := h.Checkpoint.Loss.Why; why != "" && sb.view.obs.Now.Sub(time.UnixMilli(h.LossAt)) < showEmptyFor {
 			d.Loss = why
 			if st.State == topology.AppSteady && st.Why == "" {
@@ -34,6 +35,8 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, h.Host, h.Older.Host)
 			}
 		}
+		sb.addMirror(a, h, &d, st)
+		sb.addKept(a, h, &d)
 		for i, cs := range st.Copies {
 			if cs.ID != d.Copy {
 				continue
@@ -41,9 +44,12 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
 			if at := strings.Index(cs.Why, "waits for "+h.Host+", "+hasDataText); at >= 0 {
 				if d.Moving == nil {
-					st.Copies[i].Why += sb.view.mirrorHint(a, h)
+					st.Copies[i].Why += sb.lossHint(a, h)
 				}
 				st.Copies[i].DataWait = st.Copies[i].Why[at:]
+			}
+			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // its host knows no other host's data
+				st.Copies[i].Why = cause + sb.view.remedies(a, h, h.Host).String()
 			}
 			if m := d.Moving; m != nil && m.From != "" {
 				st.Copies[i].Why, st.Copies[i].DataWait = "starts on "+m.To+" from "+m.From, ""
@@ -55,9 +61,21 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 	}
 }
 
+// addKept sets CopyData.Kept.
+func (sb *statusBuilder) addKept(a *appPlan, h topology.Home, d *topology.CopyData) {
+	has := sb.view.hasData(h)
+	if has && d.Loss == "" && h.Older == nil {
+		return
+	}
+	list := slices.DeleteFunc(sb.view.keptOf(a.Spec, h.N), func(k topology.KeptData) bool { return has && k.Relation != topology.RelationForked })
+	if len(list) > 0 {
+		d.Kept = new(bestKept(list))
+	}
+}
+
 // moving returns the progress of a copy's transfer, or nil if there is none.
-func (sb *statusBuilder) moving(key topology.CopyKey) *topology.Moving {
-	x, ok := sb.view.state.Transfer(key)
+func (sb *statusBuilder) moving(a *appPlan, h topology.Home) *topology.Moving {
+	x, ok := sb.view.state.Transfer(a.key(h))
 	if !ok {
 		return nil
 	}
@@ -66,7 +84,7 @@ func (sb *statusBuilder) moving(key topology.CopyKey) *topology.Moving {
 	case !sb.view.obs.Hosts[x.To].Alive:
 		o.Why = "waits for " + x.To + ", which is off"
 	case !sb.view.obs.Hosts[x.From].Alive && !x.Empty && !x.Recovers() && !o.Done:
-		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host, or begin without the data: ganglion move %s %s --empty", x.From, hasDataText, key, x.To)
+		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", x.From, hasDataText, sb.view.remedies(a, h, x.To))
 	}
 	m := &topology.Moving{To: x.To, Bytes: o.Bytes, Total: o.Total, Stopped: x.Final, Why: o.Why}
 	if x.Recovers() {
@@ -101,8 +119,11 @@ func (a *appPlan) freeNeed(c *copyPlan) *need {
 // some have none.
 func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
-	own := view.byName[host]
+	return (&scheduler{view, newFailureGate(view)}).evacuate(view.byName[host])
+}
+
+func (sc *scheduler) evacuate(own *hostPlan) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+	view := sc.view
 	for _, g := range view.groups {
 		if len(g.homes) == 0 || len(g.moves) > 0 || g.site != own || own == nil {
 			continue
@@ -126,7 +147,7 @@ func Evacuation(s *topology.State, obs topology.Observations, host string) (move
 				continue
 			}
 			n := a.freeNeed(c)
-			n.tried = []string{host}
+			n.tried = []string{own.Name}
 			to := sc.choose(n)
 			if to == nil {
 				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: sc.refusal(n)})

@@ -240,6 +240,9 @@ func (p *maintenancePlanner) stop() MaintenanceDecision {
 		return p.wait(why)
 	}
 	if len(running) == 0 {
+		if why := p.view.awaitsLastRound(p.host); why != "" {
+			return p.wait(why)
+		}
 		return p.advance(topology.HostOrdered)
 	}
 	p.m.Stop = slices.Concat(p.m.Stop, p.view.stopFirst(running))

@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"math"
+	"math/bits"
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -67,22 +68,49 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 	return all[:min(len(all), topology.MaxHolders)]
 }
 
-// soundHolders returns the holders of a copy that stay, and new ones up to the declared number.
+// soundHolders returns the holders of a copy that stay, and new ones up to the declared number. A
+// host without room is the last choice: it reports why there is no mirror.
 func (p *mirrorPlanner) soundHolders(a *appPlan, h topology.Home, m intent.Mirror) (sound []string) {
-	var taken []string
+	var taken, full []string
 	for _, x := range h.Holders {
-		if taken = append(taken, x.Host); x.Host != h.Host && len(sound) < m.Hosts && a.trusts(p.view.byName[x.Host]) && !p.toReplace(a, p.view.byName[x.Host], m) {
+		host := p.view.byName[x.Host]
+		switch taken = append(taken, x.Host); {
+		case x.Host == h.Host, !a.admits(host), p.toReplace(a, host, m):
+		case host.obs.Disk != "" || slices.ContainsFunc(a.together(h), func(o topology.AppHome) bool { return p.view.mirrorOn(x.Host, p.view.app(o.App), o.Home).Full }):
+			full = append(full, x.Host)
+		default:
 			sound = append(sound, x.Host)
 		}
 	}
 	for len(sound) < m.Hosts {
-		next := p.choose(a, h, slices.Concat(sound, taken))
-		if next == nil {
-			break
+		next, fits := p.choose(a, h, slices.Concat(sound, taken))
+		switch {
+		case len(full) > 0 && (!fits || a.frozen):
+			sound, full = append(sound, full[0]), full[1:]
+		case next == nil:
+			return sound
+		default:
+			sound = append(sound, next.Name)
+			p.held[next.Name]++
 		}
-		sound = append(sound, next.Name)
 	}
-	return sound
+	return sound[:m.Hosts]
+}
+
+// together returns the homes that have the same holders as h.
+func (a *appPlan) together(h topology.Home) []topology.AppHome {
+	if a.group != nil {
+		return a.group.homes
+	}
+	return []topology.AppHome{{App: a.Spec.Name, Home: h}}
+}
+
+// members returns the apps of the group of a, or a alone.
+func (a *appPlan) members() []*appPlan {
+	if a.group != nil {
+		return a.group.apps
+	}
+	return []*appPlan{a}
 }
 
 // groupHolders returns the holders of all mirrors of a group: those of the copy with the oldest holder.
@@ -121,47 +149,58 @@ func (d *draft) longLost(a *appPlan, h *hostPlan, m intent.Mirror) bool {
 	return left <= 0
 }
 
-// choose returns the best further holder, or nil. It prefers a host that has restic if that is
-// needed, one where the copy may run, another value of the spread label, and few mirrors.
-func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (best *hostPlan) {
-	members := []*appPlan{a}
-	if a.group != nil {
-		members = a.group.apps
+// mirrorReserve is the room that a holder leaves free.
+const mirrorReserve = 64 << 20
+
+// choose returns the best further holder, or nil, and reports whether it has room. After room it prefers
+// restic if that is needed, a host where the copy may run, another value of the spread label, and
+// much free space for each mirror.
+func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
+	saved := slices.ContainsFunc(a.members(), func(a *appPlan) bool { _, ok := a.Spec.Backup(); return ok })
+	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
+	for _, h := range a.together(home) {
+		size, _ := dataUsage(p.view.homeHost(&h.Home), h.Key(), h.Checkpoint)
+		if _, o := p.view.newestMirror(p.view.app(h.App), h.Home); o.Taken != 0 {
+			size = o.Bytes // it counts all files, and no holes
+		}
+		need += size
 	}
-	saved := slices.ContainsFunc(members, func(a *appPlan) bool { _, ok := a.Spec.Backup(); return ok })
-	spread := a.Spec.Place.Spread
-	var least [4]int
+	var least [6]int
 	for _, h := range p.view.hosts {
-		if !h.mayHold() || !a.trusts(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
+		if !h.mayHold() || !a.admits(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
 			continue
 		}
 		p.countMirrors()
-		score := [4]int{
-			one(saved && !h.obs.Restic), one(slices.ContainsFunc(members, func(a *appPlan) bool { return a.fit(h).refused != "" })),
-			one(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]), p.held[h.Name],
+		score := [6]int{
+			one(h.obs.Free != 0 && h.obs.Free < need), one(saved && !h.obs.Restic),
+			one(slices.ContainsFunc(a.members(), func(a *appPlan) bool { return a.fit(h).refused != "" })),
+			one(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]),
+			-bits.Len64(uint64(h.obs.Free) / uint64(p.held[h.Name]+1)), p.held[h.Name],
 		}
 		if best == nil || slices.Compare(score[:], least[:]) < 0 {
 			best, least = h, score
 		}
 	}
-	if best != nil {
-		p.held[best.Name]++
-	}
-	return best
+	return best, best != nil && least[0] == 0
+}
+
+// admits reports whether the app trusts a host, and place.holders allows it.
+func (a *appPlan) admits(h *hostPlan) bool {
+	return a.trusts(h) && !slices.ContainsFunc(a.members(), func(a *appPlan) bool {
+		return len(a.Spec.Place.Holders) > 0 && !slices.Contains(a.Spec.Place.Holders, h.Name)
+	})
 }
 
 // trusts reports whether a host may hold the app's mirrors. A worker must be named by the app, and
 // never makes backups: the credentials of a target open those of all apps.
 func (a *appPlan) trusts(h *hostPlan) bool {
-	if !h.Worker {
-		return true
-	}
-	members := []*appPlan{a}
-	if a.group != nil {
-		members = a.group.apps
-	}
-	return !slices.ContainsFunc(members, func(a *appPlan) bool { _, saved := a.Spec.Backup(); return saved }) &&
-		slices.ContainsFunc(members, func(a *appPlan) bool { return slices.Contains(a.Spec.Place.NamedHosts(), h.Name) })
+	return !h.Worker || !slices.ContainsFunc(a.members(), func(a *appPlan) bool { _, saved := a.Spec.Backup(); return saved }) &&
+		slices.ContainsFunc(a.members(), func(a *appPlan) bool { return names(a.Spec, h.Name) })
+}
+
+// names reports whether an app names a host for its copies or its mirrors.
+func names(spec intent.App, host string) bool {
+	return slices.Contains(spec.Place.NamedHosts(), host) || slices.Contains(spec.Place.Holders, host)
 }
 
 // mayHold reports whether a host can become a holder.
@@ -169,9 +208,9 @@ func (h *hostPlan) mayHold() bool {
 	return h.fresh && h.Drain == topology.DrainNone && h.obs.Disk == "" && h.knowsMirrors()
 }
 
-func (h *hostPlan) knowsMirrors() bool {
-	return topology.RetentionLevel+h.obs.LevelsBehind <= topology.Level
-}
+func (h *hostPlan) knowsMirrors() bool { return h.knows(topology.RetentionLevel) }
+
+func (h *hostPlan) knows(level uint) bool { return level+h.obs.LevelsBehind <= topology.Level }
 
 func (p *mirrorPlanner) countMirrors() {
 	if p.held != nil {
@@ -201,16 +240,4 @@ func (v *meshView) mirrorOn(host string, a *appPlan, h topology.Home) topology.M
 		return o
 	}
 	return topology.MirrorObs{}
-}
-
-// newestMirror returns the newest whole mirror of a copy on a host that answers, other than its home.
-// The home's checkpoints order the mirrors; its clock only decides between those of one checkpoint.
-func (v *meshView) newestMirror(a *appPlan, h topology.Home) (holder topology.Holder, newest topology.MirrorObs) {
-	for _, x := range h.Holders {
-		o := v.mirrorOn(x.Host, a, h)
-		if o.Taken != 0 && x.Host != h.Host && v.byName[x.Host].obs.Alive && cmp.Or(cmp.Compare(o.Serial, newest.Serial), cmp.Compare(o.Taken, newest.Taken)) > 0 {
-			holder, newest = x, o
-		}
-	}
-	return holder, newest
 }

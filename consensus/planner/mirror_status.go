@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -28,22 +29,24 @@ func (sb *statusBuilder) addMirror(a *appPlan, h topology.Home, d *topology.Copy
 		return
 	}
 	d.Mirror = sb.mirrorStatus(a, h, m)
-	if b, ok := a.Spec.Backup(); ok {
+	if b, _ := a.Spec.Backup(); a.BacksUp(h) {
 		d.Backup = sb.backupStatus(a, h, b)
 	}
+	before := st.Why
 	switch {
-	case st.State != topology.AppSteady || st.Why != "":
+	case st.State != topology.AppSteady || before != "" && d.Loss == "" && d.OlderHost == "":
 	case d.Mirror.Late:
-		st.Why = fmt.Sprintf("the mirror of %s is late: %s", d.Copy, d.Mirror.Why)
+		st.Why = fmt.Sprintf("%s; the mirror of %s is late: %s", before, d.Copy, d.Mirror.Why)
 	case d.Backup != nil && d.Backup.Late:
-		st.Why = fmt.Sprintf("the backup of %s is late: %s", d.Copy, d.Backup.Why)
+		st.Why = fmt.Sprintf("%s; the backup of %s is late: %s", before, d.Copy, d.Backup.Why)
 	}
+	st.Why = strings.TrimPrefix(st.Why, "; ")
 }
 
 func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirror) *topology.MirrorStatus {
 	st, now := &topology.MirrorStatus{}, sb.view.obs.Now
 	if holder, o := sb.view.newestMirror(a, h); o.Taken != 0 {
-		st.Taken, st.Host = millis(o.Taken), holder.Host
+		st.Taken, st.Host, st.Emptied = millis(o.Taken), holder.Host, o.Emptied
 		st.MayLoseMS = max(now.Sub(st.Taken).Milliseconds(), max(m.Every.Std().Milliseconds(), o.TookMS)+o.TookMS)
 	}
 	others := 0
@@ -60,19 +63,30 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		if i >= m.Hosts { // it is being replaced
 			continue
 		}
-		overdue := o.Taken != 0 && now.Sub(one.Taken) > 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond)+mirrorSlack
+		overdue := o.Taken != 0 && now.Sub(one.Taken) > lateAge(m, o)
 		if overdue || o.Taken == 0 && one.Why != "" {
 			st.Late, st.Why = true, cmp.Or(one.Why, "its round on "+x.Host+" takes long")
 		}
 		st.Why = cmp.Or(st.Why, one.Why)
+	}
+	if holders, rest := sb.view.lastRound(a, h); rest.Since != 0 {
+		st.LastRound, st.Behind = len(holders) > 0, others > 0 && !st.Taken.After(millis(rest.Since))
 	}
 	if !st.Late && others < m.Hosts && sb.lacksHolder(a, h) {
 		st.Late, st.Why = true, fmt.Sprintf("it needs %s beside %s, and has %d", copiesText(m.Hosts, "host", "hosts"), h.Host, others)
 		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trusts(host) }) {
 			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
 		}
+		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return a.trusts(host) && !a.admits(host) }) {
+			st.Why += "; name more hosts in place.holders"
+		}
 	}
 	return st
+}
+
+// lateAge returns the age from which a mirror is late.
+func lateAge(m intent.Mirror, o topology.MirrorObs) time.Duration {
+	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
 // lacksHolder reports whether a copy with too few holders gets no further one. On a mesh of one
@@ -83,7 +97,7 @@ func (sb *statusBuilder) lacksHolder(a *appPlan, h topology.Home) bool {
 		return false
 	}
 	for _, host := range sb.view.hosts {
-		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHold() && a.trusts(host) {
+		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHold() && a.admits(host) {
 			return false
 		}
 	}
@@ -118,15 +132,19 @@ func millis(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-// mirrorHint returns what a user can do about a copy that waits for its home, if it has a mirror.
-func (v *meshView) mirrorHint(a *appPlan, h topology.Home) string {
-	holder, newest := v.newestMirror(a, h)
-	m, _ := a.Spec.Mirror()
-	switch {
-	case newest.Taken == 0:
-		return ""
-	case a.Spec.BeginsFromMirror():
-		return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, h.Host, m.LostAfter)
+// lossHint returns what becomes of a copy that waits for its home, or what a user can do about it.
+func (sb *statusBuilder) lossHint(a *appPlan, h topology.Home) (hint string) {
+	if holder, newest := sb.view.newestMirror(a, h); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
+		m, _ := a.Spec.Mirror()
+		why := sb.view.failoverRefusal(a, h)
+		if why == "" {
+			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, h.Host, m.LostAfter)
+		}
+		hint = "; on_loss waits for you, because " + why
 	}
-	return fmt.Sprintf("; to start from its mirror: ganglion move %s/%d %s --from-mirror", a.Spec.Name, h.N, holder.Host)
+	r := sb.scheduler.remedies(a, h)
+	if r.Empty = false; r.Stranded { // dataWaitReason has them
+		return hint
+	}
+	return hint + r.String()
 }

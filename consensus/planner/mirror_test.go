@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -26,12 +27,12 @@ func (w *homeWorld) holders() (hosts []string) {
 }
 
 // mirror has a holder report a whole mirror of db/0.
-func (w *homeWorld) mirror(host string, serial uint64, age time.Duration) {
+func (w *homeWorld) mirror(host string, position uint64, age time.Duration) {
 	w.obs.Now = time.Unix(1_800_000_000, 0)
 	h, _ := w.App("db").Home(0)
 	holder, _ := h.Holder(host)
 	o, key := w.obs.Hosts[host], CopyKey{App: "db"}
-	o.Mirrors = map[CopyKey]MirrorObs{key: {Copy: key, ID: holder.ID, Serial: serial, Taken: w.obs.Now.Add(-age).UnixMilli()}}
+	o.Mirrors = map[CopyKey]MirrorObs{key: {Copy: key, ID: holder.ID, Lineage: Lineage(fmt.Sprintf("1:1.%x", position)), Taken: w.obs.Now.Add(-age).UnixMilli()}}
 	w.obs.Hosts[host] = o
 }
 
@@ -51,8 +52,8 @@ func TestLostHolderStaysUntilItsSuccessorIsWhole(t *testing.T) {
 	}
 }
 
-// The home's clock may have been set back, so its checkpoints decide which mirror is newer.
-func TestRecoveryTakesTheLatestCheckpoint(t *testing.T) {
+// The home's clock may have been set back, so the lineages decide which mirror is newer.
+func TestRecoveryTakesTheLatestState(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
 	holders := w.holders()
 	w.lose(w.hostOf("db"))

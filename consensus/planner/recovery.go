@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// recoveryPlanner starts copies on data from a mirror or a backup.
+// recoveryPlanner starts copies on data from a mirror, a backup or kept data. It also moves the data of
+// copies that are not placed.
 type recoveryPlanner struct {
 	view      *meshView
 	gate      *failureGate
@@ -28,13 +30,27 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 		switch {
 		case p.draft.full():
 			return
-		case x.Recovers():
-			if why := p.step(a, h, x); why != "" {
+		case x.Recovers(), x.Unplaced:
+			step := p.step
+			if x.Unplaced {
+				step = p.stepUnplaced
+			}
+			if why := step(a, h, x); why != "" {
 				p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: key, ID: x.ID, Ended: topology.Clip(why)})
 			}
+		case moves && a.IsJob():
+			p.moveJob(a, x)
 		case !moves && h.N == 0 && a.Spec.BeginsFromMirror():
 			p.failOver(a, h)
 		}
+	}
+}
+
+// moveJob turns the move of a job into that of a copy without a placement, once its run has ended.
+func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
+	if c := a.copy(x.N); c != nil && c.spent && (c.gone() || x.Empty) && p.view.state.Level() >= topology.LineageLevel {
+		p.draft.drop(a, c)
+		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{App: c.App, N: c.N, Host: x.To, Empty: x.Empty, Unplaced: !x.Empty}})
 	}
 }
 
@@ -49,17 +65,56 @@ func (p *recoveryPlanner) failOver(a *appPlan, h topology.Home) {
 		return
 	}
 	holder, newest := p.view.newestMirror(a, h)
-	if newest.Taken == 0 || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
+	if newest.Taken == 0 || p.view.silentHolder(h) != "" || p.view.failoverRefusal(a, h) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
 		return
 	}
 	if to := p.scheduler.recoveryHost(a, h, holder.Host); to != nil {
 		if a.group != nil {
 			a.group.to = to
 		}
-		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &topology.MoveCopy{
-			App: a.Spec.Name, N: h.N, Host: to.Name, Source: topology.Source{Holder: holder, Taken: newest.Taken, Auto: true},
-		}})
+		move := topology.MoveCopy{App: a.Spec.Name, N: h.N, Host: to.Name, Source: p.view.source(holder, newest)}
+		move.Source.Auto = true
+		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
 	}
+}
+
+// silentHolder returns a holder that answers gossip and has yet to report, or "". It may have the newest mirror.
+func (v *meshView) silentHolder(h topology.Home) string {
+	for _, x := range h.Holders {
+		if o := v.obs.Hosts[x.Host]; o.Alive && !o.Reported && o.ReportAge < mirrorSlack {
+			return x.Host
+		}
+	}
+	return ""
+}
+
+// failoverRefusal returns why on_loss does not take the newest mirror of a copy or its group, or "".
+func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
+	for _, h := range a.together(h) {
+		a := v.app(h.App)
+		m, _ := a.Spec.Mirror()
+		holder, o := v.newestMirror(a, h.Home)
+		age, most := v.lastWrite(a, h.Home).Sub(millis(o.Taken)), cmp.Or(m.MaxAge.Std(), lateAge(m, o))
+		switch {
+		case o.Taken == 0 || !a.Spec.BeginsFromMirror():
+		case !v.onLine(a, h.Home, o):
+			return fmt.Sprintf("the mirror on %s has data that %s has since replaced", holder.Host, h.Key())
+		case age > most:
+			return fmt.Sprintf("the mirror of %s on %s was %s old when %s was lost, and mirror.max_age allows %s", h.Key(), holder.Host, age.Round(time.Second), h.Host, most.Round(time.Second))
+		}
+	}
+	return ""
+}
+
+// lastWrite returns about the last time at which a singleton could write at its lost home.
+func (v *meshView) lastWrite(a *appPlan, h topology.Home) time.Time {
+	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {
+		return millis(l.RenewedAt)
+	}
+	if home := v.homeHost(&h); home != nil {
+		return v.obs.Now.Add(-home.obs.DownFor)
+	}
+	return millis(h.Checkpoint.Written)
 }
 
 // step advances a recovery: the target gets the data, the copy stops where it was, and then it
@@ -73,7 +128,7 @@ func (p *recoveryPlanner) step(a *appPlan, h topology.Home, x topology.Transfer)
 	case x.Source.Auto && home != nil && home.obs.Alive:
 		return "host " + x.From + " has returned"
 	case !got.Done && holder != nil && a.lost(holder):
-		return "host " + holder.Name + ", which has the mirror, is lost"
+		return "host " + holder.Name + ", which has the data, is lost"
 	case !to.fresh || to.obs.Suspect || c != nil && c.touched:
 		return ""
 	case got.Why != "" && !x.Source.Auto: // the leader would only begin again
@@ -161,29 +216,29 @@ func (v *meshView) takenHosts(a *appPlan, h topology.Home) (hosts []string) {
 	return hosts
 }
 
-// Recovery completes a user's request to start a copy from a backup, or from its newest mirror if
+// Recovery completes a user's request to start a copy from a backup or kept data, or from its newest mirror if
 // c has no Source. Without a Host it chooses one: the holder of the mirror, or the home.
 func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy) (topology.MoveCopy, error) {
 	view := newMeshView(s, obs)
-	i := slices.IndexFunc(view.apps, func(a *appPlan) bool { return a.Spec.Name == c.App })
-	if i < 0 {
+	a := view.app(c.App)
+	if a == nil {
 		return c, errors.New("there is no such app")
 	}
-	a := view.apps[i]
 	h, ok := a.Home(c.N)
 	if !ok {
 		return c, fmt.Errorf("it has no volume, or was never placed (ganglion status %s)", c.App)
 	}
 	if c.Source == (topology.Source{}) {
 		holder, newest := view.newestMirror(a, h)
-		if home := view.homeHost(&h); home != nil && home.obs.Alive && h.Checkpoint.Missing == "" {
+		if view.hasData(h) {
 			return c, fmt.Errorf("host %s answers and has newer data; leave --from-mirror out", h.Host)
 		}
 		if newest.Taken == 0 {
-			return c, errors.New(noMirrorReason(view, a, h))
+			return c, errors.New(noMirrorReason(view, h) + view.remedies(a, h, c.Host).String())
 		}
-		c.Source = topology.Source{Holder: holder, Taken: newest.Taken}
+		c.Source = view.source(holder, newest)
 	}
+	c.Source = view.atLevel(c.Source)
 	if g := a.group; g != nil && c.Host == "" && len(g.moves) > 0 && g.lead().Recovers() {
 		c.Host = g.lead().To
 	}
@@ -209,14 +264,11 @@ func Recovery(s *topology.State, obs topology.Observations, c topology.MoveCopy)
 }
 
 // noMirrorReason returns why newestMirror has found none.
-func noMirrorReason(v *meshView, a *appPlan, h topology.Home) string {
+func noMirrorReason(v *meshView, h topology.Home) string {
 	for _, x := range h.Holders {
 		if x.Host != h.Host && !v.byName[x.Host].fresh {
 			return "host " + x.Host + ", which holds its mirror, does not answer"
 		}
-	}
-	if _, saved := a.Spec.Backup(); saved {
-		return "no other host has a whole mirror; restore a backup: ganglion backup restore " + a.Spec.Name
 	}
 	return "no other host has a whole mirror"
 }

@@ -31,7 +31,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 			list = append(list, sb.status(a, reasons[a.Spec.Name], decision.Held))
 		}
 		st := &list[len(list)-1]
-		st.Set, st.ServiceName = a.Set, a.Spec.Service
+		st.Set, st.ServiceName, st.Created = a.Set, a.Spec.Service, a.Created
 		if st.AwaitsData = a.AwaitsData; a.AwaitsData {
 			st.Why = "it waits for files; finish ganglion apply --copy-data, or run it without them: ganglion start " + st.App
 			if list := reasons[st.App]; len(list) > 0 {

@@ -17,6 +17,7 @@ type Assignment struct {
 	Data Data `json:"data,omitzero"`
 	// Checkpoint is the last recorded description of that data.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
+	Lineage    Lineage    `json:"lineage,omitempty"` // Home.Lineage
 	// Borrowed lists the volumes of Spec whose files belong to another copy, by name.
 	Borrowed []Borrowed `json:"borrowed,omitempty"`
 	// Smoke, if not 0, asks the host to run the smoke checks of Spec against this
@@ -95,7 +96,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 		out.Assignments = append(out.Assignments, as)
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
-	out.Mirrors, out.Targets, out.Ingress = s.mirrors.of(host), share.targets(), share.ingress()
+	out.Mirrors, out.Targets, out.Ingress = share.mirrors(), share.targets(), share.ingress()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
@@ -156,7 +157,7 @@ func (h hostShare) transfers() (list []TransferOrder) {
 		}
 		app, _ := h.state.apps.Get([]byte(x.App))
 		o := TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.assigned(app.Version), Created: app.Created}
-		if home, _ := app.Home(x.N); h.state.groups[x.App] != nil && x.From == h.host {
+		if home, _ := app.Home(x.N); (h.state.groups[x.App] != nil || x.Unplaced) && x.From == h.host {
 			o.Data, o.Checkpoint = home.Data, home.Checkpoint
 		}
 		list = append(list, o)
@@ -226,7 +227,7 @@ func (a App) assignment(p Placement) Assignment {
 	p.Surge, p.Relief, p.Tried, p.Evicted, p.EvictedChain, p.EvictedBy, p.Goal = false, nil, nil, "", "", "", ""
 	as := Assignment{Placement: p, Spec: a.assigned(p.Version), Created: a.Created}
 	if h, ok := a.Home(p.N); ok {
-		as.Data, as.Checkpoint = h.Data, h.Checkpoint
+		as.Data, as.Checkpoint, as.Lineage = h.Data, h.Checkpoint, h.Lineage
 	}
 	if a.Rollout.RunsSmoke(p.N) {
 		as.Smoke = a.Rollout.SmokeID

@@ -33,6 +33,9 @@ type DirSet string
 // Has reports whether dir is in the set.
 func (s DirSet) Has(dir string) bool { return slices.Contains(strings.Fields(string(s)), dir) }
 
+// First returns the first directory of the set, or "".
+func (s DirSet) First() string { dir, _, _ := strings.Cut(string(s), " "); return dir }
+
 // With returns the set with dir appended.
 func (s DirSet) With(dir string) DirSet { return DirSet(strings.TrimSpace(string(s) + " " + dir)) }
 
@@ -46,6 +49,7 @@ type CopyCheckpoint struct {
 // RecordData stores checkpoints that hosts have reported. Outdated ones are ignored.
 type RecordData struct {
 	Checkpoints []CopyCheckpoint `json:"checkpoints"`
+	Lineages    []CopyLineage    `json:"lineages,omitempty"`
 }
 
 // maxCheckpointText bounds the strings of a checkpoint together, in bytes.
@@ -62,6 +66,7 @@ func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
 }
 
 func (ed *homeEditor) recordData(c RecordData) {
+	ed.recordLineages(c.Lineages)
 	for _, one := range c.Checkpoints {
 		h, ok := one.Advances(ed.state)
 		if !ok {

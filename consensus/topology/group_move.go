@@ -176,10 +176,10 @@ func (ed *homeEditor) rehomeUnplaced(list []Rehomed) *Rejected {
 // movable reports whether a transfer that is no recovery can still end.
 func (s *State) movable(x AppTransfer) bool {
 	app, _ := s.App(x.App)
-	if h, ok := app.Home(x.N); s.groups[x.App] != nil {
-		return ok && h.Host == x.From && h.Data.ID < x.ID
-	}
 	p, placed := s.Placement(x.Key())
+	if h, ok := app.Home(x.N); s.groups[x.App] != nil || x.Unplaced {
+		return ok && h.Host == x.From && h.Data.ID < x.ID && !(x.Unplaced && placed)
+	}
 	return app.KeepsData() && !app.Spec.PerHost && placed && p.Host == x.From
 }
 

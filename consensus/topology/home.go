@@ -21,6 +21,8 @@ type Home struct {
 
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	LossAt     int64      `json:"loss_at,omitempty"` // when Checkpoint.Loss was recorded, like Older.At
+	// Lineage is the last one that a home has reported, or that of the source of a recovery.
+	Lineage Lineage `json:"lineage,omitempty"`
 
 	Holders   []Holder `json:"holders,omitempty"`
 	Requested uint64   `json:"requested,omitempty"` // index of the last RequestBackup
@@ -164,7 +166,7 @@ func (ed *homeEditor) record(p Placement, r *Rehomed) {
 	if had && old.IsOn(host.Host) {
 		return
 	}
-	h := Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Older: old.Older}
+	h := Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Older: old.Older, Lineage: old.Lineage}
 	if had {
 		if moved {
 			h.Data, h.Holders, h.Requested = Data{ID: x.ID, Origin: DataMoved}, old.holdersAfter(host.Name, x), old.Requested

@@ -22,6 +22,9 @@ type Lease struct {
 	// Renewed is the index of the grant or of the last renewal. It changes neither the
 	// revision nor any assignments.
 	Renewed uint64 `json:"renewed"`
+	// RenewedAt is the time of that entry, like Older.At. It says until when a lost copy may have
+	// written, and has no part in the expiry.
+	RenewedAt int64 `json:"renewed_at,omitempty"`
 	// Timers are those of the leader that granted it. They hold for as long as
 	// the lease does, whatever another leader is configured with.
 	Timers Timers `json:"timers"`
@@ -199,8 +202,16 @@ func (ed *leaseEditor) store(g Grant) {
 	host, _ := ed.state.hosts.Get([]byte(g.Host))
 	ed.tx.touched[g.Host] = true
 	ed.state.leases = insert(ed.state.leases, g.App, &Lease{
-		App: g.App, Host: g.Host, HostID: host.ID, Boot: g.Boot, Token: ed.tx.index, Renewed: ed.tx.index, Timers: g.Timers,
+		App: g.App, Host: g.Host, HostID: host.ID, Boot: g.Boot, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: ed.now(), Timers: g.Timers,
 	})
+}
+
+// now returns the value for Lease.RenewedAt.
+func (ed *leaseEditor) now() int64 {
+	if ed.state.level < LineageLevel {
+		return 0
+	}
+	return ed.tx.at
 }
 
 // checkPlacement enforces one copy of a singleton (S4) independently of the planner: the copy
@@ -225,7 +236,7 @@ func (ed *leaseEditor) renew(c RenewLeases) *Rejected {
 			continue
 		}
 		next := *l
-		next.Renewed = ed.tx.index
+		next.Renewed, next.RenewedAt = ed.tx.index, ed.now()
 		ed.state.leases = insert(ed.state.leases, r.App, &next)
 	}
 	return nil

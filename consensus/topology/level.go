@@ -8,13 +8,16 @@ import (
 // Level is the highest mesh level that this release understands. A release that adds a
 // command, or a field of a command or of the state, raises Level and lists the addition in
 // features.
-const Level = 7
+const Level = 8
 
 // AccessLevel is the level of secrets, bounded tokens, operators and key rotation.
 const AccessLevel = 5
 
 // RetentionLevel is the level from which the mesh keeps earlier values of secrets.
 const RetentionLevel = 7
+
+// LineageLevel is the level from which the state records the lineage of data.
+const LineageLevel = 8
 
 // Release describes the log entries that a release understands.
 type Release struct {

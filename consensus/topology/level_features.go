@@ -236,6 +236,15 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "an image that an operator of some apps pushes", Fields: []string{"topology.NamedImage.Owner"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
+
+	{Level: LineageLevel, Name: "mirror.max_age", Fields: []string{"intent.Mirror.MaxAge"}},
+	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
+	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
+	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
+	{Level: LineageLevel, Fields: []string{
+		"topology.Home.Lineage", "topology.RecordData.Lineages", "topology.Source.Lineage", "topology.Source.Bytes",
+		"topology.Transfer.Unplaced", "topology.Lease.RenewedAt",
+	}},
 }
 
 func anyCheck(uses func(intent.Check) bool) func(intent.App) bool {

@@ -38,7 +38,10 @@ type MirrorOrder struct {
 	Data    Data          `json:"data"`
 	Holder  Holder        `json:"holder"`
 	Mirror  intent.Mirror `json:"mirror"`
-	Volumes []string      `json:"volumes"` // intent.App.VolumeDirs
+	Volumes []string      `json:"volumes"`           // intent.App.VolumeDirs
+	LossAt  int64         `json:"loss_at,omitempty"` // Home.LossAt, for a mirror or a home without a Lineage
+	// Borrows is set if the copy also has files in another copy's directory, so that its own may be empty.
+	Borrows bool `json:"borrows,omitempty"`
 
 	// Backup is set if this holder makes the backups. Requested is Home.Requested.
 	Backup    intent.Backup `json:"backup,omitzero"`
@@ -50,7 +53,7 @@ type MirrorObs struct {
 	Copy CopyKey `json:"copy"`
 	ID   uint64  `json:"id"` // Holder.ID
 	// Taken is the time up to which the mirror has all writes, in Unix milliseconds by the home's
-	// clock; 0: no round is complete. Serial is that of the home's checkpoint then.
+	// clock; 0: no round is complete. Serial is that of the home's checkpoint then, for earlier releases.
 	Taken   int64  `json:"taken,omitempty"`
 	Serial  uint64 `json:"serial,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
@@ -58,9 +61,20 @@ type MirrorObs struct {
 	TookMS  int64  `json:"took_ms,omitempty"`
 	Done    int64  `json:"done,omitempty"` // bytes of the first round, while it runs
 	Total   int64  `json:"total,omitempty"`
-	Why     string `json:"why,omitempty"` // why rounds fail
+	Why     string `json:"why,omitempty"`  // why rounds fail
+	Full    bool   `json:"full,omitempty"` // they fail because the holder lacks room
+
+	Lineage Lineage `json:"lineage,omitempty"`
+	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are empty at the home, and have their last files here
+	Served  int64   `json:"served,omitempty"`  // the last CopyRest.Since for which a round has ended
 
 	Backup BackupObs `json:"backup,omitzero"`
+}
+
+// CopyRest says that nothing has written to the data of a copy for some time. Its holders then fetch a last round.
+type CopyRest struct {
+	Copy  CopyKey `json:"copy"`
+	Since int64   `json:"since"` // Unix milliseconds by the home's clock
 }
 
 // BackupObs is the state of a copy's backups, as the holder that makes them reports it.
@@ -121,6 +135,35 @@ func (x *mirrorIndex) replace(old, now []MirrorOrder) {
 func (x mirrorIndex) of(host string) (list []MirrorOrder) {
 	for o := range prefixed(x.tree, host) {
 		list = append(list, *o)
+	}
+	return list
+}
+
+// BacksUp reports whether a copy has backups. The files of a shared volume are those of copy 0.
+func (a App) BacksUp(h Home) bool {
+	_, saved := a.Spec.Backup()
+	return saved && a.HasFiles(h)
+}
+
+// HasFiles reports whether a copy has a volume in its own directory.
+func (a App) HasFiles(h Home) bool {
+	return h.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
+}
+
+// mirrors returns the orders of a host. The index has them as level 7 makes them, because all voters
+// must mark the same hosts.
+func (h hostShare) mirrors() []MirrorOrder {
+	list := h.state.mirrors.of(h.host)
+	for i, o := range list {
+		app, _ := h.state.App(o.Copy.App)
+		home, _ := app.Home(o.Copy.N)
+		list[i].LossAt = home.LossAt
+		for _, v := range app.Spec.Volumes { // order does not matter
+			list[i].Borrows = list[i].Borrows || v.From != "" || v.Shared && home.N > 0
+		}
+		if !app.BacksUp(home) {
+			list[i].Backup, list[i].Requested = intent.Backup{}, 0
+		}
 	}
 	return list
 }

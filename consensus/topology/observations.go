@@ -95,6 +95,13 @@ type HostObs struct {
 	Transfers map[uint64]TransferObs `json:"-"`
 	// Checkpoints are those that the host has not yet seen in its assignments.
 	Checkpoints []CopyCheckpoint `json:"-"`
+	// Lineages and Rests describe the data in the directories of its copies.
+	Lineages []CopyLineage `json:"-"`
+	Rests    []CopyRest    `json:"-"`
+	// Kept includes the data of its copies that are not placed.
+	Kept []KeptData `json:"-"`
+	// Free is about how many bytes are free beside the data of its copies; 0: not known.
+	Free int64 `json:"-"`
 	// Mirrors are those that the host holds.
 	Mirrors map[CopyKey]MirrorObs `json:"-"`
 	// Ingress reports whether its ingress answers.

@@ -177,6 +177,7 @@ func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
 		}
 	}
 	for name := range leased { // order does not matter
-		ed.state.leases = insert(ed.state.leases, name, &Lease{App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, Timers: timers})
+		old, _ := ed.state.Lease(name)
+		ed.state.leases = insert(ed.state.leases, name, &Lease{App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: old.RenewedAt, Timers: timers})
 	}
 }

@@ -35,6 +35,8 @@ type AppStatus struct {
 	Rollout Rollout      `json:"rollout,omitzero"` // under way, or how the last one ended
 	Frozen  bool         `json:"frozen,omitempty"`
 
+	// Created distinguishes the app from a deleted one of its name. A later one has a higher number.
+	Created uint64 `json:"created,omitempty"`
 	// Set is the set of the app, such as a Compose project. ServiceName is its name there, if it
 	// declares one.
 	Set         string `json:"set,omitempty"`
@@ -250,7 +252,12 @@ type CopyData struct {
 	// Loss is why the copy may have lost writes in the last 7 days.
 	Loss string `json:"loss,omitempty"`
 	// Number changes when the copy gets other data, or its data another home.
-	Number uint64 `json:"number,omitempty"`
+	Number  uint64  `json:"number,omitempty"`
+	Lineage Lineage `json:"lineage,omitempty"`
+	Missing bool    `json:"missing,omitempty"` // a volume is gone from its host
+	// Kept is the best kept data for a copy whose own is missing or out of reach. After a Loss, it is
+	// the kept data that may have the lost writes.
+	Kept *KeptData `json:"kept,omitempty"`
 
 	Mirror *MirrorStatus `json:"mirror,omitempty"` // nil: the app declares none
 	Backup *BackupStatus `json:"backup,omitempty"`

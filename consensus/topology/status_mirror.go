@@ -16,6 +16,12 @@ type MirrorStatus struct {
 	Late    bool           `json:"late,omitempty"`
 	Why     string         `json:"why,omitempty"`
 	Holders []HolderStatus `json:"holders,omitempty"`
+	// LastRound is set while a holder fetches the last writes of a stopped copy. Behind is set if
+	// no holder has them.
+	LastRound bool `json:"last_round,omitempty"`
+	Behind    bool `json:"behind,omitempty"`
+	// Emptied lists the directories of volumes that are empty at the home, and have their last files in the mirror.
+	Emptied DirSet `json:"emptied,omitempty"`
 }
 
 // HolderStatus is the state of the mirror on one holder.

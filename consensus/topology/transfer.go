@@ -17,6 +17,8 @@ type Transfer struct {
 	Empty bool `json:"empty,omitempty"`
 	// Paced stops the copy only within the disruption budget, as in a drain.
 	Paced bool `json:"paced,omitempty"`
+	// Unplaced moves the data of a copy that has no placement. A placement ends the transfer.
+	Unplaced bool `json:"unplaced,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
@@ -36,7 +38,7 @@ type TransferOrder struct {
 	Transfer
 	Spec    intent.App `json:"spec"`
 	Created uint64     `json:"created"` // see Assignment.Created
-	// Data and Checkpoint are set for a member of a group, whose copy need not be assigned.
+	// Data and Checkpoint are set if the copy need not be assigned: in a group, and with Unplaced.
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 }
@@ -62,11 +64,12 @@ type Rehomed struct {
 // MoveCopy moves a copy to another host at a user's request. Its volumes move with it unless
 // Empty is set.
 type MoveCopy struct {
-	App   string `json:"app"`
-	N     int    `json:"n"`
-	Host  string `json:"host"`
-	Empty bool   `json:"empty,omitempty"`
-	Paced bool   `json:"paced,omitempty"` // see Transfer.Paced
+	App      string `json:"app"`
+	N        int    `json:"n"`
+	Host     string `json:"host"`
+	Empty    bool   `json:"empty,omitempty"`
+	Paced    bool   `json:"paced,omitempty"`    // see Transfer.Paced
+	Unplaced bool   `json:"unplaced,omitempty"` // see Transfer.Unplaced
 	// Restore gives a copy whose home was removed a new one, where it waits until a user has put its
 	// files in place.
 	Restore bool `json:"restore,omitempty"`
@@ -83,7 +86,7 @@ type SetTransfer struct {
 	ID    uint64  `json:"id"`
 	Final bool    `json:"final,omitempty"`
 	Ended string  `json:"ended,omitempty"`
-	// Arrived ends a recovery without placing the copy: the target becomes its home.
+	// Arrived ends a recovery or an Unplaced transfer without placing the copy: the target becomes its home.
 	Arrived bool `json:"arrived,omitempty"`
 }
 
@@ -219,22 +222,27 @@ func (ed *transferEditor) awaitRestore(e *AppEntry, host Host, key CopyKey) *Rej
 		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
 	}
 	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
-	ed.homes.set(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing}))
+	ed.homes.set(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
 	return nil
 }
 
-// moveUnplaced gives a copy without a placement a new home, where it starts empty.
+// moveUnplaced gives a copy without a placement a new home, with its data or without.
 func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
 	old, ok := e.Home(c.N)
 	switch {
 	case !ok:
 		return unknownCopy("move", key)
+	case c.Unplaced && !ed.state.Stranded(old) && !old.IsOn(host):
+		ed.end(key)
+		ed.noteStay(key, "")
+		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
+		return nil
 	case !c.Empty:
 		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty) or, if that host was removed, with a backup of it (--restore)", key, old.Host)
 	}
 	ed.homes.set(e, e.withHome(Home{
-		N: c.N, Host: host.Name, HostID: host.ID,
+		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage,
 		Data: Data{ID: ed.tx.index, Origin: DataEmpty}, Older: &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.at},
 	}))
 	return nil

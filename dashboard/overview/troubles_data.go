@@ -61,14 +61,20 @@ func dataOf(st topology.AppStatus, id string) topology.CopyData {
 // Both are empty if the copy has neither a mirror nor a backup to start from.
 func recovery(st topology.AppStatus, c topology.CopyStatus) (advice, line string) {
 	d := dataOf(st, c.ID)
+	unless := "If host " + d.Host + " does not come back, start it from "
+	if d.Missing {
+		unless = "If you cannot put its files back, start it from "
+	}
 	switch {
 	case d.Moving != nil && d.Moving.From != "":
 		return "It gets its data on " + d.Moving.To + ". The progress:", command("status", st.App)
-	case d.Moving != nil, c.State != topology.CopyLost && c.WaitsFor == "" && c.DataWait == "":
+	case d.Moving != nil, c.State != topology.CopyLost && c.WaitsFor == "" && c.DataWait == "" && !d.Missing:
 	case d.Mirror != nil && !d.Mirror.Taken.IsZero():
-		return "If host " + d.Host + " does not come back, start it from its mirror, without the later writes:", fromMirror(c.ID, d.Mirror.Host)
+		return unless + "its mirror, without the later writes:", fromMirror(c.ID, d.Mirror.Host)
 	case d.Backup != nil:
-		return "If host " + d.Host + " does not come back, start it from its last backup, without the later writes:", command("backup", "restore", c.ID)
+		return unless + "its last backup, without the later writes:", command("backup", "restore", c.ID)
+	case d.Kept != nil:
+		return unless + "the data that host " + d.Kept.Host + " keeps:", command("volume", "restore", c.ID, d.Kept.ID)
 	}
 	return "", ""
 }

@@ -260,16 +260,8 @@ func (r *Rig) Leader() *Host {
 func (r *Rig) Partition(groups ...[]*Host) {
 	r.t.Helper()
 	for i, group := range groups {
-		var others []string
-		for j, other := range groups {
-			for _, h := range other {
-				if i != j {
-					others = append(others, h.Addr)
-				}
-			}
-		}
 		for _, h := range group {
-			h.drop(others)
+			h.CutFrom(slices.Concat(slices.Concat(groups[:i], groups[i+1:])...))
 		}
 	}
 }
@@ -415,6 +407,16 @@ func (h *Host) SignalAll(sig syscall.Signal) {
 func (h *Host) Isolate() {
 	h.rig.t.Helper()
 	h.drop([]string{"10.88.0.0/24"})
+}
+
+// CutFrom cuts the host off from others, and ends its earlier cuts.
+func (h *Host) CutFrom(others []*Host) {
+	h.rig.t.Helper()
+	var addrs []string
+	for _, other := range others {
+		addrs = append(addrs, other.Addr)
+	}
+	h.drop(addrs)
 }
 
 // Rejoin ends Isolate.

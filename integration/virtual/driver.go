@@ -3,13 +3,17 @@ package virtual
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/data"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -17,6 +21,8 @@ import (
 // calls during the shutdown have no effect, as if the process were gone.
 type lifeDriver struct {
 	workload.Driver
+	data.Plain
+	kernel  *workloadtest.Host
 	program []string                     // as Host.program
 	fault   func(part string, input any) // as Config.Fault
 	memory  string                       // stands for the tmpfs of files with secrets
@@ -24,8 +30,8 @@ type lifeDriver struct {
 	gone    chan struct{}
 }
 
-func newLifeDriver(h *workloadtest.Host) *lifeDriver {
-	return &lifeDriver{Driver: workloadtest.NewMemory(h), gone: make(chan struct{})}
+func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
+	return &lifeDriver{Driver: workloadtest.NewMemory(h), Plain: data.Plain{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{})}
 }
 
 func (d *lifeDriver) sever() { d.once.Do(func() { close(d.gone) }) }
@@ -51,6 +57,17 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	}
 	if d.program != nil {
 		spec.Command = d.program
+	}
+	dirs := []string{"state"}
+	for _, v := range spec.Volumes {
+		dirs = append(dirs, filepath.Join(workload.VolumesDir, v.Name))
+	}
+	if len(spec.Volumes)+len(spec.Binds) > 0 { // as real drivers do
+		for _, dir := range dirs {
+			if err := os.MkdirAll(filepath.Join(d.CopyDir(spec.ID), dir), 0o755); err != nil {
+				return nil, err
+			}
+		}
 	}
 	h, err := d.Driver.Start(ctx, spec, n)
 	if err != nil {
@@ -81,10 +98,23 @@ func (d *lifeDriver) Exec(ctx context.Context, spec workload.Spec, argv []string
 
 // Purge implements workload.Driver.
 func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
-	if err := d.alive(ctx); err != nil {
+	if err := d.ReplaceDir(ctx, id, ""); err != nil {
 		return err
 	}
 	return d.Driver.Purge(ctx, id)
+}
+
+// ReplaceDir implements workload.Dirs.
+func (d *lifeDriver) ReplaceDir(ctx context.Context, id workload.CopyID, with string) error {
+	select {
+	case <-d.gone: // the caller holds a lock, so a wait would stop virtual time
+		return errors.New("the agent was killed")
+	default:
+	}
+	if slices.ContainsFunc(d.kernel.Running(), func(i workload.Instance) bool { return i.Spec.ID == id }) {
+		return fmt.Errorf("replace the directory of %s: the copy is running", id)
+	}
+	return d.Plain.ReplaceDir(ctx, id, with)
 }
 
 // Pause implements workload.Pauser.

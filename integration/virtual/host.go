@@ -110,7 +110,7 @@ func (h *Host) Start() {
 	if err != nil {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
-	l := &life{driver: newLifeDriver(h.kernel), done: make(chan struct{})}
+	l := &life{driver: newLifeDriver(h.kernel, h.CopyDir("")), done: make(chan struct{})}
 	l.driver.program, l.driver.fault, l.driver.memory = h.program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
@@ -148,6 +148,12 @@ func (h *Host) Worker() bool {
 
 // MayLeave allows the host's agent to end by itself, as it does when the host leaves its mesh.
 func (h *Host) MayLeave() { h.removed = true }
+
+// Disk returns the directory with all files of the host.
+func (h *Host) Disk() string { return h.dir }
+
+// AwaitEnd waits until a killed agent no longer writes to the disk.
+func (h *Host) AwaitEnd() { <-h.life.done }
 
 // dataDir is the data directory of the host's agent.
 func (h *Host) dataDir() string { return filepath.Join(h.dir, "data") }
@@ -243,7 +249,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),
-			Driver:  l.driver, Local: local, NoNATS: true, NoWatch: true,
+			Driver:  l.driver, Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
 			Accept: func(sl topology.HostAssignments) {
 				sl.Host = h.Name // the machine, whatever name its agent has
 				h.mesh.freshness.accept(sl)

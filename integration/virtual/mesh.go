@@ -52,6 +52,10 @@ type Config struct {
 	Lease  topology.Timers // of singletons; default topology.DefaultTimers
 	Surge  int             // copies that an app may have beside its count at any time (S5)
 
+	// Uncounted skips the checks of copies (S5, S10), for a test that changes apps through a client of its own.
+	Uncounted bool
+	WatchDisk bool // agents notice a full disk
+
 	Workers int // the last so many of Hosts join as workers
 
 	CertificateLife time.Duration // of hosts; default 90 days
@@ -187,6 +191,9 @@ func (m *Mesh) check() {
 	}
 	m.t.Helper()
 	h := m.History()
+	if m.cfg.Uncounted {
+		h = History{}
+	}
 	for what, found := range map[string][]string{
 		"S3, an older slice":             m.freshness.problems(),
 		"S5, a copy twice":               h.Doubled(m.cfg.Settle),
@@ -212,6 +219,9 @@ func (m *Mesh) History() History {
 	h.Surge = m.cfg.Surge
 	return h
 }
+
+// Note adds a line to the agents' log, which a failed test shows.
+func (m *Mesh) Note(line string) { m.log.note(line) }
 
 // Elections returns the number of terms in which hosts have accepted assignments.
 func (m *Mesh) Elections() int { return m.freshness.elections() }

@@ -95,7 +95,7 @@ func decodeRunning(b *block, a *intent.App) {
 		c.parsed("memory_limit", &a.Resources.MemoryLimit)
 	})
 	b.one("place", func(c *block, body hcl.Body) {
-		c.read(body, []string{"require", "prefer", "spread", "host", "hosts", "avoid", "with"}, nil)
+		c.read(body, []string{"require", "prefer", "spread", "host", "hosts", "avoid", "with", "holders"}, nil)
 		c.strings("require", &a.Place.Require)
 		c.strings("prefer", &a.Place.Prefer)
 		a.Place.Require, a.Place.Prefer = each(a.Place.Require, unescape), each(a.Place.Prefer, unescape)
@@ -104,6 +104,7 @@ func decodeRunning(b *block, a *intent.App) {
 		c.strings("hosts", &a.Place.Hosts)
 		c.strings("avoid", &a.Place.Avoid)
 		c.strings("with", &a.Place.With)
+		c.strings("holders", &a.Place.Holders)
 		if at := c.attrs["hosts"]; at != nil && len(a.Place.Hosts) == 0 && !c.failed() {
 			c.addf(at.Expr.Range(), "hosts is empty; name a host, or leave it out to allow every host")
 		}

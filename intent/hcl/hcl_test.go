@@ -326,9 +326,10 @@ app "all" {
     on_change = "none"
   }
   place {
-    prefer = ["disk == 'ssd'"]
-    hosts  = ["h1", "h2"]
-    avoid  = ["db"]
+    prefer  = ["disk == 'ssd'"]
+    hosts   = ["h1", "h2"]
+    holders = ["h3"]
+    avoid   = ["db"]
   }
   check "tcp" {
     port     = "p-2"

@@ -86,6 +86,7 @@ func (s section) app(a intent.App) {
 		s.text("spread", a.Place.Spread)
 		s.text("host", a.Place.Host)
 		s.list("hosts", a.Place.Hosts)
+		s.list("holders", a.Place.Holders)
 		s.list("avoid", a.Place.Avoid)
 		s.list("with", a.Place.With)
 	})

@@ -143,9 +143,10 @@ app "web" {
       "zone == 'a' || zone == 'b' || zone == 'd' || zone == 'e' || zone == 'f'",
       "disk == 'ssd' || disk == 'nvme'",
     ]
-    spread = "zone"
-    host   = "h1"
-    avoid  = ["db", "cache"]
+    spread  = "zone"
+    host    = "h1"
+    holders = ["h2", "h3"]
+    avoid   = ["db", "cache"]
   }
   check "http" {
     path     = "/healthz"
@@ -222,6 +223,7 @@ app "db" {
       hosts      = 2
       max_pause  = "1s"
       lost_after = "1h"
+      max_age    = "2h"
     }
     backup {
       to       = "offsite"

@@ -16,12 +16,13 @@ func decodeVolume(b *block, body hcl.Body) (v intent.Volume) {
 	b.boolean("read_only", &v.ReadOnly)
 	b.str("source", &v.Source)
 	b.one("mirror", func(c *block, body hcl.Body) {
-		c.read(body, []string{"every", "hosts", "max_pause", "lost_after"}, nil)
+		c.read(body, []string{"every", "hosts", "max_pause", "lost_after", "max_age"}, nil)
 		v.Mirror = &intent.Mirror{}
 		c.parsed("every", &v.Mirror.Every)
 		c.whole("hosts", &v.Mirror.Hosts, true)
 		c.parsed("max_pause", &v.Mirror.MaxPause)
 		c.parsed("lost_after", &v.Mirror.LostAfter)
+		c.parsed("max_age", &v.Mirror.MaxAge)
 	})
 	b.one("backup", func(c *block, body hcl.Body) {
 		c.read(body, []string{"to", "schedule"}, []string{"keep"})
@@ -60,6 +61,7 @@ func (s section) volume(v intent.Volume) {
 		s.whole("hosts", m.Hosts)
 		s.span("max_pause", m.MaxPause)
 		s.span("lost_after", m.LostAfter)
+		s.span("max_age", m.MaxAge)
 	}
 	if b := v.Backup; b != nil {
 		s.block("backup", func(s section) {

@@ -23,6 +23,9 @@ func Mirror(m topology.MirrorStatus, now time.Time) string {
 			text += "; " + h.Host + " has " + Progress(h.Done, h.Total)
 		}
 	}
+	if m.Emptied != "" {
+		text += "; it has the last files of the emptied " + textfile.OneLine(string(m.Emptied))
+	}
 	return text + trouble(m.Late, m.Why)
 }
 

@@ -173,7 +173,10 @@ func rename(from *os.File, name, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		return fs.ErrExist
 	}
-	return unix.Renameat(int(from.Fd()), name, unix.AT_FDCWD, to)
+	if err := unix.Renameat(int(from.Fd()), name, unix.AT_FDCWD, to); err != nil {
+		return err
+	}
+	return durable.SyncDir(filepath.Dir(to))
 }
 
 // removeAll removes a directory, also if a copy has closed it to an unprivileged agent.
@@ -218,7 +221,12 @@ func (s *Store) Delete(e Entry) error {
 		return err
 	}
 	defer root.Close()
-	if err := removeAll(root, filepath.Base(e.Path)); err != nil {
+	name := filepath.Base(e.Path)
+	if doomed := name + "-" + time.Unix(0, 0).UTC().Format(stamp); e.Until.After(time.Unix(0, 0).Add(Keep)) && root.Rename(name, doomed) == nil {
+		name = doomed // what a crash leaves is expired, and is no copy's
+	}
+	_ = os.Remove(e.labelPath()) // it may have none
+	if err := removeAll(root, name); err != nil {
 		return fmt.Errorf("delete %s: %w", e.Path, err)
 	}
 	_ = os.Remove(dir) // fails, as it should, while there is more of the app

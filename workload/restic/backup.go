@@ -25,6 +25,8 @@ type Backup struct {
 	Paths    []string  // relative to Dir, and stored so
 	Taken    time.Time // zero: now
 	UID, GID int       // kept in a tag
+	Lineage  string    // likewise, unless it is empty
+	OnDisk   int64     // bytes without holes; kept with Lineage
 	// Progress may be nil. It is called from another goroutine and must not block.
 	Progress func(done, total int64)
 }
@@ -44,8 +46,11 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 	if err != nil {
 		return Snapshot{}, err
 	}
-	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID}
+	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk}
 	args := append(b.flags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
+	if b.Lineage != "" {
+		args = append(args, fmt.Sprintf("--tag=lineage=%s,bytes=%d", escape(b.Lineage), b.OnDisk))
+	}
 	for _, parent := range slices.Backward(before) { // restic's own choice depends on the absolute paths
 		if parent.Subject == b.Subject {
 			args = append(args, "--parent="+parent.ID)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -50,6 +51,8 @@ type Snapshot struct {
 	Taken    time.Time
 	Bytes    int64 // 0: unknown, as in the lists of restic before 0.17
 	UID, GID int
+	Lineage  string // these two are as in Backup
+	OnDisk   int64
 }
 
 // Keep says how many snapshots of each period stay. Periods are in UTC. The zero value keeps all.
@@ -113,7 +116,8 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 			key, value, _ := strings.Cut(tag, "=")
 			tags[key], _ = url.PathUnescape(value)
 		}
-		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes}
+		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"]}
+		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag
 		if _, err := fmt.Sscanf(tags["owner"], "%d:%d", &snap.UID, &snap.GID); err == nil && snap.Name != "" && snapshotID.MatchString(s.ID) {
 			snap.ID = s.ID[:idDigits]
 			list = append(list, snap)

@@ -32,6 +32,8 @@ type MirrorState struct {
 	Pause    time.Duration // of the writers in that round; 0: there was none
 	Received int64         // bytes of file content in that round
 	Owner    Owner         // has the files of the top directory's owner here
+	Label    string        // of the Capture
+	Emptied  string        // the volumes that have kept their files, with spaces between them
 }
 
 // RoundConfig of one round.
@@ -41,8 +43,11 @@ type RoundConfig struct {
 	URL    string
 	// Owner is as in Config. If it changes, the round compares all files.
 	Owner *Owner
-	// Volumes are directories, relative to the tree. A round that would empty one fails with an EmptiedError.
+	// Volumes are directories, relative to the tree. One that is emptied at the home keeps its files
+	// here. If all are empty there, the round fails with an EmptiedError.
 	Volumes []string
+	// Accept may refuse the home's label, before a whole state changes. It may be nil.
+	Accept func(held MirrorState, label string) error
 }
 
 // ErrNoState means that a mirror has no whole state.
@@ -175,6 +180,29 @@ func (m *Mirror) Rest(ctx context.Context) (tree string, st MirrorState, release
 			m.awake = nil
 		}
 	}), nil
+}
+
+// Surrender calls take with the tree in its last whole state, if it has one. take moves the tree away,
+// and the next round begins anew. Surrender fails while the tree rests.
+func (m *Mirror) Surrender(ctx context.Context, take func(tree string, st MirrorState) error) error {
+	for _, t := range []turn{m.rounds, m.disk} {
+		if err := t.take(ctx); err != nil {
+			return err
+		}
+		defer t.give()
+	}
+	if m.resting() != nil {
+		return errors.New("the mirror is being read")
+	}
+	if err := m.settle(ctx); err != nil {
+		return err
+	}
+	if st, whole := m.State(); whole {
+		if err := take(m.tree(), st); err != nil {
+			return err
+		}
+	}
+	return m.forget()
 }
 
 // resting returns a channel that is closed when the tree stops resting, or nil if it does not rest.

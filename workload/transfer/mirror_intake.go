@@ -120,7 +120,7 @@ func (in *intake) close() {
 
 // receive asks for a round and takes all of its ops.
 func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
-	h := &hello{Stall: in.cfg.Stall}
+	h := &hello{Stall: in.cfg.Stall, Partial: true}
 	if in.last != nil {
 		h.Token = in.last.Outcome.Token
 		for _, v := range cfg.Volumes {
@@ -159,7 +159,7 @@ func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
 		}
 		body = &b
 	}
-	resp, err := post(ctx, cfg, body)
+	resp, err := in.post(ctx, cfg, body)
 	if err != nil {
 		return err
 	}
@@ -181,22 +181,33 @@ func (in *intake) receive(ctx context.Context, cfg RoundConfig) (err error) {
 }
 
 // post returns the body of a successful answer.
-func post(ctx context.Context, cfg RoundConfig, body io.Reader) (io.ReadCloser, error) {
+func (in *intake) post(ctx context.Context, cfg RoundConfig, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, cfg.URL, body)
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Content-Type", "application/octet-stream")
+	if in.last != nil {
+		req.Header.Set(HeaderLabel, in.last.Outcome.Label)
+	}
 	resp, err := cfg.Client.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode == http.StatusOK && in.last != nil && cfg.Accept != nil {
+		err = cfg.Accept(in.last.public(), resp.Header.Get(HeaderLabel))
+	}
+	if resp.StatusCode == http.StatusOK && err == nil {
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusGone {
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return nil, err
+	case http.StatusGone:
 		return nil, ErrNoSource
+	case http.StatusInsufficientStorage:
+		return nil, ErrHomeFull
 	}
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
 	return nil, fmt.Errorf("the other host answers %s: %s", resp.Status, strings.TrimSpace(string(text)))

@@ -39,7 +39,7 @@ type stored struct {
 
 func (s *stored) public() MirrorState {
 	o := s.Outcome
-	return MirrorState{Taken: time.Unix(0, o.Taken), Serial: o.Serial, Bytes: o.Bytes, Pause: o.Pause, Received: s.Received, Owner: s.Owner}
+	return MirrorState{Taken: time.Unix(0, o.Taken), Serial: o.Serial, Bytes: o.Bytes, Pause: o.Pause, Received: s.Received, Owner: s.Owner, Label: o.Label, Emptied: o.Emptied}
 }
 
 // identity tells a directory from one that has replaced it, which often gets the same inode number.

@@ -4,6 +4,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -28,6 +29,7 @@ type round struct {
 	hasher   *hasher
 	wire     *opWriter
 	canClone bool
+	guarded  map[string]*guard // by path
 
 	ticks atomic.Int64 // grows while the round does any work
 	done  atomic.Int64 // bytes of the tree that the furthest pass has looked at
@@ -96,14 +98,8 @@ func (r *round) run(ctx context.Context) (res outcome, err error) {
 	}
 	x.undo, x.changed = len(token) > 0, false
 	r.hasher = newHasher(bytes.Clone(x.get(bRound, kKey)), &r.read)
-	var filled []string
-	for _, v := range r.hello.Volumes {
-		if v := string(v); x.filled(v) {
-			if r.empty(v) { // no need to pause
-				return res, &EmptiedError{Volume: v}
-			}
-			filled = append(filled, v)
-		}
+	if err := r.guardVolumes(); err != nil {
+		return res, err
 	}
 	if r.hello.Key != nil {
 		r.total.Store(r.measure(ctx, int(r.top.Fd()), "."))
@@ -115,11 +111,10 @@ func (r *round) run(ctx context.Context) (res outcome, err error) {
 	if err != nil {
 		return res, err
 	}
-	for _, v := range filled {
-		if !x.filled(v) && x.err == nil {
-			return res, &EmptiedError{Volume: v}
-		}
+	if res.Emptied, err = r.emptiedVolumes(); err != nil {
+		return res, err
 	}
+	res.Label = cmp.Or(res.Label, r.capture.Label)
 	res.Token, res.Serial, res.Bytes = token, r.capture.Serial, r.total.Load()
 	if changed {
 		res.Token = []byte(rand.Text())
@@ -128,17 +123,6 @@ func (r *round) run(ctx context.Context) (res outcome, err error) {
 		x.write(bRound, kPending, res.Token)
 	}
 	return res, x.commit()
-}
-
-// empty reports whether a directory of the tree is empty or missing.
-func (r *round) empty(name string) bool {
-	dir, err := r.tree.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return gone(err)
-	}
-	defer dir.Close()
-	_, err = dir.Readdirnames(1)
-	return errors.Is(err, io.EOF)
 }
 
 // measure estimates the bytes of the files in a directory and below it.
@@ -222,6 +206,11 @@ func (r *round) lastPass(ctx context.Context, predicted time.Duration) (res outc
 	if res, err = r.pause(ctx, s, predicted); err != nil {
 		return res, err
 	}
+	if r.capture.Relabel != nil {
+		if res.Label, err = r.capture.Relabel(); err != nil {
+			return res, err
+		}
+	}
 	if err := s.out.send(op{Kind: opEnd}); err != nil {
 		return res, err
 	}
@@ -268,7 +257,7 @@ type bounded struct {
 
 func (b *bounded) Write(p []byte) (int, error) {
 	if b.left -= int64(len(p)); b.left < 0 {
-		return 0, errors.New("set changed blocks aside: they need more than half of the free room on the disk; free some")
+		return 0, ErrHomeFull
 	}
 	return b.file.Write(p)
 }

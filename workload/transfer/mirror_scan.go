@@ -155,6 +155,13 @@ func (s *scan) failed(p place, err error) error {
 }
 
 func (s *scan) visit(p place) error {
+	if g := s.guarded[p.path]; g != nil {
+		return s.visitVolume(p, g)
+	}
+	return s.visitEntry(p)
+}
+
+func (s *scan) visitEntry(p place) error {
 	if err := s.check(); err != nil {
 		return err
 	}

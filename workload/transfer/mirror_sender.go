@@ -35,6 +35,12 @@ type Capture struct {
 	Pause func(ctx context.Context, limit time.Duration) (resume func() error, err error)
 	// Serial comes back in MirrorState.
 	Serial uint64
+	// Label names the state of the tree before the round. If the round finds changes, Relabel names the
+	// state that it has captured, after the pause. Relabel may be nil.
+	Label   string
+	Relabel func() (string, error)
+	// MayBeEmpty lets a round succeed although all volumes are empty.
+	MayBeEmpty bool
 }
 
 // Sender serves the rounds of one holder's Mirror. It keeps no file open between rounds.
@@ -47,10 +53,11 @@ type Sender struct {
 	read      atomic.Int64 // bytes of file content, in all rounds
 	total     atomic.Int64 // bytes of the tree in the last pass
 
-	serving sync.Mutex // held during a round
-	mu      sync.Mutex
-	cancel  context.CancelCauseFunc // of the newest request
-	closed  bool
+	serving  sync.Mutex // held during a round; it guards draining
+	draining []string   // the volumes that were emptied in the middle of a failed round
+	mu       sync.Mutex
+	cancel   context.CancelCauseFunc // of the newest request
+	closed   bool
 }
 
 var (
@@ -111,12 +118,15 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
 	if c.MaxPause <= 0 {
 		c.MaxPause = time.Second
 	}
+	w.Header().Set(HeaderLabel, c.Label)
 	rd := &round{Sender: s, capture: c, wire: newOpWriter(w)}
 	rd.wire.out.push = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
 	defer rd.close()
 	switch err := rd.open(r.Body); {
 	case errors.Is(err, ErrNoSource):
 		http.Error(w, err.Error(), http.StatusGone)
+	case NoRoom(err):
+		http.Error(w, err.Error(), http.StatusInsufficientStorage)
 	case errors.Is(err, errMalformed):
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:

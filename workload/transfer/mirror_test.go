@@ -437,7 +437,7 @@ func TestNewRoundEndsTheOneBefore(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	p.ask = RoundConfig{Client: srv.Client(), URL: srv.URL}
-	unread, err := post(t.Context(), p.ask, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &hello{Key: make([]byte, keySize)}})))
+	unread, err := new(intake).post(t.Context(), p.ask, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &hello{Key: make([]byte, keySize)}})))
 	must(t, err)
 	defer unread.Close()
 	p.sync(t)

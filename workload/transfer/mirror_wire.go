@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +33,17 @@ type EmptiedError struct{ Volume string }
 func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
+
+// ErrHomeFull means that the home lacks the room for the files of a round.
+var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
+
+// NoRoom reports whether an error of the home comes from its full disk. bbolt wraps no error of the kernel.
+func NoRoom(err error) bool {
+	return errors.Is(err, ErrHomeFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
+}
+
+// HeaderLabel has the label of a state: that of the holder in a request, and that of the home in the answer.
+const HeaderLabel = "Ganglion-Label"
 
 // opKind is the type of an op. The numbers are stored in journals.
 type opKind uint8
@@ -89,15 +101,19 @@ type hello struct {
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
+	// Partial says that the holder reads outcome.Emptied.
+	Partial bool `cbor:"5,keyasint,omitempty"`
 }
 
 // outcome describes the state to which a round leads.
 type outcome struct {
-	Token  []byte        `cbor:"1,keyasint"`
-	Taken  int64         `cbor:"2,keyasint"` // nanoseconds
-	Serial uint64        `cbor:"3,keyasint,omitempty"`
-	Bytes  int64         `cbor:"4,keyasint,omitempty"`
-	Pause  time.Duration `cbor:"5,keyasint,omitempty"`
+	Token   []byte        `cbor:"1,keyasint"`
+	Taken   int64         `cbor:"2,keyasint"` // nanoseconds
+	Serial  uint64        `cbor:"3,keyasint,omitempty"`
+	Bytes   int64         `cbor:"4,keyasint,omitempty"`
+	Pause   time.Duration `cbor:"5,keyasint,omitempty"`
+	Label   string        `cbor:"6,keyasint,omitempty"`
+	Emptied string        `cbor:"7,keyasint,omitempty"`
 }
 
 // errUnknownToken makes the holder ask again, with a listing.
@@ -110,10 +126,11 @@ type failure struct {
 	Limit   time.Duration `cbor:"3,keyasint,omitempty"`
 	Needed  time.Duration `cbor:"4,keyasint,omitempty"`
 	Emptied []byte        `cbor:"5,keyasint,omitempty"`
+	Full    bool          `cbor:"6,keyasint,omitempty"`
 }
 
 func failureOf(err error) *failure {
-	f := &failure{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken)}
+	f := &failure{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken), Full: NoRoom(err)}
 	if e, ok := errors.AsType[*PauseError](err); ok {
 		f.Limit, f.Needed = e.Limit, e.Needed
 	}
@@ -127,6 +144,8 @@ func (f *failure) err() error {
 	switch {
 	case f.Unknown:
 		return errUnknownToken
+	case f.Full:
+		return ErrHomeFull
 	case f.Limit != 0:
 		return &PauseError{Limit: f.Limit, Needed: f.Needed}
 	case f.Emptied != nil:
@@ -253,12 +272,17 @@ func (o *op) valid(size int64) bool {
 	case opHello:
 		return o.Hello != nil && len(o.Hello.Token) <= maxToken && (o.Hello.Key == nil || len(o.Hello.Key) == keySize)
 	case opResult:
-		return o.Result != nil && len(o.Result.Token) > 0 && len(o.Result.Token) <= maxToken
+		return o.Result != nil && len(o.Result.Token) > 0 && len(o.Result.Token) <= maxToken && validLabel(o.Result.Label)
 	}
 	return o.Kind == opEnd
 }
 
 const maxToken = 64
+
+// validLabel reports whether a label fits into a header.
+func validLabel(label string) bool {
+	return len(label) <= 2<<10 && !strings.ContainsFunc(label, func(r rune) bool { return r <= ' ' || r > '~' })
+}
 
 // validPath reports whether p names an entry below the top of a tree.
 func validPath(p []byte) bool {

@@ -132,6 +132,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 		printWarnings(a.cli, api.WarningText(f))
 	}
 	printWarnings(a.cli, resp.UnknownLabels...)
+	printWarnings(a.cli, resp.EarlierData...)
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)
 	printChanges(a.cli, resp.Changes, a.cli.mesh().CompareSources(ctx, resp.Changes)...)

@@ -124,6 +124,7 @@ func (a *controlCmd) printUnreachable(ctx context.Context, t target, st topology
 		}
 		return
 	}
+	printBehind(a.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
 	for _, cp := range st.Copies {
 		if cp.State == topology.CopyLost && (t.copy == "" || cp.ID == t.String()) {
 			fmt.Fprintf(a.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)

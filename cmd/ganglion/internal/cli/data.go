@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/statustext"
 )
 
 // printData prints where, and for how long, the data of removed apps is kept.
@@ -33,6 +34,15 @@ func dataLine(d topology.AppData) string {
 		return fmt.Sprintf("app %s: its data on %s is deleted at once: the agent there is of an earlier release", d.App, d.Host)
 	}
 	return fmt.Sprintf("app %s: %s of data on %s, kept until %s in %s", d.App, dataSize(d), d.Host, d.Until.Format("2006-01-02"), d.Kept)
+}
+
+// printBehind warns of the stopped copies whose last writes no mirror has, among those that picks selects.
+func printBehind(c *cli, st topology.AppStatus, picks func(topology.CopyData) bool) {
+	for _, d := range st.Data {
+		if d.Mirror != nil && d.Mirror.Behind && picks(d) {
+			printWarnings(c, fmt.Sprintf("only %s has the last writes of %s; its mirror: %s", d.Host, d.Copy, statustext.Mirror(*d.Mirror, time.Now())))
+		}
+	}
 }
 
 // printLeft warns of data that a move leaves behind.

@@ -76,10 +76,14 @@ func (d *drainCmd) run(ctx context.Context) error {
 		fmt.Fprintf(d.cli.out, "%s: draining\n", d.host)
 		return nil
 	}
-	if _, err := change.Wait(ctx, d.timeout); outcomeOf(err) == client.OutcomeNoPlace {
+	result, err := change.Wait(ctx, d.timeout)
+	if outcomeOf(err) == client.OutcomeNoPlace {
 		return fmt.Errorf("drain %s: %w", d.host, err)
 	} else if err != nil {
 		return fmt.Errorf("drain %s: %w; it goes on, unless the host is taken back (ganglion undrain %[1]s)", d.host, err)
+	}
+	for _, st := range result.Apps {
+		printBehind(d.cli, st, func(data topology.CopyData) bool { return data.Host == d.host })
 	}
 	fmt.Fprintf(d.cli.out, "%s: drained\n", d.host)
 	return nil

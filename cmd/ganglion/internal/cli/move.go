@@ -131,6 +131,9 @@ func copyDataLine(d topology.CopyData, now time.Time) string {
 	if d.Stayed != "" {
 		line += "; its last move failed, " + textfile.OneLine(d.Stayed)
 	}
+	if k := d.Kept; k != nil && k.Relation == topology.RelationForked {
+		line += fmt.Sprintf("\n%s: %s keeps other data of it (ganglion volume list %s)", d.Copy, k.Host, k.Copy.App)
+	}
 	if d.Mirror != nil {
 		line += "\n" + d.Copy + ": mirror: " + statustext.Mirror(*d.Mirror, now)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,8 +28,9 @@ func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
 	w.format = formatFlag(cmd)
 }
 
-// recoverCopy starts a copy from a mirror or a backup, after it has named the data and asked.
+// recoverCopy starts a copy from a mirror, a backup or kept data, after it has named the data and asked.
 func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool, w waitFlags) error {
+	var warned []string
 	if !yes {
 		req.DryRun = true
 		planned, err := c.mesh().Recover(ctx, t.String(), req)
@@ -36,6 +38,8 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 			return err
 		}
 		r := planned.Response
+		warned = r.Warnings
+		printWarnings(c, warned...)
 		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoveredData(r, time.Now()), r.From)
 		switch {
 		case len(r.Group) > 1 && r.To == r.From:
@@ -55,6 +59,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		return err
 	}
 	r, verb := change.Response, "starts"
+	if !slices.Equal(r.Warnings, warned) {
+		printWarnings(c, r.Warnings...)
+	}
 	from := recoveredData(r, time.Now())
 	if !w.detach && r.Waits == "" {
 		if _, err := change.Wait(ctx, w.timeout); err != nil {
@@ -77,6 +84,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 // recoveredData names the data of a recovery and its age.
 func recoveredData(r api.RecoverResponse, now time.Time) string {
 	what := "the mirror on " + r.Holder
+	if k := r.Kept; k != nil {
+		what = fmt.Sprintf("the data of %s that %s keeps", k.Copy, k.Host)
+	}
 	if b := r.Backup; b != nil {
 		what = textfile.Escaped("backup " + b.ID + " of " + b.Copy + " in " + b.Target)
 	}
@@ -165,7 +175,7 @@ func backUpNowCommand(c *cli) *cobra.Command {
 				return err
 			}
 			for _, d := range result.Apps[0].Data {
-				if t.copy == "" || d.Copy == t.String() {
+				if d.Backup != nil && (t.copy == "" || d.Copy == t.String()) {
 					saved = append(saved, d)
 				}
 			}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,12 +13,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-const removeLong = `Decommission a host: its copies move to other hosts, their data on it is moved
-aside and deleted after 7 days, it leaves the quorum, and its identity is refused
+const removeLong = `Decommission a host: its copies move to other hosts with their volumes, the files on it
+are moved aside and deleted after 7 days, it leaves the quorum, and its identity is refused
 from then on. The parts proved to be gone are printed, and recorded in the event
 host.HOST.removed.
 
-Copies that no other host takes are named first, and are stopped with the host.
+Copies that no other host takes are named first, and are stopped with the host. If the
+mesh would lose their volumes, the command refuses; --force gives them up.
 
 A host that does not answer cannot be checked: --force removes it without that
 proof. If it comes back, it learns of its removal, stops its copies and cleans up.
@@ -30,7 +32,7 @@ func removeCommand(c *cli) *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left", Long: removeLong, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&force, "force", false, "remove a host that does not answer, without proof that it is empty")
+	cmd.Flags().BoolVar(&force, "force", false, "remove a host that does not answer, without proof that it is empty, or one whose data cannot move")
 	durationFlag(cmd, &timeout, "timeout", 10*time.Minute, "how long to wait until it is done")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -42,7 +44,15 @@ func removeCommand(c *cli) *cobra.Command {
 		if !yes {
 			printData(c.errs, data)
 		}
+		var moving []string
+		if !force {
+			moving = printHostData(cmd.Context(), c, host)
+		}
+		if len(moving) > 0 {
+			fmt.Fprintf(c.errs, "the data of %s moves to other hosts first\n", strings.Join(moving, ", "))
+		}
 		stops, _ := drainStops(cmd.Context(), c, host)
+		stops = slices.DeleteFunc(stops, func(s topology.Down) bool { return slices.Contains(moving, s.Copy.String()) })
 		fmt.Fprint(c.errs, stopsText(stops, "from then on"), quorumWarning(cmd.Context(), c, host))
 		question := fmt.Sprintf("Move the copies off host %s, remove all that they keep there, and refuse it from then on?", host)
 		if err := c.confirm(yes, "remove "+host, question); err != nil {

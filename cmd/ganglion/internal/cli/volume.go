@@ -1,54 +1,87 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/statustext"
 )
 
 func volumeCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "volume", Short: "Show the data of copies", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
-	cmd.AddCommand(listVolumesCommand(c))
+	cmd := &cobra.Command{Use: "volume", Short: "Show the data of copies, and restore or delete kept data", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
+	cmd.AddCommand(listVolumesCommand(c), restoreKeptCommand(c), clearKeptCommand(c))
 	return cmd
 }
 
 func listVolumesCommand(c *cli) *cobra.Command {
+	var onlyKept bool
 	cmd := &cobra.Command{
 		Use: "list [APP]", Aliases: []string{"ls"}, Args: args(cobra.MaximumNArgs(1)),
-		Short: "List the copies that have volumes: size, home, mirror and backup",
+		Short: "List the copies that have volumes: size, home, mirror and backup; and the data that hosts keep",
 	}
+	cmd.Flags().BoolVar(&onlyKept, "kept", false, "list only the kept data; JSON has it only with this flag")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var s selection
-		if len(args) == 1 {
-			var err error
-			s, err = c.selectApps(cmd.Context(), "volume list", args[0])
-			if err = s.checkWhole("volume list", args[0], err); err != nil {
-				return err
+		name := strings.Join(args, "")
+		apps, err := appsNamed(cmd.Context(), c, name)
+		kept := []topology.KeptData{}
+		if (onlyKept || !f.json()) && (err == nil || isCode(err, api.CodeNotFound)) {
+			all, keptErr := c.mesh().Kept(cmd.Context())
+			for _, k := range all {
+				if name == "" || k.Copy.App == name || slices.ContainsFunc(apps, func(st topology.AppStatus) bool { return st.App == k.Copy.App }) {
+					kept, err = append(kept, k), nil // the app may be deleted
+				}
 			}
-		}
-		apps, _, err := c.mesh().StatusAfter(cmd.Context(), s.app, "")
-		if err != nil {
-			return err
-		}
-		if s.project != "" {
-			apps = inProject(apps, s.project)
+			if onlyKept {
+				err = cmp.Or(err, keptErr)
+			} else if keptErr != nil {
+				printWarnings(c, "list kept data: "+keptErr.Error())
+			}
 		}
 		list := []topology.CopyData{}
 		for _, st := range apps {
 			list = append(list, st.Data...)
 		}
-		if f.json() {
+		switch {
+		case err != nil:
+			return err
+		case f.json() && onlyKept:
+			return c.printJSON(kept)
+		case f.json():
 			return c.printJSON(list)
+		case !onlyKept:
+			if printVolumes(c, list, time.Now()); len(kept) == 0 {
+				return nil
+			}
+			fmt.Fprintln(c.out)
 		}
-		printVolumes(c, list, time.Now())
+		printKept(c, kept, time.Now())
 		return nil
 	}
 	return cmd
+}
+
+// appsNamed returns the status of an app or a project, or of all apps for "".
+func appsNamed(ctx context.Context, c *cli, name string) (apps []topology.AppStatus, err error) {
+	var s selection
+	if name != "" {
+		s, err = c.selectApps(ctx, "volume list", name)
+		if err = s.checkWhole("volume list", name, err); err != nil {
+			return nil, err
+		}
+	}
+	if apps, _, err = c.mesh().StatusAfter(ctx, s.app, ""); s.project != "" {
+		apps = inProject(apps, s.project)
+	}
+	return apps, err
 }
 
 func printVolumes(c *cli, list []topology.CopyData, now time.Time) {

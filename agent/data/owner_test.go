@@ -1,0 +1,190 @@
+//go:build linux
+
+package data
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/workload/removed"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+func TestOnlyAnAncestorIsOverwritten(t *testing.T) {
+	first := topology.Lineage("").Anew(1)
+	for _, c := range []struct {
+		name             string
+		mirror, arriving topology.Lineage
+		lossAt           int64
+		want             bool
+	}{
+		{"same", first, first, 0, true},
+		{"older", first, first.Next(), 200, true},
+		{"newer", first.Next(), first, 0, false},
+		{"forked", first.Next(), first.Fork(2), 0, false},
+		{"on another timeline", first.Fork(2), first.Fork(3).Next(), 0, false},
+		{"unrelated", first.Fork(5), topology.Lineage("").Anew(2).Fork(5), 0, false},
+		{"of an earlier release", "", first, 50, true},
+		{"of an earlier release, before a restore", "", first, 200, false},
+		{"restored on an earlier release", first, "", 200, false},
+	} {
+		held := transfer.MirrorState{Label: string(c.mirror), Taken: time.UnixMilli(100)}
+		if got := new(Keeper).Overwrites(topology.MirrorOrder{LossAt: c.lossAt}, held, c.arriving); got != c.want {
+			t.Errorf("%s: overwritten %t", c.name, got)
+		}
+	}
+}
+
+// begun returns a host on which db/0 has started with the data number 5, and has written.
+func begun(t *testing.T, n *net, name string) *host {
+	h := n.hosts[name]
+	h.put(t, "first")
+	must(t, h.Settle(t.Context(), db, topology.Data{ID: 5}))
+	return h
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (h *host) lineage() topology.Lineage { return h.markers.stored(db).Lineage }
+
+// keeps returns the only entry of removed/, and checks its content.
+func (h *host) keeps(t *testing.T, want string) removed.Entry {
+	t.Helper()
+	list := h.cfg.Removed.List()
+	if len(list) != 1 {
+		t.Fatalf("host %s keeps %+v", h.name, list)
+	}
+	if got, err := os.ReadFile(filepath.Join(list[0].Path, "state/file")); string(got) != want {
+		t.Errorf("host %s keeps %q (%v), want %q", h.name, got, err, want)
+	}
+	return list[0]
+}
+
+func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
+	for name, purge := range map[string]func(h *host, created uint64) error{
+		"at a start":      func(h *host, created uint64) error { return h.Claim(t.Context(), db, created) },
+		"by housekeeping": func(h *host, created uint64) error { return h.Purge(t.Context(), db, created, h.cfg.Purge) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := begun(t, newNet(t, "a"), "a")
+			had := a.lineage()
+			must(t, purge(a, 5))
+			a.has(t, "first")
+			must(t, purge(a, 6))
+			if r := had.Compare(a.lineageOf(a.keeps(t, "first"))); r != topology.RelationOlder || a.lineage() != "" {
+				t.Errorf("the last marker is %s to the kept data; the marker has %q", r, a.lineage())
+			}
+		})
+	}
+}
+
+func TestMoveContinuesTheLineage(t *testing.T) {
+	n := newNet(t, "a", "b")
+	a, b := begun(t, n, "a"), n.hosts["b"]
+	n.move(10, topology.Data{ID: 5}, a, b, "second")
+	a.tidy(t.Context())
+	if r := a.lineageOf(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
+		t.Errorf("the data that stays behind is %s", r)
+	}
+}
+
+func TestDiskThatWasPutBackForks(t *testing.T) {
+	n := newNet(t, "a")
+	a, first := begun(t, n, "a"), topology.Data{ID: 5}
+	round := func(mirror topology.Lineage) topology.Lineage {
+		_, err := a.Source(db, first, mirror)
+		must(t, err)
+		l, err := a.Advance(db, first)
+		must(t, err)
+		return l
+	}
+	round("")
+	saved, err := os.ReadFile(a.cfg.file(db, idSuffix))
+	must(t, err)
+	mirror := round("")
+	for _, heard := range []topology.Lineage{"", mirror} { // the round is for another holder, or for this one
+		a.stop()
+		must(t, os.WriteFile(a.cfg.file(db, idSuffix), saved, 0o600))
+		n.start(a)
+		round(heard)
+		lost := a.markers.stored(db).Checkpoint.Loss.Why != ""
+		if r := mirror.Compare(round("")); r != topology.RelationForked || lost != (heard != "") {
+			t.Errorf("heard %q: the mirror is %s; a loss is recorded: %t", heard, r, lost)
+		}
+	}
+}
+
+func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
+	for number, kept := range map[uint64]bool{5: false, 11: true} {
+		n := newNet(t, "a", "b")
+		a, b, o := begun(t, n, "a"), n.hosts["b"], order(10, "a", "b", true)
+		a.Set(slice(topology.Data{ID: 5}, o))
+		b.Set(slice(topology.Data{}, o))
+		b.until(t, 10, done)
+		b.stop()
+		b.Set(slice(topology.Data{}))
+		must(t, b.tidyOne(t.Context(), b.done(10), noteOf(0, o), topology.CopyData{Host: "a", Number: number}))
+		if exists(b.incoming(10)) || (len(b.cfg.Removed.List()) == 1) != kept {
+			t.Errorf("the copy has data %d, and the host keeps %+v", number, b.cfg.Removed.List())
+		}
+	}
+}
+
+func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
+	a, empty := begun(t, newNet(t, "a"), "a"), topology.Data{ID: 6, Origin: topology.DataEmpty}
+	must(t, a.Settle(t.Context(), db, empty))
+	a.put(t, "second")
+	o := order(10, "a", "a", false)
+	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.idOf(a.keeps(t, "first"))}
+	o.Spec.Volumes = map[string]intent.Volume{"data": {}}
+	a.Set(slice(empty, o))
+	a.until(t, 10, done)
+	if err := a.Delete(t.Context(), o.Source.Kept); err == nil {
+		t.Error("the source of a recovery was deleted")
+	}
+	if err := a.Delete(t.Context(), a.leftID(db, a.markers.stored(db))); err != nil {
+		t.Error(err)
+	}
+	a.has(t, "second")
+	restored := topology.Data{ID: 10, Origin: topology.DataMoved}
+	a.Set(slice(restored))
+	must(t, a.Settle(t.Context(), db, restored))
+	a.has(t, "first")
+	must(t, a.Delete(t.Context(), a.idOf(a.keeps(t, "second"))))
+	waittest.Until(t, "nothing is kept", func() bool { return len(a.Inventory().Kept) == 0 })
+}
+
+func TestRestoreChecksTheRoomFirst(t *testing.T) {
+	a, o := begun(t, newNet(t, "a"), "a"), order(10, "a", "a", false)
+	o.Source = topology.Source{Target: "vault", Snapshot: "1234", Bytes: 1 << 60}
+	a.Set(slice(topology.Data{ID: 5}, o))
+	a.until(t, 10, func(o topology.TransferObs) bool { return o.Why != "" })
+	if why := a.Reports()[0].Why; !strings.Contains(why, "no room on the disk of host a") {
+		t.Error(why)
+	}
+}
+
+func TestExpired(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	list := []removed.Entry{{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now}, {App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)}}
+	for _, c := range []struct {
+		list []removed.Entry
+		full bool
+		want int
+	}{{list, false, 2}, {list, true, 2}, {list[2:], false, 0}, {list[2:], true, 1}, {nil, true, 0}} {
+		if got := expired(c.list, now, c.full); len(got) != c.want {
+			t.Errorf("of %v, full %t: %v", c.list, c.full, got)
+		}
+	}
+}

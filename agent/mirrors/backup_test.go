@@ -1,0 +1,75 @@
+//go:build linux
+
+package mirrors
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+func TestBackupIsDue(t *testing.T) {
+	now := time.Date(2026, 3, 1, 12, 55, 0, 0, time.UTC)
+	o := topology.MirrorOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
+	for name, c := range map[string]struct {
+		last backupRecord
+		want time.Duration
+	}{
+		"at its time":        {backupRecord{Repository: "r", Served: 3, Began: now.Add(-time.Minute)}, 5 * time.Minute},
+		"the first":          {backupRecord{}, 0},
+		"another repository": {backupRecord{Repository: "old", Served: 3, Began: now}, 0},
+		"requested":          {backupRecord{Repository: "r", Served: 2, Began: now}, 0},
+		"clock set back":     {backupRecord{Repository: "r", Served: 3, Began: now.Add(time.Hour)}, 0},
+	} {
+		if got := c.last.dueIn(o, "r", now); got != c.want {
+			t.Errorf("%s: due in %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestLockIsReportedWhenItLastsOrAUserWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f backupFailure
+		locked := &restic.Error{Kind: restic.KindLocked}
+		if f.record("a", locked, false) != "" || f.record("a", locked, true) == "" || f.record("a", errors.New("no route"), false) == "" {
+			t.Errorf("at first: %+v", f)
+		}
+		time.Sleep(lockPatience)
+		if f.record("a", locked, false) == "" || time.Until(f.retryAt) != backupRetryMost {
+			t.Errorf("later: %+v", f)
+		}
+	})
+}
+
+func TestMatchVolumes(t *testing.T) {
+	for _, c := range []struct {
+		have, wanted []string
+		fits         bool
+	}{
+		{[]string{"volumes/a"}, []string{"volumes/a", "volumes/b"}, true},
+		{[]string{"volumes/old"}, []string{"volumes/new"}, true},
+		{[]string{"state"}, []string{"volumes/new"}, true},
+		{[]string{"volumes/old"}, []string{"state"}, true},
+		{[]string{"volumes/a", "volumes/b"}, []string{"volumes/c"}, false},
+		{[]string{"volumes/a"}, []string{"volumes/b", "volumes/c"}, false},
+	} {
+		tree := t.TempDir()
+		err := os.Mkdir(filepath.Join(tree, "state"), 0o755)
+		for _, dir := range c.have {
+			err = errors.Join(err, os.MkdirAll(filepath.Join(tree, dir, "rows"), 0o755))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := MatchVolumes(tree, c.wanted); (err == nil) != c.fits || isOwnDir(tree, c.wanted[0]+"/rows") != c.fits {
+			t.Errorf("%q for %q: %v", c.have, c.wanted, err)
+		}
+	}
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+// keptAPI lists and deletes the data that hosts keep and no copy uses.
+type keptAPI struct {
+	view  *leaderView
+	links *mesh.Links
+	data  *data.Keeper
+}
+
+func (s *keptAPI) getKept(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := s.view.instant(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return append([]topology.KeptData{}, visible(r, planner.Kept(state, obs), func(k topology.KeptData) string { return k.Copy.App })...), nil
+}
+
+// findKept returns the kept data with an id. Its host must answer.
+func (s *leaderView) findKept(ctx context.Context, verb, id string) (topology.KeptData, error) {
+	state, obs, err := s.instant(ctx)
+	if err != nil {
+		return topology.KeptData{}, err
+	}
+	list := slices.DeleteFunc(planner.Kept(state, obs), func(k topology.KeptData) bool { return k.ID != id })
+	switch {
+	case len(list) == 0:
+		return topology.KeptData{}, api.Errorf(api.CodeNotFound, "%s kept data %q: no host reports it (ganglion volume list)", verb, clip.Text(id))
+	case slices.ContainsFunc(list, func(k topology.KeptData) bool { return k.Host != list[0].Host }):
+		return list[0], api.Errorf(api.CodeRejected, "%s kept data %s: several hosts report it; remove the one that does not have it (ganglion volume list)", verb, id)
+	case !obs.Hosts[list[0].Host].Alive:
+		return list[0], api.Errorf(api.CodeRejected, "%s kept data %s: host %s has it and is off; start that host", verb, id, list[0].Host)
+	}
+	return list[0], nil
+}
+
+// keptPatience bounds the wait for the report that follows a deletion.
+const keptPatience = 3 * time.Second
+
+func (s *keptAPI) deleteKept(r *http.Request, _ []byte) (any, error) {
+	k, err := s.view.findKept(r.Context(), "delete", r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	host, _ := gossip.Find(s.view.pool.Members(), k.Host)
+	if err := s.links.To(host).Delete(r.Context(), "/v1/local/kept/"+k.ID, nil); err != nil {
+		return nil, api.Errorf(api.CodeOf(err), "delete kept data %s on host %s: %v", k.ID, k.Host, err)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), keptPatience)
+	defer cancel()
+	for pause.For(ctx, 20*time.Millisecond) {
+		if rep, _, _ := s.view.reports.Last(k.Host, time.Now()); !slices.ContainsFunc(rep.Kept, func(x topology.KeptData) bool { return x.ID == k.ID }) {
+			break
+		}
+	}
+	return k, nil
+}
+
+func (s *keptAPI) deleteLocalKept(r *http.Request, _ []byte) (any, error) {
+	if err := s.data.Delete(r.Context(), r.PathValue("id")); err != nil {
+		return nil, api.Errorf(api.CodeRejected, "%v", err)
+	}
+	return nil, nil
+}

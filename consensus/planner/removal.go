@@ -1,0 +1,112 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// DataRemoval is what has to happen to the data on a living host before the host is removed.
+type DataRemoval struct {
+	Moves []topology.MoveCopy // to begin now
+	Waits string              // empty: no data is left to move
+	Stay  []topology.Unplaced // data that the mesh would lose with the host
+}
+
+// Removal plans the next moves of the data on a host. A move that has failed since the drain began is
+// in Stay, so that it does not stop its copy again and again.
+func Removal(s *topology.State, obs topology.Observations, host string) (r DataRemoval) {
+	view := newMeshView(s, obs)
+	sc, own := &scheduler{view, newFailureGate(view)}, view.byName[host]
+	moves, stay := sc.evacuate(own)
+	for _, a := range view.apps {
+		for _, h := range a.Homes {
+			key := a.key(h)
+			if why := view.lastMirrorOn(own, a, h); why != "" {
+				r.Stay = append(r.Stay, topology.Unplaced{Copy: key, Reason: why})
+			}
+			if !h.IsOn(own.Host) || a.Spec.PerHost || h.Checkpoint.Missing != "" && a.group == nil {
+				continue
+			}
+			move, why := sc.removalMove(a, h, moves, stay)
+			switch {
+			case why == "":
+				r.Waits = cmp.Or(r.Waits, "the data of "+key.String()+" moves to another host")
+				r.Moves = append(r.Moves, move...)
+			case !a.Spec.BeginsEmpty():
+				r.Stay = append(r.Stay, topology.Unplaced{Copy: key, Reason: why})
+			}
+		}
+	}
+	return r
+}
+
+// removalMove returns the move to begin for a home, if one is due, or why its data cannot leave. moves
+// and stay are the evacuation of the placed copies.
+func (sc *scheduler) removalMove(a *appPlan, h topology.Home, moves []topology.MoveCopy, stay []topology.Unplaced) (_ []topology.MoveCopy, why string) {
+	key := a.key(h)
+	if x, ok := sc.view.state.Transfer(key); ok {
+		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why
+	}
+	if i := slices.IndexFunc(stay, func(u topology.Unplaced) bool {
+		return u.Copy == key || a.group != nil && a.group.member(u.Copy.App) != nil
+	}); i >= 0 {
+		return nil, stay[i].Reason
+	}
+	switch {
+	case h.Stayed != "" && sc.view.byName[h.Host].Drain != topology.DrainNone:
+		return nil, "its last move failed, " + h.Stayed
+	case a.group != nil, a.copy(h.N) != nil && !a.IsJob():
+		return slices.DeleteFunc(slices.Clone(moves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
+	case a.copy(h.N) != nil: // the drain ends the placement of a job
+		return nil, ""
+	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
+		_, votes := sc.view.obs.Voters[x.Name]
+		return votes && !x.knows(topology.LineageLevel)
+	}):
+		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
+	}
+	n := a.recoveryNeed(h)
+	n.tried = []string{h.Host}
+	if to := sc.choose(n); to != nil {
+		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
+	}
+	return nil, sc.refusal(n)
+}
+
+// lastMirrorOn returns a reason if a host has the newest mirror of a copy whose own data is out of reach.
+func (v *meshView) lastMirrorOn(host *hostPlan, a *appPlan, h topology.Home) string {
+	if holder, _ := v.newestMirror(a, h); holder.Host != host.Name || v.hasData(h) {
+		return ""
+	}
+	return "its data on " + h.Host + " is out of reach, and this host has its newest mirror"
+}
+
+// hasData reports whether the home of a copy answers, and has its data.
+func (v *meshView) hasData(h topology.Home) bool {
+	home := v.homeHost(&h)
+	return home != nil && home.obs.Alive && h.Checkpoint.Missing == ""
+}
+
+// stepUnplaced advances an Unplaced transfer. It returns a reason if the transfer must be aborted.
+func (p *recoveryPlanner) stepUnplaced(a *appPlan, h topology.Home, x topology.Transfer) (ended string) {
+	to, from := p.view.byName[x.To], p.view.homeHost(&h)
+	got := to.obs.Transfers[x.ID]
+	switch {
+	case a.lost(to):
+		return "host " + x.To + " is lost"
+	case !to.fresh:
+	case to.Drain != topology.DrainNone:
+		return "host " + x.To + " is being emptied"
+	case x.Final && got.Done:
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.key(h), ID: x.ID, Arrived: true})
+	case from == nil || a.lost(from):
+		return "host " + x.From + " is lost"
+	case got.Why != "":
+		return got.Why
+	case !x.Final && from.fresh && !slices.Contains(p.view.orphans[a.key(h)], from):
+		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: a.key(h), ID: x.ID, Final: true})
+	}
+	return ""
+}

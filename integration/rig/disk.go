@@ -1,0 +1,78 @@
+package rig
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+)
+
+// Disk is an ext4 file system on a loop device, mounted at the data directory of a host.
+type Disk struct {
+	host  *Host
+	image string
+}
+
+// MountDisk gives a host a disk before its first agent starts. It skips the test without loop devices.
+func (h *Host) MountDisk(size int64) *Disk {
+	t := h.rig.t
+	t.Helper()
+	if _, err := os.Stat("/dev/loop-control"); err != nil {
+		t.Skip("needs loop devices")
+	}
+	d := &Disk{host: h}
+	dir, err := os.MkdirTemp("/dev/shm", "disk-") // a flush then waits for no other test
+	d.must(errors.Join(err, os.Mkdir(h.DataDir(), 0o711)))
+	t.Cleanup(func() {
+		h.killAll()
+		unix.Unmount(h.DataDir(), unix.MNT_DETACH)
+		os.RemoveAll(dir)
+	})
+	d.image = filepath.Join(dir, "image")
+	d.run("mkfs.ext4", "-q", "-m", "0", "-J", "size=4", d.image, fmt.Sprint(size>>10, "k"))
+	d.mount()
+	return d
+}
+
+func (d *Disk) must(err error) {
+	if err != nil {
+		d.host.rig.t.Fatalf("disk of %s: %v", d.host.Name, err)
+	}
+}
+
+func (d *Disk) run(argv ...string) { d.must(tiertest.Run("/", argv...)) }
+func (d *Disk) mount()             { d.run("mount", "-o", "loop,noinit_itable", d.image, d.host.DataDir()) }
+
+// CutPower is Host.Crash, and also loses what the host has not flushed.
+func (d *Disk) CutPower() {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
+	d.host.Crash()
+	top, err := os.Open(d.host.DataDir())
+	d.must(err)
+	d.must(errors.Join(unix.IoctlSetPointerInt(int(top.Fd()), shutdown, noLogFlush), top.Close(), unix.Unmount(top.Name(), unix.MNT_DETACH)))
+	// The mount namespaces of other hosts' copies may keep the old device in use.
+	d.run("cp", "--sparse=always", d.image, d.image+".next")
+	d.must(os.Rename(d.image+".next", d.image))
+	d.mount()
+}
+
+// LeaveRoom fills the disk up to so many free bytes. A negative number frees that room again.
+func (d *Disk) LeaveRoom(free int64) {
+	path := filepath.Join(d.host.DataDir(), "lost+found", "ballast")
+	if d.must(os.RemoveAll(path)); free < 0 {
+		return
+	}
+	f, err := os.Create(path)
+	d.must(err)
+	defer f.Close()
+	var st unix.Statfs_t
+	d.must(errors.Join(unix.Syncfs(int(f.Fd())), unix.Statfs(path, &st)))
+	if err := unix.Fallocate(int(f.Fd()), 0, 0, int64(st.Bavail)*st.Bsize-free); !errors.Is(err, unix.ENOSPC) {
+		d.must(err)
+	}
+	d.must(f.Sync())
+}

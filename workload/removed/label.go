@@ -1,0 +1,45 @@
+package removed
+
+import (
+	"path/filepath"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+)
+
+// Label says which data an Entry holds. Entries of earlier releases have none.
+type Label struct {
+	ID      string `json:"id,omitempty"`
+	Lineage string `json:"lineage,omitempty"`
+}
+
+const labelFormat = 1
+
+// labelPath returns a file beside the directories of the apps, where List does not look.
+func (e Entry) labelPath() string {
+	return filepath.Join(filepath.Dir(filepath.Dir(e.Path)), "."+e.App+"."+filepath.Base(e.Path)+".json")
+}
+
+// Label returns the label of an entry, or the zero Label.
+func (s *Store) Label(e Entry) (l Label) {
+	if durable.Read(e.labelPath(), labelFormat, &l) != nil {
+		return Label{}
+	}
+	return l
+}
+
+// Labelling calls remove, and labels the entries that it makes for a part of an app. An entry whose
+// label cannot be saved is kept without one.
+func (s *Store) Labelling(app, part string, l Label, remove func() error) error {
+	before := s.List()
+	err := remove()
+	for _, e := range s.List() {
+		if e.App != app || e.Part != part || l == (Label{}) || slices.Contains(before, e) {
+			continue
+		}
+		if b, err := durable.Marshal(labelFormat, l); err == nil {
+			_ = durable.Replace(e.labelPath(), b, 0o600)
+		}
+	}
+	return err
+}
