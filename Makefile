@@ -13,14 +13,15 @@ FUZZTIME ?= 20s
 SEED     ?= 1
 SOAK     ?= 1h
 HISTORY  ?= 3m
+PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors stream singletons safeguards cuts race release
+TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors pairs singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -28,7 +29,7 @@ export GOFLAGS += -trimpath
 # Compilers, linkers and linters need less CPU time with more memory.
 vet check quick lint deps mutants package packages macos: export GOGC ?= 400
 quick soak: export RAPID_SEED = $(SEED)
-quick soak: export GANGLION_TEST_SEED = $(SEED)
+quick soak pairs: export GANGLION_TEST_SEED = $(SEED)
 
 build:
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion
@@ -90,7 +91,7 @@ screenshots: deps
 # what a freeze and the gate held, until it is held no more. Before that, ten
 # thousand histories of the action budget, the freeze and the failure gate, and a hundred with whole agents.
 # After it, a host whose disk fills up again and again, for SOAK, a thousand networks of copies, and service addresses through a hundred cuts.
-soak: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
+soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime
 	GANGLION_SEEDS=10 $(GO) test -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
@@ -139,6 +140,11 @@ ingress: deps
 stream: deps
 	$(GO) test -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
 
+# Operations on data together with faults, from a new seed: 120 histories in virtual time, and PAIRS on real agents.
+pairs: deps
+	GANGLION_SEEDS=20 $(GO) test -count=1 -run '^TestHistories$$' -timeout 0 ./integration/pairs
+	$(GO) test -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
+
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
 mirrors: deps
 	GANGLION_TEST_MIRRORS=50 $(GO) test -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
@@ -168,9 +174,9 @@ qemu:
 	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
-# and of what holds reflexes back, each of which tests must catch.
+# of the lineage of data, and of what holds reflexes back, each of which tests must catch.
 mutants:
-	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/leases ./reflexes ./integration/virtual -mutants
+	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:

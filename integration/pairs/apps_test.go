@@ -1,0 +1,179 @@
+package pairs
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"testing"
+	"testing/fstest"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const (
+	mirrorEvery = 5 * time.Second
+	lostAfter   = 20 * time.Second
+	// lateAfter is the age from which docs/backups.md calls a mirror late.
+	lateAfter = 2*mirrorEvery + time.Minute
+
+	target   = "vault"
+	password = "vault-password"
+	appToken = "token" // a secret that all apps use
+)
+
+// kind is the way in which an app has copies and data. It is also the app's name.
+type kind string
+
+const (
+	plain     kind = "plain"
+	singleton kind = "single" // with a mirror, it fails over
+	several   kind = "several"
+	replicas  kind = "replicas" // they share a volume
+	group     kind = "group"    // a second app borrows its volume, and has one of its own
+	cache     kind = "cache"    // it may begin empty
+
+	member = "member" // the second app of a group
+)
+
+// shape describes an app, or the two apps of a group.
+type shape struct {
+	kind    kind
+	mirrors int
+	backup  bool
+	spool   bool
+	image   bool
+}
+
+func drawShapes(rng *rand.Rand) (list []shape) {
+	kinds := []kind{plain, plain, singleton, singleton, singleton, several, replicas, group, cache}
+	backup := rng.IntN(4) == 0
+	for range 1 + rng.IntN(2) {
+		s := shape{kind: pick(rng, kinds), mirrors: pick(rng, []int{0, 1, 1, 2, 2, 2}), spool: rng.IntN(4) == 0, image: rng.IntN(8) == 0}
+		s.backup = backup && s.mirrors > 0
+		list, kinds = append(list, s), slices.DeleteFunc(kinds, func(k kind) bool { return k == s.kind })
+	}
+	return list
+}
+
+func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
+
+// names returns the apps of a shape, borrowers first.
+func (s shape) names() []string {
+	if s.kind == group {
+		return []string{member, string(group)}
+	}
+	return []string{string(s.kind)}
+}
+
+func (s shape) failsOver() bool { return s.kind == singleton && s.mirrors > 0 }
+
+// ledgers returns the ledgers of the declared copies.
+func (s shape) ledgers() []ledgerID {
+	list := []ledgerID{{string(s.kind) + "/0", "data"}}
+	switch s.kind {
+	case several, replicas:
+		return append(list, ledgerID{string(s.kind) + "/1", "data"})
+	case group:
+		return append(list, ledgerID{member + "/0", "data"}, ledgerID{member + "/0", "own"})
+	}
+	return list
+}
+
+// owner returns the copy in whose directory a ledger is.
+func (l ledgerID) owner() string {
+	switch {
+	case l.app() == member && l.volume == "data":
+		return string(group) + "/0"
+	case l.app() == string(replicas):
+		return l.app() + "/0"
+	}
+	return l.copy
+}
+
+// path returns the file of a ledger in the directory of its owner.
+func (l ledgerID) path() string { return filepath.Join("volumes", l.volume, ledger.File(l.copy)) }
+
+// apps returns the declarations of a shape, without their programs.
+func (s shape) apps() []intent.App {
+	var data intent.Volume
+	if s.mirrors > 0 {
+		data.Mirror = &intent.Mirror{Every: intent.Duration(mirrorEvery), Hosts: s.mirrors, LostAfter: intent.Duration(lostAfter)}
+	}
+	if s.backup {
+		data.Backup = &intent.Backup{To: target}
+	}
+	apps := []intent.App{{Name: string(s.kind), Singleton: s.kind == singleton}}
+	switch {
+	case s.failsOver():
+		data.OnLoss = intent.OnLossMirror
+	case s.kind == cache:
+		data.OnLoss = intent.OnLossEmpty
+	case s.kind == several, s.kind == replicas:
+		apps[0].Count, data.Shared = new(2), s.kind == replicas
+	case s.kind == group:
+		apps = append(apps, intent.App{Name: member, Volumes: map[string]intent.Volume{"data": {From: string(group)}, "own": data}})
+		data.Shared = true
+	}
+	apps[0].Volumes = map[string]intent.Volume{"data": data}
+	if s.spool {
+		apps[0].Volumes[ledger.Spool] = intent.Volume{OnLoss: data.OnLoss}
+	}
+	return apps
+}
+
+// declaration returns what a user applies for a shape.
+func (h *history) declaration(s shape) client.Declaration {
+	in := intent.Intents{Apps: s.apps()}
+	for i := range in.Apps {
+		a := &in.Apps[i]
+		h.world.equip(a, s.image)
+		a.Run.Env = map[string]string{"VERSION": strconv.Itoa(h.versions[s.kind])}
+		a.Secrets = map[string]intent.Secret{appToken: {}}
+		if h.preferred != "" {
+			a.Place.Prefer = []string{"name == '" + h.preferred + "'"}
+		}
+		if !s.image && (s.kind == group || s.kind == replicas) {
+			a.Run.User = "nobody"
+		}
+	}
+	if s.backup {
+		in.BackupTargets = []intent.BackupTarget{{Name: target, Repository: h.repository.Location, Password: password}}
+	}
+	return client.Declaration{Intents: in}
+}
+
+// imageOf writes a file of docker save with one program in /bin.
+func imageOf(t *testing.T, name string, program []byte) (path string) {
+	archive := func(files fstest.MapFS) []byte {
+		var b bytes.Buffer
+		w := tar.NewWriter(&b)
+		must(t, errors.Join(w.AddFS(files), w.Close()))
+		return b.Bytes()
+	}
+	layer := archive(fstest.MapFS{"bin/" + name: {Data: program, Mode: 0o755}})
+	config := fmt.Appendf(nil, `{"os":"linux","architecture":%q,"rootfs":{"type":"layers","diff_ids":["sha256:%x"]}}`, runtime.GOARCH, sha256.Sum256(layer))
+	path = filepath.Join(t.TempDir(), "ledger.tar")
+	must(t, os.WriteFile(path, archive(fstest.MapFS{
+		"layer.tar": {Data: layer}, "config.json": {Data: config},
+		"manifest.json": {Data: []byte(`[{"Config":"config.json","Layers":["layer.tar"]}]`)},
+	}), 0o644))
+	return path
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,111 @@
+package pairs
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// book is the record of all writes of a history. They form a tree: the parent of a write is the last
+// one that its ledger had before it.
+type book struct {
+	mu     sync.Mutex
+	writes []write // by number; 0 stands for an empty ledger
+	runs   []*run
+}
+
+type write struct {
+	run    *run
+	parent int
+	at     time.Time
+	acked  bool
+}
+
+// ledgerID names the ledger of a copy in one of its volumes.
+type ledgerID struct{ copy, volume string }
+
+func (l ledgerID) String() string { return l.copy + ":" + l.volume }
+func (l ledgerID) app() string    { return appOf(l.copy) }
+
+func appOf(copy string) string { app, _, _ := strings.Cut(copy, "/"); return app }
+
+// run is an unbroken series of writes of one process to one ledger.
+type run struct {
+	ledgerID
+	host       string
+	generation uint64 // of the placement; a host that is cut off may run an old one late
+	acked      []int
+}
+
+func (r *run) first() int { return r.acked[0] }
+func (r *run) last() int  { return r.acked[len(r.acked)-1] }
+
+func newBook() *book { return &book{writes: make([]write, 1)} }
+
+// process is the ledger.Witness of one process.
+type process struct {
+	book       *book
+	copy, host string
+	generation uint64
+	runs       map[string]*run // by volume
+}
+
+func (b *book) witness(copy, host string, generation uint64) *process {
+	return &process{b, copy, host, generation, map[string]*run{}}
+}
+
+func (p *process) Begin(volume string, last int) int {
+	b := p.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := p.runs[volume]
+	if r == nil || len(r.acked) > 0 && !b.includes(last, r.last()) {
+		r = &run{ledgerID: ledgerID{p.copy, volume}, host: p.host, generation: p.generation}
+		p.runs[volume] = r
+	}
+	b.writes = append(b.writes, write{run: r, parent: last, at: time.Now()})
+	return len(b.writes) - 1
+}
+
+func (p *process) Acknowledge(n int) {
+	b := p.book
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	r := b.writes[n].run
+	if b.writes[n].acked, r.acked = true, append(r.acked, n); len(r.acked) == 1 {
+		b.runs = append(b.runs, r)
+	}
+}
+
+// includes reports whether a ledger that ends with last has write n. The caller holds mu.
+func (b *book) includes(last, n int) bool {
+	for last > n {
+		last = b.writes[last].parent
+	}
+	return last == n
+}
+
+// count returns the number that the next write gets.
+func (b *book) count() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.writes)
+}
+
+// since returns the runs with an acknowledged write of number n or higher.
+func (b *book) since(n int) []*run {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(b.runs), func(r *run) bool { return r.last() < n })
+}
+
+// ledgers returns the runs of each ledger, in the order in which the mesh placed them. The caller holds mu.
+func (b *book) ledgers() map[ledgerID][]*run {
+	all := map[ledgerID][]*run{}
+	for _, r := range slices.SortedStableFunc(slices.Values(b.runs), func(x, y *run) int { return cmp.Compare(x.generation, y.generation) }) {
+		all[r.ledgerID] = append(all[r.ledgerID], r)
+	}
+	return all
+}

@@ -1,0 +1,14 @@
+// Package pairs tests operations on data together with each other and with faults. A seed draws a
+// history: some apps that keep ledgers, and overlapping operations and faults. The history is then
+// healed, and judged by the ledgers and the disks alone:
+//
+//   - no acknowledged write is gone beyond what the mesh announced beforehand;
+//   - a copy started on the newest data that could be reached;
+//   - only a fault or a user has deleted the last copy of a write;
+//   - a singleton had one writer;
+//   - the mesh came to rest by itself, or by the first remedy that it printed;
+//   - mirrors and backups work again, and nothing is left over.
+//
+// Histories run with whole agents in virtual time, and on real agents in make pairs. A seed repeats
+// the draws, but not the scheduling of goroutines, so a failure may need several runs to show again.
+package pairs

@@ -1,0 +1,151 @@
+package pairs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// scripted runs fixed steps on one app, and judges them like a drawn history.
+func scripted(t *testing.T, s shape, steps func(h *history, copy string)) {
+	inVirtualTime(t, rand.New(rand.NewPCG(1, 0)), []shape{s}, func(h *history) { steps(h, string(s.kind)+"/0") })
+}
+
+// roles returns the home of a copy, its holders, and the last of the other hosts.
+func (h *history) roles(copy string) (home string, holders []string, other string) {
+	d := h.dataOf(copy)
+	for _, host := range hosts {
+		if d.Mirror != nil && slices.ContainsFunc(d.Mirror.Holders, func(x topology.HolderStatus) bool { return x.Host == host }) {
+			holders = append(holders, host)
+		} else if host != d.Host {
+			other = host
+		}
+	}
+	return d.Host, holders, other
+}
+
+// awaitAway waits until a copy writes on another host.
+func (h *history) awaitAway(copy, from string) {
+	n := h.book.count()
+	h.await(copy+" has left "+from, func() error {
+		if !slices.ContainsFunc(h.book.since(n), func(r *run) bool { return r.copy == copy && r.host != from }) {
+			return fmt.Errorf("%+v", h.dataOf(copy))
+		}
+		return nil
+	})
+}
+
+func TestDataArrivesWhereADeletedAppWas(t *testing.T) {
+	scripted(t, shape{kind: plain}, func(h *history, copy string) {
+		first, _, _ := h.roles(copy)
+		h.delete(h.shapes[0])
+		must(h.t, errors.Join(h.drain(first, api.DrainRequest{}, time.Minute), h.apply(h.shapes[0])))
+		h.awaitAway(copy, first)
+		must(h.t, errors.Join(h.undrain(first), h.stop("plain", time.Minute), h.move(copy, api.MoveRequest{Host: first})))
+		h.wait(3 * time.Second)
+		must(h.t, h.control(client.Start, "plain"))
+		h.awaitWrites()
+	})
+}
+
+func TestEmptiedVolumeHoldsNoOtherBack(t *testing.T) {
+	scripted(t, shape{kind: singleton, mirrors: 1, spool: true}, func(h *history, copy string) {
+		h.wait(2 * lateAfter)
+		home, _, _ := h.roles(copy)
+		h.powerOff(home)
+		h.awaitAway(copy, home)
+	})
+}
+
+func TestMirrorFromBeforeAMoveLoses(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 2}, func(h *history, copy string) {
+		h.wait(3 * time.Minute)
+		home, holders, other := h.roles(copy)
+		h.cutLink(holders[0], other)
+		must(h.t, h.move(copy, api.MoveRequest{Host: other}))
+		h.awaitAway(copy, home)
+		h.wait(15 * time.Second)
+		h.powerOff(other)
+		h.wait(15 * time.Second)
+		if r, err := h.recover(copy, api.RecoverRequest{}); err != nil || r.Holder != holders[1] || !warnsOfTwoWriters(r) {
+			h.t.Errorf("want the mirror on %s, and a warning: %+v, %v", holders[1], r, err)
+		}
+		h.awaitAway(copy, other)
+	})
+}
+
+func TestOlderDiskOverwritesNoMirror(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		h.saveDisks()
+		h.wait(3 * mirrorEvery)
+		home, _, _ := h.roles(copy)
+		h.putBack(home)
+	})
+}
+
+func TestStopHasALastRound(t *testing.T) {
+	scripted(t, shape{kind: singleton, mirrors: 1}, func(h *history, copy string) {
+		home, _, _ := h.roles(copy)
+		h.wait(mirrorEvery / 2)
+		must(h.t, h.stop("single", time.Minute))
+		h.powerOff(home)
+		h.wait(15 * time.Second)
+		must(h.t, h.control(client.Start, "single"))
+		h.awaitAway(copy, home)
+	})
+}
+
+func TestRemoveMovesTheData(t *testing.T) {
+	for _, drained := range []bool{false, true} {
+		scripted(t, shape{kind: plain}, func(h *history, copy string) {
+			home, _, _ := h.roles(copy)
+			if drained {
+				must(h.t, h.drain(home, api.DrainRequest{Stop: true}, time.Minute))
+			}
+			must(h.t, h.remove(home, false, 3*time.Minute))
+			h.awaitAway(copy, home)
+		})
+	}
+}
+
+func TestFullDisksAreLeft(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		home, holders, _ := h.roles(copy)
+		h.fill(holders[0], 20<<20)
+		h.awaitMirrors()
+		h.fill(home, 0)
+		h.wait(3 * time.Second)
+		must(h.t, h.move(copy, api.MoveRequest{Host: h.dataOf(copy).Mirror.Host}))
+		h.awaitAway(copy, home)
+	})
+}
+
+func TestCpToAHostThatHasJustDiedEnds(t *testing.T) {
+	scripted(t, shape{kind: plain}, func(h *history, copy string) {
+		home, _, other := h.roles(copy)
+		cp := func(ctx context.Context, c *client.Client) error { return c.CopyTo(ctx, "doc.go", copy, "data") }
+		must(h.t, h.commandAt(other, time.Minute, "cp", cp))
+		h.powerOff(home)
+		if err := h.commandAt(other, patience, "cp", cp); err == nil || !strings.Contains(err.Error(), "on host "+home) {
+			h.t.Errorf("want an error that names %s: %v", home, err)
+		}
+	})
+}
+
+func TestReplicasAreBackedUp(t *testing.T) {
+	for _, spool := range []bool{false, true} { // the spool is all that copy 1 has of its own
+		scripted(t, shape{kind: replicas, mirrors: 1, backup: true, spool: spool}, func(h *history, _ string) {
+			h.wait(3 * mirrorEvery)
+			must(h.t, h.backUp("replicas", time.Minute))
+		})
+	}
+}

@@ -1,0 +1,204 @@
+package pairs
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
+)
+
+// finish ends all faults, undoes what keeps the apps from running, and judges the history.
+func (h *history) finish() {
+	defer h.judge() // also if the mesh does not come to rest
+	h.heal()
+	h.awaitRest()
+	h.awaitWrites()
+	h.awaitMirrors()
+	h.checkBackups()
+	h.await("nothing is left over", h.leftOver)
+	h.checkKept()
+}
+
+func (h *history) heal() {
+	for _, f := range h.openFaults() {
+		h.end(f)
+	}
+	list := h.awaitHosts()
+	if h.hadFault(reboot) {
+		h.cancelReboot() // it may have ended
+		list = h.awaitHosts()
+	}
+	must(h.t, h.thaw())
+	for _, host := range list {
+		if host.Drain != topology.DrainNone {
+			must(h.t, h.undrain(host.Name))
+		}
+	}
+	for _, s := range h.shapes {
+		must(h.t, h.apply(s))
+		for _, app := range s.names() {
+			must(h.t, h.control(client.Start, app))
+		}
+	}
+}
+
+// awaitHosts waits until all hosts have been in the mesh, with a leader, for some seconds.
+func (h *history) awaitHosts() (list []api.Host) {
+	since := time.Now()
+	h.await("all hosts are back", func() (err error) {
+		h.rejoin()
+		if list, err = h.roster(); err != nil || len(list) < len(hosts) || slices.ContainsFunc(list, func(x api.Host) bool { return x.Status != "alive" }) {
+			since = time.Now()
+		}
+		if time.Since(since) < 8*time.Second {
+			return cmp.Or(err, fmt.Errorf("%+v", list))
+		}
+		return nil
+	})
+	return list
+}
+
+// awaitRest waits until all copies are ready. It follows the remedies of a status that stays the same.
+func (h *history) awaitRest() {
+	since, followed, retried := time.Now(), 0, map[string]bool{}
+	h.await("the mesh is at rest", func() error {
+		err := cmp.Or(h.status(), h.unrest())
+		// The members of a group may each need a remedy, one after the other.
+		if err != nil && time.Since(since) > 30*time.Second && followed < 3 && h.followRemedies() {
+			since, followed = time.Now(), followed+1
+		}
+		for _, st := range h.seen {
+			if st.State == topology.AppHeld && st.Ready == st.Want && followed > 0 && !retried[st.App] { // its update met the missing data
+				retried[st.App] = true
+				must(h.t, h.apply(h.shapeOf(st.App)))
+			}
+		}
+		return err
+	})
+}
+
+func (h *history) unrest() error {
+	for _, st := range h.seen {
+		if st.State != topology.AppSteady || st.Ready != st.Want || slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.Moving != nil }) {
+			text, _ := json.Marshal(st)
+			return errors.New(string(text))
+		}
+	}
+	return nil
+}
+
+var remedy = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror)?`)
+
+// followRemedies runs the first command that the status of each app offers, and reports whether there
+// was one. A user without a backup takes the next.
+func (h *history) followRemedies() (some bool) {
+	if h.status() != nil {
+		return false
+	}
+	done := map[shape]bool{}
+	for _, st := range h.seen {
+		var text []string
+		if st.Group != nil {
+			text = append(text, st.Group.Why)
+		}
+		for _, c := range st.Copies {
+			text = append(text, c.Why)
+		}
+		for _, m := range remedy.FindAllStringSubmatch(strings.Join(text, "\n"), -1) {
+			if s := h.shapeOf(st.App); !done[s] {
+				h.say("remedy: %s", m[0])
+				err := h.follow(m[1], m[2], m[3], m[4])
+				done[s], some = err == nil || api.CodeOf(err) != api.CodeNotFound, true
+			}
+		}
+	}
+	return some
+}
+
+func (h *history) follow(command, copy, argument, flag string) error {
+	if strings.HasSuffix(argument, "HOST") {
+		argument = h.entry()
+	}
+	switch {
+	case command == "volume restore":
+		return h.restoreKept(copy, argument)
+	case command == "backup restore":
+		return errOf(h.recover(copy, api.RecoverRequest{Backup: &api.BackupChoice{}}))
+	case flag == "--from-mirror":
+		return errOf(h.recover(copy, api.RecoverRequest{Host: argument}))
+	}
+	return h.move(copy, api.MoveRequest{Host: argument, Empty: flag == "--empty"})
+}
+
+// eachLedger returns the errors of f for all declared ledgers.
+func (h *history) eachLedger(f func(shape, ledgerID) error) (err error) {
+	for _, s := range h.shapes {
+		for _, l := range s.ledgers() {
+			err = errors.Join(err, f(s, l))
+		}
+	}
+	return err
+}
+
+// awaitWrites waits until each ledger has exactly one writer.
+func (h *history) awaitWrites() {
+	from := h.book.count()
+	h.await("all ledgers are written", func() error {
+		runs := h.book.since(from)
+		from = h.book.count()
+		return h.eachLedger(func(_ shape, l ledgerID) error {
+			if n := len(slices.DeleteFunc(slices.Clone(runs), func(r *run) bool { return r.ledgerID != l })); n != 1 {
+				h.status()
+				return fmt.Errorf("%s has %d writers: %v", l, n, h.unrest())
+			}
+			return nil
+		})
+	})
+}
+
+// awaitMirrors waits until each declared mirror has a write that is later than the call.
+func (h *history) awaitMirrors() {
+	from := h.book.count()
+	h.await("the mirrors work", func() error {
+		return h.eachLedger(func(s shape, l ledgerID) error {
+			if fresh := slices.DeleteFunc(h.mirrorsOf(l), func(m mirrorSeen) bool { return m.last < from }); len(fresh) < s.mirrors {
+				return fmt.Errorf("%s has %d: %+v", l, len(fresh), h.dataOf(l.owner()).Mirror)
+			}
+			return nil
+		})
+	})
+}
+
+// checkBackups makes backups, and has restic read the ledgers in them.
+func (h *history) checkBackups() {
+	from := h.book.count()
+	h.awaitWrites()
+	for _, s := range h.shapes {
+		for _, app := range s.names() {
+			if s.backup {
+				must(h.t, h.backUp(app, patience))
+			}
+		}
+	}
+	must(h.t, h.eachLedger(func(s shape, l ledgerID) error {
+		if !s.backup {
+			return nil
+		}
+		var content bytes.Buffer
+		err := h.repository.Dump(h.t.Context(), h.dataOf(l.owner()).Backup.Snapshot, l.path(), &content)
+		if writes := ledger.Parse(content.Bytes()); err == nil && (len(writes) == 0 || writes[len(writes)-1] < from) {
+			return fmt.Errorf("the new backup of %s lacks the last writes", l)
+		}
+		return err
+	}))
+}

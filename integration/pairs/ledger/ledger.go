@@ -1,0 +1,93 @@
+// Package ledger is the program of the apps in package pairs. It numbers, flushes and acknowledges
+// its writes.
+package ledger
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const (
+	// Every is the time between two writes.
+	Every = 200 * time.Millisecond
+	// Suffix ends the name of a ledger's file.
+	Suffix = ".ledger"
+	// Spool names a volume without a ledger. It has one file in the first seconds of each run.
+	Spool = "spool"
+
+	spooled = 12 * time.Second
+	width   = 8 // of a line; it divides a block, so a full disk tears no line
+)
+
+// Witness keeps the record of one run outside of the mesh.
+type Witness interface {
+	// Begin returns the number of the write that follows last in a volume. An empty ledger ends with 0.
+	Begin(volume string, last int) int
+	// Acknowledge records that a write is on disk.
+	Acknowledge(write int)
+}
+
+// Run is one run of a copy.
+type Run struct {
+	Copy    string            // as in db/0
+	Volumes map[string]string // directories by name
+	Witness Witness
+
+	ticks time.Duration
+}
+
+// File returns the name of a copy's ledger in each of its volumes.
+func File(copy string) string { return strings.ReplaceAll(copy, "/", ".") + Suffix }
+
+// Tick writes once to each volume. A write that fails is not acknowledged.
+func (r *Run) Tick() {
+	for volume, dir := range r.Volumes {
+		switch {
+		case volume != Spool:
+			r.append(volume, filepath.Join(dir, File(r.Copy)))
+		case r.ticks == 0:
+			os.WriteFile(filepath.Join(dir, "job"), nil, 0o644)
+		case r.ticks == spooled/Every:
+			os.Remove(filepath.Join(dir, "job"))
+		}
+	}
+	r.ticks++
+}
+
+func (r *Run) append(volume, path string) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o644)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return
+	}
+	last, line := 0, make([]byte, width)
+	if info.Size() > 0 {
+		if _, err := f.ReadAt(line, info.Size()-width); err != nil {
+			return
+		}
+		last = Parse(line)[0]
+	}
+	write := r.Witness.Begin(volume, last)
+	if _, err := fmt.Fprintf(f, "%0*d\n", width-1, write); err == nil && f.Sync() == nil {
+		os.Chtimes(path, time.Time{}, time.Now()) // the kernel knows no virtual time
+		r.Witness.Acknowledge(write)
+	}
+}
+
+// Parse returns the writes in the content of a ledger. A damaged line counts as 0.
+func Parse(content []byte) (writes []int) {
+	for line := range bytes.Lines(content) {
+		n, _ := strconv.Atoi(string(bytes.TrimSpace(line)))
+		writes = append(writes, n)
+	}
+	return writes
+}

@@ -1,0 +1,175 @@
+package pairs
+
+import (
+	"bufio"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+)
+
+var onReal = flag.Int("real", 0, "run so many histories on real agents")
+
+func TestHistoriesOnRealAgents(t *testing.T) {
+	if *onReal == 0 {
+		t.Skip("takes minutes: asked for by -real")
+	}
+	eachSeed(t, *onReal, "-real 1 -timeout 0", func(t *testing.T, rng *rand.Rand) {
+		t.Parallel()
+		w := newRealWorld(t, rig.Binary(t))
+		h := begin(t, w, w.book, rng, drawShapes(rng))
+		h.draw()
+		h.finish()
+	})
+}
+
+func TestBuildLedger(t *testing.T) { ledgerProgram(t) }
+
+func ledgerProgram(t *testing.T) string {
+	return tiertest.Program(t, "integration/pairs/ledger/program")
+}
+
+// realWorld is a world of package rig. Its hosts refuse ganglion reboot.
+type realWorld struct {
+	t       *testing.T
+	rig     *rig.Rig
+	book    *book
+	dir     string // has the socket of the witness, and the paths of volumes
+	program string
+	image   func() string
+	hosts   map[string]*realHost
+}
+
+type realHost struct {
+	*rig.Host
+	disk   *rig.Disk
+	client *api.Client
+}
+
+func newRealWorld(t *testing.T, binary string) *realWorld {
+	w := &realWorld{t: t, rig: rig.New(t, len(hosts)), book: newBook(), program: rig.Public(t, ledgerProgram(t)), hosts: map[string]*realHost{}}
+	w.dir, w.rig.Env = filepath.Dir(w.rig.Hosts[0].Dir), []string{"PATH=" + hurriedRestic(t)}
+	w.image = sync.OnceValue(func() string {
+		content, err := os.ReadFile(w.program)
+		must(t, err)
+		return imageOf(t, "ledger", content)
+	})
+	w.listen()
+	for _, h := range w.rig.Hosts {
+		h.Binary, h.Flags = binary, []string{"--host-paths", filepath.Dir(w.socket()), "--labels", "name=" + h.Name}
+		w.hosts[h.Name] = &realHost{h, h.MountDisk(diskSize), h.Client()}
+	}
+	w.rig.Start()
+	return w
+}
+
+func (w *realWorld) socket() string { return filepath.Join(w.dir, "witness", "socket") }
+
+// listen serves the book to the ledgers until the test ends.
+func (w *realWorld) listen() {
+	must(w.t, os.Mkdir(filepath.Dir(w.socket()), 0o755))
+	l, err := net.Listen("unix", w.socket())
+	must(w.t, errors.Join(err, os.Chmod(w.socket(), 0o777)))
+	w.t.Cleanup(func() { l.Close() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			go w.witness(conn)
+		}
+	}()
+}
+
+func (w *realWorld) witness(conn net.Conn) {
+	defer conn.Close()
+	var host, copy, mark string
+	in := bufio.NewReader(conn)
+	fmt.Fscanln(in, &host, &copy, &mark) // the loop sees an error again
+	generation, _ := strconv.ParseUint(mark[strings.LastIndex(mark, "-")+1:], 10, 64)
+	for p := w.book.witness(copy, host, generation); ; {
+		var verb, volume string
+		var n int
+		if _, err := fmt.Fscanln(in, &verb, &volume, &n); err != nil {
+			return
+		}
+		if verb == "begin" {
+			n = p.Begin(volume, n)
+		} else {
+			p.Acknowledge(n)
+		}
+		fmt.Fprintln(conn, n)
+	}
+}
+
+func (w *realWorld) equip(app *intent.App, image bool) {
+	if !image {
+		app.Run.Command = append([]string{w.program, w.socket()}, mountBelow(filepath.Join(w.dir, "srv"), app)...)
+		return
+	}
+	app.Run.Image, app.Mounts = w.image(), map[string]intent.Mount{"/witness": {Host: filepath.Dir(w.socket())}}
+	app.Run.Command = append([]string{"/bin/ledger", "/witness/socket"}, mountBelow("/srv", app)...)
+}
+
+func (w *realWorld) pass(d time.Duration)              { time.Sleep(d) }
+func (w *realWorld) note(string)                       {}
+func (w *realWorld) addr(host string) string           { return w.hosts[host].Addr }
+func (w *realWorld) dataDir(host string) string        { return w.hosts[host].DataDir() }
+func (w *realWorld) leaveRoom(host string, free int64) { w.hosts[host].disk.LeaveRoom(free) }
+
+func (w *realWorld) agent(host string) *api.Client {
+	if h := w.hosts[host]; h.Running() {
+		return h.client
+	}
+	return nil
+}
+
+// still stops only the agent: ledgers append, and move no directory.
+func (w *realWorld) still(host string, f func()) {
+	if h := w.hosts[host]; h.Running() && syscall.Kill(h.Pid(), syscall.SIGSTOP) == nil {
+		defer syscall.Kill(h.Pid(), syscall.SIGCONT)
+	}
+	f()
+}
+
+func (w *realWorld) start(host string) {
+	if h := w.hosts[host]; !h.Running() {
+		h.client.CloseIdle()
+		h.Reboot()
+		h.StartAgent()
+	}
+}
+
+func (w *realWorld) kill(host string) {
+	if h := w.hosts[host]; h.Running() {
+		h.Kill()
+	}
+}
+
+// powerOff also removes the files that count for one boot, because the kernel's boot id stays.
+func (w *realWorld) powerOff(host string) {
+	h := w.hosts[host]
+	h.disk.CutPower()
+	senders, _ := filepath.Glob(filepath.Join(h.DataDir(), "apps/.data/*/senders"))
+	for _, dir := range senders {
+		must(w.t, os.RemoveAll(dir))
+	}
+}
+
+func (w *realWorld) cut(f func(a, b string) bool) {
+	for _, h := range w.rig.Hosts {
+		h.CutFrom(slices.DeleteFunc(slices.Clone(w.rig.Hosts), func(other *rig.Host) bool { return !f(h.Name, other.Name) }))
+	}
+}

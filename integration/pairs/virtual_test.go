@@ -1,0 +1,216 @@
+package pairs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
+)
+
+// TestMain trades memory for time: the histories allocate much and keep little.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	m.Run()
+	rig.RemoveBinary()
+}
+
+func TestHistories(t *testing.T) {
+	eachSeed(t, 6, "", func(t *testing.T, rng *rand.Rand) { inVirtualTime(t, rng, drawShapes(rng), (*history).draw) })
+}
+
+// eachSeed runs f for each of tiertest.Seeds, and prints the command that repeats a failure.
+func eachSeed(t *testing.T, n int, flags string, f func(*testing.T, *rand.Rand)) {
+	for _, seed := range tiertest.Seeds(t, n) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Cleanup(func() {
+				if t.Failed() {
+					t.Logf("to repeat: GANGLION_TEST_SEED=%d go test -run '^%s$' ./integration/pairs %s", seed, t.Name(), flags)
+				}
+			})
+			f(t, rand.New(rand.NewPCG(seed, 0)))
+		})
+	}
+}
+
+// virtualWorld is a world of package virtual. A goroutine writes the ledgers of its copies.
+type virtualWorld struct {
+	t       *testing.T
+	mesh    *virtual.Mesh
+	book    *book
+	image   func() string
+	reboots chan string // hosts that have the order
+
+	kernels sync.Map // of the hosts that are on: *workloadtest.Host by *virtual.Host
+}
+
+// inVirtualTime runs the steps of a history, and finishes it.
+func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*history)) {
+	tiertest.Slow(t, "mounts file systems")
+	if os.Getuid() != 0 {
+		t.Skip("needs root to mount a tmpfs for each host")
+	}
+	t.Setenv("PATH", hurriedRestic(t))
+	w := &virtualWorld{book: newBook(), reboots: make(chan string, 100)}
+	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
+	for _, host := range hosts {
+		cfg.Labels[host] = map[string]string{"name": host}
+	}
+	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
+	virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {
+		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none")) })
+		for _, h := range m.Hosts {
+			h.MayLeave()
+			must(t, errors.Join(os.MkdirAll(h.Disk(), 0o711), unix.Mount("tmpfs", h.Disk(), "tmpfs", 0, fmt.Sprint("size=", diskSize))))
+			t.Cleanup(func() { unix.Unmount(h.Disk(), unix.MNT_DETACH) })
+		}
+		m.Form()
+		for _, host := range hosts {
+			w.start(host)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go w.write(ctx)
+		h := begin(t, w, w.book, rng, shapes)
+		steps(h)
+		h.finish()
+	})
+}
+
+const diskSize = 1 << 30
+
+// hurriedRestic returns a PATH whose restic undoes the low priority that agents give it. Histories
+// fill the machine, and virtual time stands still while restic runs.
+func hurriedRestic(t *testing.T) string {
+	dir := t.TempDir()
+	if path, err := exec.LookPath("restic"); err == nil {
+		must(t, os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\nexec setsid -w ionice -c 2 nice -n -19 "+path+" \"$@\"\n"), 0o755))
+	}
+	return dir + ":" + os.Getenv("PATH")
+}
+
+// write ticks at instants at which no other goroutine is awake, so a copy cannot stop within a write.
+func (w *virtualWorld) write(ctx context.Context) {
+	type pid struct {
+		kernel *workloadtest.Host
+		n      int
+	}
+	runs := map[pid]*ledger.Run{}
+	for ; ctx.Err() == nil; virtual.Sleep(ledger.Every + 7*time.Nanosecond) {
+		for host, kernel := range w.kernels.Range {
+			kernel := kernel.(*workloadtest.Host)
+			for _, p := range kernel.Running() {
+				if runs[pid{kernel, p.Pid}] == nil {
+					runs[pid{kernel, p.Pid}] = w.newRun(host.(*virtual.Host), p.Spec)
+				}
+				if !kernel.Paused(p.Spec.ID) {
+					runs[pid{kernel, p.Pid}].Tick()
+				}
+			}
+		}
+	}
+}
+
+func (w *virtualWorld) newRun(h *virtual.Host, spec workload.Spec) *ledger.Run {
+	id := spec.ID.String()
+	r := &ledger.Run{Copy: id, Volumes: map[string]string{}, Witness: w.book.witness(id, h.Name, spec.Generation)}
+	for _, v := range spec.Volumes {
+		r.Volumes[v.Name] = filepath.Join(h.CopyDir(id), "volumes", v.Name)
+	}
+	for _, b := range spec.Binds {
+		r.Volumes[filepath.Base(b.Path)] = filepath.Join(b.Source, b.Below)
+	}
+	return r
+}
+
+func (w *virtualWorld) equip(app *intent.App, image bool) {
+	mountBelow("/srv", app)
+	if app.Run.Command = []string{"sleep"}; image {
+		app.Run.Image = w.image()
+	}
+}
+
+// mountBelow gives the volumes of an app paths in dir, and returns them.
+func mountBelow(dir string, app *intent.App) (paths []string) {
+	for _, name := range slices.Sorted(maps.Keys(app.Volumes)) {
+		v := app.Volumes[name]
+		v.Path = filepath.Join(dir, name)
+		app.Volumes[name], paths = v, append(paths, v.Path)
+	}
+	return paths
+}
+
+func (w *virtualWorld) pass(d time.Duration) {
+	for until := time.Now().Add(d); time.Now().Before(until); virtual.Sleep(min(time.Until(until), time.Second)) {
+		if len(w.reboots) == 0 {
+			continue
+		}
+		if h := w.mesh.Host(<-w.reboots); h.Up() {
+			h.ShutDown()
+			w.kernels.Delete(h)
+			w.start(h.Name)
+		}
+	}
+}
+
+func (w *virtualWorld) note(line string)        { w.mesh.Note(line) }
+func (w *virtualWorld) addr(host string) string { return w.mesh.Host(host).Addr }
+func (w *virtualWorld) dataDir(host string) string {
+	return filepath.Join(w.mesh.Host(host).Disk(), "data")
+}
+func (w *virtualWorld) still(_ string, f func())     { synctest.Wait(); f() }
+func (w *virtualWorld) kill(host string)             { w.mesh.Host(host).Kill() }
+func (w *virtualWorld) cut(f func(a, b string) bool) { w.mesh.CutLinks(f) }
+
+func (w *virtualWorld) agent(host string) *api.Client {
+	if h := w.mesh.Host(host); h.Up() {
+		return h.Client
+	}
+	return nil
+}
+
+func (w *virtualWorld) start(host string) {
+	h := w.mesh.Host(host)
+	if !h.Up() {
+		h.Start()
+	}
+	w.kernels.Store(h, h.Kernel())
+}
+
+func (w *virtualWorld) powerOff(host string) {
+	h := w.mesh.Host(host)
+	w.kernels.Delete(h)
+	h.Crash()
+	h.AwaitEnd()
+}
+
+func (w *virtualWorld) leaveRoom(host string, free int64) {
+	synctest.Wait()
+	disk, size := w.mesh.Host(host).Disk(), int64(diskSize)
+	var st unix.Statfs_t
+	if must(w.t, unix.Statfs(disk, &st)); free >= 0 {
+		size = int64(st.Blocks-st.Bfree)*st.Bsize + free
+	}
+	must(w.t, unix.Mount("", disk, "", unix.MS_REMOUNT, fmt.Sprint("size=", size)))
+}
