@@ -178,12 +178,16 @@ func (g gap) declared() error {
 		return nil
 	case !s.failsOver() || !lost || !g.book.includes(g.before.last(), g.found):
 		return errUnannounced
-	case g.lostSpan() > lateAfter+5*slack:
-		return errors.New("failover to a late mirror")
-	case slices.ContainsFunc(g.stops, g.follows):
-		return errors.New("loss after a clean stop")
 	}
-	return g.newest(g.ended().Add(lostAfter / 2))
+	err := g.newest(g.ended().Add(lostAfter / 2))
+	switch {
+	case err != nil:
+	case g.lostSpan() > lateAfter+5*slack:
+		err = errors.New("failover to a late mirror")
+	case slices.ContainsFunc(g.stops, g.follows):
+		err = errors.New("loss after a clean stop")
+	}
+	return err
 }
 
 // lostSpan returns the time from the first lost write to the last.
