@@ -79,7 +79,7 @@ func TestBackUpAndRestore(t *testing.T) {
 	inState("db", "cat row", "third")
 	run(0, first, "backup", "restore", "db", "--id", first, "--yes")
 	inState("db", "cat row", "first")
-	kept, _ := filepath.Glob(filepath.Join(mesh.dir, "h1/data/removed/db/0-*/state/row"))
+	kept, _ := filepath.Glob(filepath.Join(mesh.dir, "h1/data/removed/db/0-[0-9]*/state/row"))
 	if len(kept) != 1 {
 		t.Fatalf("removed/ has %q", kept)
 	}

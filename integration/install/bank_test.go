@@ -169,7 +169,7 @@ func (b bank) checkRestore(d database) {
 	b.ganglion("backup", "restore", d.app, "--yes")
 	b.awaitBookings(d, b.awaitBookings(d, 0))
 	b.must("ganglion", "exec", d.app, "--", "sh", "-c", "test ! -e $STATE_DIR/later")
-	b.must("sh", "-c", "test -e /var/lib/ganglion/removed/$0/*/state/later", d.app)
+	b.must("sh", "-c", "test -e /var/lib/ganglion/removed/$0/0-[0-9]*/state/later", d.app)
 }
 
 // backUpToS3 sends further backups to a new S3 server, and returns restic's variables for it.

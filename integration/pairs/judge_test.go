@@ -174,7 +174,7 @@ func (g gap) declared() error {
 	// The data may have moved since its last write, so any host may have been its home.
 	lost := slices.ContainsFunc(hosts, func(host string) bool { return g.troubled(host, g.placed(), g.began(), removal, reboot) })
 	switch {
-	case s.kind == cache && g.found == 0 && (lost || g.hadFault(removal)):
+	case g.found == 0 && (s.kind == cache && (lost || g.hadFault(removal)) || g.lostUnseen()):
 		return nil
 	case !s.failsOver() || !lost || !g.book.includes(g.before.last(), g.found):
 		return errUnannounced
@@ -188,6 +188,14 @@ func (g gap) declared() error {
 		err = errors.New("loss after a clean stop")
 	}
 	return err
+}
+
+// lostUnseen reports whether a fault took the directory before its agent could notice the first file.
+// docs/data.md names that limit.
+func (g gap) lostUnseen() bool {
+	return g.hadFault(diskLoss) && (g.lostSpan() <= 2*time.Second+slack || slices.ContainsFunc(g.faults, func(f *fault) bool {
+		return (f.kind == agentKill || f.kind == fullDisk) && f.host == g.before.host && f.from.Before(g.ended().Add(2*time.Second+slack-g.lostSpan())) && (f.to.IsZero() || !f.to.Before(g.ended()))
+	}))
 }
 
 // lostSpan returns the time from the first lost write to the last.
