@@ -117,6 +117,54 @@ func TestRemoveMovesTheData(t *testing.T) {
 	}
 }
 
+func TestRebootHasALastRound(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		home, _, _ := h.roles(copy)
+		h.wait(mirrorEvery / 2)
+		must(h.t, h.reboot(home))
+		orders := h.world.(*virtualWorld).reboots
+		orders <- <-orders // the next wait carries it out
+		if m, last := h.mirrorsOf(h.shapes[0].ledgers()[0]), h.book.count()-1; len(m) != 1 || m[0].last != last {
+			h.t.Errorf("at the order to reboot, the mirrors are %+v, and the last write is %d", m, last)
+		}
+	})
+}
+
+func TestInterruptedRemoveLosesNothing(t *testing.T) {
+	for _, patience := range []time.Duration{5 * time.Millisecond, 100 * time.Millisecond} {
+		scripted(t, shape{kind: plain}, func(h *history, copy string) {
+			home, _, _ := h.roles(copy)
+			if h.remove(home, false, patience) == nil {
+				h.t.Error("the command was not interrupted")
+			}
+			h.wait(7 * time.Second)
+			must(h.t, h.undrain(home))
+			h.awaitWrites()
+		})
+	}
+}
+
+func TestRestoreKeepsANewerMirror(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1, backup: true}, func(h *history, copy string) {
+		must(h.t, h.backUp("plain", time.Minute))
+		h.wait(3 * mirrorEvery)
+		home, _, _ := h.roles(copy)
+		h.powerOff(home)
+		r, err := h.recover(copy, api.RecoverRequest{Backup: &api.BackupChoice{}})
+		if err != nil || !strings.Contains(strings.Join(r.Warnings, ""), "is newer; to start from it") {
+			h.t.Errorf("want a warning that names the mirror: %+v, %v", r, err)
+		}
+		h.awaitAway(copy, home)
+		h.awaitMirrors()
+		h.await("the mirror is kept", func() error {
+			if list := h.kept(copy); !slices.ContainsFunc(list, func(k topology.KeptData) bool { return k.Mirror && k.Relation == topology.RelationForked }) {
+				return fmt.Errorf("%+v", list)
+			}
+			return nil
+		})
+	})
+}
+
 func TestFullDisksAreLeft(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, _ := h.roles(copy)

@@ -72,7 +72,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 		t.Skip("needs root to mount a tmpfs for each host")
 	}
 	t.Setenv("PATH", hurriedRestic(t))
-	w := &virtualWorld{book: newBook(), reboots: make(chan string, 100)}
+	w := &virtualWorld{book: newBook()}
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
 	for _, host := range hosts {
 		cfg.Labels[host] = map[string]string{"name": host}
@@ -80,6 +80,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
 	virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {
 		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none")) })
+		w.reboots = make(chan string, 100)
 		for _, h := range m.Hosts {
 			h.MayLeave()
 			must(t, errors.Join(os.MkdirAll(h.Disk(), 0o711), unix.Mount("tmpfs", h.Disk(), "tmpfs", 0, fmt.Sprint("size=", diskSize))))
