@@ -1,6 +1,7 @@
 package pairs
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,7 +39,13 @@ type fault struct {
 }
 
 var faultKinds = []step{
-	{weight: 6, do: func(h *history, on subject) { h.powerOff(on.host) }},
+	{weight: 4, do: func(h *history, on subject) { h.powerOff(on.host) }},
+	{weight: 5, do: func(h *history, on subject) { // the home is lost for long enough to be replaced
+		h.powerOff(cmp.Or(h.dataOf(on.copy).Host, on.host))
+		if h.wait(lostAfter + 10*time.Second); !on.failsOver() {
+			h.followRemedies()
+		}
+	}},
 	{weight: 2, do: func(h *history, on subject) {
 		h.inject(&fault{kind: agentKill, host: on.host, undo: func() { h.world.start(on.host) }})
 		h.world.kill(on.host)

@@ -173,6 +173,18 @@ func (h *history) hostFor(on subject) string {
 	return on.anyHost()
 }
 
+// targetFor draws a host, mostly one on which the copy has run before.
+func (h *history) targetFor(on subject) string {
+	runs := slices.DeleteFunc(h.book.since(0), func(r *run) bool { return r.copy != on.copy })
+	if n := len(runs); n > 0 && on.rng.IntN(3) > 0 {
+		home := runs[n-1].host
+		if runs = slices.DeleteFunc(runs, func(r *run) bool { return r.host == home }); len(runs) > 0 {
+			return pick(on.rng, runs).host
+		}
+	}
+	return on.anyHost()
+}
+
 // wait lets time pass, and then looks at the mirrors on the disks.
 func (h *history) wait(d time.Duration) {
 	h.world.pass(d)

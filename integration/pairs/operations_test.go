@@ -20,7 +20,7 @@ var operations = append([]step{
 		h.versions[on.kind]++
 		h.apply(on.shape)
 	}},
-	{4, []string{"DELETE /v1/apps/{app}"}, func(h *history, on subject) {
+	{5, []string{"DELETE /v1/apps/{app}"}, func(h *history, on subject) {
 		if h.delete(on.shape); on.rng.IntN(4) > 0 {
 			h.wait(on.patience())
 			h.preferred = on.anyHost()
@@ -37,8 +37,8 @@ var operations = append([]step{
 		}
 		h.scale(on.app(), count)
 	}},
-	{3, []string{"POST /v1/apps/{app}/{verb}"}, func(h *history, on subject) {
-		if verb := pick(on.rng, []client.Verb{client.Stop, client.Start, client.Restart}); verb == client.Stop {
+	{5, []string{"POST /v1/apps/{app}/{verb}"}, func(h *history, on subject) {
+		if verb := pick(on.rng, []client.Verb{client.Stop, client.Stop, client.Start, client.Restart}); verb == client.Stop {
 			h.stop(on.app(), on.patience())
 		} else {
 			h.control(verb, on.app())
@@ -49,7 +49,7 @@ var operations = append([]step{
 			return errOf(c.Local().Control(ctx, client.Restart, on.app()))
 		})
 	}},
-	{12, []string{"POST /v1/apps/{app}/move"}, func(h *history, on subject) { h.move(on.copy, api.MoveRequest{Host: on.anyHost()}) }},
+	{12, []string{"POST /v1/apps/{app}/move"}, func(h *history, on subject) { h.move(on.copy, api.MoveRequest{Host: h.targetFor(on)}) }},
 	{1, nil, func(h *history, on subject) { h.move(on.copy, api.MoveRequest{Host: on.anyHost(), Empty: true}) }},
 	{4, []string{"POST /v1/apps/{app}/recover"}, func(h *history, on subject) { h.recover(on.copy, api.RecoverRequest{Host: on.anyHost()}) }},
 	{4, nil, func(h *history, on subject) {
