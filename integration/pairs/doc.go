@@ -4,7 +4,7 @@
 //
 //   - no acknowledged write is gone beyond what the mesh announced beforehand;
 //   - a copy started on the newest data that could be reached;
-//   - only a fault or a user has deleted the last copy of a write;
+//   - only a fault or a user has deleted the last copy of a write, or made data go missing;
 //   - a singleton had one writer;
 //   - the mesh came to rest by itself, or by the first remedy that it printed;
 //   - mirrors and backups work again, and nothing is left over.

@@ -97,7 +97,10 @@ func (h *history) unrest() error {
 	return nil
 }
 
-var remedy = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror)?`)
+var (
+	remedy  = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror)?`)
+	missing = regexp.MustCompile(`its data is (missing|not on this host)`)
+)
 
 // followRemedies runs the first command that the status of each app offers, and reports whether there
 // was one. A user without a backup takes the next.
@@ -114,7 +117,11 @@ func (h *history) followRemedies() (some bool) {
 		for _, c := range st.Copies {
 			text = append(text, c.Why)
 		}
-		for _, m := range remedy.FindAllStringSubmatch(strings.Join(text, "\n"), -1) {
+		all := strings.Join(text, "\n")
+		if missing.MatchString(all) && !h.hadFault(diskLoss) && !slices.ContainsFunc(h.permits, func(p permit) bool { return p.kind == anyData }) {
+			h.t.Errorf("data is missing, and no fault has taken it: %s", all)
+		}
+		for _, m := range remedy.FindAllStringSubmatch(all, -1) {
 			if s := h.shapeOf(st.App); !done[s] {
 				h.say("remedy: %s", m[0])
 				err := h.follow(m[1], m[2], m[3], m[4])

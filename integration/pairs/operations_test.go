@@ -83,8 +83,8 @@ var operations = append([]step{
 	}},
 	{1, []string{"POST /v1/leave"}, func(h *history, on subject) {
 		if h.members() == len(hosts) {
-			h.commandAt(on.host, on.patience(), "leave", func(ctx context.Context, c *client.Client) error { return c.Leave(ctx) })
 			h.inject(&fault{kind: departure, host: on.host})
+			h.commandAt(on.host, on.patience(), "leave", func(ctx context.Context, c *client.Client) error { return c.Leave(ctx) })
 		}
 	}},
 	{2, []string{"POST /v1/join", "POST /v1/tokens"}, func(h *history, _ subject) { h.rejoin() }},
