@@ -162,9 +162,13 @@ func (w *realWorld) kill(host string) {
 func (w *realWorld) powerOff(host string) {
 	h := w.hosts[host]
 	h.disk.CutPower()
-	senders, _ := filepath.Glob(filepath.Join(h.DataDir(), "apps/.data/*/senders"))
-	for _, dir := range senders {
-		must(w.t, os.RemoveAll(dir))
+	for _, pattern := range []string{"apps/.data/*/senders", "apps/.data/*/incoming/*/index-*", "artifacts/trees/*"} {
+		paths, _ := filepath.Glob(filepath.Join(h.DataDir(), pattern))
+		for _, path := range paths {
+			if meta, _ := os.ReadFile(strings.TrimSuffix(path, ".meta") + ".meta"); !strings.Contains(string(meta), `"settled":true`) {
+				must(w.t, os.RemoveAll(path))
+			}
+		}
 	}
 }
 
