@@ -155,3 +155,15 @@ func TestRemediesComeInTheOrderOfTheirHarm(t *testing.T) {
 		t.Errorf("the warnings are %q", got)
 	}
 }
+
+// Commands take a stopped copy for one that is to stay stopped, and would end before its start.
+func TestCopyThatIsRestoredInPlaceIsNotStopped(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
+	home := w.hostOf("db")
+	w.observe(home, func(o *HostObs) {
+		o.Copies[db0] = CopyObs{Generation: o.Copies[db0].Generation - 1, State: CopyStopped}
+	})
+	if _, st := w.why("db"); st.Copies[0].State != CopyPending {
+		t.Errorf("with the report of the last generation: %+v", st.Copies[0])
+	}
+}

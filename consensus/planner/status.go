@@ -185,6 +185,8 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		cs.State = topology.CopyStopped
 	case !c.known:
 		cs.Why = cmp.Or(cs.Why, "waiting for host "+c.Host+" to take it up")
+	case !c.seen && !c.idle() && cs.State == topology.CopyStopped: // the report is from before the order to start
+		cs.State = topology.CopyPending
 	}
 	return cs
 }
