@@ -34,7 +34,7 @@ type Repository struct {
 	// SSHKey and KnownHosts are the contents of those files, for sftp. Without them ssh uses the
 	// files of this process's user. It never prompts.
 	SSHKey, KnownHosts string
-	CacheDir           string // empty: no cache
+	CacheDir           string // empty: no cache. It is not used while its disk is nearly full
 }
 
 // Subject is the thing that a series of snapshots is of. Parents and retention follow the subject,

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -103,6 +104,17 @@ func TestRoundTripInADirectory(t *testing.T) {
 	restictest.Need(t)
 	t.Parallel()
 	roundTrip(t, Repository{Location: t.TempDir(), Password: "correct horse"})
+}
+
+func TestRoundTripWithAFullCacheDisk(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("needs root to mount a tmpfs")
+	}
+	r, disk := quick(t), t.TempDir()
+	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
+	t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+	r.CacheDir = filepath.Join(disk, "cache")
+	roundTrip(t, r)
 }
 
 func TestRoundTripOnS3(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -107,7 +108,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		return err
 	}
 	flags := []string{"--no-cache"}
-	if r.CacheDir != "" {
+	if r.CacheDir != "" && hasRoom(r.CacheDir) {
 		flags = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}
 	}
 	var inherit []*os.File
@@ -160,6 +161,19 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		return nil
 	}
 	return explain(ctx, err, &said)
+}
+
+// cacheReserve is the free room below which restic runs without its cache. It takes a cache that it
+// cannot write for a failing repository, and retries for a minute.
+const cacheReserve = 64 << 20
+
+// hasRoom reports whether a directory, which need not exist yet, has cacheReserve.
+func hasRoom(dir string) bool {
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) != nil && unix.Statfs(filepath.Dir(dir), &st) != nil {
+		return true
+	}
+	return st.Bavail*uint64(st.Bsize) >= cacheReserve
 }
 
 var errSilent = errors.New("no answer")
