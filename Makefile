@@ -142,7 +142,7 @@ stream: deps
 
 # Operations on data together with faults, from a new seed: 120 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_SEEDS=20 $(GO) test -count=1 -run '^TestHistories$$' -timeout 0 ./integration/pairs
+	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(GO) test -count=1 -run '^TestHistories$$' -timeout 0 ./integration/pairs
 	$(GO) test -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.

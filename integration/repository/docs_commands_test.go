@@ -91,7 +91,7 @@ var (
 var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy"}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
-	"volume": {"list"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},
+	"volume": {"list", "restore", "clear"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},
 	"backup": {"now", "restore", "list", "check"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
