@@ -106,15 +106,22 @@ func TestRoundTripInADirectory(t *testing.T) {
 	roundTrip(t, Repository{Location: t.TempDir(), Password: "correct horse"})
 }
 
-func TestRoundTripWithAFullCacheDisk(t *testing.T) {
+func TestCacheIsUsedOnlyWithRoom(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a tmpfs")
 	}
-	r, disk := quick(t), t.TempDir()
-	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
-	t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
-	r.CacheDir = filepath.Join(disk, "cache")
-	roundTrip(t, r)
+	r := quick(t)
+	for size, cached := range map[string]bool{"1m": false, "1g": true} {
+		disk := t.TempDir()
+		must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size="+size))
+		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+		r.CacheDir = filepath.Join(disk, "cache")
+		_, err := r.Backup(t.Context(), source(t, db))
+		must(t, err)
+		if _, err := os.Stat(r.CacheDir); (err == nil) != cached {
+			t.Errorf("the cache on a disk of %s: %v", size, err)
+		}
+	}
 }
 
 func TestRoundTripOnS3(t *testing.T) {
