@@ -36,6 +36,7 @@ type fault struct {
 	host, peer string
 	from, to   time.Time // to is zero until the end
 	undo       func()
+	forced     bool // of a removal: the user has given its data up
 }
 
 var faultKinds = []step{

@@ -118,7 +118,7 @@ func (h *history) followRemedies() (some bool) {
 			text = append(text, c.Why)
 		}
 		all := strings.Join(text, "\n")
-		if missing.MatchString(all) && !h.hadFault(diskLoss) && !slices.ContainsFunc(h.permits, func(p permit) bool { return p.kind == anyData }) {
+		if missing.MatchString(all) && !h.mayLackData() {
 			h.t.Errorf("data is missing, and no fault has taken it: %s", all)
 		}
 		for _, m := range remedy.FindAllStringSubmatch(all, -1) {
@@ -130,6 +130,12 @@ func (h *history) followRemedies() (some bool) {
 		}
 	}
 	return some
+}
+
+// mayLackData reports whether a fault or a user has taken data from its home.
+func (h *history) mayLackData() bool {
+	return slices.ContainsFunc(h.faults, func(f *fault) bool { return f.kind == diskLoss || f.forced }) ||
+		slices.ContainsFunc(h.permits, func(p permit) bool { return p.kind == anyData })
 }
 
 func (h *history) follow(command, copy, argument, flag string) error {

@@ -234,7 +234,7 @@ func (h *history) remove(host string, force bool, patience time.Duration) error 
 	if h.members() < len(hosts) {
 		return errNoAgent
 	}
-	h.inject(&fault{kind: removal, host: host})
+	h.inject(&fault{kind: removal, host: host, forced: force})
 	return h.commandAt(h.entry(), patience, fmt.Sprintf("remove %s --force=%t", host, force), func(ctx context.Context, c *client.Client) error {
 		return errOf(c.RemoveHost(ctx, host, api.RemoveRequest{Force: force}, time.Hour))
 	})
