@@ -99,6 +99,8 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 	switch {
 	case a.lost(to):
 		return "host " + x.To + " is lost"
+	case x.Final && !c.Stopped: // the last pass would lack its new writes
+		return "it was started on " + x.From + " during the move"
 	case !to.fresh || to.obs.Suspect:
 		return ""
 	case lost && !ready && (c.Leaving != "" || a.Spec.BeginsEmpty() || a.Spec.BeginsFromMirror()):

@@ -167,3 +167,20 @@ func TestCopyThatIsRestoredInPlaceIsNotStopped(t *testing.T) {
 		t.Errorf("with the report of the last generation: %+v", st.Copies[0])
 	}
 }
+
+func TestStartAfterTheLastPassEndsTheMove(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
+	home := w.hostOf("db")
+	to := w.other(home)
+	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: to}})
+	for x := (Transfer{}); !x.Final; x, _ = w.State.Transfer(db0) {
+		w.round()
+	}
+	p, _ := w.State.Placement(db0)
+	p.Stopped, p.Leaving = false, ""
+	w.Must(Command{Place: &Place{Put: []Placement{p}}})
+	w.settle()
+	if h, _ := w.App("db").Home(0); h.Host != home || !strings.Contains(h.Stayed, "during the move") {
+		t.Errorf("the home is %+v", h)
+	}
+}
