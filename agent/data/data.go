@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package data owns the data of a host's copies. It moves data between hosts, starts a copy on its own
-// data or not at all, and decides what is overwritten, kept and deleted. DESIGN.md explains the lineage.
+// data or not at all, and decides which data is overwritten, kept or deleted. DESIGN.md explains the lineage.
 package data
 
 import (

@@ -8,14 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
@@ -39,7 +37,7 @@ func (k *Keeper) Inventory() Inventory {
 }
 
 func (k *Keeper) takeInventory() {
-	free := max(freeBytes(k.cfg.Dir), 1)
+	free := max(durable.Free(k.cfg.Dir), 1)
 	coarse := max(bits.Len64(uint64(free))-5, 0)
 	inv := Inventory{Free: free >> coarse << coarse}
 	var left []keptDir
@@ -172,13 +170,4 @@ func (k *Keeper) NoRoom(e *transfer.RoomError) string {
 		why += fmt.Sprintf("; removed/ has %d MB, which ganglion volume list shows and ganglion volume clear deletes", kept>>20)
 	}
 	return why
-}
-
-// freeBytes returns the room on the file system of dir, which need not exist yet.
-func freeBytes(dir string) int64 {
-	var st unix.Statfs_t
-	for unix.Statfs(dir, &st) != nil && dir != filepath.Dir(dir) {
-		dir = filepath.Dir(dir)
-	}
-	return int64(st.Bavail) * int64(st.Bsize) //nolint:unconvert // its type depends on the processor
 }

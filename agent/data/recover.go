@@ -80,7 +80,7 @@ func (p *pull) restore(ctx context.Context, o topology.TransferOrder) error {
 	if err := errors.Join(transfer.Remove(tree), os.MkdirAll(tree, 0o700)); err != nil {
 		return err
 	}
-	free := freeBytes(tree)
+	free := durable.Free(tree)
 	short := &transfer.RoomError{Dir: tree, Need: free + restoreReserve, Free: free}
 	if o.Source.Bytes+restoreReserve > free {
 		short.Need = o.Source.Bytes + restoreReserve
@@ -92,13 +92,13 @@ func (p *pull) restore(ctx context.Context, o topology.TransferOrder) error {
 	defer cancel(nil)
 	watching.Go(func() {
 		for pause.For(ctx, roomEvery) {
-			if freeBytes(tree) < restoreReserve {
+			if durable.Free(tree) < restoreReserve {
 				cancel(short)
 			}
 		}
 	})
 	if err := p.k.Mirrors.Restore(ctx, o, tree, p.progress); err != nil {
-		if errors.Is(context.Cause(ctx), short) || freeBytes(tree) < restoreReserve {
+		if errors.Is(context.Cause(ctx), short) || durable.Free(tree) < restoreReserve {
 			err = short
 		}
 		return errors.Join(err, transfer.Remove(tree))

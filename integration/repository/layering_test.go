@@ -92,7 +92,7 @@ var house = map[string]room{
 	"workload/appfiles":               {may: []string{"workload"}, why: "packs and writes the files of apps: knows no driver and no store"},
 	"internal/linediff":               {pure: true, why: "lines of two texts, for the client and the commands"},
 	"workload/removed":                {may: []string{"internal/durable"}, why: "keeps directories that are removed: knows no driver and no app"},
-	"workload/restic":                 {may: []string{"internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
+	"workload/restic":                 {may: []string{"internal/durable", "internal/pause", "workload/program"}, why: "runs restic: knows no mesh and no volume"},
 	"workload/restic/restictest":      {may: []string{"internal/tiertest", "internal/waittest"}, why: "an S3 server, for tests"},
 	"workload/filecopy":               {why: "copies files as a tar stream, for agents and clients: knows no volume"},
 	"workload/netns":                  {may: []string{"internal/notify", "workload", "workload/program"}, why: "namespaces and links of copies; knows no driver and no mesh"},

@@ -254,3 +254,12 @@ func Reserve(path string, more int64) error {
 	}
 	return nil
 }
+
+// Free returns the room on the file system of dir, which need not exist yet.
+func Free(dir string) int64 {
+	var st unix.Statfs_t
+	for unix.Statfs(dir, &st) != nil && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+	}
+	return int64(st.Bavail) * int64(st.Bsize) //nolint:unconvert // its type depends on the processor
+}

@@ -11,7 +11,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -108,7 +108,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		return err
 	}
 	flags := []string{"--no-cache"}
-	if r.CacheDir != "" && hasRoom(r.CacheDir) {
+	if r.CacheDir != "" && durable.Free(r.CacheDir) >= cacheReserve {
 		flags = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}
 	}
 	var inherit []*os.File
@@ -166,15 +166,6 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 // cacheReserve is the free room below which restic runs without its cache. It takes a cache that it
 // cannot write for a failing repository, and retries for a minute.
 const cacheReserve = 64 << 20
-
-// hasRoom reports whether a directory, which need not exist yet, has cacheReserve.
-func hasRoom(dir string) bool {
-	var st unix.Statfs_t
-	if unix.Statfs(dir, &st) != nil && unix.Statfs(filepath.Dir(dir), &st) != nil {
-		return true
-	}
-	return st.Bavail*uint64(st.Bsize) >= cacheReserve
-}
 
 var errSilent = errors.New("no answer")
 
