@@ -212,3 +212,31 @@ func TestSmallerCountKeepsTheFirstCopyWithData(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
+	w.Must(Command{Place: &Place{Remove: []CopyKey{db0}}})
+	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
+	w.Must(Command{SetRunning: &SetRunning{App: "db"}})
+	w.settle()
+	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != 0 {
+		t.Errorf("%+v stays, want number 0", on)
+	}
+}
+
+// A copy that an earlier count ended does not return in place of one that runs.
+func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 3, withData(intent.OnLossEmpty)))
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.lose(w.hostOf("db"))
+	w.Put(NewApp("db", 2, withData(intent.OnLossEmpty)))
+	w.settle()
+	w.Put(NewApp("db", 2, withData(intent.OnLossWait)))
+	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
+	w.settle()
+	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != 1 {
+		t.Errorf("%+v stays, want number 1", on)
+	}
+}

@@ -215,6 +215,7 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 func (ed *homeEditor) followSpec(next *App, before App) {
 	_, hadMirror := before.Spec.Mirror()
 	_, hasMirror := next.Spec.Mirror()
+	ed.followCount(next, before)
 	switch {
 	case !next.KeepsData():
 		next.Homes = nil
@@ -227,6 +228,35 @@ func (ed *homeEditor) followSpec(next *App, before App) {
 				next.Homes = append(next.Homes, Home{N: p.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}})
 			}
 		}
+	}
+}
+
+// followCount ends the copies that a smaller count leaves out in favour of a lower number that has data
+// and no placement. The planner cannot: it would not know that copy from one that an earlier count ended.
+func (ed *homeEditor) followCount(next *App, before App) {
+	count := next.Spec.Copies()
+	if ed.state.level < LineageLevel || count >= before.Spec.Copies() || !next.KeepsData() || next.Spec.BeginsEmpty() || next.Spec.PerHost || next.IsJob() {
+		return
+	}
+	var wanted []int
+	for p := range prefixed(ed.state.copies, next.Spec.Name) {
+		if !p.Surge {
+			wanted = append(wanted, p.N)
+		}
+	}
+	placed := len(wanted)
+	for _, h := range before.Homes {
+		if len(wanted) < before.Spec.Copies() && !slices.Contains(wanted, h.N) && !ed.state.Stranded(h) {
+			wanted = append(wanted, h.N)
+		}
+	}
+	if len(wanted) == placed || len(wanted) <= count {
+		return
+	}
+	slices.Sort(wanted)
+	for _, n := range wanted[count:] {
+		ed.tx.unplace(CopyKey{next.Spec.Name, n})
+		next.StoppedCopies = withNumber(next.StoppedCopies, n, false)
 	}
 }
 
