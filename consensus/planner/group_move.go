@@ -284,7 +284,7 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 			return "host " + x.From + " has returned"
 		case holder != nil && !got.Done && p.lost(g, holder):
 			return "host " + holder.Name + ", which has the mirror of " + x.Key().String() + ", is lost"
-		case !x.Recovers() && gone && !(x.Final && got.Done) && (g.held || g.lead().Recovers() || g.startsElsewhere()):
+		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.held || g.lead().Recovers() || g.startsElsewhere()):
 			return "host " + x.From + " is lost"
 		case !x.Recovers() && !got.Done && g.member(x.App).lacksData(x.N):
 			return "the data of " + x.Key().String() + " is missing on " + x.From

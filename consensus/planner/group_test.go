@@ -363,3 +363,12 @@ func BenchmarkGroupsAtRest(b *testing.B) {
 		})
 	}
 }
+
+func TestMoveOfAGroupEndsWhenItsHostIsRemoved(t *testing.T) {
+	w := newHomeWorld(t, NewApp("files", 1, lends), NewApp("web", 1, borrows("files")))
+	w.Must(Command{MoveCopy: &MoveCopy{App: "web", Host: "box2"}})
+	w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
+	if w.settle(); len(w.State.Transfers()) > 0 || len(w.State.Placements()) > 0 {
+		t.Errorf("the transfers are %+v, and the copies %+v", w.State.Transfers(), w.State.Placements())
+	}
+}
