@@ -124,6 +124,9 @@ func (p *transferPlanner) step(a *appPlan, c *copyPlan, x topology.Transfer) (en
 		return ""
 	case !ready && x.Final && got.Why != "" && c.host.fresh:
 		return got.Why
+	case !ready && !x.Final && c.Leaving == "": // a user stopped it, and could start it during the last pass
+		p.leave(a, c, x)
+		return ""
 	case !ready && !x.Final:
 		p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: c.Key(), ID: x.ID, Final: true})
 		return ""
@@ -155,6 +158,11 @@ func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer)
 	if t.leaving >= a.parallel || x.Paced && c.ready && !a.mayTake(&t) {
 		return
 	}
+	p.leave(a, c, x)
+}
+
+// leave keeps a copy stopped until its transfer has ended.
+func (p *transferPlanner) leave(a *appPlan, c *copyPlan, x topology.Transfer) {
 	next := c.Placement
 	next.Leaving = "a user moves it to host " + x.To
 	p.draft.put(a, c, next, "")

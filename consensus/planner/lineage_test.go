@@ -177,10 +177,28 @@ func TestStartAfterTheLastPassEndsTheMove(t *testing.T) {
 		w.round()
 	}
 	p, _ := w.State.Placement(db0)
-	p.Stopped, p.Leaving = false, ""
+	p.Stopped, p.Leaving = false, "" // as the leader of an earlier release allows
 	w.Must(Command{Place: &Place{Put: []Placement{p}}})
 	w.settle()
 	if h, _ := w.App("db").Home(0); h.Host != home || !strings.Contains(h.Stayed, "during the move") {
 		t.Errorf("the home is %+v", h)
+	}
+}
+
+func TestStartDuringTheLastPassWaitsForTheMove(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
+	to := w.other(w.hostOf("db"))
+	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
+	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: to}})
+	for x := (Transfer{}); !x.Final; x, _ = w.State.Transfer(db0) {
+		w.round()
+	}
+	w.Must(Command{SetRunning: &SetRunning{App: "db"}})
+	if p, _ := w.State.Placement(db0); !p.Stopped {
+		t.Fatal("the copy writes during the last pass")
+	}
+	w.settle()
+	if p, _ := w.State.Placement(db0); p.Stopped || p.Host != to {
+		t.Errorf("the placement is %+v", p)
 	}
 }
