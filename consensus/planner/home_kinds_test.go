@@ -240,3 +240,13 @@ func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
 		t.Errorf("%+v stays, want number 1", on)
 	}
 }
+
+func TestSmallerCountKeepsAFirstCopyOfARemovedHost(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	home := w.hostOf("db")
+	w.Must(Command{RemoveHost: &RemoveHost{Name: home, ID: "id-" + home}})
+	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
+	w.settle()
+	expectText(t, w.statusOf("db").Copies[0].Why, "waits for "+home)
+}

@@ -246,7 +246,7 @@ func (ed *homeEditor) followCount(next *App, before App) {
 	}
 	placed := len(wanted)
 	for _, h := range before.Homes {
-		if len(wanted) < before.Spec.Copies() && !slices.Contains(wanted, h.N) && !ed.state.Stranded(h) {
+		if len(wanted) < before.Spec.Copies() && !slices.Contains(wanted, h.N) {
 			wanted = append(wanted, h.N)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 )
 
@@ -70,6 +72,10 @@ func (d diskCopy) writeTo(dir string) {
 		owner := f.Sys().(*syscall.Stat_t)
 		os.Chown(path, int(owner.Uid), int(owner.Gid))
 		os.Chtimes(path, time.Time{}, f.ModTime())
+	}
+	if top, err := os.Open(dir); err == nil { // a snapshot outlives a loss of power
+		unix.Syncfs(int(top.Fd()))
+		top.Close()
 	}
 }
 
