@@ -168,6 +168,9 @@ func (a *authority) obtain(ctx context.Context, state *topology.State, n need, c
 	defer cancel()
 	fail := func(err error) outcome {
 		f := explain(err, n.name, a.spec, limit)
+		if f.link != "" {
+			a.cfg.Logger.Warn("the authority has paused the orders; open the link to unpause them", "name", n.name, "link", f.link)
+		}
 		if f.validations == 0 && f.notBefore.IsZero() {
 			a.doubted.Store(true)
 		}

@@ -24,6 +24,9 @@ const maxQuote = 200
 // challengePath matches the part of a cause that differs in each attempt.
 var challengePath = regexp.MustCompile(`/\.well-known/acme-challenge/[\w-]+`)
 
+// unpauseLink matches the page at which a person lets Let's Encrypt take orders again.
+var unpauseLink = regexp.MustCompile(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
+
 // explain turns the error of an order for a name into a cause with a remedy. limit is the time that
 // the authority has asked to wait for, if any.
 func explain(err error, name string, spec intent.Ingress, limit time.Time) failure {
@@ -53,6 +56,10 @@ func explain(err error, name string, spec intent.Ingress, limit time.Time) failu
 	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
 	case untrusted:
 		return say(innermost(err), "the leader does not trust the TLS certificate of the authority %s; install the package ca-certificates, or set ingress.authority_root", authority)
+	case problem.Type == acme.ProblemTypeRateLimited && unpauseLink.MatchString(problem.Detail):
+		f.notBefore, f.link = time.Now().Add(time.Hour), unpauseLink.FindString(problem.Detail)
+		f.why = "the authority " + authority + " has paused the orders for " + name + " after many failures; mend their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
+		return f
 	case problem.Type == acme.ProblemTypeRateLimited && limit.IsZero():
 		f.notBefore = time.Now().Add(time.Hour)
 		fallthrough
@@ -62,6 +69,10 @@ func explain(err error, name string, spec intent.Ingress, limit time.Time) failu
 		return say(innermost(err), "the authority %s does not answer as it should; check ingress.authority, and that the leader can reach it", authority)
 	case problem.Type == acme.ProblemTypeCAA:
 		return say(problem.Detail, "a CAA record forbids the authority %s to issue for %s; add the authority to that record", authority, name)
+	case validated && strings.Contains(problem.Detail, "SERVFAIL"):
+		return say(problem.Detail, "the DNS servers of %s fail; check them and the DNSSEC of the zone, also for CAA queries", name)
+	case validated && strings.Contains(strings.ToLower(problem.Detail), "secondary validation"):
+		return say(problem.Detail, "only some locations of the authority reach %s; let all countries reach its port 80 and its DNS servers", name)
 	case byDNS:
 		return say(problem.Detail, "the authority does not see the TXT record of %s that the DNS hook has made; check the hook, or raise its wait", name)
 	case validated && (problem.Type == acme.ProblemTypeDNS || strings.Contains(problem.Detail, "resolv")):

@@ -245,6 +245,9 @@ func TestCausesOfLetsEncrypt(t *testing.T) {
 		"app.example.com/…: 404":       failed(acme.ProblemTypeUnauthorized, "Invalid response from http://app.example.com/.well-known/acme-challenge/a-B_3: 404"),
 		"it gave no reason":            fmt.Errorf("final order is invalid: %w", (*acme.Problem)(nil)),
 		"change ingress.email":         acme.Problem{Type: acme.ProblemTypeInvalidContact},
+		"open the link":                acme.Problem{Type: acme.ProblemTypeRateLimited, Detail: "Please visit: https://portal.example.org/sfe/v1/unpause?jwt=a.b-c"},
+		"the DNSSEC of the zone":       failed(acme.ProblemTypeDNS, "DNS problem: SERVFAIL looking up CAA for example.com"),
+		"let all countries":            failed(acme.ProblemTypeConnection, "During secondary validation: 192.0.2.1: Timeout during connect"),
 		"limits orders until":          acme.Problem{Type: acme.ProblemTypeRateLimited},
 	} {
 		if why := explain(err, "app.example.com", intent.Ingress{}.WithDefaults(), time.Time{}).why; !strings.Contains(why, want) {

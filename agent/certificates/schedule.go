@@ -142,6 +142,7 @@ func backoff(f topology.CertificateFailure, validated bool) time.Duration {
 // failure is the outcome of an attempt that brought no certificate.
 type failure struct {
 	why         string
+	link        string    // that a person must open; it is too long for why
 	validations int       // that the authority has failed
 	notBefore   time.Time // the earliest time at which another attempt makes sense
 }
