@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/reflexer"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
@@ -156,11 +157,11 @@ func (f *addressFollower) run(ctx context.Context) error {
 func (f *addressFollower) noteAddress(w *addressWatch) {
 	switch {
 	case !w.gone:
-		f.notes.Set("address", "")
+		f.notes.Set(health.HostNetwork, "address", "")
 	case w.roams:
-		f.notes.Set("address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
+		f.notes.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
-		f.notes.Set("address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
+		f.notes.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 

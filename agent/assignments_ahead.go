@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -28,9 +29,9 @@ func (w *assignmentWatch) noteIfAhead(ctx context.Context, failed *atomic.Bool) 
 			failed.Store(true)
 		case sl.Index > 0 && older(sl, stored): // 0: the host is not on the roster
 			failed.Store(true)
-			w.notes.Set("assignments", aheadNote)
+			w.notes.Set(health.HostFault, "assignments", aheadNote)
 		default:
-			w.notes.Set("assignments", "")
+			w.notes.Set(health.HostFault, "assignments", "")
 		}
 	}
 }

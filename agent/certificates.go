@@ -21,7 +21,7 @@ func (m *member) certificatesConfig() certificates.Config {
 		},
 		Ingresses: func(state *topology.State) (list []certificates.Ingress) {
 			for _, host := range topology.IngressHosts(state) {
-				if r, silence, ok := m.leader.Reports().Last(host, time.Now()); ok && silence < mesh.MissedReport {
+				if r, silence, ok := m.leader.Reports().Last(host, time.Now()); ok && mesh.Reports(silence) {
 					list = append(list, certificates.Ingress{IP: r.Addr, Ready: r.Ingress != nil && r.Ingress.Ready})
 				}
 			}

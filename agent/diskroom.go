@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // diskNote is the key of the host note about a disk that refuses writes.
@@ -24,11 +26,11 @@ const decisionLog = dirRaft + "/raft/log.db"
 func (m *member) roomChanged(c room.Change) {
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
-		m.notes.Set(diskNote, diskRemedy(c.Why, m.store.dir)+"; until then it gets no new copies")
+		m.notes.Set(health.HostDisk, diskNote, diskRemedy(c.Why, m.store.dir)+"; until then it gets no new copies")
 		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
 		return
 	}
-	m.notes.Set(diskNote, "")
+	m.notes.Set(health.HostDisk, diskNote, "")
 	m.events.emit(events.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
 	if err := m.copies.SaveLocal(); err != nil {
 		m.log.Warn("save local state after the disk recovered", "error", err)
@@ -38,27 +40,27 @@ func (m *member) roomChanged(c room.Change) {
 // diskRemedy explains why the disk refuses writes, with a remedy.
 func diskRemedy(why, dir string) string {
 	remedy := "free some room"
-	switch {
-	case strings.Contains(why, "read-only"):
+	switch why {
+	case durable.ReadOnly:
 		remedy = "repair and remount it"
-	case strings.Contains(why, "I/O"):
+	case durable.Broken:
 		remedy = "look for its errors in the kernel's log"
-	case strings.Contains(why, "quota"):
+	case durable.OverQuota:
 		remedy = "raise the quota or remove files"
-	case strings.Contains(why, "inodes"):
+	case durable.NoInodes:
 		remedy = "remove files"
 	}
-	return why + " below " + dir + ": " + remedy + ""
+	return why + " below " + dir + ": " + remedy
 }
 
 // scratchNotes names the app with the most scratch files, if the disk is full.
-func scratchNotes(why string, stored []api.Stored) []string {
-	if !strings.Contains(why, "full") || len(stored) == 0 {
+func scratchNotes(why string, stored []api.Stored) []api.Note {
+	if why != durable.Full || len(stored) == 0 {
 		return nil
 	}
 	most := slices.MaxFunc(stored, func(a, b api.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })
 	if most.Scratch == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: ganglion restart %[1]s deletes them", most.App, topology.DataSize(most.Scratch), most.ScratchDir)}
+	return mesh.NotesOf(health.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: ganglion restart %[1]s deletes them", most.App, topology.DataSize(most.Scratch), most.ScratchDir))
 }

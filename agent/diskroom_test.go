@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 )
 
@@ -13,7 +14,7 @@ func TestFullDiskNamesTheScratchFiles(t *testing.T) {
 	stored := []api.Stored{{App: "db", Bytes: 9e9}, {App: "wiki", Scratch: 2e7, ScratchDir: "/var/cache"}, {App: "www", Scratch: 1e6}}
 	full := durable.Refusal(syscall.ENOSPC)
 	want := []string{`app wiki has 20 MB of scratch files, most of them in "/var/cache": ganglion restart wiki deletes them`}
-	if got := scratchNotes(full, stored); !slices.Equal(got, want) {
+	if got := mesh.NoteTexts(scratchNotes(full, stored)); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := slices.Concat(scratchNotes("", stored), scratchNotes(durable.Refusal(syscall.EROFS), stored), scratchNotes(full, stored[:1]), scratchNotes(full, nil)); len(got) > 0 {

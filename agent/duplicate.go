@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -176,7 +177,7 @@ func sameMachine(addr, self string) bool {
 func (g *identityGuard) noteDuplicate(at string, over bool) {
 	if over {
 		g.twin.seen("")
-		g.notes.Set("identity", "")
+		g.notes.Set(health.HostIdentity, "identity", "")
 		return
 	}
 	text := fmt.Sprintf("two machines have the identity of host %s: this one at %s and a copy of it at %s, which runs nothing; give the copy an identity of its own there: ganglion join --name NEW-NAME",
@@ -184,7 +185,7 @@ func (g *identityGuard) noteDuplicate(at string, over bool) {
 	if g.twin.seen(text) {
 		g.events.emit(events.New(events.HostSubject(g.self.Name), events.HostSuspect{Reason: text}))
 	}
-	g.notes.Set("identity", text)
+	g.notes.Set(health.HostIdentity, "identity", text)
 }
 
 // twin records when a clone of this host last reported.
@@ -218,7 +219,7 @@ func (t *twin) gone() bool {
 func (g *identityGuard) giveWay(ctx context.Context, d duplicate) error {
 	g.givesWay.Store(true)
 	text := d.explain(g.self.Identity)
-	g.notes.Set("identity", text)
+	g.notes.Set(health.HostIdentity, "identity", text)
 	g.events.emit(events.New(events.HostSubject(g.self.Name), events.HostSuspect{Reason: text}))
 	if err := g.decommission.endCopies(ctx); err != nil {
 		return nil // the agent is stopping; the next one finds the same conflict

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -49,9 +50,9 @@ func (h *housekeeper) run(ctx context.Context) error {
 			}
 		}
 		if h.guard.twin.gone() {
-			h.notes.Set("identity", "")
+			h.notes.Set(health.HostIdentity, "identity", "")
 		}
-		h.notes.Set("certificate", certificateNote(h.self.Identity, h.self.Identity.Now()))
+		h.notes.Set(health.HostCertificate, "certificate", certificateNote(h.self.Identity, h.self.Identity.Now()))
 		h.purge(ctx)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/services"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -15,7 +16,7 @@ func (m *member) newIngress(directory *services.Directory) *ingress.Keeper {
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,
 		Reported: func(fault string) {
-			m.notes.Set("ingress", fault)
+			m.notes.Set(health.HostIngress, "ingress", fault)
 			m.decommission.wake()
 			notify.Send(m.reportNow)
 		},

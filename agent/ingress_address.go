@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // followIngress passes the readiness of this host's ingress to the keeper of its address, until ctx ends.
@@ -23,6 +24,6 @@ func (m *member) followIngress(ctx context.Context) error {
 func (r *hostSurvey) addAddress(rep *api.Report) {
 	if why, own := r.reflexes.Addresses().IngressObstacle(); why != "" {
 		rep.Address = &api.AddressReport{Why: why, Own: own}
-		rep.Notes = append(rep.Notes, "cannot hold the address of the ingress: "+why)
+		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: health.HostIngress, Text: "cannot hold the address of the ingress: " + why})
 	}
 }

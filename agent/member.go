@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/failing"
 	"github.com/ganglion-mesh/ganglion/agent/freeze"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
@@ -33,6 +34,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/overload"
 	"github.com/ganglion-mesh/ganglion/internal/panics"
@@ -105,6 +107,7 @@ type member struct {
 	services     *services.Keeper
 	ingress      *ingress.Keeper
 	trials       *trials.Counter
+	failing      *failing.Watch
 	leaseHolder  *leaseHolder
 	decommission *decommission
 	maintainer   *maintainer
@@ -136,7 +139,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	boot, _ := m.self.Clock()
 	m.boot = newBootWatch(st, boot)
 	m.notes = mesh.NewNotes(m.log, m.reportNow)
-	m.panics = &panics.Guard{Logger: m.log, Note: m.notes.Set, Inject: cfg.Seams.Fault}
+	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	var opened closers
 	defer func() {
@@ -165,7 +168,7 @@ func newMember(cfg *Config, adm admission, st *store, driver hostDriver, monitor
 	m.openAPI()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.upstream(),
-		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set("events", note) },
+		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set(health.HostEvents, "events", note) },
 	})
 	if err != nil {
 		return nil, err
@@ -207,7 +210,7 @@ func (m *member) run(ctx context.Context) error {
 		reportNow: m.reportNow, keys: m.keys, elected: newCongestionWatch(m).election, held: m.guard.heldAt, log: m.log,
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
-			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
+			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
 			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
 		},
 	}
@@ -245,6 +248,7 @@ func (m *member) run(ctx context.Context) error {
 		{"ingress", m.ingress.Run},
 		{"address of the ingress", m.followIngress},
 		{"requests to versions on trial", m.trials.Run},
+		{"failing requests", m.failing.Run},
 		{"decommission", m.decommission.run},
 		{"maintenance", m.maintainer.run},
 		{"keys", m.keys.Run},

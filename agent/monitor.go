@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/metrics"
 	"github.com/ganglion-mesh/ganglion/consensus"
-	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // monitor is the port of the setting http. It is open before the host has a mesh. A nil
@@ -85,11 +85,9 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 		s.Voter = slices.ContainsFunc(st.Peers, func(p consensus.Peer) bool { return p.ID == st.ID && p.Voter })
 		if s.Leader = st.Leader && m.leader.Leading(); s.Leader {
 			state := node.State()
-			s.Mesh = meshMetrics(state, m.leader.Observations(state), st.Peers)
-			if s.Mesh != nil {
+			if in, ok := m.describe(context.Background(), state); ok {
+				s.Mesh = meshMetrics(in, m.leader.Observations(state), st.Peers)
 				s.Mesh.LiveHeld = m.programs.Held(state)
-				s.Mesh.BackupChores = m.backups.Chores()
-				s.Mesh.Addresses = m.leader.Addresses(state)
 			}
 		}
 	}
@@ -98,12 +96,11 @@ func (o *monitor) Snapshot() *metrics.Snapshot {
 	return s
 }
 
-// meshMetrics returns nil while a new leader waits for reports: all apps would look degraded.
-func meshMetrics(state *topology.State, obs topology.Observations, peers []consensus.Peer) *metrics.Mesh {
-	if !obs.Settled {
-		return nil
+func meshMetrics(in health.Input, obs topology.Observations, peers []consensus.Peer) *metrics.Mesh {
+	out := &metrics.Mesh{
+		Apps: in.Apps, Hosts: map[string]bool{}, GateClosed: obs.GateShut, BackupChores: in.Mesh.BackupChores, Addresses: in.Mesh.Addresses,
+		Verdict: health.Find(in, time.Now()),
 	}
-	out := &metrics.Mesh{Apps: planner.Status(state, obs), Hosts: map[string]bool{}, GateClosed: obs.GateShut}
 	for name, h := range obs.Hosts {
 		out.Hosts[name] = h.Alive
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -29,9 +30,9 @@ func TestHostNotes(t *testing.T) {
 		}
 	}
 	notes := h.agent.member.Load().notes
-	notes.Set("disk", "the disk is full")
-	notes.Set("clock", "the clock stands still")
+	notes.Set(health.HostDisk, "disk", "the disk is full")
+	notes.Set(health.HostClock, "clock", "the clock stands still")
 	shows("the clock stands still; the disk is full")
-	notes.Set("clock", "")
+	notes.Set(health.HostClock, "clock", "")
 	shows("the disk is full")
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/notifier"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // fileAlerts exists from this host's message about a lost leader until the message about its end.
@@ -15,12 +15,7 @@ const fileAlerts = "alerts.json"
 func (m *member) newNotifier() *notifier.Notifier {
 	return notifier.New(notifier.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Secret: m.secrets.vault.Open, Guard: m.panics, Logger: m.log,
-		Read: func(ctx context.Context, state *topology.State) (in overview.Input, ok bool) {
-			if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
-				in.Mesh, in.Hosts, in.Apps = m.api.Describe(ctx, state)
-			}
-			return in, ok
-		},
+		Read: m.describe,
 		Load: func() (own map[string][]topology.Alert) {
 			if err := durable.ReadOrSetAside(m.store.path(fileAlerts), fileFormat, &own, m.log, "a webhook may miss the end of a trouble"); err != nil {
 				return nil
@@ -34,4 +29,13 @@ func (m *member) newNotifier() *notifier.Notifier {
 			return m.store.save(fileAlerts, own)
 		},
 	})
+}
+
+// describe returns what a client would read from this leader. It reports false while the leader waits
+// for reports: all apps would look degraded.
+func (m *member) describe(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
+	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
+		in.Mesh, in.Hosts, in.Apps = m.api.Describe(ctx, state)
+	}
+	return in, ok
 }

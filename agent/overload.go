@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/overload"
 )
 
@@ -32,7 +33,7 @@ func (w *loadWatch) run(ctx context.Context) error {
 		if slowdown > 1 {
 			note = overloadNote
 		}
-		w.notes.Set("overload", note)
+		w.notes.Set(health.HostOverloaded, "overload", note)
 	})
 	return nil
 }

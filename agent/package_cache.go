@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
@@ -86,7 +87,7 @@ func (k *packageCache) noteShortage(short bool) {
 	if short {
 		text = "no space for a package below " + k.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
 	}
-	k.notes.Set("packages", text)
+	k.notes.Set(health.HostFault, "packages", text)
 }
 
 // update gives the keeper the packages that this host needs now. It runs before the copies get

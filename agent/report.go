@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/keys"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -234,7 +235,7 @@ func (r *reporter) checkClock(meshMS int64) {
 		return // the current note, if any, still holds
 	}
 	r.behind = behind
-	r.notes.Set("clock", clockNote(behind))
+	r.notes.Set(health.HostClock, "clock", clockNote(behind))
 }
 
 // clockNote describes the error of a host's clock. It is empty within the tolerance.

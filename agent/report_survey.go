@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/data"
+	"github.com/ganglion-mesh/ganglion/agent/failing"
 	"github.com/ganglion-mesh/ganglion/agent/hostpaths"
 	"github.com/ganglion-mesh/ganglion/agent/ingress"
 	"github.com/ganglion-mesh/ganglion/agent/leader"
@@ -36,6 +37,7 @@ type hostSurvey struct {
 	services     *services.Keeper
 	ingress      *ingress.Keeper
 	trials       *trials.Counter
+	failing      *failing.Watch
 	data         *data.Keeper
 	mirrors      *mirrors.Keeper
 	stored       *data.Meter
@@ -85,15 +87,16 @@ func (r *hostSurvey) report() api.Report {
 	}
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
 	rep.Maintenance = r.maintainer.report()
-	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
+	rep.Ingress, rep.Trials, rep.Failing = r.ingress.Report(), r.trials.Reports(), r.failing.Reports()
 	rep.Reach = new(r.prober.Result())
 	rep.Clock = r.cfg.Seams.now().UnixMilli()
 	rep.Ended, rep.Wants = append(ended, r.reflexes.Addresses().Ended()...), r.reflexes.Addresses().Wants()
 	if !r.shutdown.begun.Load() { // a leader grants no lease to a host without a boot id
 		rep.Kernel, _ = r.self.Clock()
 	}
-	rep.Stages, rep.Notes = r.reflexes.Stages(), append(r.notes.List(), scratchNotes(rep.Disk, rep.Stored)...)
+	rep.Stages, rep.KindedNotes = r.reflexes.Stages(), append(r.notes.All(), scratchNotes(rep.Disk, rep.Stored)...)
 	r.addAddress(&rep)
+	rep.Notes = mesh.NoteTexts(rep.KindedNotes)
 	rep.Copies = make([]api.CopyReport, 0, len(all))
 	for _, c := range all {
 		rep.PortsTaken = append(rep.PortsTaken, c.PortTaken...)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/failing"
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/trials"
@@ -40,7 +41,7 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 }
 
 func wireTraffic(t proxy.Traffic) api.Traffic {
-	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum}
+	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging}
 	for i, n := range t.Durations.Counts {
 		if out.Timed += n; i < len(proxy.Bounds) {
 			out.Durations = append(out.Durations, api.Bucket{LE: proxy.Bounds[i].Seconds(), Count: out.Timed})
@@ -61,5 +62,16 @@ func (m *member) trialCounter(changed func() <-chan struct{}) *trials.Counter {
 		},
 		Changed: changed, Read: m.traffic, Counted: func() { notify.Send(m.reportNow) },
 		Every: func() time.Duration { return m.membership().Pace.Heartbeat() / 2 },
+	}
+}
+
+// failingWatch returns the watch for requests that mostly fail. changed is as for trialCounter.
+func (m *member) failingWatch(changed func() <-chan struct{}) *failing.Watch {
+	return &failing.Watch{
+		Routed: func() bool {
+			order := m.assignments.Current().Ingress
+			return order != nil && len(order.Routes) > 0
+		},
+		Changed: changed, Read: m.traffic, Found: func() { notify.Send(m.reportNow) },
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/live"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
 // Move moves a copy such as "db/0", with its data, to another host. An app with one copy needs

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
 // Recover starts a copy such as "db/0" from its mirror, a backup or kept data. Its present data goes to

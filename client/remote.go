@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
-	"github.com/ganglion-mesh/ganglion/internal/failover"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/front/failover"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

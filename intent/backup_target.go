@@ -1,7 +1,6 @@
 package intent
 
 import (
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -11,7 +10,7 @@ import (
 // BackupTarget is a restic repository that takes the backups of volumes, and of the mesh itself.
 // No credential is part of the declaration.
 type BackupTarget struct {
-	Name string `json:"name"`
+	Name string `json:"name" hcl:",label"`
 	// Repository is as restic writes it: an absolute path, or sftp:, rest:, s3:, b2:, azure:, gs:
 	// or swift: and a location.
 	Repository string `json:"repository"`
@@ -50,30 +49,24 @@ func (t BackupTarget) SecretNames() []string {
 // Local reports whether the repository is a directory of each host that uses it.
 func (t BackupTarget) Local() bool { return strings.HasPrefix(t.Repository, "/") }
 
-func normalTargets(list []BackupTarget) []BackupTarget {
-	list = slices.Clone(list)
-	for i := range list {
-		orElse(&list[i].Check, defaultTargetCheck)
-		list[i].Mesh = mapped(list[i].Mesh, func(m MeshBackup) MeshBackup {
-			orElse(&m.Schedule, defaultMeshSchedule)
-			orElse(&m.Keep, DefaultKeep())
-			return m
-		})
-	}
-	return list
+func (t BackupTarget) withDefaults() BackupTarget {
+	orElse(&t.Check, defaultTargetCheck)
+	t.Mesh = mapped(t.Mesh, func(m MeshBackup) MeshBackup {
+		orElse(&m.Schedule, defaultMeshSchedule)
+		orElse(&m.Keep, DefaultKeep())
+		return m
+	})
+	return t
 }
 
-func plainTargets(list []BackupTarget) []BackupTarget {
-	list = slices.Clone(list)
-	for i := range list {
-		unless(&list[i].Check, defaultTargetCheck)
-		list[i].Mesh = mapped(list[i].Mesh, func(m MeshBackup) MeshBackup {
-			unless(&m.Schedule, defaultMeshSchedule)
-			unless(&m.Keep, DefaultKeep())
-			return m
-		})
-	}
-	return list
+func (t BackupTarget) withoutDefaults() BackupTarget {
+	unless(&t.Check, defaultTargetCheck)
+	t.Mesh = mapped(t.Mesh, func(m MeshBackup) MeshBackup {
+		unless(&m.Schedule, defaultMeshSchedule)
+		unless(&m.Keep, DefaultKeep())
+		return m
+	})
+	return t
 }
 
 // Validate returns the problems of one target; the paths are relative to it.
@@ -206,21 +199,4 @@ func (f field) resticVariable(name string) bool {
 		return false
 	}
 	return true
-}
-
-// targetProblems validates each target and finds duplicate names.
-func targetProblems(list []BackupTarget) (out []Problem) {
-	seen := map[string]bool{}
-	for i, t := range list {
-		at := ChangeBackupTarget + "." + t.Name
-		if CheckName(t.Name) != nil {
-			at = index("backup_targets", i)
-		}
-		out = append(out, prefixed(at, t.problems())...)
-		if seen[t.Name] && t.Name != "" {
-			out = append(out, Problem{index("backup_targets", i) + ".name", fmt.Sprintf("%s is declared twice", quote(t.Name))})
-		}
-		seen[t.Name] = true
-	}
-	return out
 }

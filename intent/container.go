@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // The values of Run.Seccomp.
@@ -27,7 +29,7 @@ const (
 
 // Tmpfs is a directory of a copy that lies in memory, and is empty at each start.
 type Tmpfs struct {
-	Path string `json:"path"`
+	Path string `json:"path" hcl:",label"`
 	Size Bytes  `json:"size,omitempty"` // 0: the kernel's default, half of the host's memory
 	Mode string `json:"mode,omitempty"` // octal; default 1777
 	Exec bool   `json:"exec,omitempty"` // programs in it may be executed
@@ -112,7 +114,7 @@ func (a App) checkTmpfs(f field) {
 			at.fail("%s is not a directory in the image; write an absolute path without a final slash, as in /run", quote(t.Path))
 		case t.Path == "/dev/shm":
 			at.fail("/dev/shm lies in memory already; set its size with run.shm_size")
-		case t.Path == "/dev" || within(t.Path, "/proc") || within(t.Path, "/sys"):
+		case t.Path == "/dev" || pathtree.Within(t.Path, "/proc") || pathtree.Within(t.Path, "/sys"):
 			at.fail("%s belongs to the kernel; name another directory", quote(t.Path))
 		case i > 0 && t.Path == a.Run.Tmpfs[i-1].Path:
 			at.fail("%s is declared twice", quote(t.Path))

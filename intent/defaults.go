@@ -45,22 +45,15 @@ func (a App) Copies() int {
 
 // Normalize returns in with every default filled. It does not change in.
 func (in Intents) Normalize() Intents {
-	in.Apps = slices.Clone(in.Apps)
-	for i := range in.Apps {
-		in.Apps[i] = in.Apps[i].WithDefaults()
+	for _, k := range kinds {
+		k.normalize(&in)
 	}
-	in.Reflexes, in.Senses = normalReflexes(in.Reflexes), normalSenses(in.Senses)
-	in.BackupTargets, in.Ingress = normalTargets(in.BackupTargets), mapped(in.Ingress, Ingress.WithDefaults)
-	in.Notifies = normalNotifies(in.Notifies)
 	return in
 }
 
-func normalReflexes(list []Reflex) []Reflex {
-	list = slices.Clone(list)
-	for i := range list {
-		orElse(&list[i].Mode, ModeEnforce)
-	}
-	return list
+func (r Reflex) withDefaults() Reflex {
+	orElse(&r.Mode, ModeEnforce)
+	return r
 }
 
 // WithDefaults returns a with every default of docs/apps.md filled. It is
@@ -97,7 +90,7 @@ func (a App) WithDefaults() App {
 		orElse(&a.Stop.Signal, "SIGTERM")
 	}
 	orElse(&a.Stop.Grace, 10*Second)
-	a.Reflexes = normalReflexes(a.Reflexes)
+	a.Reflexes = each(a.Reflexes, Reflex.withDefaults)
 	a.Mounts, a.Routes = normalMounts(a.Mounts), a.mapRoutes(Route.withDefaults)
 	return a
 }

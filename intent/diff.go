@@ -45,27 +45,11 @@ type FieldChange struct {
 // each by name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
 // out changes nothing.
 func Diff(old, new Intents) []Change {
-	apps := diffNamed(ChangeApp, old.Normalize().Apps, new.Normalize().Apps,
-		func(a App) string { return a.Name },
-		func(a App) App {
-			return App{Name: a.Name, PerHost: a.PerHost, Singleton: a.Singleton, Schedule: a.Schedule, Once: a.Once}.WithDefaults()
-		})
-	reflexes := diffNamed(ChangeReflex, normalReflexes(old.Reflexes), normalReflexes(new.Reflexes),
-		func(r Reflex) string { return r.Name },
-		func(r Reflex) Reflex { return Reflex{Name: r.Name, Mode: ModeEnforce} })
-	senses := diffNamed(ChangeSense, normalSenses(old.Senses), normalSenses(new.Senses),
-		func(s Sense) string { return s.Name },
-		func(s Sense) Sense { return Sense{Name: s.Name} })
-	targets := diffNamed(ChangeBackupTarget, normalTargets(old.BackupTargets), normalTargets(new.BackupTargets),
-		func(t BackupTarget) string { return t.Name },
-		func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name, Check: defaultTargetCheck} })
-	ingress := diffNamed(ChangeIngress, listed(mapped(old.Ingress, Ingress.WithDefaults)), listed(mapped(new.Ingress, Ingress.WithDefaults)),
-		func(Ingress) string { return IngressName },
-		func(Ingress) Ingress { return Ingress{}.WithDefaults() })
-	notifies := diffNamed(ChangeNotify, normalNotifies(old.Notifies), normalNotifies(new.Notifies),
-		func(n Notify) string { return n.Name },
-		func(n Notify) Notify { return Notify{Name: n.Name, After: defaultNotifyAfter} })
-	return append(apps, slices.Concat(reflexes, senses, targets, notifies, ingress)...)
+	changes := []Change{}
+	for _, k := range kinds {
+		changes = append(changes, k.diff(&old, &new)...)
+	}
+	return changes
 }
 
 // diffNamed compares two lists by name. An added item is compared with the result of

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // File is a file or a directory that travels with an app. Its key in App.Files is the path at which
@@ -164,7 +166,7 @@ func (a App) checkFilePath(f field, key string) {
 		f.fail("%s cannot be the path of a file; write one like /etc/app.conf, or app.conf for a file in ${%s}", quote(key), PlaceholderFilesDir)
 	case path.Clean(key) != key:
 		f.fail("%s is not a plain path; write %s", quote(key), quote(path.Clean(key)))
-	case slices.ContainsFunc(systemPaths, func(dir string) bool { return within(key, dir) }):
+	case slices.ContainsFunc(systemPaths, func(dir string) bool { return pathtree.Within(key, dir) }):
 		f.fail("%s belongs to the kernel; choose another path", quote(key))
 	case !path.IsAbs(key) && a.Files[key].Writable && a.Files[key].Secrets() != nil:
 		f.fail("a file with the value of a secret is writable only at an absolute path; leave writable out")
@@ -177,7 +179,7 @@ func (a App) checkFilePath(f field, key string) {
 		}
 	}
 	for _, other := range sortedKeys(a.Files) {
-		if other != key && other != "" && within(key, other) && (a.Files[other].Source == "" || !path.IsAbs(key)) {
+		if other != key && other != "" && pathtree.Within(key, other) && (a.Files[other].Source == "" || !path.IsAbs(key)) {
 			f.fail("%s lies in the file %s; give them separate paths", quote(key), quote(other))
 		}
 	}

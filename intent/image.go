@@ -3,9 +3,12 @@ package intent
 import (
 	"maps"
 	"path"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/fields"
 )
 
 // The values of Run.PID.
@@ -90,17 +93,14 @@ func (r Run) RootField() string {
 // checkImage validates the fields that only an app with an image has.
 func (r Run) checkImage(f field, ports map[string]Port) {
 	if r.Image == "" {
-		set := map[string]bool{
-			"args": len(r.Args) > 0, "capabilities": len(r.Capabilities) > 0, "devices": len(r.Devices) > 0,
-			"privileged": r.Privileged, "pid": r.PID != "", "expose": r.NoExpose, "layers": len(r.Layers) > 0,
-			"network": r.Network != "", "hostname": r.Hostname != "", "init": r.Init, "seccomp": r.Seccomp != "",
-			"tmpfs": len(r.Tmpfs) > 0, "shm_size": r.ShmSize != 0, "sysctls": len(r.Sysctls) > 0, "read_only": r.ReadOnly,
-			"drop_capabilities": len(r.DropCapabilities) > 0, "no_new_privileges": r.NoNewPrivileges, "groups": len(r.Groups) > 0, "ulimits": len(r.Ulimits) > 0,
-		}
-		for _, name := range sortedKeys(set) {
-			if set[name] {
-				f.at(name).fail("run.%s is for an app with run.image", name)
+		v, set := reflect.ValueOf(&r).Elem(), []string{}
+		for _, field := range fields.Of(v.Type()) {
+			if field.Image && field.IsSet(v) {
+				set = append(set, field.Key)
 			}
+		}
+		for _, name := range slices.Sorted(slices.Values(set)) {
+			f.at(name).fail("run.%s is for an app with run.image", name)
 		}
 		return
 	}

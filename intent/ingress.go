@@ -20,10 +20,10 @@ const maxIngressList = 128
 
 // Ingress holds the settings of the proxy that serves all routes. Routes work without it.
 type Ingress struct {
-	Address   string   `json:"address,omitempty"`    // that one working ingress host holds: 10.0.0.10/24
-	Hosts     []string `json:"hosts,omitempty"`      // default: all
-	HTTPPort  int      `json:"http_port,omitempty"`  // default 80
-	HTTPSPort int      `json:"https_port,omitempty"` // default 443
+	Address   string   `json:"address,omitempty"`                   // that one working ingress host holds: 10.0.0.10/24
+	Hosts     []string `json:"hosts,omitempty"`                     // default: all
+	HTTPPort  int      `json:"http_port,omitempty" hcl:",nonzero"`  // default 80
+	HTTPSPort int      `json:"https_port,omitempty" hcl:",nonzero"` // default 443
 	// TrustedProxies lists the addresses and networks whose forwarded headers are passed on.
 	TrustedProxies []string `json:"trusted_proxies,omitempty"`
 
@@ -38,8 +38,8 @@ type Ingress struct {
 // DNSHook is a program on the voters that sets the DNS records with which the mesh proves a name.
 type DNSHook struct {
 	Command []string          `json:"command"`
-	Secrets map[string]string `json:"secrets,omitempty"` // names of secrets, by environment variable
-	Wait    Duration          `json:"wait,omitempty"`    // after the command, for the record to spread
+	Secrets map[string]string `json:"secrets,omitempty"`             // names of secrets, by environment variable
+	Wait    Duration          `json:"wait,omitempty" hcl:",nonzero"` // after the command, for the record to spread
 }
 
 // WithDefaults returns in with all defaults but that of Zones, which depends on the mesh.

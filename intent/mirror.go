@@ -5,8 +5,8 @@ import "slices"
 // Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
 // covers all volumes of a copy.
 type Mirror struct {
-	Every Duration `json:"every,omitempty"` // default 1m
-	Hosts int      `json:"hosts,omitempty"` // how many holders; default 1
+	Every Duration `json:"every,omitempty"`                // default 1m
+	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many holders; default 1
 	// MaxPause is how long the copy may stand still for one round. Default 2s.
 	MaxPause Duration `json:"max_pause,omitempty"`
 	// LostAfter is how long a host must be off before another one takes its place: as a holder, or
@@ -27,12 +27,12 @@ type Backup struct {
 // Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
 // and years that have one.
 type Keep struct {
-	Last    int `json:"last,omitempty"`
-	Hourly  int `json:"hourly,omitempty"`
-	Daily   int `json:"daily,omitempty"`
-	Weekly  int `json:"weekly,omitempty"`
-	Monthly int `json:"monthly,omitempty"`
-	Yearly  int `json:"yearly,omitempty"`
+	Last    int `json:"last,omitempty" hcl:",nonzero"`
+	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`
+	Daily   int `json:"daily,omitempty" hcl:",nonzero"`
+	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`
+	Monthly int `json:"monthly,omitempty" hcl:",nonzero"`
+	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`
 }
 
 // DefaultKeep returns the Keep of a backup that states none.

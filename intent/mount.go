@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // Mount is a directory or a file of the host. Its key in App.Mounts is the path at which the copy
@@ -60,9 +62,9 @@ func (a App) checkMounts(f field) {
 			f.fail("another mount has the path %s; remove one of them", quote(path.Clean(at)))
 		case at == "/":
 			f.fail("a mount cannot take the place of /; name a directory, as in /host")
-		case within(at, "/proc"):
+		case pathtree.Within(at, "/proc"):
 			f.fail("each copy has a /proc of its own; name another path, as in /host/proc")
-		case a.Run.Image == "" && (within(at, "/sys") || within(at, "/dev")):
+		case a.Run.Image == "" && (pathtree.Within(at, "/sys") || pathtree.Within(at, "/dev")):
 			f.fail("a program without an image sees /dev and /sys of its host; remove the mount")
 		case isFile, slices.ContainsFunc(a.Run.Tmpfs, func(t Tmpfs) bool { return t.Path == at }),
 			slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.Path == at }):

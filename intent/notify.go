@@ -11,14 +11,28 @@ import (
 
 // Notify has the mesh send each critical trouble, and its end, to a webhook.
 type Notify struct {
-	Name string `json:"name"`
+	Name string `json:"name" hcl:",label"`
 	// URL is the address of the webhook. URLSecret names a secret that holds it instead.
 	URL       string `json:"url,omitempty"`
 	URLSecret string `json:"url_secret,omitempty"`
 	// Format is the form of a message. Without one, the address decides: see FormatFor.
 	Format NotifyFormat `json:"format,omitempty"`
-	After  Duration     `json:"after,omitempty"` // how long a trouble lasts before it is sent; default 2m
+	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a trouble lasts before it is sent; default 2m
+	Level  string       `json:"level,omitempty"`                // the lowest that is sent: NotifyCritical (the default) or NotifyWarning
+
+	// Heartbeat has the mesh call the address at this interval while it has no trouble to send. It
+	// then sends no messages.
+	Heartbeat Duration `json:"heartbeat,omitempty" hcl:",nonzero"`
+	// Body replaces Format. It is JSON or plain text with placeholders; see CheckNotifyPlaceholder.
+	Body      string `json:"body,omitempty"`
+	AllowHTTP bool   `json:"allow_http,omitempty"` // the address may be plain HTTP to another host
 }
+
+// The values of Notify.Level.
+const (
+	NotifyCritical = "critical"
+	NotifyWarning  = "warning"
+)
 
 // NotifyFormat is the form in which a webhook takes a message.
 type NotifyFormat string
@@ -35,24 +49,39 @@ const (
 	defaultNotifyAfter = Duration(2 * time.Minute)
 	minNotifyAfter     = Duration(time.Second)
 	maxNotifyAfter     = Duration(time.Hour)
+	minHeartbeat       = Duration(time.Second)
+	maxHeartbeat       = Duration(24 * time.Hour)
 )
 
 // Webhook returns the address to post to. secret is the value of URLSecret, if that is set. Such an
 // address may have a user and a password, and an error quotes no part of it.
 func (n Notify) Webhook(secret string) (*url.URL, error) {
 	if n.URLSecret == "" {
-		return Action{Target: n.URL}.Webhook()
+		return n.address(n.URL)
 	}
 	u, err := url.Parse(strings.TrimSpace(secret))
 	if err == nil {
 		bare := *u
 		bare.User = nil
-		_, err = Action{Target: bare.String()}.Webhook()
+		_, err = n.address(bare.String())
+	}
+	if errors.Is(err, errPlainHTTP) {
+		return nil, fmt.Errorf("the address in secret %s %w; %s", n.URLSecret, errPlainHTTP, allowHTTP)
 	}
 	if err != nil {
 		return nil, errors.New("secret " + n.URLSecret + " holds no address such as https://example.org/hook")
 	}
 	return u, nil
+}
+
+const allowHTTP = "on a network that you trust, set allow_http = true"
+
+func (n Notify) address(text string) (*url.URL, error) {
+	u, err := webhookAddress(text, n.AllowHTTP)
+	if errors.Is(err, errPlainHTTP) && strings.HasPrefix(strings.ToLower(text), "http:") {
+		err = fmt.Errorf("%w; %s", err, allowHTTP)
+	}
+	return u, err
 }
 
 // FormatFor returns the declared format, or else the one that the service at u takes.
@@ -69,20 +98,16 @@ func (n Notify) FormatFor(u *url.URL) NotifyFormat {
 	return NotifyText
 }
 
-func normalNotifies(list []Notify) []Notify {
-	list = slices.Clone(list)
-	for i := range list {
-		orElse(&list[i].After, defaultNotifyAfter)
-	}
-	return list
+func (n Notify) withDefaults() Notify {
+	orElse(&n.After, defaultNotifyAfter)
+	unless(&n.Level, NotifyCritical) // a mesh of an earlier level stores none
+	return n
 }
 
-func plainNotifies(list []Notify) []Notify {
-	list = slices.Clone(list)
-	for i := range list {
-		unless(&list[i].After, defaultNotifyAfter)
-	}
-	return list
+func (n Notify) withoutDefaults() Notify {
+	n = n.withDefaults()
+	unless(&n.After, defaultNotifyAfter)
+	return n
 }
 
 // Validate returns the problems of one declaration; the paths are relative to it.
@@ -113,22 +138,15 @@ func (n Notify) problems() []Problem {
 	if n.After != 0 && (n.After < minNotifyAfter || n.After > maxNotifyAfter) {
 		f.at("after").fail("want %v to %v", minNotifyAfter, maxNotifyAfter)
 	}
-	return sc.problems
-}
-
-// notifyProblems validates each declaration and finds duplicate names.
-func notifyProblems(list []Notify) (out []Problem) {
-	seen := map[string]bool{}
-	for i, n := range list {
-		at := ChangeNotify + "." + n.Name
-		if CheckName(n.Name) != nil {
-			at = index("notifies", i)
-		}
-		out = append(out, prefixed(at, n.problems())...)
-		if seen[n.Name] && n.Name != "" {
-			out = append(out, Problem{index("notifies", i) + ".name", fmt.Sprintf("%s is declared twice", quote(n.Name))})
-		}
-		seen[n.Name] = true
+	if n.Level != "" {
+		f.at("level").word(n.Level, NotifyCritical, NotifyWarning)
 	}
-	return out
+	if n.Heartbeat != 0 && (n.Heartbeat < minHeartbeat || n.Heartbeat > maxHeartbeat) {
+		f.at("heartbeat").fail("want %v to %v", minHeartbeat, maxHeartbeat)
+	}
+	if n.Format != "" && (n.Body != "" || n.Heartbeat != 0) {
+		f.at("format").fail("it has no effect with body or heartbeat; leave it out")
+	}
+	n.checkBody(f.at("body"))
+	return sc.problems
 }

@@ -9,18 +9,8 @@ import (
 // the value that it has: the declarations as people write them, without the versions of secrets and
 // the layers of images. It does not change in.
 func (in Intents) WithoutDefaults() Intents {
-	in.Apps = slices.Clone(in.Apps)
-	for i := range in.Apps {
-		in.Apps[i] = in.Apps[i].withoutDefaults()
-	}
-	in.Reflexes, in.BackupTargets = plainReflexes(in.Reflexes), plainTargets(in.BackupTargets)
-	in.Notifies = plainNotifies(in.Notifies)
-	in.Senses, in.Ingress = slices.Clone(in.Senses), mapped(in.Ingress, Ingress.withoutDefaults)
-	for i := range in.Senses {
-		s := &in.Senses[i]
-		plain := normalSenses([]Sense{{Command: s.Command, Every: s.Every}})[0]
-		unless(&s.Timeout, plain.Timeout)
-		unless(&s.Every, normalSenses([]Sense{{Command: s.Command}})[0].Every)
+	for _, k := range kinds {
+		k.simplify(&in)
 	}
 	return in
 }
@@ -59,7 +49,7 @@ func (a App) withoutDefaults() App {
 		unless(&a.Stop.Signal, plain.Stop.Signal)
 	}
 	unless(&a.Stop.Grace, plain.Stop.Grace)
-	a.Reflexes, a.Routes = plainReflexes(a.Reflexes), a.mapRoutes(Route.withoutDefaults)
+	a.Reflexes, a.Routes = each(a.Reflexes, Reflex.withoutDefaults), a.mapRoutes(Route.withoutDefaults)
 	return a
 }
 
@@ -77,12 +67,9 @@ func (c Check) withoutDefaults(onlyPort string) Check {
 	return c
 }
 
-func plainReflexes(list []Reflex) []Reflex {
-	list = slices.Clone(list)
-	for i := range list {
-		unless(&list[i].Mode, ModeEnforce)
-	}
-	return list
+func (r Reflex) withoutDefaults() Reflex {
+	unless(&r.Mode, ModeEnforce)
+	return r
 }
 
 // unless clears v if it equals the default. It undoes orElse.

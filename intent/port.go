@@ -10,12 +10,12 @@ import (
 
 // Port is a named port of a copy.
 type Port struct {
-	Static   int      `json:"static,omitempty"`   // the number that the copy listens on; 0: any free one
-	Service  int      `json:"service,omitempty"`  // the number at the app's service address; 0: the mesh chooses
-	Protocol string   `json:"protocol,omitempty"` // default tcp
-	Scrape   string   `json:"scrape,omitempty"`   // the HTTP path at which Prometheus reads metrics; empty: none
-	Publish  HostPort `json:"publish,omitempty"`  // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
-	Count    int      `json:"count,omitempty"`    // with Publish, so many consecutive ports from Static and Publish on; 0: one
+	Static   int      `json:"static,omitempty" hcl:",nonzero"`  // the number that the copy listens on; 0: any free one
+	Service  int      `json:"service,omitempty" hcl:",nonzero"` // the number at the app's service address; 0: the mesh chooses
+	Protocol string   `json:"protocol,omitempty"`               // default tcp
+	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics; empty: none
+	Publish  HostPort `json:"publish,omitempty"`                // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
+	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; 0: one
 }
 
 // The protocols of a port.

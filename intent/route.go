@@ -24,9 +24,9 @@ const (
 // Route leads the HTTP requests for a DNS name and a path to the ready copies of an app. It is
 // not part of the app's version.
 type Route struct {
-	Name string `json:"name"`           // app.example.com, or *.example.com for one more label
-	Path string `json:"path,omitempty"` // a prefix of whole segments; default /
-	Port string `json:"port,omitempty"` // name of a port; default: the only one
+	Name string `json:"name" hcl:",label"` // app.example.com, or *.example.com for one more label
+	Path string `json:"path,omitempty"`    // a prefix of whole segments; default /
+	Port string `json:"port,omitempty"`    // name of a port; default: the only one
 	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
 	// in PEM. The default is TLSMesh for a Private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`

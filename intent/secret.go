@@ -11,7 +11,7 @@ type Secret struct {
 	Env      string `json:"env,omitempty"`       // a variable that holds the value too
 	OnChange string `json:"on_change,omitempty"` // default restart
 	// Version is the version of the value. The leader sets it at each apply.
-	Version int `json:"version,omitempty"`
+	Version int `json:"version,omitempty" hcl:",derived"`
 }
 
 // How a running copy gets a new value: it restarts, or its file is replaced with or without a

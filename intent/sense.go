@@ -1,9 +1,7 @@
 package intent
 
 import (
-	"fmt"
 	"path"
-	"slices"
 	"strings"
 )
 
@@ -11,13 +9,13 @@ import (
 // "sense:NAME". It runs a command, watches files, or listens to events of the mesh.
 // Exactly one of Command, Files and Events is set.
 type Sense struct {
-	Name string `json:"name"`
+	Name string `json:"name" hcl:",label"`
 	// Command is the absolute path of a program, and its arguments; no shell. The first
 	// non-empty line of its output is the sense's text and, if it is a number, its value.
 	Command []string `json:"command,omitempty"`
-	Every   Duration `json:"every,omitempty"`   // from start to start; default 10s
-	Timeout Duration `json:"timeout,omitempty"` // default: every, at most 10s
-	User    string   `json:"user,omitempty"`    // empty: an unprivileged user
+	Every   Duration `json:"every,omitempty" hcl:",nonzero"`   // from start to start; default 10s
+	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // default: every, at most 10s
+	User    string   `json:"user,omitempty"`                   // empty: an unprivileged user
 	// Files are absolute paths of files, and of directories of which every entry
 	// counts. They need not exist.
 	Files []string `json:"files,omitempty"`
@@ -119,31 +117,16 @@ func (s Sense) checkCommand(f field) {
 	}
 }
 
-// senseProblems validates each sense and finds duplicate names.
-func senseProblems(list []Sense) (out []Problem) {
-	seen := map[string]bool{}
-	for i, s := range list {
-		at := "sense." + s.Name
-		if CheckName(s.Name) != nil {
-			at = index("senses", i)
-		}
-		out = append(out, prefixed(at, s.problems())...)
-		if seen[s.Name] && s.Name != "" {
-			out = append(out, Problem{index("senses", i) + ".name", fmt.Sprintf("%s is declared twice", quote(s.Name))})
-		}
-		seen[s.Name] = true
+func (s Sense) withDefaults() Sense {
+	if len(s.Command) > 0 {
+		orElse(&s.Every, defaultSenseEvery)
+		orElse(&s.Timeout, min(s.Every, 10*Second))
 	}
-	return out
+	return s
 }
 
-func normalSenses(list []Sense) []Sense {
-	list = slices.Clone(list)
-	for i := range list {
-		s := &list[i]
-		if len(s.Command) > 0 {
-			orElse(&s.Every, defaultSenseEvery)
-			orElse(&s.Timeout, min(s.Every, 10*Second))
-		}
-	}
-	return list
+func (s Sense) withoutDefaults() Sense {
+	unless(&s.Timeout, Sense{Command: s.Command, Every: s.Every}.withDefaults().Timeout)
+	unless(&s.Every, Sense{Command: s.Command}.withDefaults().Every)
+	return s
 }

@@ -3,7 +3,6 @@ package intent
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -70,7 +69,7 @@ type located struct {
 
 func (in Intents) problems() []located {
 	var out []located
-	if n := max(len(in.Apps), len(in.Reflexes), len(in.Senses), len(in.BackupTargets), len(in.Notifies)); n > MaxApps {
+	if n := in.most(); n > MaxApps {
 		return []located{{Problem{"", fmt.Sprintf("%d apps, reflexes or senses at once; at most %d are allowed", n, MaxApps)}, -1, -1}}
 	}
 	seen, deps := make(map[string]bool), dependencies{declared: make(map[string]App, len(in.Apps))}
@@ -100,11 +99,8 @@ func (in Intents) problems() []located {
 		}
 		seen[r.Name] = true
 	}
-	for _, p := range slices.Concat(senseProblems(in.Senses), targetProblems(in.BackupTargets), notifyProblems(in.Notifies)) {
-		out = append(out, located{p, -1, -1})
-	}
-	if in.Ingress != nil {
-		for _, p := range prefixed(ChangeIngress, in.Ingress.problems()) {
+	for _, k := range kinds {
+		for _, p := range k.problems(&in) {
 			out = append(out, located{p, -1, -1})
 		}
 	}

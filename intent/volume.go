@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"path"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // Volume is data that a copy of an app writes and needs again. The data stays on the host
@@ -167,7 +169,7 @@ func (a App) checkVolumes(f field) {
 			case v.Path == "" && other == "":
 				at.fail("volume %s has no path either; only one volume can be STATE_DIR", quote(seen[other]))
 			case a.Run.Image != "" && v.Path != other: // images nest their volumes
-			case v.Path != "" && other != "" && (within(v.Path, other) || within(other, v.Path)):
+			case v.Path != "" && other != "" && (pathtree.Within(v.Path, other) || pathtree.Within(other, v.Path)):
 				at.at("path").fail("%s and the path %s of volume %s lie in one another; give them separate directories", quote(v.Path), quote(other), quote(seen[other]))
 			}
 		}
@@ -190,13 +192,10 @@ func (v Volume) checkPath(f field) bool {
 		f.fail("a volume cannot take the place of /; name a directory, as in /var/lib/redis")
 	default:
 		for _, p := range systemPaths {
-			if within(v.Path, p) {
+			if pathtree.Within(v.Path, p) {
 				f.fail("%s belongs to the kernel; name a directory for data, as in /var/lib/redis", quote(v.Path))
 			}
 		}
 	}
 	return len(f.scope.problems) == before
 }
-
-// within reports whether an absolute path is dir or lies in it.
-func within(p, dir string) bool { return p == dir || strings.HasPrefix(p, dir+"/") }

@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -10,19 +11,23 @@ import (
 
 // Webhook reads a webhook action: where an event is sent to. That is over https,
 // or over http to the host itself.
-func (a Action) Webhook() (*url.URL, error) {
-	u, err := url.Parse(a.Target)
+func (a Action) Webhook() (*url.URL, error) { return webhookAddress(a.Target, false) }
+
+var errPlainHTTP = errors.New("is not over https")
+
+func webhookAddress(text string, anyHTTP bool) (*url.URL, error) {
+	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Host == "" || u.Opaque != "":
-		return nil, fmt.Errorf("%s is not an address such as https://example.org/hook", quote(a.Target))
+		return nil, fmt.Errorf("%s is not an address such as https://example.org/hook", quote(text))
 	case u.User != nil:
 		return nil, fmt.Errorf("%s has a user or a password in it, which all who read the reflex would see; leave it out", quote(u.Redacted()))
 	case u.Fragment != "":
-		return nil, fmt.Errorf("%s has a fragment, which is not sent; leave it out", quote(a.Target))
-	case u.Scheme == "https", u.Scheme == "http" && isLoopback(u.Hostname()):
+		return nil, fmt.Errorf("%s has a fragment, which is not sent; leave it out", quote(text))
+	case u.Scheme == "https", u.Scheme == "http" && (anyHTTP || isLoopback(u.Hostname())):
 		return u, nil
 	}
-	return nil, fmt.Errorf("%s is not over https; http is for the host itself alone (127.0.0.1, ::1, localhost)", quote(a.Target))
+	return nil, fmt.Errorf("%s %w; http is for the host itself alone (127.0.0.1, ::1, localhost)", quote(text), errPlainHTTP)
 }
 
 func isLoopback(host string) bool {

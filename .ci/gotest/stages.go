@@ -35,6 +35,7 @@ var purePackages = []string{
 	"integration/virtual", "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
 	"intent", "intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
 	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
+	"agent/alerts", "agent/failing", "internal/health",
 }
 
 // pkg is a package that has tests.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 const (
@@ -33,11 +33,11 @@ type Watch struct {
 
 // Step is Tracker.Step for the alerts that this host keeps.
 func (w *Watch) Step(now time.Time, after time.Duration, s Sighting, list []topology.Alert) []topology.Alert {
-	var seen overview.Alarms
+	var seen health.Alarms
 	if s.Leaderless != nil && !s.Covered {
-		alarm := overview.LeaderAlarm(*s.Leaderless)
+		alarm := health.LeaderAlarm(*s.Leaderless)
 		alarm.Planned, w.rank = s.Planned, s.Rank
-		seen.List = []overview.Alarm{alarm}
+		seen.List = []health.Alarm{alarm}
 		if after = max(after, electionHold); s.Planned {
 			after = max(after, plannedHold)
 		}

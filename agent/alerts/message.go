@@ -1,6 +1,7 @@
 package alerts
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/webhook"
 )
 
@@ -20,69 +22,138 @@ const (
 	textBytes   = 1850
 )
 
-// Message returns the message of a mesh for some alerts that are due.
-func Message(mesh string, format intent.NotifyFormat, due []topology.Alert) webhook.Message {
-	lasts := func(a topology.Alert) bool { return a.Until == 0 }
-	ended := slices.DeleteFunc(slices.Clone(due), lasts)
-	open := slices.DeleteFunc(slices.Clone(due), func(a topology.Alert) bool { return !lasts(a) })
-	due = slices.Concat(open, ended)
-	m := encode(mesh, format, textOf(mesh, due), due)
-	if m.Header != nil && len(open) > 0 {
-		m.Header["Priority"], m.Header["Tags"] = "high", "rotating_light"
-	} else if m.Header != nil {
-		m.Header["Tags"] = "white_check_mark"
+// The states of a message, and of a trouble in it.
+const (
+	stateCritical = "critical"
+	stateWarning  = "warning"
+	stateResolved = "resolved"
+	stateTest     = "test"
+	stateAlive    = "alive"
+)
+
+func stateOf(a topology.Alert) string {
+	switch {
+	case a.Until != 0:
+		return stateResolved
+	case a.Warning:
+		return stateWarning
 	}
+	return stateCritical
+}
+
+// Message returns the message of a mesh for some alerts that are due. spec has the format that its
+// address takes.
+func Message(mesh string, spec intent.Notify, due []topology.Alert) webhook.Message {
+	order := []string{stateCritical, stateWarning, stateResolved}
+	due = slices.Clone(due)
+	slices.SortStableFunc(due, func(a, b topology.Alert) int {
+		return slices.Index(order, stateOf(a)) - slices.Index(order, stateOf(b))
+	})
+	m := encode(mesh, spec, stateOf(due[0]), textOf(mesh, due), due)
 	m.ID = fmt.Sprintf("%.12x", sha256.Sum256(fmt.Append(nil, mesh, due)))
 	return m
 }
 
 // Test returns a message that only shows that a webhook works.
-func Test(mesh, name string, format intent.NotifyFormat, now time.Time) webhook.Message {
-	m := encode(mesh, format, "TEST in "+mesh+": Notify "+name+" sends critical troubles here.", nil)
+func Test(mesh string, spec intent.Notify, now time.Time) webhook.Message {
+	what := "critical troubles"
+	if spec.Level == intent.NotifyWarning {
+		what += " and warnings"
+	}
+	m := encode(mesh, spec, stateTest, "TEST in "+mesh+": Notify "+spec.Name+" sends "+what+" here.", nil)
 	m.ID = fmt.Sprint("test-", now.UnixNano())
 	return m
 }
 
+// Heartbeat returns the call of a heartbeat: a GET, unless spec has a body.
+func Heartbeat(mesh string, spec intent.Notify, now time.Time) (m webhook.Message) {
+	if m.Get = spec.Body == ""; !m.Get {
+		m = encode(mesh, spec, stateAlive, "Mesh "+mesh+" is alive.", nil)
+	}
+	m.ID = fmt.Sprint("beat-", now.UnixNano())
+	return m
+}
+
+// entry is the part of a text for one alert.
+type entry struct {
+	alert        topology.Alert
+	head, detail string
+}
+
+// entries names each cause once, above the open alerts that it explains.
+func entries(mesh string, due []topology.Alert) (list []entry) {
+	causes := map[string]bool{}
+	for _, a := range due {
+		causes[a.Cause] = a.Cause != ""
+	}
+	cause := func(a topology.Alert) string {
+		if a.Until != 0 || a.Cause == "" && !causes[a.Text] {
+			return a.Key
+		}
+		return cmp.Or(a.Cause, a.Text)
+	}
+	for len(due) > 0 {
+		first := due[0]
+		other := func(a topology.Alert) bool { return cause(a) != cause(first) }
+		group := slices.DeleteFunc(slices.Clone(due), other)
+		due = slices.DeleteFunc(slices.Clone(due), func(a topology.Alert) bool { return !other(a) })
+		slices.SortStableFunc(group, func(a, b topology.Alert) int { return cmp.Compare(a.Cause, b.Cause) }) // the cause itself first
+		head := strings.ToUpper(stateOf(first)) + " in " + mesh + ": "
+		if first.Until != 0 {
+			head = fmt.Sprintf("RESOLVED in %s after %v: ", mesh, intent.Duration(time.Duration(first.Until-first.Since)*time.Second))
+		} else if group[0].Cause != "" {
+			head += first.Cause + "\n- "
+		}
+		for _, a := range group {
+			list, head = append(list, entry{a, head + a.Text + "\n", detailOf(a)}), "- "
+		}
+	}
+	return list
+}
+
+func detailOf(a topology.Alert) (detail string) {
+	if !a.Sent && a.Why != "" {
+		detail = a.Why + "\n"
+	}
+	if remedy := strings.TrimSpace(a.Advice + " " + a.Command); a.Until == 0 && remedy != "" {
+		detail += remedy + "\n"
+	}
+	return detail
+}
+
 func textOf(mesh string, due []topology.Alert) string {
-	text, detailed := "", true
-	for i, a := range due {
-		head, detail := "CRITICAL in "+mesh+": "+a.Text+"\n", ""
-		if a.Until != 0 {
-			head = fmt.Sprintf("RESOLVED in %s after %v: %s\n", mesh, intent.Duration(time.Duration(a.Until-a.Since)*time.Second), a.Text)
+	text, detailed, list := "", true, entries(mesh, due)
+	for i, e := range list {
+		if detailed = detailed && len(text)+len(e.head)+len(e.detail) <= detailBytes; detailed && e.detail != "" {
+			e.head += e.detail + "\n"
 		}
-		if !a.Sent && a.Why != "" {
-			detail = a.Why + "\n"
+		if len(text)+len(e.head) > textBytes {
+			return text + omitted(list[i:])
 		}
-		if remedy := strings.TrimSpace(a.Advice + " " + a.Command); a.Until == 0 && remedy != "" {
-			detail += remedy + "\n"
-		}
-		if detailed = detailed && len(text)+len(head)+len(detail) <= detailBytes; detailed && detail != "" {
-			head += detail + "\n"
-		}
-		if len(text)+len(head) > textBytes {
-			return text + omitted(due[i:])
-		}
-		text += head
+		text += e.head
 	}
 	return strings.TrimSpace(text)
 }
 
-func omitted(rest []topology.Alert) string {
-	open := 0
-	for _, a := range rest {
-		if a.Until == 0 {
-			open++
-		}
+func omitted(rest []entry) string {
+	n := map[string]int{}
+	for _, e := range rest {
+		n[stateOf(e.alert)]++
 	}
-	return fmt.Sprintf("Not listed: %d critical, %d resolved. See all apps: ganglion status", open, len(rest)-open)
+	text := fmt.Sprintf("Not listed: %d critical, ", n[stateCritical])
+	if n[stateWarning] > 0 {
+		text += phrase.Count(n[stateWarning], "warning, ", "warnings, ")
+	}
+	return fmt.Sprintf("%s%d resolved. See all apps: ganglion status", text, n[stateResolved])
 }
 
 // trouble is an alert in the format json.
 type trouble struct {
 	Key     string    `json:"key"`
-	State   string    `json:"state"` // critical or resolved
+	State   string    `json:"state"` // critical, warning or resolved
 	Text    string    `json:"text"`
 	Why     string    `json:"why,omitempty"`
+	Cause   string    `json:"cause,omitempty"`
 	Advice  string    `json:"advice,omitempty"`
 	Command string    `json:"command,omitempty"`
 	Since   time.Time `json:"since"`
@@ -90,9 +161,12 @@ type trouble struct {
 }
 
 // encode puts text into a format, so that no part of it becomes a link, a mention or other markup.
-func encode(mesh string, format intent.NotifyFormat, text string, due []topology.Alert) webhook.Message {
+func encode(mesh string, spec intent.Notify, state, text string, due []topology.Alert) webhook.Message {
+	if spec.Body != "" {
+		return fill(mesh, spec, state, text)
+	}
 	var body map[string]any
-	switch format {
+	switch spec.Format {
 	case intent.NotifySlack:
 		// Mattermost and Rocket.Chat take a bare @name for a mention, unless a word joiner follows the @.
 		body = map[string]any{"text": strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u2060").Replace(text)}
@@ -101,16 +175,41 @@ func encode(mesh string, format intent.NotifyFormat, text string, due []topology
 	case intent.NotifyJSON:
 		list := []trouble{}
 		for _, a := range due {
-			t := trouble{Key: a.Key, State: "critical", Text: a.Text, Why: a.Why, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
+			t := trouble{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
 			if a.Until != 0 {
-				t.State, t.Until = "resolved", time.Unix(a.Until, 0).UTC()
+				t.Until = time.Unix(a.Until, 0).UTC()
 			}
 			list = append(list, t)
 		}
 		body = map[string]any{"mesh": mesh, "text": text, "troubles": list}
 	default:
-		return webhook.Message{Type: "text/plain; charset=utf-8", Header: map[string]string{"Title": "ganglion: " + mesh}, Body: []byte(text)}
+		header := map[string]string{"Title": "ganglion: " + mesh}
+		switch state {
+		case stateCritical:
+			header["Priority"], header["Tags"] = "high", "rotating_light"
+		case stateWarning:
+			header["Tags"] = "warning"
+		case stateResolved:
+			header["Tags"] = "white_check_mark"
+		}
+		return webhook.Message{Type: plainText, Header: header, Body: []byte(text)}
 	}
 	encoded, _ := json.Marshal(body) // strings and times only
 	return webhook.Message{Type: "application/json", Body: encoded}
+}
+
+const plainText = "text/plain; charset=utf-8"
+
+// fill puts text into the body of a declaration. The receiver is not known, so a word joiner breaks
+// the usual forms of mentions, tags and links.
+func fill(mesh string, spec intent.Notify, state, text string) webhook.Message {
+	text = strings.NewReplacer("@", "@\u2060", "<", "<\u2060", "](", "]\u2060(").Replace(text)
+	title, _, _ := strings.Cut(text, "\n")
+	body, _ := spec.FilledBody(map[string]string{ // apply has checked the placeholders
+		intent.PlaceholderNotifyText: text, intent.PlaceholderNotifyTitle: title, intent.PlaceholderNotifyState: state, intent.PlaceholderNotifyMesh: mesh,
+	})
+	if spec.JSONBody() {
+		return webhook.Message{Type: "application/json", Body: []byte(body)}
+	}
+	return webhook.Message{Type: plainText, Body: []byte(body)}
 }

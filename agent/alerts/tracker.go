@@ -1,4 +1,4 @@
-// Package alerts decides which critical troubles a webhook gets, and when, and words the messages.
+// Package alerts decides which troubles a webhook gets, and when, and words the messages.
 //
 // A sender looks at the mesh again and again. It stores the alerts that Tracker.Step returns, then
 // posts those that are due, then stores the result of Delivered. Only the holds are in memory, so
@@ -7,12 +7,15 @@
 package alerts
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 const (
@@ -35,11 +38,13 @@ func Every(after time.Duration) time.Duration {
 
 // Tracker holds back the troubles for one webhook, and paces its messages. The zero value is ready.
 type Tracker struct {
-	looked time.Time
-	tracks map[string]*track // by key
+	looked  time.Time
+	tracks  map[string]*track    // by key
+	pending map[string]time.Time // since when each key of Alarms.Pending has been there
 
 	next  time.Time     // before which nothing is posted
 	retry time.Duration // the last pause after a failure; 0 after a success
+	beat  time.Time     // the last call of a heartbeat
 }
 
 // condition is the state of a subject at one look.
@@ -63,7 +68,7 @@ type track struct {
 
 // Step returns the alerts after a look at the mesh. A trouble becomes an alert when it has lasted
 // for after, and ends when it has been gone for half of that. Step does not change list.
-func (t *Tracker) Step(now time.Time, after time.Duration, seen overview.Alarms, list []topology.Alert) []topology.Alert {
+func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
 	list = slices.Clone(list)
 	alarms := withOverflow(seen.List, list)
 	t.advance(now, alarms, seen.Pending, list)
@@ -78,15 +83,31 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen overview.Alarms,
 		if alarm.Planned {
 			hold = max(after, plannedHold)
 		}
+		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // this sender has watched its delay pass
+			tr.held += min(now.Sub(first), now.Sub(alarm.Since))
+		}
+		if !alarm.Since.IsZero() && alarm.Since.Before(tr.since) {
+			tr.since = alarm.Since
+		}
 		if tr.held = min(tr.held, hold); tr.held == hold {
 			list = raise(list, alarm, tr.since)
+		}
+	}
+	before, listed := t.pending, map[string]bool{}
+	for _, alarm := range alarms {
+		listed[alarm.Key] = true
+	}
+	t.pending = map[string]time.Time{}
+	for key, is := range seen.Pending {
+		if is && !listed[key] {
+			t.pending[key] = cmp.Or(before[key], now)
 		}
 	}
 	return list
 }
 
 // advance credits the time since the last look to the conditions of that look, and notes the new ones.
-func (t *Tracker) advance(now time.Time, alarms []overview.Alarm, unproved map[string]bool, list []topology.Alert) {
+func (t *Tracker) advance(now time.Time, alarms []health.Alarm, unproved map[string]bool, list []topology.Alert) {
 	tracks, passed := map[string]*track{}, now.Sub(t.looked)
 	for key, tr := range t.tracks {
 		switch tr.last {
@@ -136,7 +157,7 @@ func room(list []topology.Alert) int {
 }
 
 // withOverflow adds an alarm for the troubles for which list has no room.
-func withOverflow(alarms []overview.Alarm, list []topology.Alert) []overview.Alarm {
+func withOverflow(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
 	over := -room(list)
 	for _, alarm := range alarms {
 		if indexOf(list, alarm.Key) < 0 {
@@ -146,21 +167,22 @@ func withOverflow(alarms []overview.Alarm, list []topology.Alert) []overview.Ala
 	if over <= 0 {
 		return alarms
 	}
-	return slices.Concat(alarms, []overview.Alarm{{Key: moreKey, Trouble: overview.Trouble{
-		Text: "There are more critical troubles than can be sent one by one.", Why: fmt.Sprintf("The messages leave out %d.", over),
+	return slices.Concat(alarms, []health.Alarm{{Trouble: health.Trouble{
+		Key: moreKey, Text: "There are more critical troubles than can be sent one by one.", Why: fmt.Sprintf("The messages leave out %d.", over),
 		Advice: "See all apps:", Command: "ganglion status",
 	}}})
 }
 
 // raise gives a trouble an open alert, if it has none. An alert whose end still waits is replaced,
 // because the webhook may have got that end.
-func raise(list []topology.Alert, alarm overview.Alarm, since time.Time) []topology.Alert {
+func raise(list []topology.Alert, alarm health.Alarm, since time.Time) []topology.Alert {
 	i := indexOf(list, alarm.Key)
 	if i >= 0 && list[i].Until == 0 || i < 0 && room(list) <= 0 && alarm.Key != moreKey {
 		return list
 	}
-	text := func(s string) string { return topology.Clip(overview.Printable(s)) }
+	text := func(s string) string { return topology.Clip(phrase.Printable(s)) }
 	a := topology.Alert{Key: alarm.Key, Text: text(alarm.Text), Why: text(alarm.Why), Advice: text(alarm.Advice), Command: text(alarm.Command), Since: since.Unix()}
+	a.Warning, a.Cause = alarm.Level == health.Warning, text(alarm.Cause)
 	if i < 0 {
 		return append(list, a)
 	}
@@ -182,8 +204,21 @@ func (t *Tracker) Posted(now time.Time, after time.Duration, delivered bool) {
 		t.retry, t.next = 0, now.Add(min(after/2, maxGap))
 		return
 	}
-	t.retry = min(max(2*t.retry, firstRetry), lastRetry)
+	t.retry = pause.Doubled(t.retry, firstRetry, lastRetry)
 	t.next = now.Add(t.retry)
+}
+
+// Beats reports whether to call the address of a heartbeat now: its interval has passed, and list
+// has no open alert. It then records the call.
+func (t *Tracker) Beats(now time.Time, every time.Duration, list []topology.Alert) bool {
+	if t.retry > 0 { // the last call has failed
+		every = min(every, t.retry)
+	}
+	if now.Sub(t.beat) < every-every/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
+		return false
+	}
+	t.beat = now
+	return true
 }
 
 // Delivered returns list after the webhook has taken a message with the alerts in sent.

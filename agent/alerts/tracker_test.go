@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 )
 
@@ -32,7 +32,7 @@ type post struct {
 
 func newSender() *sender { return &sender{now: time.Unix(1e9, 0)} }
 
-func (s *sender) look(seen overview.Alarms) {
+func (s *sender) look(seen health.Alarms) {
 	s.now = s.now.Add(Every(after))
 	s.stored = s.Step(s.now, after, seen, s.stored)
 	due := s.Due(s.now, s.stored)
@@ -49,7 +49,7 @@ func (s *sender) look(seen overview.Alarms) {
 	s.stored = Delivered(s.stored, due)
 }
 
-func (s *sender) run(d time.Duration, seen overview.Alarms) {
+func (s *sender) run(d time.Duration, seen health.Alarms) {
 	for range d / Every(after) {
 		s.look(seen)
 	}
@@ -70,9 +70,9 @@ func (s *sender) heard(key string) (text string) {
 	return text
 }
 
-func down(keys ...string) (seen overview.Alarms) {
+func down(keys ...string) (seen health.Alarms) {
 	for _, key := range keys {
-		seen.List = append(seen.List, overview.Alarm{Key: key, Trouble: overview.Trouble{Text: key + " is down."}})
+		seen.List = append(seen.List, health.Alarm{Trouble: health.Trouble{Key: key, Text: key + " is down."}})
 	}
 	return seen
 }
@@ -99,7 +99,7 @@ func TestRandomHistories(t *testing.T) {
 					s.Tracker, s.dies = Tracker{}, deaths
 				}
 			}
-			var seen overview.Alarms
+			var seen health.Alarms
 			for n := range subjects {
 				x := &subjects[n]
 				if x.left--; x.left <= 0 {
@@ -111,7 +111,7 @@ func TestRandomHistories(t *testing.T) {
 					}
 				}
 				if x.down {
-					seen.List = append(seen.List, overview.Alarm{Key: fmt.Sprint(n), Trouble: overview.Trouble{Text: fmt.Sprint("words ", i)}})
+					seen.List = append(seen.List, health.Alarm{Trouble: health.Trouble{Key: fmt.Sprint(n), Text: fmt.Sprint("words ", i)}})
 				}
 			}
 			s.look(seen)
@@ -132,11 +132,11 @@ func TestRandomHistories(t *testing.T) {
 }
 
 func TestHolds(t *testing.T) {
-	planned, starting := down("a"), overview.Alarms{Pending: map[string]bool{"a": true}}
+	planned, starting := down("a"), health.Alarms{Pending: map[string]bool{"a": true}}
 	planned.List[0].Planned = true
 	type stretch struct {
 		d    time.Duration
-		seen overview.Alarms
+		seen health.Alarms
 	}
 	for name, c := range map[string]struct {
 		cycle []stretch
@@ -231,6 +231,19 @@ func TestSurvivorsTakeTurns(t *testing.T) {
 		}
 		if got != "false true " || slices.ContainsFunc(hosts, func(h survivor) bool { return len(h.own) > 0 }) {
 			t.Fatalf("seed %d: ends: %s; hosts %+v", seed, got, hosts)
+		}
+	}
+}
+
+// After a long power cut, mirrors are late by hours until their first round.
+func TestDelayCountsOnlyWhileItIsWatched(t *testing.T) {
+	begun := time.Unix(1e9, 0)
+	late := health.Alarms{List: []health.Alarm{{Trouble: health.Trouble{Key: "mirror-late/db", Since: begun}}}}
+	for watched, want := range map[bool]int{true: 1, false: 0} {
+		var tracker Tracker
+		tracker.Step(begun, 2*time.Minute, health.Alarms{Pending: map[string]bool{"mirror-late/db": watched}}, nil)
+		if got := tracker.Step(begun.Add(time.Hour), 2*time.Minute, late, nil); len(got) != want {
+			t.Errorf("watched: %t; alerts: %+v", watched, got)
 		}
 	}
 }

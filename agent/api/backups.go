@@ -52,9 +52,10 @@ type BackupChore struct {
 	Tried     time.Time          `json:"tried,omitzero"` // the end of the last attempt
 	Next      time.Time          `json:"next"`
 	Successes int                `json:"successes"`
-	Failures  int                `json:"failures"`       // since the last success, or the last change of the target
-	Why       string             `json:"why,omitempty"`  // why the last attempt failed
-	Late      bool               `json:"late,omitempty"` // its time on the schedule passed hours ago without a success
+	Failures  int                `json:"failures"`            // since the last success, or the last change of the target
+	Why       string             `json:"why,omitempty"`       // why the last attempt failed
+	Late      bool               `json:"late,omitempty"`      // its time on the schedule passed hours ago without a success
+	LateSince time.Time          `json:"late_since,omitzero"` // about when it began to fail, or became late
 }
 
 // Trouble reports whether the chore has failed or is late.

@@ -7,5 +7,8 @@ type IngressReport struct {
 	Why string `json:"why,omitempty"`
 }
 
+// Starts reports whether the ingress has met no fault yet, and is not ready.
+func (r IngressReport) Starts() bool { return r.Why == IngressStarts }
+
 // IngressStarts is the IngressReport.Why of an ingress that has met no fault yet.
 const IngressStarts = "the ingress starts"

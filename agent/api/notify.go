@@ -1,9 +1,14 @@
 package api
 
+import "github.com/ganglion-mesh/ganglion/intent"
+
 // NotifyStatus is the state of a notify declaration. It holds no part of the address.
 type NotifyStatus struct {
 	Name    string `json:"name"`
 	Open    int    `json:"open"`              // critical troubles that were sent, and last
 	Unsent  int    `json:"unsent"`            // troubles whose beginning or end waits to be sent
 	Failure string `json:"failure,omitempty"` // why the last message was not delivered
+
+	Level     string          `json:"level,omitempty"` // these two are as declared
+	Heartbeat intent.Duration `json:"heartbeat,omitempty"`
 }

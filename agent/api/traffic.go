@@ -18,6 +18,9 @@ type Traffic struct {
 	Durations []Bucket `json:"durations,omitempty"`
 	Timed     uint64   `json:"timed"`   // the requests in the histogram
 	Seconds   float64  `json:"seconds"` // the sum of their durations
+
+	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after a second or more without an answer
+	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
 }
 
 // Bucket counts the requests that took at most LE seconds.
@@ -70,6 +73,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 	for code, n := range o.Codes {
 		codes[code] += n
 	}
+	t.Abandoned, t.Hanging = t.Abandoned+o.Abandoned, t.Hanging+o.Hanging
 	switch t.Codes = codes; {
 	case t.Durations == nil:
 		t.Durations, t.Timed, t.Seconds = o.Durations, o.Timed, o.Seconds
@@ -86,7 +90,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 func (t Traffic) since(before Traffic) Traffic {
 	d := t
 	d.Codes, d.Durations, d.Timed, d.Seconds = maps.Clone(t.Codes), slices.Clone(t.Durations), t.Timed-before.Timed, t.Seconds-before.Seconds
-	if t.Timed < before.Timed {
+	if d.Abandoned -= before.Abandoned; t.Timed < before.Timed || t.Abandoned < before.Abandoned {
 		return t
 	}
 	for code, n := range before.Codes {
@@ -134,4 +138,10 @@ func (r TrialReport) Obs(age time.Duration) topology.TrialObs {
 		Started: r.Started, Requests: r.Requests, Errors: r.Errors,
 		Counted: time.Duration(r.CountedMS) * time.Millisecond, Age: time.Duration(r.AgeMS)*time.Millisecond + age,
 	}
+}
+
+// FailingReport describes a version of an app whose requests mostly fail.
+type FailingReport struct {
+	App string `json:"app"`
+	topology.Failing
 }

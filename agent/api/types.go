@@ -149,6 +149,8 @@ type Host struct {
 	// Addresses are those that the host has taken over, by address.
 	Addresses []HostAddress `json:"addresses,omitempty"`
 	Note      string        `json:"note,omitempty"` // why the host cannot work as it should; several reasons are separated by "; "
+	// Notes has those reasons one by one. An agent of an earlier release leaves it out.
+	Notes []Note `json:"notes,omitempty"`
 	// Maintenance is set while a reboot or an upgrade is at this host, or has failed there.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
 	// Ingress is set for the hosts that are to run the ingress.
@@ -353,6 +355,8 @@ type Removal struct {
 	Secrets []SeenSecret `json:"secrets,omitempty"`
 	// WithData names, by secret of Secrets, its apps that have volumes. Their data may depend on the value.
 	WithData map[string][]string `json:"with_data,omitempty"`
+	// Passwords names, by secret of Secrets, the backup targets whose repository it opens.
+	Passwords map[string][]string `json:"passwords,omitempty"`
 	// Certificates is set if the host could read the keys of certificates that the mesh got.
 	// CertificateKeys is set if it could read the key of the ACME account or of the mesh's authority.
 	Certificates    bool `json:"certificates,omitempty"`
@@ -446,6 +450,10 @@ type Report struct {
 	Address *AddressReport `json:"address,omitempty"` // null: nothing keeps the host from holding the address of the ingress
 
 	Trials []TrialReport `json:"trials,omitempty"` // requests to versions on trial, by app
+	// Failing lists the versions whose requests mostly fail at the ingress of the host.
+	Failing []FailingReport `json:"failing,omitempty"`
+
+	KindedNotes []Note `json:"kinded_notes,omitempty"` // Notes with their kinds
 
 	HostPaths topology.HostPaths  `json:"host_paths,omitempty"` // of its configuration
 	Paths     []topology.HostPath `json:"paths,omitempty"`      // those of the last ReportAck.Paths

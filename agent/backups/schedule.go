@@ -35,6 +35,12 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 			Target: t.Spec.Name, Kind: kind, Done: timeOf(c.Done), Tried: timeOf(c.Tried), Next: due(c, schedule, now),
 			Successes: c.Count, Failures: c.Failures, Why: c.Why, Late: now.Sub(planned) > lateAfter,
 		})
+		switch last := &list[len(list)-1]; {
+		case last.Late:
+			last.LateSince = planned.Add(lateAfter)
+		case last.Why != "": // the pauses between the attempts have doubled
+			last.LateSince = last.Tried.Add(firstRetry - firstRetry<<min(max(c.Failures-1, 0), 10))
+		}
 	}
 	return list
 }

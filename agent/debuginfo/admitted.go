@@ -17,7 +17,7 @@ var admitted = map[string]string{
 	"intent.BackupTarget": "Name Check",
 	"intent.Check":        "Type Port Scheme",
 	"intent.Disconnect":   "Policy",
-	"intent.Notify":       "Name Format",
+	"intent.Notify":       "Name Format Level",
 	"intent.Place":        "Spread Host Hosts Holders Avoid",
 	"intent.Port":         "Protocol Publish",
 	"intent.Reflex":       "Name Limit Scope Mode",

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -173,16 +174,14 @@ func (r rules) look(path string) (p topology.HostPath, real string) {
 		p.Fault = err.Error()
 	}
 	_, p.Agents = r.hidden[real]
-	p.Agents = p.Agents || slices.ContainsFunc(r.closed, func(dir string) bool { return within(real, dir) })
+	p.Agents = p.Agents || slices.ContainsFunc(r.closed, func(dir string) bool { return pathtree.Within(real, dir) })
 	p.AboveAgents = len(r.hiddenIn(real)) > 0
 	return p, real
 }
 
 func (r rules) hiddenIn(dir string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.hidden)), func(hidden string) bool { return !within(hidden, dir) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.hidden)), func(hidden string) bool { return !pathtree.Within(hidden, dir) })
 }
-
-func within(path, dir string) bool { return dir == "/" || strings.HasPrefix(path+"/", dir+"/") }
 
 // maxLinks is the kernel's limit for one path.
 const maxLinks = 40

@@ -8,12 +8,14 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
+	"github.com/ganglion-mesh/ganglion/internal/sockpath"
 )
 
 const (
@@ -41,25 +43,13 @@ type answer struct {
 	sockets []net.Listener
 }
 
-// atSocket calls use with a path of a slot's control socket that is short enough for the kernel.
-func atSocket(dir string, slot int, use func(path string) error) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return use("/proc/self/fd/" + strconv.Itoa(int(d.Fd())) + "/" + strconv.Itoa(slot) + ".sock")
-}
+func socketPath(dir string, slot int) string { return filepath.Join(dir, strconv.Itoa(slot)+".sock") }
 
 // ask sends a request to the process of a slot. The caller closes the sockets of the answer.
 func ask(ctx context.Context, dir string, slot int, r request) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	var conn *net.UnixConn
-	err = atSocket(dir, slot, func(path string) (err error) {
-		conn, err = net.DialUnix("unix", nil, &net.UnixAddr{Name: path})
-		return err
-	})
+	conn, err := sockpath.Dial(ctx, socketPath(dir, slot))
 	if err != nil {
 		return a, err
 	}
@@ -99,15 +89,10 @@ func listenersIn(rights []byte) (out []net.Listener) {
 
 // listenControl replaces the control socket of a slot. Only the owner of dir can reach it.
 func listenControl(dir string, slot int) (l *net.UnixListener, err error) {
-	err = atSocket(dir, slot, func(path string) (err error) {
-		_ = os.Remove(path) // of an earlier process, if any
-		l, err = net.ListenUnix("unix", &net.UnixAddr{Name: path})
-		return err
-	})
+	l, err = sockpath.Listen(socketPath(dir, slot))
 	if err != nil {
 		return nil, fmt.Errorf("open the control socket in %s: %w", dir, err)
 	}
-	l.SetUnlinkOnClose(false)
 	return l, nil
 }
 

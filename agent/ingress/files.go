@@ -23,8 +23,8 @@ const (
 func writeTable(dir string, t proxy.Table) error {
 	path := filepath.Join(dir, tableFile)
 	b, err := durable.Marshal(tableFormat, t)
-	if err = errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(path+".new", b, 0o600)); err == nil {
-		err = os.Rename(path+".new", path)
+	if err = errors.Join(err, os.MkdirAll(dir, 0o700)); err == nil {
+		err = durable.Swap(path, b, 0o600)
 	}
 	if err != nil {
 		_ = os.Remove(path) // its addresses may be those of other apps by now

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -280,7 +281,7 @@ func (s *slot) sync(ctx context.Context) error {
 	if s.now.serves() || a.Why != "" {
 		s.now.fault = a.Why
 	}
-	if s.retry = min(max(2*s.retry, firstRetry), lastRetry); s.now.serves() {
+	if s.retry = pause.Doubled(s.retry, firstRetry, lastRetry); s.now.serves() {
 		s.retry = 0
 	}
 	return err

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/trust"
@@ -132,7 +133,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.Wake()
 		}
 		k.save()
-		k.cfg.Notes.Set("renewal", renewalNote(k.id, k.failure))
+		k.cfg.Notes.Set(health.HostCertificate, "renewal", renewalNote(k.id, k.failure))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -287,7 +288,7 @@ func (k *Keeper) save() {
 		note = "its new certificate or gossip key is in use but not stored, because " + k.cfg.Dir + " takes no writes: free some room or repair the disk"
 	}
 	k.unsaved = note != ""
-	k.cfg.Notes.Set("stored keys", note)
+	k.cfg.Notes.Set(health.HostCertificate, "stored keys", note)
 }
 
 // renewalNote is empty unless a renewal fails and the end of the certificate comes near.

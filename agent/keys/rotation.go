@@ -31,7 +31,7 @@ func Status(state *topology.State, members []gossip.Member, reports Reports, now
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // no tag: the first level
 		one := api.HostKeys{
 			Host:           h.Name,
-			Away:           m.Status != gossip.StatusAlive && (!reported || silence >= mesh.MissedReport),
+			Away:           m.Status != gossip.StatusAlive && (!reported || !mesh.Reports(silence)),
 			EarlierRelease: reported && r.Keys == nil || !reported && m.Name != "" && level < topology.AccessLevel,
 			Current:        rotation.Step == 0,
 		}

@@ -58,7 +58,7 @@ type addressView struct {
 
 func (v addressView) answers(host string) bool {
 	o := v.obs.Hosts[host]
-	return o.Reported && o.ReportAge < mesh.MissedReport
+	return o.Reported && mesh.Reports(o.ReportAge)
 }
 
 // describe returns the holder of an address, or else a cause that lies in its lease. It returns

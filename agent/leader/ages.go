@@ -88,7 +88,7 @@ func (s *ageTracker) observe(obs *topology.Observations, state *topology.State, 
 		s.well = map[string]time.Time{}
 	}
 	for host, o := range obs.Hosts {
-		if !o.Alive || o.Suspect || !o.Reported || o.ReportAge >= mesh.MissedReport {
+		if !o.Alive || o.Suspect || !o.Reported || !mesh.Reports(o.ReportAge) {
 			delete(s.well, host)
 			continue
 		}

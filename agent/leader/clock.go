@@ -44,7 +44,7 @@ func (o *HostReports) clock(now time.Time) time.Time {
 	var clocks []time.Time
 	for _, r := range o.byHost {
 		// Ages are monotonic: a step of this host's clock does not change them.
-		if age := now.Sub(r.at); r.Clock != 0 && mesh.Silence(age, r.every) < mesh.MissedReport {
+		if age := now.Sub(r.at); r.Clock != 0 && mesh.Reports(mesh.Silence(age, r.every)) {
 			clocks = append(clocks, time.UnixMilli(r.Clock).Add(age))
 		}
 	}

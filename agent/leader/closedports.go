@@ -150,7 +150,7 @@ func (c *closedPorts) unfit(members []gossip.Member, now time.Time) map[string]b
 		if f.Host == c.self && !f.Out { // their reports do not arrive either
 			confirmed = !slices.ContainsFunc(f.From, func(host string) bool {
 				_, age, ok := c.reports.Last(host, now)
-				return ok && age < mesh.MissedReport
+				return ok && mesh.Reports(age)
 			})
 		}
 		if confirmed {

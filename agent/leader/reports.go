@@ -154,7 +154,7 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 // empty if there is none.
 func (o *HostReports) holder(r api.Report, now time.Time) string {
 	last, silence, ok := o.Last(r.Host, now)
-	if !ok || silence >= mesh.MissedReport || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
+	if !ok || !mesh.Reports(silence) || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
 	}
 	return last.Addr
@@ -192,7 +192,7 @@ func sameReport(a, b api.Report) bool {
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
-		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) &&
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
@@ -283,7 +283,7 @@ func (o *HostReports) reaches(now time.Time, always bool) map[string]reach.Resul
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out, missed := map[string]reach.Result{}, always
-	current := func(r received) bool { return r.Reach != nil && o.silence(r, now) < mesh.MissedReport }
+	current := func(r received) bool { return r.Reach != nil && mesh.Reports(o.silence(r, now)) }
 	for _, r := range o.byHost {
 		missed = missed || current(r) && len(r.Reach.Missed) > 0
 	}

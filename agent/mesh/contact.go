@@ -40,7 +40,7 @@ func (c *Contact) Reported(every time.Duration) {
 func (c *Contact) Holds() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.reported.IsZero() && Silence(time.Since(c.reported), c.every) < MissedReport
+	return !c.reported.IsZero() && Reports(Silence(time.Since(c.reported), c.every))
 }
 
 // Overdue returns a time without an answer of the leader, less the part by which this host's

@@ -13,7 +13,7 @@ const (
 	// nothing changes. One late report is not a missed one. See Pace.Heartbeat.
 	ReportEvery = 2 * time.Second
 	// MissedReport is the Silence at which a host counts as silent.
-	MissedReport = 5 * time.Second
+	MissedReport = topology.MissedReport
 )
 
 // Silence converts the age of a host's last report to the heartbeat of a small mesh, in which all
@@ -25,10 +25,13 @@ func Silence(age, every time.Duration) time.Duration {
 	return time.Duration(float64(age) * float64(ReportEvery) / float64(every))
 }
 
+// Reports reports whether a host with this Silence counts as reporting.
+func Reports(silence time.Duration) bool { return silence < MissedReport }
+
 // Suspect reports whether gossip calls a host alive although its reports are missing.
 // memberlist does not expose its own suspicions.
 func Suspect(o topology.HostObs) bool {
-	return o.Alive && !o.Left && !o.Joining && o.ReportAge >= MissedReport
+	return o.Alive && !o.Left && !o.Joining && !Reports(o.ReportAge)
 }
 
 // FailureGate is the state of the failure gate (S9) between observations: whether it is shut,

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
@@ -24,55 +26,90 @@ type Notes struct {
 	changed chan<- struct{} // cap 1: a report would carry other notes
 
 	mu    sync.Mutex
-	notes map[string]string // by the part that set them
+	notes map[string][]api.Note // by the part that set them
 }
 
 // NewNotes returns empty Notes that signal each change on changed.
 func NewNotes(log *slog.Logger, changed chan<- struct{}) *Notes {
-	return &Notes{log: log, changed: changed, notes: map[string]string{}}
+	return &Notes{log: log, changed: changed, notes: map[string][]api.Note{}}
 }
 
-// Set replaces the note of one part of the agent, such as "disk". The text is one
-// plain sentence without a full stop that names the cause and the remedy; an empty
+// Set replaces the note of one part of the agent, such as "disk". kind is a row of health.Table. The
+// text is one plain sentence without a full stop that names the cause and the remedy; an empty
 // text clears the note. A new text is logged once, so it should hold no number that
 // changes all the time.
-func (n *Notes) Set(part, text string) {
+func (n *Notes) Set(kind api.TroubleKind, part, text string) {
+	if text == "" {
+		n.Replace(part)
+	} else {
+		n.Replace(part, api.Note{Kind: kind, Text: text})
+	}
+}
+
+// Replace is Set for a part with any number of notes.
+func (n *Notes) Replace(part string, notes ...api.Note) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.notes[part] == text {
+	if slices.Equal(n.notes[part], notes) {
 		return
 	}
-	if text == "" {
+	for _, note := range notes {
+		if !slices.Contains(n.notes[part], note) {
+			n.log.Warn("host note: "+note.Text, "part", part)
+		}
+	}
+	if n.notes[part] = notes; len(notes) == 0 {
 		delete(n.notes, part)
 		n.log.Info("host note cleared", "part", part)
-	} else {
-		n.notes[part] = text
-		n.log.Warn("host note: "+text, "part", part)
 	}
 	notify.Send(n.changed)
 }
 
-// List returns the notes, ordered by part.
-func (n *Notes) List() []string {
+// All returns the notes, ordered by part.
+func (n *Notes) All() (out []api.Note) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var out []string
 	for _, part := range slices.Sorted(maps.Keys(n.notes)) {
-		out = append(out, n.notes[part])
+		out = append(out, n.notes[part]...)
 	}
 	return out
 }
 
-// JoinNotes makes one line of several notes about one host; each is shown once.
-func JoinNotes(notes []string) string {
-	var out []string
-	for _, text := range notes {
-		if r := []rune(text); len(r) > maxNoteSize {
-			text = string(r[:maxNoteSize-3]) + "..."
+// List returns the texts of All.
+func (n *Notes) List() []string { return NoteTexts(n.All()) }
+
+// NoteTexts returns the texts of notes.
+func NoteTexts(notes []api.Note) (texts []string) {
+	for _, n := range notes {
+		texts = append(texts, n.Text)
+	}
+	return texts
+}
+
+// NotesOf gives texts a kind.
+func NotesOf(kind api.TroubleKind, texts ...string) (notes []api.Note) {
+	for _, text := range texts {
+		notes = append(notes, api.Note{Kind: kind, Text: text})
+	}
+	return notes
+}
+
+// ShowNotes returns the fields Notes and Note of an api.Host: each note once, and within bounds.
+func ShowNotes(notes []api.Note) (shown []api.Note, line string) {
+	for _, n := range notes {
+		if r := []rune(n.Text); len(r) > maxNoteSize {
+			n.Text = string(r[:maxNoteSize-3]) + "..."
 		}
-		if text != "" && !slices.Contains(out, text) && len(out) < maxNotes {
-			out = append(out, text)
+		n.Kind, n.App = api.TroubleKind(clip.Text(string(n.Kind))), clip.Text(n.App)
+		if n.Text != "" && len(shown) < maxNotes && !slices.ContainsFunc(shown, func(o api.Note) bool { return o.Text == n.Text }) {
+			shown = append(shown, n)
 		}
 	}
-	return strings.Join(out, "; ")
+	return shown, strings.Join(NoteTexts(shown), "; ")
+}
+
+// JoinNotes makes one line of several notes about one host; each is shown once.
+func JoinNotes(texts []string) string {
+	_, line := ShowNotes(NotesOf("", texts...))
+	return line
 }

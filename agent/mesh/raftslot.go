@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // RaftSlot holds this host's Raft server, if it has one: most hosts of a large mesh do not. A
@@ -82,7 +83,7 @@ func NewRaftSlot(cfg RaftConfig) *RaftSlot {
 		committed: cfg.Committed, slowdown: cfg.Slowdown,
 		resolve: func(id string) (string, bool) { return serverAddr(cfg.Pool, id) },
 		lowOn:   func(id string) bool { return lowOn(cfg.Pool, id) },
-		note:    func(text string) { cfg.Notes.Set("raft", text) },
+		note:    func(text string) { cfg.Notes.Set(health.HostFault, "raft", text) },
 		begin:   make(chan *consensus.Node, 1), finish: make(chan ending),
 	}
 	s.moved.Store(new(make(chan struct{})))

@@ -8,9 +8,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // family identifies a metric in the table families.
@@ -59,6 +59,7 @@ const (
 	appLevel
 	appRollout
 	liveHeld
+	trouble
 )
 
 const (
@@ -116,6 +117,7 @@ var families = [...]struct {
 	appReady:   {"ganglion_app_copies_ready", gauge, []string{"app"}, "Copies of the app that are ready."},
 	appState:   {"ganglion_app_state", gauge, []string{"app", "state"}, "1, with the present state of the app."},
 	appLevel:   {"ganglion_app_level", gauge, []string{"app", "level"}, "1, with the level that the page gives the app: well, warning or critical."},
+	trouble:    {"ganglion_trouble", gauge, []string{"kind", "level", "app", "subject"}, "1 for each trouble of the mesh."},
 	liveHeld:   {"ganglion_live_held", gauge, []string{"set"}, "1 if the live program of the set has a trouble."},
 	appRollout: {"ganglion_app_rollout_state", gauge, []string{"app", "state"}, "1, with the state of the present or last rollout of the app."},
 }
@@ -248,6 +250,7 @@ func collectMesh(put sink, m *Mesh) {
 		}
 	}
 	collectCertificates(put, m.Apps)
+	collectTroubles(put, m.Verdict.All)
 	for set, held := range m.LiveHeld {
 		put(liveHeld, oneIf(held), set)
 	}
@@ -255,7 +258,7 @@ func collectMesh(put sink, m *Mesh) {
 		put(appWanted, float64(a.Want), a.App)
 		put(appReady, float64(a.Ready), a.App)
 		put(appState, 1, a.App, string(a.State))
-		put(appLevel, 1, a.App, string(overview.AppLevel(a)))
+		put(appLevel, 1, a.App, string(m.Verdict.AppLevel(a)))
 		for _, d := range a.Data {
 			collectData(put, d)
 		}
@@ -265,6 +268,17 @@ func collectMesh(put sink, m *Mesh) {
 			put(appRollout, 1, a.App, "running")
 		default:
 			put(appRollout, 1, a.App, string(a.Rollout.Outcome))
+		}
+	}
+}
+
+func collectTroubles(put sink, all []health.Trouble) {
+	seen := map[[4]string]bool{}
+	for _, t := range all {
+		_, subject, _ := strings.Cut(t.Key, "/")
+		if labels := [4]string{string(t.Kind), string(t.Level), t.App, subject}; !seen[labels] {
+			seen[labels] = true
+			put(trouble, 1, labels[:]...)
 		}
 	}
 }

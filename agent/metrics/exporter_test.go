@@ -18,6 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
 )
 
 // fakeHost is in a mesh if it has a snapshot.
@@ -44,6 +46,12 @@ func (h *fakeHost) Targets() []api.TargetGroup {
 
 // leading returns a snapshot from which every metric follows.
 func leading() *Snapshot {
+	s := unjudged()
+	s.Mesh.Verdict = health.Find(health.Input{Apps: s.Mesh.Apps}, time.Unix(0, 0))
+	return s
+}
+
+func unjudged() *Snapshot {
 	return &Snapshot{
 		Members:   []gossip.Member{{Status: gossip.StatusAlive}, {Status: gossip.StatusAlive}, {Status: gossip.StatusFailed}},
 		HasLeader: true, Leader: true, Voter: true,
@@ -232,4 +240,16 @@ func BenchmarkCollector(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestEachTroubleIsASeries(t *testing.T) {
+	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
+		got := scrape(newExporter(&fakeHost{snapshot: &Snapshot{Mesh: &Mesh{Apps: in.Apps, Verdict: health.Find(in, time.Now())}}}))
+		if !strings.Contains(got, fmt.Sprintf(`ganglion_trouble{app=%q,kind=%q,level=%q,`, want.App, want.Kind, want.Level)) {
+			t.Errorf("no series:\n%s", got)
+		}
+		if want.App != "" && want.Level != health.Notice && !strings.Contains(got, fmt.Sprintf(`ganglion_app_level{app=%q,level=%q}`, want.App, want.Level)) {
+			t.Errorf("the level of the app:\n%s", got)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // Snapshot is the state of a host at one scrape.
@@ -38,6 +39,7 @@ type Mesh struct {
 	LiveHeld        map[string]bool // whether the live program of each set has a trouble
 	BackupChores    []api.BackupChore
 	Addresses       []api.MeshAddress
+	Verdict         health.Verdict
 }
 
 // Copy is a copy on this host.

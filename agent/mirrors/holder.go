@@ -3,6 +3,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,9 +130,19 @@ func (h *holder) current() topology.MirrorOrder {
 // set changes the reported state.
 func (h *holder) set(change func(*topology.MirrorObs)) {
 	h.mu.Lock()
+	backup := h.obs.Backup.Failing
 	change(&h.obs)
+	h.obs.Failing, h.obs.Backup.Failing = failingSince(h.obs.Failing, h.obs.Why), failingSince(backup, h.obs.Backup.Why)
 	h.mu.Unlock()
 	h.k.cfg.Changed()
+}
+
+// failingSince returns the next value of MirrorObs.Failing.
+func failingSince(since int64, why string) int64 {
+	if why == "" {
+		return 0
+	}
+	return cmp.Or(since, time.Now().UnixMilli())
 }
 
 // state returns the last whole state of the mirror, and reports whether there is one.

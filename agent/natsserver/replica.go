@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // The wait before a server is restarted because its JetStream has failed. It doubles, because each
@@ -81,7 +82,7 @@ func (r *replica) fail(err error) {
 	if time.Since(r.retryAt) > replicaRetryMax {
 		r.wait = 0 // it has worked for long
 	}
-	r.wait = min(max(2*r.wait, replicaRetry), replicaRetryMax)
+	r.wait = pause.Doubled(r.wait, replicaRetry, replicaRetryMax)
 	r.retryAt = time.Now().Add(r.wait)
 }
 

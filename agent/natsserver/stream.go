@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -54,7 +55,7 @@ func (n *Slot) WatchStream(ctx context.Context, stream *events.Stream, notes *me
 			well = time.Now()
 		}
 		if note == "" || time.Since(well) >= streamGrace {
-			notes.Set("stream", note)
+			notes.Set(health.HostEvents, "stream", note)
 		}
 		if n.replica != nil && !votes && n.cur.Load() == nil && stream.Err() == nil && len(n.pool.Tagged(mesh.TagNATS)) > 0 {
 			n.dropReplica()

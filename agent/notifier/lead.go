@@ -1,7 +1,9 @@
 package notifier
 
 import (
+	"cmp"
 	"context"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -9,8 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/alerts"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
+	"github.com/ganglion-mesh/ganglion/internal/webhook"
 )
 
 // The pause after a look is at least lookShare times as long as the look, up to longestPause. That
@@ -38,8 +42,12 @@ func (n *Notifier) Lead(ctx context.Context, node *consensus.Node) {
 		var all sync.WaitGroup
 		for _, x := range list {
 			if t := trackers[x.Spec.Name]; known {
-				next := t.Step(now, time.Duration(x.Spec.After), seen, x.Alerts)
-				all.Go(func() { n.serve(ctx, node, x, t, next) })
+				next := t.Step(now, x.Spec.After.Std(), alarmsFor(x.Spec, seen, state), x.Alerts)
+				serve := n.serve
+				if x.Spec.Heartbeat != 0 {
+					serve = n.beat
+				}
+				all.Go(func() { serve(ctx, node, x, t, next) })
 			}
 		}
 		all.Wait()
@@ -47,13 +55,40 @@ func (n *Notifier) Lead(ctx context.Context, node *consensus.Node) {
 	}
 }
 
-func (n *Notifier) look(ctx context.Context, state *topology.State, now time.Time) (seen overview.Alarms, known bool) {
+func (n *Notifier) look(ctx context.Context, state *topology.State, now time.Time) (seen health.Verdict, known bool) {
 	_ = n.cfg.Guard.Do("notify", state.Revision(), func() { // the guard reports it
 		if in, ok := n.cfg.Read(ctx, state); ok {
-			seen, known = overview.AlarmsOf(in, now), true
+			seen, known = health.Find(in, now), true
 		}
 	})
 	return seen, known
+}
+
+// alarmsFor selects the troubles of a declaration's level.
+func alarmsFor(spec intent.Notify, v health.Verdict, state *topology.State) health.Alarms {
+	seen := v.Alarms(health.Level(cmp.Or(spec.Level, intent.NotifyCritical)))
+	seen.List = slices.DeleteFunc(seen.List, func(a health.Alarm) bool { // only the others can get its own failure
+		return a.Kind == health.NotifyFails && path.Base(a.Key) == spec.Name
+	})
+	for i := 0; state.Level() < topology.LineageLevel && i < len(seen.List); i++ {
+		seen.List[i].Cause = "" // some voter cannot store it
+	}
+	return seen
+}
+
+// beat is serve for a heartbeat. Its alerts are stored, so that a new leader does not call during a trouble.
+func (n *Notifier) beat(ctx context.Context, node *consensus.Node, x topology.Notify, t *alerts.Tracker, next []topology.Alert) {
+	failure, now := x.Failure, time.Now()
+	if t.Beats(now, x.Spec.Heartbeat.Std(), next) && node.Barrier(ctx) == nil { // a leader that cannot commit is not alive
+		state := node.State()
+		err := n.post(ctx, state, x.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
+		if t.Posted(now, 0, err == nil); err == nil {
+			failure = ""
+		} else if ctx.Err() == nil {
+			failure = err.Error()
+		}
+	}
+	n.record(ctx, node, x, alerts.Delivered(next, next), failure)
 }
 
 // serve commits the next alerts of a declaration, posts those that are due, and commits the outcome.

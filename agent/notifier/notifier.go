@@ -1,9 +1,10 @@
-// Package notifier sends the critical troubles of the mesh to the webhooks of its notify
+// Package notifier sends the troubles of the mesh to the webhooks of its notify
 // declarations. The leader sends all but one: a surviving Raft server sends the loss of the leader.
 // Package alerts decides.
 package notifier
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/internal/webhook"
 )
@@ -33,7 +34,7 @@ type Config struct {
 	Secret func(ctx context.Context, state *topology.State, name string, version int) ([]byte, error)
 	// Read returns what the page would read from this leader. It reports false while the leader
 	// waits for the reports of hosts.
-	Read func(context.Context, *topology.State) (overview.Input, bool)
+	Read func(context.Context, *topology.State) (health.Input, bool)
 	// Load and Save keep this host's own alerts, by declaration.
 	Load   func() map[string][]topology.Alert
 	Save   func(map[string][]topology.Alert) error
@@ -58,8 +59,11 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 	if !ok {
 		return mesh.Rejection(topology.UnknownNotify("test", name))
 	}
-	err := n.post(ctx, state, x.Spec, func(format intent.NotifyFormat) webhook.Message {
-		return alerts.Test(state.MeshName(), name, format, time.Now())
+	err := n.post(ctx, state, x.Spec, func(spec intent.Notify) webhook.Message {
+		if spec.Heartbeat != 0 {
+			return alerts.Heartbeat(state.MeshName(), spec, time.Now())
+		}
+		return alerts.Test(state.MeshName(), spec, time.Now())
 	})
 	if err != nil {
 		return api.Errorf(api.CodeRejected, "test notify %s: %v", name, err)
@@ -69,7 +73,7 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 
 // deliver posts the alerts that are due, and paces the next post.
 func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
-	err := n.post(ctx, state, spec, func(format intent.NotifyFormat) webhook.Message { return alerts.Message(state.MeshName(), format, due) })
+	err := n.post(ctx, state, spec, func(spec intent.Notify) webhook.Message { return alerts.Message(state.MeshName(), spec, due) })
 	t.Posted(time.Now(), time.Duration(spec.After), err == nil)
 	if err == nil {
 		n.cfg.Logger.Info("message sent to a webhook", "notify", spec.Name, "troubles", len(due))
@@ -80,7 +84,7 @@ func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec inte
 }
 
 // post sends one message. Its error holds no part of the address.
-func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.Notify, message func(intent.NotifyFormat) webhook.Message) (err error) {
+func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.Notify, message func(intent.Notify) webhook.Message) (err error) {
 	var value []byte
 	if spec.URLSecret != "" {
 		secret, _ := topology.SecretsOf(state).Get(spec.URLSecret)
@@ -92,7 +96,8 @@ func (n *Notifier) post(ctx context.Context, state *topology.State, spec intent.
 	if err != nil {
 		return err
 	}
-	if err := n.send.Post(ctx, u.String(), message(spec.FormatFor(u))); err != nil {
+	spec.Format = spec.FormatFor(u)
+	if err := n.send.Post(ctx, u.String(), message(spec)); err != nil {
 		return fmt.Errorf("host %s posts to the webhook: %s", n.cfg.Mesh.Self.Name, cause(err))
 	}
 	return nil
@@ -132,7 +137,7 @@ func cause(err error) string {
 func every(list []topology.Notify) time.Duration {
 	after := time.Hour
 	for _, x := range list {
-		after = min(after, time.Duration(x.Spec.After))
+		after = min(after, x.Spec.After.Std(), cmp.Or(x.Spec.Heartbeat.Std(), after))
 	}
 	return alerts.Every(after)
 }

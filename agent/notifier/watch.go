@@ -80,7 +80,7 @@ func (w *watcher) step(ctx context.Context) time.Duration {
 		}
 		return electionTime
 	}
-	list := topology.NotifiesOf(w.state)
+	list := slices.DeleteFunc(slices.Clone(topology.NotifiesOf(w.state)), func(x topology.Notify) bool { return x.Spec.Heartbeat != 0 })
 	for name := range w.own {
 		if _, ok := topology.NotifyOf(w.state, name); !ok {
 			w.keep(name, nil)

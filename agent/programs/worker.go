@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/panics"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -202,7 +203,7 @@ func (w *worker) evaluate(ctx context.Context, state *topology.State, p topology
 			break
 		}
 		if w.failure = w.runOnce(ctx, p, view); w.failure != nil {
-			w.backoff = min(max(2*w.backoff, firstRetry), lastRetry)
+			w.backoff = pause.Doubled(w.backoff, firstRetry, lastRetry)
 			w.retry = time.Now().Add(w.backoff)
 			return nil, w.failure
 		}

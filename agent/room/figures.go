@@ -5,9 +5,9 @@ import (
 	"math"
 
 	"golang.org/x/sys/unix"
-)
 
-const noInodes = "disk out of inodes"
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+)
 
 // figures are the statistics of a file system.
 type figures struct {
@@ -46,11 +46,11 @@ func (f figures) short(was bool) string {
 	}
 	switch {
 	case f.readOnly:
-		return "file system read-only"
+		return durable.ReadOnly
 	case f.free < margin*min(fullBelow, f.size/smallPart):
-		return "disk full"
+		return durable.Full
 	case f.files > 0 && f.filesFree < margin*min(filesBelow, f.files/smallPart):
-		return noInodes
+		return durable.NoInodes
 	}
 	return ""
 }

@@ -124,7 +124,7 @@ func (w *Watch) Run(ctx context.Context) error {
 func (w *Watch) try(f figures) string {
 	err := w.cfg.try(w.cfg.Dir)
 	if errors.Is(err, unix.ENOSPC) && f.files > 0 && f.filesFree == 0 {
-		return noInodes
+		return durable.NoInodes
 	}
 	if err == nil && f.free >= sparesFrom {
 		if err := w.provide(); err != nil {

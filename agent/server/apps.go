@@ -106,30 +106,10 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	}
 	resp.UnknownLabels = append(resp.UnknownLabels, api.UnknownPlaces(in, state)...)
 	for _, app := range in.Apps {
-		put.Expect[app.Name] = 0
-		if old, ok := state.App(app.Name); ok {
-			put.Expect[app.Name] = old.Modified
-		}
 		resp.Versions[app.Name] = state.VersionOf(app)
 	}
-	for _, r := range in.Reflexes {
-		old, _ := state.Reflex(r.Name)
-		put.Expect[topology.ReflexKey(r.Name)] = old.Modified
-	}
-	for _, x := range in.Senses {
-		old, _ := state.Sense(x.Name)
-		put.Expect[topology.SenseKey(x.Name)] = old.Modified
-	}
-	for _, t := range in.BackupTargets {
-		key := topology.BackupTargetKey(t.Name)
+	for _, key := range topology.KeysOf(in) {
 		put.Expect[key] = state.ModifiedOf(key)
-	}
-	for _, n := range in.Notifies {
-		key := topology.NotifyKey(n.Name)
-		put.Expect[key] = state.ModifiedOf(key)
-	}
-	if in.Ingress != nil {
-		put.Expect[topology.IngressKey] = state.ModifiedOf(topology.IngressKey)
 	}
 	put.Differs = topology.DiffersIn(changes)
 	cmd := topology.Command{PutIntents: &put}
@@ -348,32 +328,22 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 	if err := checkCovered(r, "show", name); err != nil {
 		return nil, err
 	}
-	if rule, ok := strings.CutPrefix(name, "reflex/"); ok {
-		if found, ok := state.Reflex(rule); ok {
-			return intent.Intents{Reflexes: []intent.Reflex{found.Spec}}, nil
-		}
-		return nil, api.Errorf(api.CodeNotFound, "find reflex %q: mesh %s has no such reflex outside of apps (ganglion reflex list)", rule, state.MeshName())
-	}
-	if sense, ok := strings.CutPrefix(name, "sense/"); ok {
-		if found, ok := state.Sense(sense); ok {
-			return intent.Intents{Senses: []intent.Sense{found.Spec}}, nil
-		}
-		return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", sense, state.MeshName())
-	}
-	if target, ok := strings.CutPrefix(name, topology.BackupTargetKey("")); ok {
-		if found, ok := state.BackupTarget(target); ok {
-			return intent.Intents{BackupTargets: []intent.BackupTarget{found.Spec}}, nil
-		}
-		return nil, mesh.Rejection(topology.UnknownBackupTarget("find", target))
-	}
-	if notify, ok := strings.CutPrefix(name, topology.NotifyKey("")); ok {
-		if found, ok := topology.NotifyOf(state, notify); ok {
-			return intent.Intents{Notifies: []intent.Notify{found.Spec}}, nil
-		}
-		return nil, mesh.Rejection(topology.UnknownNotify("find", notify))
-	}
 	if name == topology.IngressKey {
 		return intent.Intents{Ingress: new(topology.IngressOf(state))}, nil
+	}
+	if kind, own, ok := strings.Cut(name, "/"); ok {
+		switch in, exists := state.DeclaredAs(name); {
+		case exists:
+			return in, nil
+		case kind == intent.ChangeReflex:
+			return nil, api.Errorf(api.CodeNotFound, "find reflex %q: mesh %s has no such reflex outside of apps (ganglion reflex list)", own, state.MeshName())
+		case kind == intent.ChangeSense:
+			return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", own, state.MeshName())
+		case kind == intent.ChangeBackupTarget:
+			return nil, mesh.Rejection(topology.UnknownBackupTarget("find", own))
+		case kind == intent.ChangeNotify:
+			return nil, mesh.Rejection(topology.UnknownNotify("find", own))
+		}
 	}
 	app, ok := state.App(name)
 	if !ok {

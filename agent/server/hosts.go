@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // The roles of a host as `hosts` shows them.
@@ -57,9 +58,10 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
-		if ports := mesh.JoinNotes(closed[h.Name]); ports != "" && line.Status != statusJoining {
-			line.Note = strings.TrimSuffix(ports+"; "+line.Note, "; ")
+		if line.Status != statusJoining {
+			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
+		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
 		if _, is := slices.BinarySearch(ingress, h.Name); is {
 			line.Ingress = s.ingressAt(h.Name, line.Status == statusJoining, now)
 		}
@@ -82,7 +84,7 @@ func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.Ingr
 	switch {
 	case joining:
 		return &api.IngressReport{Why: api.IngressStarts}
-	case !ok || age > mesh.MissedReport:
+	case !ok || !mesh.Reports(age):
 		return &api.IngressReport{Why: "the host does not report to the leader"}
 	case r.Ingress == nil:
 		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
@@ -126,14 +128,14 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	if role == "" {
 		line.Role = roleAgent
 	}
-	var notes []string
+	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 	r, age, ok := s.reports.Last(h.Name, now)
 	line.Vitals = mesh.FresherVitals(line.Vitals, r.Vitals, s.reports.Age(h.Name, now))
 	line.NeverVoter = r.Voter == "never"
-	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && age <= mesh.MissedReport)
+	line.Addresses = addressesAt(h.Name, state.HeldAddresses(), r, ok && mesh.Reports(age))
 	switch {
 	case ok && r.HostID != h.ID:
-		notes = append(notes, "another host reports under this name")
+		note(health.HostIdentity, "another host reports under this name")
 	case ok && r.Labels != nil:
 		line.Labels = r.Labels
 	}
@@ -143,15 +145,17 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 		}
 	}
 	if h.Removing {
-		notes = append(notes, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
+		note(health.HostLeaving, "is being removed: ganglion remove "+h.Name+" goes on, ganglion undrain takes it back")
 	}
-	if m.Status == gossip.StatusAlive && !o.Joining && (!ok || age > mesh.MissedReport) {
-		notes = append(notes, "gossips, but does not report to the leader")
+	if m.Status == gossip.StatusAlive && !o.Joining && (!ok || !mesh.Reports(age)) {
+		note(health.HostSilent, "gossips, but does not report to the leader")
 	}
-	if m.Status == gossip.StatusFailed && ok && age <= mesh.MissedReport {
-		notes = append(notes, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
+	if m.Status == gossip.StatusFailed && ok && mesh.Reports(age) {
+		note(health.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
 	}
-	line.Note = mesh.JoinNotes(append(notes, r.Notes...))
+	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an earlier release
+		line.Notes = append(line.Notes, mesh.NotesOf(health.HostFault, r.Notes...)...)
+	}
 	return line
 }
 

@@ -67,7 +67,7 @@ func (s *hostsAPI) answers(h topology.Host, now time.Time) bool {
 		return true
 	}
 	r, age, ok := s.reports.Last(h.Name, now)
-	return ok && r.HostID == h.ID && age < mesh.MissedReport
+	return ok && r.HostID == h.ID && mesh.Reports(age)
 }
 
 // emptied drains a host and checks that it has removed its files. It returns the reason to
@@ -87,7 +87,7 @@ func (s *hostsAPI) emptied(r *http.Request, state *topology.State, h topology.Ho
 	}
 	rep, age, ok := s.reports.Last(h.Name, time.Now())
 	switch {
-	case !ok || rep.HostID != h.ID || age >= mesh.MissedReport || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
+	case !ok || rep.HostID != h.ID || !mesh.Reports(age) || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
 		return "it has not yet reported its remaining copies and files", nil
 	case len(rep.Copies) > 0:
 		return fmt.Sprintf("%d copies still run there", len(rep.Copies)), nil
@@ -186,7 +186,12 @@ func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Remo
 // for each the apps with volumes that use it.
 func addSeenSecrets(out *api.Removal, state *topology.State) {
 	r, _ := state.Revoked(out.ID)
-	out.WithData = map[string][]string{}
+	out.WithData, out.Passwords = map[string][]string{}, map[string][]string{}
+	for _, t := range state.BackupTargets() {
+		if name := t.Spec.Password; slices.Contains(r.Secrets, name) {
+			out.Passwords[name] = append(out.Passwords[name], t.Spec.Name)
+		}
+	}
 	for a := range state.AppEntries() {
 		for name := range a.Spec.Secrets { // order does not matter
 			if a.KeepsData() && slices.Contains(r.Secrets, name) {

@@ -141,7 +141,7 @@ func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 		h := &hosts[i]
 		h.Vitals, h.Copies = mesh.VitalsOf(s.pool, h.Name), copiesOn(state, h.Name)+running[h.Name]
 		if h.Name == s.self.Name {
-			h.Note = mesh.JoinNotes(s.notes.List())
+			h.Notes, h.Note = mesh.ShowNotes(s.notes.All())
 		}
 	}
 	return ownHost(r, hosts), nil

@@ -49,7 +49,7 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 	for _, m := range s.pool.Members() {
 		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: mesh.VitalsOf(s.pool, m.Name)}
 		if m.Name == s.self.Name {
-			line.Note = mesh.JoinNotes(s.notes.List())
+			line.Notes, line.Note = mesh.ShowNotes(s.notes.All())
 		}
 		if mesh.IsWorker(m) {
 			line = asWorker(line)

@@ -38,7 +38,7 @@ func (s *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
 
 func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
 	for _, n := range topology.NotifiesOf(state) {
-		st := api.NotifyStatus{Name: n.Spec.Name, Failure: n.Failure}
+		st := api.NotifyStatus{Name: n.Spec.Name, Failure: n.Failure, Level: n.Spec.Level, Heartbeat: n.Spec.Heartbeat}
 		for _, a := range n.Alerts {
 			if a.Due() {
 				st.Unsent++

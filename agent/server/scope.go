@@ -70,17 +70,19 @@ func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
 // permit is Permit for the intents of a request.
 func permit(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
 	op = withNewApps(op, state, in.Apps)
-	switch {
-	case !op.Scoped():
+	if !op.Scoped() {
 		return nil
-	case len(in.Reflexes)+len(in.Senses) > 0:
-		return denied(op, "declare a reflex or sense outside of an app")
-	case len(in.BackupTargets) > 0:
-		return denied(op, "declare a backup target")
-	case len(in.Notifies) > 0:
-		return denied(op, "declare a notify")
-	case in.Ingress != nil:
-		return denied(op, "declare the ingress")
+	}
+	for kind := range in.Names() {
+		switch kind {
+		case intent.ChangeApp:
+		case intent.ChangeReflex, intent.ChangeSense:
+			return denied(op, "declare a reflex or sense outside of an app")
+		case intent.ChangeIngress:
+			return denied(op, "declare the ingress")
+		default:
+			return denied(op, "declare a "+strings.ReplaceAll(kind, "_", " "))
+		}
 	}
 	for _, app := range in.Apps {
 		stored, exists := state.App(app.Name)

@@ -119,6 +119,7 @@ func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
 func (s *statusAPI) list(r *http.Request, state *topology.State) []topology.AppStatus {
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
+	addFailing(all, state, s.reports)
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		nameCopies(&all[i])
@@ -149,7 +150,7 @@ func (s *statusAPI) leftovers(state *topology.State, obs topology.Observations) 
 	byApp := map[string]*topology.AppStatus{}
 	var order []string
 	for _, h := range state.Hosts() {
-		if ho := obs.Hosts[h.Name]; !ho.Alive && ho.ReportAge > mesh.MissedReport {
+		if ho := obs.Hosts[h.Name]; !ho.Alive && !mesh.Reports(ho.ReportAge) {
 			continue // a lost host's last report must not keep an app listed
 		}
 		for key, c := range obs.Hosts[h.Name].Copies {

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
@@ -56,7 +57,7 @@ func (k *Keeper) serveCopies(ctx context.Context) {
 		if err := c.follow(ctx, s); err != nil {
 			note = "copies with a network of their own find apps only in /etc/hosts: " + err.Error()
 		}
-		k.cfg.Notes.Set("names of copies", note)
+		k.cfg.Notes.Set(health.HostNetwork, "names of copies", note)
 		var renew <-chan time.Time
 		if c.server != nil {
 			renew = time.After(renewEvery - time.Since(c.renewed))

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/firewall"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -63,7 +64,7 @@ func (f *firewalls) run(ctx context.Context, d *Directory) {
 			if f.round(ctx, network, s.observer.Name, backoff > 0) {
 				backoff = 0
 			} else {
-				backoff = min(max(2*backoff, failureRetry), lastFirewallRetry)
+				backoff = pause.Doubled(backoff, failureRetry, lastFirewallRetry)
 				retry = time.After(backoff)
 			}
 			if !pause.For(ctx, firewallGap) {
@@ -117,7 +118,7 @@ func (f *firewalls) round(ctx context.Context, network *names.Network, self stri
 		if i < len(notes) {
 			text = notes[i]
 		}
-		f.notes.Set("firewall "+strconv.Itoa(i), text)
+		f.notes.Set(health.HostNetwork, "firewall "+strconv.Itoa(i), text)
 	}
 	f.noted = len(notes)
 	return err == nil

@@ -18,6 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
@@ -172,8 +173,8 @@ func (k *Keeper) step() *snapshot {
 	k.nameNeighbours(before, s)
 	s.provided = k.provider.provide(s, k.cfg.Assignments.Current(), running)
 	k.cfg.Directory.publish(s)
-	k.cfg.Notes.Set("services", s.note())
-	k.cfg.Notes.Set("published", s.unpublished)
+	k.cfg.Notes.Set(health.HostNetwork, "services", s.note())
+	k.cfg.Notes.Replace("published", s.unpublished...)
 	if s.mode != before.mode || s.why != before.why {
 		notify.Send(k.cfg.ReportNow)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
@@ -79,7 +80,7 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	n, actual := c.Network, l.cfg.Host.Mode != ModeSimulated
 	if n == nil {
 		l.uninstall()
-		l.cfg.Notes.Set("link", "")
+		l.cfg.Notes.Set(health.HostNetwork, "link", "")
 		return api.LinkReport{Idle: true}
 	}
 	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !actual}
@@ -101,7 +102,7 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 		status.Why = err.Error()
 		note = `this host takes no copies with network = "own": ` + status.Why
 	}
-	l.cfg.Notes.Set("link", note)
+	l.cfg.Notes.Set(health.HostNetwork, "link", note)
 	return status
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -58,7 +59,7 @@ func (p *linkProbe) run(ctx context.Context) {
 				return
 			}
 			note, err := p.probe(ctx, s, peers, faults > 0)
-			due, retry, backoff = false, nil, min(max(2*backoff, tryGap), retrySpare)
+			due, retry, backoff = false, nil, pause.Doubled(backoff, tryGap, retrySpare)
 			switch {
 			case err != nil: // no host could send
 				retry = time.After(backoff)
@@ -70,7 +71,7 @@ func (p *linkProbe) run(ctx context.Context) {
 			default:
 				retry = time.After(retryBlocked)
 			}
-			p.tries.notes.Set("link probe", note)
+			p.tries.notes.Set(health.HostNetwork, "link probe", note)
 		}
 		select {
 		case <-ctx.Done():

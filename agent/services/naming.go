@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
@@ -58,7 +59,7 @@ func (n *naming) run(ctx context.Context, d *Directory) {
 		if err != nil {
 			note = "names of apps may not resolve: " + err.Error() + `; dns = "off" in agent.hcl turns names off`
 		}
-		n.notes.Set("names", note)
+		n.notes.Set(health.HostNetwork, "names", note)
 		select {
 		case <-ctx.Done():
 			return

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -113,7 +114,7 @@ func (o *ownCopies) look(c copies.CopyReport, last inspection, sockets listeners
 			next = inspectPorts(c, ownAddr(o.self), sockets)
 		}
 		if len(next.open) < len(c.Ports) {
-			next.pause = min(max(2*last.pause, firstInspection), lastInspection)
+			next.pause = pause.Doubled(last.pause, firstInspection, lastInspection)
 			next.due = now.Add(next.pause)
 		}
 		if last.pid == c.Pid && (!slices.Equal(next.open, last.open) || !maps.Equal(next.loopback, last.loopback)) {

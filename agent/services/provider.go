@@ -39,8 +39,8 @@ type provided struct {
 	replaced  int   // counts the replacements of the whole nftables table
 	err       error // the view is not fully provided
 
-	unpublished string // describes a published port that this host cannot provide
-	unrouted    error  // why the host does not forward for copies with their own network
+	unpublished []api.Note // the published ports that this host cannot provide
+	unrouted    error      // why the host does not forward for copies with their own network
 }
 
 // provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's

@@ -8,7 +8,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // heldPorts binds the published ports of this host. Translation would silently take a port from a
@@ -22,8 +24,8 @@ type hostPort struct {
 }
 
 // hold binds the published ports of a view, and releases all others. It removes the ports that it
-// cannot bind from the view, and describes the first of those.
-func (h heldPorts) hold(view names.View) (note string) {
+// cannot bind from the view, and describes the first of those for each app.
+func (h heldPorts) hold(view names.View) (notes []api.Note) {
 	wanted := map[hostPort]bool{}
 	for _, s := range view.Services {
 		for _, p := range s.Ports {
@@ -40,6 +42,7 @@ func (h heldPorts) hold(view names.View) (note string) {
 	}
 	sockets := listeners{}
 	for _, s := range view.Services {
+		noted := false
 		for i, p := range s.Ports {
 			at, err := p.Publish, h.bind(hostPortsOf(p))
 			if busy := busyPorts(p, sockets); len(busy) > maxBusy {
@@ -52,12 +55,16 @@ func (h heldPorts) hold(view names.View) (note string) {
 			if errors.Is(err, unix.EADDRINUSE) {
 				err = errors.New("another program has that port; stop it, or publish another port")
 			}
-			if err != nil && note == "" {
-				note = fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, at, err)
+			if err != nil && !noted {
+				note := api.Note{Kind: health.HostPort, Text: fmt.Sprintf("port %s of app %s is not published at %s here: %v", p.Name, s.App, at, err)}
+				if noted = !s.Ports[i].Publish.IsValid(); noted { // else the rest of its range works
+					note.App = s.App
+				}
+				notes = append(notes, note)
 			}
 		}
 	}
-	return note
+	return notes
 }
 
 // maxBusy bounds the ports that a published range leaves to programs of the host. Each costs a rule.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
@@ -21,7 +22,7 @@ func TestAPortIsPublishedOnlyWhileItIsHeld(t *testing.T) {
 	defer held.hold(names.View{})
 	publish := func() (published bool, note string) {
 		ports := []names.Port{{ServicePort: topology.ServicePort{Name: "ssh", Publish: at}}}
-		note = held.hold(names.View{Services: []names.Service{{App: "git", Ports: ports}}})
+		_, note = mesh.ShowNotes(held.hold(names.View{Services: []names.Service{{App: "git", Ports: ports}}}))
 		return ports[0].Publish.IsValid(), note
 	}
 	if published, note := publish(); published || !strings.Contains(note, "another program has that port") {

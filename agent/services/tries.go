@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
@@ -63,7 +64,7 @@ func (t *tries) run(ctx context.Context) {
 				continue
 			}
 		}
-		t.notes.Set("firewall", t.note(blocked))
+		t.notes.Set(health.HostNetwork, "firewall", t.note(blocked))
 		select { // the directory changes at least every mendEvery
 		case <-ctx.Done():
 		case <-changed:

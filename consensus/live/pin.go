@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -14,14 +15,14 @@ import (
 // Pinned returns the intents of an output by name, with the digests of their pins and the defaults
 // of their images, as apply would send them. read returns the image of a digest.
 func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
-	if len(in.BackupTargets) > 0 {
-		return in, fmt.Errorf("a live program cannot declare backup target %s; apply it from a file", topology.Clip(in.BackupTargets[0].Name))
-	}
-	if len(in.Notifies) > 0 {
-		return in, fmt.Errorf("a live program cannot declare notify %s; apply it from a file", topology.Clip(in.Notifies[0].Name))
-	}
-	if in.Ingress != nil {
-		return in, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
+	for kind, name := range in.Names() {
+		switch kind {
+		case intent.ChangeApp, intent.ChangeReflex, intent.ChangeSense:
+		case intent.ChangeIngress:
+			return in, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
+		default:
+			return in, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), topology.Clip(name))
+		}
 	}
 	in = sorted(in)
 	source := func(source string, _ bool) (string, error) {

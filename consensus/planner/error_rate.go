@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 const (
@@ -42,7 +44,7 @@ func (v *meshView) trafficOf(a *appPlan) *trialTraffic {
 			t.counted, t.silent = 0, h.Name
 		case ok && o.Age < countsPatience:
 			t.counted, t.age = min(t.counted, o.Counted), max(t.age, o.Age)
-			if o.Age > reportMissed {
+			if o.Age > topology.MissedReport {
 				t.silent = h.Name
 			}
 		}

@@ -39,11 +39,13 @@ func (g *failureGate) blocks() bool { return g.shut || g.wary }
 func (h *hostPlan) unhealthy() bool { return Unhealthy(h.obs) }
 
 // Unhealthy reports whether a host counts toward the failure gate.
-func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= reportMissed }
+func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= topology.MissedReport }
 
 // Present reports whether a host has reported to this leader, and either gossip or its reports say
 // that it is still there.
-func Present(o topology.HostObs) bool { return o.Reported && (o.Alive || o.ReportAge < reportMissed) }
+func Present(o topology.HostObs) bool {
+	return o.Reported && (o.Alive || o.ReportAge < topology.MissedReport)
+}
 
 // Calm reports whether few enough hosts are unhealthy for the failure gate to open.
 func Calm(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }

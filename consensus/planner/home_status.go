@@ -42,11 +42,13 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 				continue
 			}
 			st.Copies[i].Why = showData(d, cs.Why, sb.view.obs.Now)
-			if at := strings.Index(cs.Why, "waits for "+h.Host+", "+hasDataText); at >= 0 {
+			if sb.awaitsHome(a, h, cs) {
+				hint := ""
 				if d.Moving == nil {
-					st.Copies[i].Why += sb.lossHint(a, h)
+					hint = sb.lossHint(a, h)
 				}
-				st.Copies[i].DataWait = st.Copies[i].Why[at:]
+				st.Copies[i].Why += hint
+				st.Copies[i].DataWait = showData(d, sb.scheduler.dataWaitReason(a.need(key, a.Version, nil)), sb.view.obs.Now) + hint
 			}
 			if cause, _, _ := strings.Cut(cs.Why, "; "); d.Missing && cs.State == topology.CopyFailed { // its host knows no other host's data
 				st.Copies[i].Why = cause + sb.view.remedies(a, h, h.Host).String()
@@ -59,6 +61,17 @@ func (sb *statusBuilder) addData(a *appPlan, st *topology.AppStatus) {
 		}
 		st.Data = append(st.Data, d)
 	}
+}
+
+// awaitsHome reports whether a copy cannot run because the host with its data is off, or was removed.
+func (sb *statusBuilder) awaitsHome(a *appPlan, h topology.Home, cs topology.CopyStatus) bool {
+	if home := sb.view.homeHost(&h); home != nil && home.obs.Alive || a.Stopped || a.BeginsWithout(h) {
+		return false
+	}
+	if _, moves := sb.view.state.Transfer(a.key(h)); moves && a.lease.live { // it waits for the lease
+		return false
+	}
+	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
 }
 
 // addKept sets CopyData.Kept.

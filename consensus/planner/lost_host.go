@@ -2,6 +2,8 @@ package planner
 
 import (
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 const (
@@ -21,7 +23,7 @@ func (a *appPlan) lost(h *hostPlan) bool { return !h.obs.Alive && a.lostIn(h) <=
 // not restart the grace; the leader waits only as long as a live host needs to report.
 func (a *appPlan) lostIn(h *hostPlan) time.Duration {
 	silence := h.obs.ReportAge
-	left := max(min(a.grace, reportMissed)-silence, max(a.grace, h.expected)-max(silence, h.obs.DownFor))
+	left := max(min(a.grace, topology.MissedReport)-silence, max(a.grace, h.expected)-max(silence, h.obs.DownFor))
 	switch {
 	case h.obs.Hung:
 		return max(left, hungGrace-max(silence, h.obs.DownFor))

@@ -22,9 +22,9 @@ func TestNewLeaderResetsNoGrace(t *testing.T) {
 	}{
 		{"an old leader at the end of the grace", grace, grace, true},
 		{"an old leader before it", grace - time.Second, grace - time.Second, false},
-		{"a new leader that has not waited for a report", grace + time.Hour, reportMissed - time.Millisecond, false},
-		{"a new leader that has", grace, reportMissed, true},
-		{"a new leader, the host died a moment ago", reportMissed, reportMissed, false},
+		{"a new leader that has not waited for a report", grace + time.Hour, MissedReport - time.Millisecond, false},
+		{"a new leader that has", grace, MissedReport, true},
+		{"a new leader, the host died a moment ago", MissedReport, MissedReport, false},
 	} {
 		w, obs := ten(t)
 		web := w.State.Apps()[0].Spec

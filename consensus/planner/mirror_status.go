@@ -66,6 +66,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		overdue := o.Taken != 0 && now.Sub(one.Taken) > lateAge(m, o)
 		if overdue || o.Taken == 0 && one.Why != "" {
 			st.Late, st.Why = true, cmp.Or(one.Why, "its round on "+x.Host+" takes long")
+			st.LateSince = earliest(st.LateSince, sb.lateSince(host, m, o))
 		}
 		st.Why = cmp.Or(st.Why, one.Why)
 	}
@@ -73,7 +74,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		st.LastRound, st.Behind = len(holders) > 0, others > 0 && !st.Taken.After(millis(rest.Since))
 	}
 	if !st.Late && others < m.Hosts && sb.lacksHolder(a, h) {
-		st.Late, st.Why = true, fmt.Sprintf("it needs %s beside %s, and has %d", copiesText(m.Hosts, "host", "hosts"), h.Host, others)
+		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", copiesText(m.Hosts, "host", "hosts"), h.Host, others)
 		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trusts(host) }) {
 			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
 		}
@@ -82,6 +83,25 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		}
 	}
 	return st
+}
+
+// lateSince returns when the mirror on a holder became late.
+func (sb *statusBuilder) lateSince(holder *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
+	switch {
+	case o.Taken != 0:
+		return millis(o.Taken).Add(lateAge(m, o))
+	case !holder.obs.Alive:
+		return sb.view.obs.Now.Add(-holder.obs.DownFor).Truncate(time.Minute)
+	}
+	return millis(o.Failing)
+}
+
+// earliest returns the earlier of two times, of which either may be zero.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // lateAge returns the age from which a mirror is late.
@@ -113,12 +133,16 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 	o := sb.view.mirrorOn(st.Host, a, h).Backup
 	st.Snapshot, st.Taken, st.Pending = o.Snapshot, millis(o.Taken), o.Served < h.Requested
 	st.Running, st.Done, st.Total, st.Why, st.Late = o.Running, o.Done, o.Total, o.Why, o.Why != ""
+	st.LateSince = millis(o.Failing)
 	if !sb.view.byName[st.Host].obs.Alive {
 		st.Running, st.Why = false, "host "+st.Host+", which makes it, does not answer"
 	}
 	if schedule, err := cron.Parse(b.Schedule); err == nil && o.Taken != 0 {
 		if due := schedule.Next(st.Taken.Add(backupSkew)); !due.IsZero() && sb.view.obs.Now.Sub(due) > backupSlack {
 			st.Late, st.Why = true, cmp.Or(st.Why, "it was due at "+stamp(due))
+			if !st.Running || o.Why != "" { // a large backup takes its time
+				st.LateSince = earliest(st.LateSince, due.Add(backupSlack).UTC())
+			}
 		}
 	}
 	return st

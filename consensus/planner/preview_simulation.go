@@ -52,7 +52,9 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 }
 
 // responsive reports whether a host is alive and reports in time.
-func responsive(o topology.HostObs) bool { return o.Alive && o.Reported && o.ReportAge < reportMissed }
+func responsive(o topology.HostObs) bool {
+	return o.Alive && o.Reported && o.ReportAge < topology.MissedReport
+}
 
 // suppose applies w to the simulation.
 func (sim *simulation) suppose(w topology.WhatIf) *topology.Rejected {

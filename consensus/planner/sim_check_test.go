@@ -68,7 +68,7 @@ func (s *sim) checkFlip(a App, obs Observations) {
 		all++
 		h := obs.Hosts[p.Host]
 		c := h.Copies[p.Key()]
-		if p.Version == a.Version && h.Alive && h.ReportAge < reportMissed && c.Generation == p.Generation && c.Ready && c.ReadyFor >= a.Spec.Update.HealthyFor.Std() {
+		if p.Version == a.Version && h.Alive && h.ReportAge < MissedReport && c.Generation == p.Generation && c.Ready && c.ReadyFor >= a.Spec.Update.HealthyFor.Std() {
 			well++
 		}
 	}
@@ -85,7 +85,7 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 		h := obs.Hosts[p.Host]
 		o := h.Copies[p.Key()]
 		standby := p.Surge && s.App(p.App).Spec.Update.Strategy == intent.StrategyBlueGreen
-		return p.Relief == nil && h.Alive && h.ReportAge < reportMissed && o.Ready && o.Generation == p.Generation && !standby
+		return p.Relief == nil && h.Alive && h.ReportAge < MissedReport && o.Ready && o.Generation == p.Generation && !standby
 	}
 	taken, helpers := map[string]int{}, map[string]int{}
 	once := map[CopyKey]bool{} // a number may be given up and used again
@@ -302,7 +302,7 @@ func (s *sim) checkMove(m Move, obs Observations) {
 	}
 	unhealthy := 0
 	for _, o := range obs.Hosts {
-		if !o.Alive || o.ReportAge >= reportMissed {
+		if !o.Alive || o.ReportAge >= MissedReport {
 			unhealthy++
 		}
 	}

@@ -204,7 +204,7 @@ func (tr *trial) checkLapses(a intent.App, before *State) {
 	for _, p := range before.PlacementsOf("web") {
 		o := tr.decided.Hosts[p.Host]
 		c := o.Copies[p.Key()]
-		if p.Version != app.Version || p.Stopped || !o.Alive || o.ReportAge >= reportMissed || c.Generation != p.Generation || c.LapsedAfter < app.Spec.Update.HealthyFor.Std() || c.LapsedAfter == 0 {
+		if p.Version != app.Version || p.Stopped || !o.Alive || o.ReportAge >= MissedReport || c.Generation != p.Generation || c.LapsedAfter < app.Spec.Update.HealthyFor.Std() || c.LapsedAfter == 0 {
 			continue
 		}
 		if p.Generation < app.Modified {
@@ -234,7 +234,7 @@ func (tr *trial) checkCanary(a intent.App) {
 		has[p.Key()], on[p.Key()] = true, p.Host
 		h := tr.decided.Hosts[p.Host]
 		c := h.Copies[p.Key()]
-		if h.Alive && h.ReportAge < reportMissed && c.Generation == p.Generation && c.Ready && c.ReadyFor >= app.Spec.Update.HealthyFor.Std() {
+		if h.Alive && h.ReportAge < MissedReport && c.Generation == p.Generation && c.Ready && c.ReadyFor >= app.Spec.Update.HealthyFor.Std() {
 			well++
 		}
 	}

@@ -111,7 +111,7 @@ func (p *stagePlanner) trouble(st *topology.Stage) string {
 	}
 	for _, a := range st.Acts {
 		h, ok := p.view.byName[a.Host]
-		if ok && h.unhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < blameWindow+reportMissed {
+		if ok && h.unhealthy() && !h.obs.Left && p.view.obs.Staged[a.Index] < blameWindow+topology.MissedReport {
 			return "host " + a.Host + " is not well any more, right after the reflex acted there"
 		}
 	}

@@ -79,7 +79,7 @@ func (s *staged) obs() Observations {
 	for name, h := range s.hosts {
 		o := HostObs{Alive: h.alive, Reported: true, Labels: map[string]string{"zone": h.zone}, Slice: h.slice.Index}
 		if !h.alive {
-			o.DownFor, o.ReportAge = s.now-h.since, s.now-h.since+reportMissed
+			o.DownFor, o.ReportAge = s.now-h.since, s.now-h.since+MissedReport
 			down++
 		}
 		for _, st := range h.slice.Stages {

@@ -13,10 +13,9 @@ import (
 
 // Thresholds of decisions. The observer measures the times.
 const (
-	reportMissed = 5 * time.Second         // a host that reports every two seconds has missed its reports
-	reportLate   = 3500 * time.Millisecond // the host may be about to miss its reports
-	calmBefore   = 2 * time.Minute         // the failure gate opens after this much calm
-	maxOps       = 500                     // placements changed by one decision
+	reportLate = 3500 * time.Millisecond // the host may be about to miss its reports
+	calmBefore = 2 * time.Minute         // the failure gate opens after this much calm
+	maxOps     = 500                     // placements changed by one decision
 )
 
 // meshView joins the state with the observations. A draft updates it with every change it
@@ -161,7 +160,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 			o.Boot = "" // Apply would reject a grant, and the whole Place with it
 		}
 		h := &hostPlan{
-			Host: *e, obs: o, fresh: o.Alive && o.Reported && o.ReportAge < reportMissed,
+			Host: *e, obs: o, fresh: o.Alive && o.Reported && o.ReportAge < topology.MissedReport,
 			current: o.Reported && o.Slice >= index, perApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)

@@ -75,36 +75,6 @@ func (ed *appEditor) compare(expect map[string]uint64) *Rejected {
 	return nil
 }
 
-// ModifiedOf returns the index at which the intent named by a key of Expect last changed, or 0
-// if it does not exist.
-func (s *State) ModifiedOf(key string) uint64 {
-	if name, ok := strings.CutPrefix(key, ReflexKey("")); ok {
-		if r, ok := s.reflexes.Get([]byte(name)); ok {
-			return r.Modified
-		}
-		return 0
-	}
-	if name, ok := strings.CutPrefix(key, SenseKey("")); ok {
-		x, _ := s.Sense(name)
-		return x.Modified
-	}
-	if name, ok := strings.CutPrefix(key, BackupTargetKey("")); ok {
-		t, _ := s.BackupTarget(name)
-		return t.Modified
-	}
-	if name, ok := strings.CutPrefix(key, NotifyKey("")); ok {
-		n, _ := NotifyOf(s, name)
-		return n.Modified
-	}
-	if key == IngressKey && s.ingress != nil {
-		return s.ingress.Modified
-	}
-	if e, ok := s.apps.Get([]byte(key)); ok {
-		return e.Modified
-	}
-	return 0
-}
-
 // store stores the checked apps, and prunes the set.
 func (ed *appEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}

@@ -300,13 +300,6 @@ func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
 	return ed.checkCount()
 }
 
-func targetSpecs(list []BackupTarget) (specs []intent.BackupTarget) {
-	for _, t := range list {
-		specs = append(specs, t.Spec)
-	}
-	return specs
-}
-
 // checkTargets verifies the invariants of backup targets.
 func (im image) checkTargets(s *State) error {
 	if s.targets.Len() != len(im.BackupTargets) {

@@ -183,20 +183,10 @@ func allNamed(s *State) []named {
 	for e := range values(s.apps) {
 		list = append(list, named{intent.ChangeApp, e.Spec.Name, e.Modified})
 	}
-	for r := range values(s.reflexes) {
-		list = append(list, named{intent.ChangeReflex, r.Spec.Name, r.Modified})
-	}
-	for x := range values(s.senses) {
-		list = append(list, named{intent.ChangeSense, x.Spec.Name, x.Modified})
-	}
-	for t := range values(s.targets) {
-		list = append(list, named{intent.ChangeBackupTarget, t.Spec.Name, t.Modified})
-	}
-	for _, n := range s.notifies {
-		list = append(list, named{intent.ChangeNotify, n.Spec.Name, n.Modified})
-	}
-	if s.ingress != nil {
-		list = append(list, named{intent.ChangeIngress, intent.IngressName, s.ingress.Modified})
+	for _, k := range kinds[1:] {
+		for _, d := range k.all(s) {
+			list = append(list, named{d.kind, d.name, d.modified})
+		}
 	}
 	return list
 }

@@ -239,11 +239,14 @@ var features = []Feature{
 
 	{Level: LineageLevel, Name: "mirror.max_age", Fields: []string{"intent.Mirror.MaxAge"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
+	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{
+		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",
+	}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{
 		"topology.Home.Lineage", "topology.RecordData.Lineages", "topology.Source.Lineage", "topology.Source.Bytes",
-		"topology.Transfer.Unplaced", "topology.Lease.RenewedAt",
+		"topology.Transfer.Unplaced", "topology.Lease.RenewedAt", "topology.Alert.Warning", "topology.Alert.Cause",
 	}},
 }
 

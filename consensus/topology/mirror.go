@@ -61,8 +61,9 @@ type MirrorObs struct {
 	TookMS  int64  `json:"took_ms,omitempty"`
 	Done    int64  `json:"done,omitempty"` // bytes of the first round, while it runs
 	Total   int64  `json:"total,omitempty"`
-	Why     string `json:"why,omitempty"`  // why rounds fail
-	Full    bool   `json:"full,omitempty"` // they fail because the holder lacks room
+	Why     string `json:"why,omitempty"`     // why rounds fail
+	Full    bool   `json:"full,omitempty"`    // they fail because the holder lacks room
+	Failing int64  `json:"failing,omitempty"` // since when Why is set, in Unix milliseconds
 
 	Lineage Lineage `json:"lineage,omitempty"`
 	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are empty at the home, and have their last files here
@@ -85,7 +86,8 @@ type BackupObs struct {
 	Running  bool   `json:"running,omitempty"`
 	Done     int64  `json:"done,omitempty"` // bytes, while one runs
 	Total    int64  `json:"total,omitempty"`
-	Why      string `json:"why,omitempty"` // why the last attempt failed
+	Why      string `json:"why,omitempty"`     // why the last attempt failed
+	Failing  int64  `json:"failing,omitempty"` // as in MirrorObs
 }
 
 // mirrorOrders returns the orders of all mirrors of an app.

@@ -26,7 +26,7 @@ type Notify struct {
 	Failure  string        `json:"failure,omitempty"` // why the last message was not delivered
 }
 
-// Alert is a critical trouble, from the decision to send it until its end is delivered. Times are
+// Alert is a trouble, from the decision to send it until its end is delivered. Times are
 // Unix seconds by the sender's clock, for display.
 type Alert struct {
 	Key     string `json:"key"` // stays the same while the words change
@@ -37,6 +37,9 @@ type Alert struct {
 	Since   int64  `json:"since"`
 	Until   int64  `json:"until,omitempty"` // 0: it lasts
 	Sent    bool   `json:"sent,omitempty"`  // the webhook has got its beginning
+
+	Warning bool   `json:"warning,omitempty"` // it is not critical
+	Cause   string `json:"cause,omitempty"`   // the text of the trouble that explains it
 }
 
 // Due reports whether the webhook lacks the beginning or the end of a.
@@ -64,16 +67,6 @@ type notifySet []Notify
 
 func (set notifySet) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(set, name, func(n Notify, name string) int { return cmp.Compare(n.Spec.Name, name) })
-}
-
-// specs returns the declarations for which keep reports true.
-func (set notifySet) specs(keep func(Notify) bool) (list []intent.Notify) {
-	for _, n := range set {
-		if keep(n) {
-			list = append(list, n.Spec)
-		}
-	}
-	return list
 }
 
 func everyNotify(Notify) bool { return true }
@@ -176,11 +169,14 @@ func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
 	if set = cmp.Or(set, n.Set); had && n.Spec == spec && n.Set == set {
 		return nil
 	}
-	if n.Spec.URL != spec.URL || n.Spec.URLSecret != spec.URLSecret { // the new webhook has got nothing
+	if n.Spec.URL != spec.URL || n.Spec.URLSecret != spec.URLSecret || n.Spec.Heartbeat != spec.Heartbeat { // the new webhook has got nothing
 		n.Alerts, n.Failure = slices.Clone(n.Alerts), ""
 		for i := range n.Alerts {
 			n.Alerts[i].Sent = false
 		}
+	}
+	if spec.Level != intent.NotifyWarning { // they have not ended
+		n.Alerts = slices.DeleteFunc(slices.Clone(n.Alerts), func(a Alert) bool { return a.Warning })
 	}
 	n.Spec, n.Set, n.Modified, ed.tx.changed = spec, set, ed.tx.index, true
 	ed.save(n)

@@ -209,3 +209,6 @@ type StageObs struct {
 	Has     bool   `json:"has,omitempty"`     // the host has a target of the reflex
 	Trouble string `json:"trouble,omitempty"` // the problem with the reflex on this host
 }
+
+// MissedReport is the HostObs.ReportAge at which a host counts as silent.
+const MissedReport = 5 * time.Second

@@ -3,7 +3,6 @@ package topology
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -189,47 +188,16 @@ const (
 
 // Changes returns the differences between put and the declared intents.
 func Changes(s *State, put PutIntents) []intent.Change {
-	var old intent.Intents
 	named := map[string]bool{}
-	for _, a := range put.Intents.Apps {
-		named[a.Name] = true
+	for _, key := range KeysOf(put.Intents) {
+		named[key] = true
 	}
-	for _, a := range s.Apps() {
-		if named[a.Spec.Name] || put.Prunes(a.Set, a.Spec.Name) {
-			old.Apps = append(old.Apps, a.Spec)
+	old := s.declared(func(d declaration) bool {
+		if d.kind == intent.ChangeApp {
+			return named[d.name] || put.Prunes(d.set, d.name)
 		}
-	}
-	clear(named)
-	for _, r := range put.Intents.Reflexes {
-		named[r.Name] = true
-	}
-	for _, r := range s.Reflexes() {
-		if named[r.Spec.Name] || put.Prune && put.Set != "" && r.Set == put.Set {
-			old.Reflexes = append(old.Reflexes, r.Spec)
-		}
-	}
-	clear(named)
-	for _, x := range put.Intents.Senses {
-		named[x.Name] = true
-	}
-	for _, x := range s.Senses() {
-		if named[x.Spec.Name] || put.Prune && put.Set != "" && x.Set == put.Set {
-			old.Senses = append(old.Senses, x.Spec)
-		}
-	}
-	for _, t := range s.BackupTargets() {
-		declared := slices.ContainsFunc(put.Intents.BackupTargets, func(spec intent.BackupTarget) bool { return spec.Name == t.Spec.Name })
-		if declared || put.Prune && put.Set != "" && t.Set == put.Set {
-			old.BackupTargets = append(old.BackupTargets, t.Spec)
-		}
-	}
-	old.Notifies = s.notifies.specs(func(n Notify) bool {
-		declared := slices.ContainsFunc(put.Intents.Notifies, func(spec intent.Notify) bool { return spec.Name == n.Spec.Name })
-		return declared || put.Prune && put.Set != "" && n.Set == put.Set
+		return named[KeyOf(d.kind, d.name)] || put.Prune && put.Set != "" && d.set == put.Set
 	})
-	if in := s.ingress; in != nil && (put.Intents.Ingress != nil || put.Prune && put.Set != "" && in.Set == put.Set) {
-		old.Ingress = in.spec()
-	}
 	return append(intent.Diff(old, put.Intents), secretChanges(s, put)...)
 }
 

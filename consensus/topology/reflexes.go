@@ -71,19 +71,8 @@ func (ed *reflexEditor) store(c PutIntents) *Rejected {
 	return nil
 }
 
-// checkReflexes checks only the names. The proposer validates the rules.
 func checkReflexes(list []intent.Reflex) *Rejected {
-	seen := map[string]bool{}
-	for _, spec := range list {
-		if err := intent.CheckName(spec.Name); err != nil {
-			return reject(RejectInvalid, "apply reflex: %v", err)
-		}
-		if seen[spec.Name] {
-			return reject(RejectInvalid, "apply reflex %s: it is declared twice", spec.Name)
-		}
-		seen[spec.Name] = true
-	}
-	return nil
+	return checkNames(intent.ChangeReflex, list, func(r intent.Reflex) string { return r.Name })
 }
 
 // put stores one reflex. Applying the same reflex again changes nothing.

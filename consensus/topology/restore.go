@@ -92,25 +92,13 @@ func (c Restore) Into(present *State) Restore {
 
 // RestoreChanges returns the differences between c and the declared intents.
 func RestoreChanges(s *State, c Restore) []intent.Change {
-	var old, saved intent.Intents
-	for _, a := range s.Apps() {
-		old.Apps = append(old.Apps, a.Spec)
+	var saved intent.Intents
+	for _, k := range kinds {
+		for _, d := range k.saved(c) {
+			d.addTo(&saved)
+		}
 	}
-	for _, a := range c.Apps {
-		saved.Apps = append(saved.Apps, a.Spec)
-	}
-	old.Reflexes = reflexSpecs(s.reflexes)
-	for _, r := range c.Reflexes {
-		saved.Reflexes = append(saved.Reflexes, r.Spec)
-	}
-	old.Senses = senseSpecs(s.senses)
-	for _, x := range c.Senses {
-		saved.Senses = append(saved.Senses, x.Spec)
-	}
-	old.BackupTargets, saved.BackupTargets = targetSpecs(s.BackupTargets()), targetSpecs(c.BackupTargets)
-	old.Notifies, saved.Notifies = s.notifies.specs(everyNotify), notifySet(c.Notifies).specs(everyNotify)
-	old.Ingress, saved.Ingress = s.ingress.spec(), c.Ingress.spec()
-	return append(intent.Diff(old, saved), programChanges(s, c.Programs)...)
+	return append(intent.Diff(s.Declared(""), saved), programChanges(s, c.Programs)...)
 }
 
 // restorer applies a Restore through the editors that an apply uses.

@@ -70,19 +70,8 @@ func (ed *senseEditor) checkCount(verb string) *Rejected {
 	return nil
 }
 
-// checkSenses checks that the names are valid and unique.
 func checkSenses(list []intent.Sense) *Rejected {
-	seen := map[string]bool{}
-	for _, spec := range list {
-		if err := intent.CheckName(spec.Name); err != nil {
-			return reject(RejectInvalid, "apply sense: %v", err)
-		}
-		if seen[spec.Name] {
-			return reject(RejectInvalid, "apply sense %s: it is declared twice", spec.Name)
-		}
-		seen[spec.Name] = true
-	}
-	return nil
+	return checkNames(intent.ChangeSense, list, func(x intent.Sense) string { return x.Name })
 }
 
 // put stores one sense. Applying the same sense again changes nothing.

@@ -66,6 +66,8 @@ type AppStatus struct {
 	Service *ServiceStatus `json:"service,omitempty"`
 	// Routes are the ways in through the ingress.
 	Routes []RouteStatus `json:"routes,omitempty"`
+	// Failing is set while most requests to a version fail at an ingress.
+	Failing *Failing `json:"failing,omitempty"`
 	// Notes name the limits on how the app reaches others, or is reached.
 	Notes []string `json:"notes,omitempty"`
 
@@ -80,6 +82,16 @@ type AppStatus struct {
 
 	// Stale is set if no leader gave this status. It may lack changes and copies.
 	Stale bool `json:"stale,omitempty"`
+}
+
+// Failing counts the requests to a version since most of them began to fail.
+type Failing struct {
+	Version  string   `json:"version"`
+	Seconds  int      `json:"seconds"` // from the first failure to the last
+	Requests uint64   `json:"requests"`
+	Failed   uint64   `json:"failed"`          // with status 5xx, or hung
+	Hung     uint64   `json:"hung,omitempty"`  // got no answer
+	Hosts    []string `json:"hosts,omitempty"` // whose ingress has counted them
 }
 
 // AllDone reports whether each copy of the app is Done.

@@ -16,6 +16,9 @@ type MirrorStatus struct {
 	Late    bool           `json:"late,omitempty"`
 	Why     string         `json:"why,omitempty"`
 	Holders []HolderStatus `json:"holders,omitempty"`
+	// LateSince is when it became late, if that is known. Short is set if it is only late for lack of holders.
+	LateSince time.Time `json:"late_since,omitzero"`
+	Short     bool      `json:"short,omitempty"`
 	// LastRound is set while a holder fetches the last writes of a stopped copy. Behind is set if
 	// no holder has them.
 	LastRound bool `json:"last_round,omitempty"`
@@ -47,6 +50,7 @@ type BackupStatus struct {
 	Done    int64 `json:"done,omitempty"` // bytes, while one runs
 	Total   int64 `json:"total,omitempty"`
 	// Late is set if a person should look, because the last backup has failed or one is overdue.
-	Late bool   `json:"late,omitempty"`
-	Why  string `json:"why,omitempty"`
+	Late      bool      `json:"late,omitempty"`
+	Why       string    `json:"why,omitempty"`
+	LateSince time.Time `json:"late_since,omitzero"` // zero: not known, or a backup runs
 }

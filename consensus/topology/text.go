@@ -4,16 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // Clip shortens a text that is stored or shown. The result is valid UTF-8.
-func Clip(s string) string {
-	const most = 500
-	if len(s) <= most {
-		return strings.ToValidUTF8(s, "")
-	}
-	return strings.ToValidUTF8(s[:most], "") + "…"
-}
+func Clip(s string) string { return strings.ToValidUTF8(clip.To(s, 500), "") }
 
 // clipReason shortens a stored reason to maxReason bytes.
 func clipReason(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxReason)], "") }

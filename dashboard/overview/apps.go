@@ -12,6 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 // App is one app of an Overview.
@@ -67,12 +70,11 @@ type Address struct {
 	URL  string `json:"url,omitempty"` // only of a port that is named http or https
 }
 
-func (v Verdicts) apps(now time.Time) []App {
-	in := v.in
+func apps(in Input, v health.Verdict, now time.Time) []App {
 	out := make([]App, 0, len(in.Apps))
 	for _, st := range in.Apps {
 		a := App{
-			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: AppLevel(st), Why: v.Reason(st),
+			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: v.AppLevel(st), Why: v.Reason(st),
 			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
 		}
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
@@ -95,7 +97,7 @@ func (v Verdicts) apps(now time.Time) []App {
 				c.OwnAddr, c.Address = cs.Addr, ownAddressOf(cs, st.Service)
 			}
 			c.Restarts = in.History.restartsByMinute(cs.ID, now)
-			c.Mirror, c.Backup = mirrorAndBackup(dataOf(st, cs.ID), now)
+			c.Mirror, c.Backup = mirrorAndBackup(health.DataOf(st, cs.ID), now)
 			if cs.Pid != 0 && cs.State != topology.CopyLost {
 				c.Usage = in.Usage[Place{cs.Host, cs.ID}]
 			}
@@ -114,12 +116,12 @@ func (v Verdicts) apps(now time.Time) []App {
 func sortApps(apps []App) {
 	worst := map[string]Level{}
 	for _, a := range apps {
-		if level, ok := worst[a.Project]; !ok || a.Level.compare(level) < 0 {
+		if level, ok := worst[a.Project]; !ok || a.Level.Compare(level) < 0 {
 			worst[a.Project] = a.Level
 		}
 	}
 	slices.SortStableFunc(apps, func(a, b App) int {
-		return cmp.Or(worst[a.Project].compare(worst[b.Project]), strings.Compare(a.Project, b.Project), a.Level.compare(b.Level), compareNames(a.Name, b.Name))
+		return cmp.Or(worst[a.Project].Compare(worst[b.Project]), strings.Compare(a.Project, b.Project), a.Level.Compare(b.Level), phrase.CompareNames(a.Name, b.Name))
 	})
 }
 
@@ -136,7 +138,7 @@ func (u Usage) plus(o Usage) Usage {
 func newCopy(cs topology.CopyStatus) Copy {
 	c := Copy{ID: cs.ID, Host: cs.Host, Mark: MarkWaiting, State: string(cs.State), Version: cs.Version, Why: cs.Why, Since: cs.Since, Address: addressOf(cs)}
 	switch {
-	case stuck(cs):
+	case health.Stuck(cs):
 		c.Mark = MarkFailed
 	case cs.Ready:
 		c.Mark, c.State = MarkReady, "ready"
@@ -204,7 +206,7 @@ func linked(port string, at netip.AddrPort) Address {
 func Restart(target string) Action {
 	a := Action{Label: "Restart", Question: "Restart " + target + "?"}
 	app, n, one := strings.Cut(target, "/")
-	if a.Path = appPath(app, "restart"); one {
+	if a.Path = health.AppPath(app, "restart"); one {
 		a.Path += "?copy=" + n
 	}
 	return a
@@ -229,4 +231,15 @@ func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
 		}
 	}
 	return out
+}
+
+// mirrorAndBackup describes the mirror and the backup of a copy. Each is empty unless it is declared.
+func mirrorAndBackup(d topology.CopyData, now time.Time) (mirror, backup string) {
+	if d.Mirror != nil {
+		mirror = statustext.Mirror(*d.Mirror, now)
+	}
+	if d.Backup != nil {
+		backup = statustext.Backup(*d.Backup, now)
+	}
+	return mirror, backup
 }

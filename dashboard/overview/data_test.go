@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 // dataMesh has the app db on h1, with a mirror on h2, an older one on h3, and a backup.
@@ -58,7 +59,7 @@ func TestDataLosses(t *testing.T) {
 		}
 		w, got := Lose(in.Apps, strings.Fields(tc.lost), p, now), ""
 		for _, l := range w.Losses {
-			got += sentences(l.Text, l.Command)
+			got += phrase.Sentences(l.Text, l.Command)
 		}
 		if got != tc.want || (w.Level == Well) != (got == "") {
 			t.Errorf("%s: %s: %q, want %q", name, w.Level, got, tc.want)
@@ -98,7 +99,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 	if got := words(Build(in, now)); !strings.Contains(got, mirrors) {
 		t.Error(got)
 	}
-	if got := Answer(in, "db/1", now); len(got) != 5 || !strings.Contains(got[1], "mirror of db/1") {
+	if got := Answer(in, "db/1", now); len(got) != 6 || !strings.HasPrefix(got[3], "Also: The backups") || !strings.Contains(got[1], "mirror of db/1") {
 		t.Errorf("why db/1: %q", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // Past is how far back a History reaches.
@@ -28,14 +29,9 @@ type History struct {
 	untidy   bool
 	seen     map[string]bool // the ids of lines; a new leader may repeat a decision
 	vitals   map[string]*[minutes]sample
-	restarts map[string][]restart // by copy
-	exits    map[string]string    // the last exit of each copy, until its restart
-	boots    map[string]boot      // the last one of each host
-}
-
-type boot struct {
-	at    time.Time
-	clean bool // an orderly shutdown came before it
+	restarts map[string][]health.Restart // by copy
+	exits    map[string]string           // the last exit of each copy, until its restart
+	boots    map[string]health.Boot      // the last one of each host
 }
 
 // sample is the CPU, memory and disk of a host in one minute of Unix time.
@@ -44,16 +40,10 @@ type sample struct {
 	percent [3]int
 }
 
-type restart struct {
-	at     time.Time
-	exit   string
-	former bool // the copy has since begun anew: in another place or version, or on request
-}
-
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]restart{}, exits: map[string]string{}, boots: map[string]boot{},
+		seen: map[string]bool{}, vitals: map[string]*[minutes]sample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.Boot{},
 	}
 }
 
@@ -75,19 +65,19 @@ func (h *History) Add(e events.Event) {
 	case "app.exited":
 		h.exits[id] = line.Text
 	case "app.restarted":
-		all := append(h.restarts[id], restart{at: e.Time, exit: h.exits[id]})
+		all := append(h.restarts[id], health.Restart{At: e.Time, Exit: h.exits[id]})
 		h.restarts[id] = all[max(0, len(all)-maxRestarts):]
 		delete(h.exits, id)
 	case "app.started":
 		for i, r := range h.restarts[id] {
-			h.restarts[id][i].former = r.former || r.at.Before(e.Time)
+			h.restarts[id][i].Former = r.Former || r.At.Before(e.Time)
 		}
 	case "app.unplaced":
 		delete(h.exits, id)
 	case "host.booted":
 		var b events.HostBooted
-		if json.Unmarshal(e.Data, &b) == nil && e.Time.After(h.boots[e.Host()].at) {
-			h.boots[e.Host()] = boot{e.Time, b.Clean}
+		if json.Unmarshal(e.Data, &b) == nil && e.Time.After(h.boots[e.Host()].At) {
+			h.boots[e.Host()] = health.Boot{At: e.Time, Clean: b.Clean}
 		}
 	}
 }
@@ -125,7 +115,7 @@ func (h *History) Forget(now time.Time) {
 			delete(h.restarts, id)
 		}
 	}
-	maps.DeleteFunc(h.boots, func(_ string, b boot) bool { return now.Sub(b.at) > Past })
+	maps.DeleteFunc(h.boots, func(_ string, b health.Boot) bool { return now.Sub(b.At) > Past })
 	for host, ring := range h.vitals {
 		if !slices.ContainsFunc(ring[:], func(s sample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
 			delete(h.vitals, host)
@@ -140,17 +130,12 @@ func (h *History) story() Story {
 	return slices.Clip(h.lines)
 }
 
-func (h *History) restartsSince(id string, since time.Time) []restart {
+func (h *History) restartsSince(id string, since time.Time) []health.Restart {
 	all := h.restarts[id]
-	if i := slices.IndexFunc(all, func(r restart) bool { return r.at.After(since) }); i >= 0 {
+	if i := slices.IndexFunc(all, func(r health.Restart) bool { return r.At.After(since) }); i >= 0 {
 		return all[i:]
 	}
 	return nil
-}
-
-// ownRestarts returns the restarts of a copy in its present place and version.
-func (h *History) ownRestarts(id string, since time.Time) []restart {
-	return slices.DeleteFunc(slices.Clone(h.restartsSince(id, since)), func(r restart) bool { return r.former })
 }
 
 func (h *History) restartsByMinute(id string, now time.Time) (counts []int) {
@@ -158,7 +143,7 @@ func (h *History) restartsByMinute(id string, now time.Time) (counts []int) {
 		if counts == nil {
 			counts = make([]int, minutes)
 		}
-		ago := int(minuteOf(now) - minuteOf(r.at)) // negative if the host's clock is ahead
+		ago := int(minuteOf(now) - minuteOf(r.At)) // negative if the host's clock is ahead
 		counts[minutes-1-min(max(ago, 0), minutes-1)]++
 	}
 	return counts

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
 )
 
 func event(ago time.Duration, host, kind, subject, data string) events.Event {

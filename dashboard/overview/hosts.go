@@ -8,6 +8,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 // Host is one host of an Overview.
@@ -40,11 +42,11 @@ type HostCopy struct {
 	Mark Mark   `json:"mark"`
 }
 
-func hosts(in Input, now time.Time) []Host {
+func hosts(in Input, v health.Verdict, now time.Time) []Host {
 	copies := map[string][]HostCopy{}
 	for _, st := range in.Apps {
 		for _, cs := range st.Copies {
-			if st.Want > 0 || !isJob(st) { // a finished run is nothing that runs there
+			if st.Want > 0 || !health.IsJob(st) { // a finished run is nothing that runs there
 				copies[cs.Host] = append(copies[cs.Host], HostCopy{cs.ID, newCopy(cs).Mark})
 			}
 		}
@@ -52,7 +54,7 @@ func hosts(in Input, now time.Time) []Host {
 	out := make([]Host, 0, len(in.Hosts))
 	for _, from := range in.Hosts {
 		h := Host{Name: from.Name, Addr: from.Addr, Role: from.Role, Note: from.Note, Labels: []string{}, Copies: append([]HostCopy{}, copies[from.Name]...)}
-		h.State, h.Level = hostState(from)
+		h.State, h.Level = hostState(from), v.HostLevel(from.Name)
 		for key, value := range from.Labels {
 			h.Labels = append(h.Labels, key+"="+value)
 		}
@@ -66,22 +68,25 @@ func hosts(in Input, now time.Time) []Host {
 		h.CPU, h.Memory, h.Disk = gauges[0], gauges[1], gauges[2]
 		out = append(out, h)
 	}
-	slices.SortStableFunc(out, func(a, b Host) int { return cmp.Or(a.Level.compare(b.Level), compareNames(a.Name, b.Name)) })
+	slices.SortStableFunc(out, func(a, b Host) int { return cmp.Or(a.Level.Compare(b.Level), phrase.CompareNames(a.Name, b.Name)) })
 	return out
 }
 
-func hostState(h api.Host) (string, Level) {
-	state := h.Status
-	if state == hostAlive && (h.Drain == topology.DrainDraining || h.Drain == topology.DrainDrained) {
-		state = string(h.Drain)
-	}
+// The values of api.Host.Status that matter here.
+const (
+	hostAlive   = "alive"
+	hostSuspect = "suspect"
+	hostFailed  = "failed"
+)
+
+func hostState(h api.Host) string {
 	switch {
 	case h.Status == hostFailed:
-		return "lost", Critical
-	case h.Status == hostSuspect || h.Note != "" || h.Vitals.Disk >= fullDisk:
-		return state, Warning
+		return "lost"
+	case h.Status == hostAlive && (h.Drain == topology.DrainDraining || h.Drain == topology.DrainDrained):
+		return string(h.Drain)
 	}
-	return state, Well
+	return h.Status
 }
 
 func percent(share float64) int { return int(math.Round(100 * min(max(share, 0), 1))) }

@@ -1,16 +1,14 @@
 // Package overview turns the answers of the API into what a person on call wants to see: the
 // troubles of a mesh in plain sentences, its apps, its hosts and its events. The page and the
-// terminal view draw an Overview. status, why, plan --lose and the alerts take their verdicts from
-// here too, so that no two of them disagree.
+// terminal view draw an Overview. Package internal/health finds the troubles.
 package overview
 
 import (
-	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // Input is everything that was read from an agent.
@@ -29,12 +27,13 @@ type Input struct {
 	History *History
 }
 
-// Fault is the reason why the state of the mesh is not known.
-type Fault struct {
-	NoLeader bool   // the agent answers, but no leader does
-	Error    string // why the agent does not answer
-	// Leaderless is set with NoLeader if the Input is what the reachable hosts know now.
-	Leaderless *api.Leaderless
+// health returns the part of in that shows troubles.
+func (in Input) health() health.Input {
+	out := health.Input{Mesh: in.Mesh, Hosts: in.Hosts, Apps: in.Apps, Fault: in.Fault, Outputs: in.Outputs}
+	if in.History != nil {
+		out.Past = health.Past{Boots: in.History.boots, Restarts: in.History.restarts}
+	}
+	return out
 }
 
 // leaderless returns the mark of an Input that the reachable hosts gave, or nil.
@@ -74,105 +73,40 @@ type Summary struct {
 	Leaderless bool `json:"leaderless,omitempty"` // with Stale: Apps are what the reachable hosts know now
 }
 
-// Level says how urgently a person has to act.
-type Level string
-
-// The levels, from the most urgent.
-const (
-	Critical Level = "critical" // something is down
-	Warning  Level = "warning"  // it works, with less than was declared
-	Notice   Level = "notice"   // it works as declared
-	Well     Level = "well"
-)
-
-// compare sorts the most urgent level first.
-func (l Level) compare(other Level) int {
-	order := []Level{Critical, Warning, Notice, Well}
-	return slices.Index(order, l) - slices.Index(order, other)
-}
-
 // Build returns the overview at now.
 func Build(in Input, now time.Time) Overview {
-	v := Judge(in)
-	in = v.in
+	if in.History == nil {
+		in.History = NewHistory()
+	}
+	v := health.Find(in.health(), now)
 	o := Overview{
-		Summary: Summary{Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Level: Well, Stale: in.Fault != nil, Leaderless: in.leaderless() != nil},
-		Story:   in.History.story(),
+		Summary: Summary{
+			Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Headline: headline(in, v), Level: health.Worst(v.Troubles), Troubles: v.Troubles,
+			Stale: in.Fault != nil, Leaderless: in.leaderless() != nil,
+		},
+		Apps: apps(in, v, now), Hosts: hosts(in, v, now), Story: in.History.story(),
 	}
-	if o.Troubles = v.troubles(now); len(o.Troubles) > 0 {
-		o.Level = o.Troubles[0].Level
-	}
-	o.Apps, o.Hosts = v.apps(now), hosts(in, now)
-	o.Headline = headline(in)
-	if in.Calm() && in.Risks.Cover(in) {
+	if in.calm(v) && in.Risks.Cover(in) {
 		o.Headline += " " + in.Risks.sentence()
 	}
 	return o
 }
 
+// Answer says how an app, a copy or a host is; see health.Answer.
+func Answer(in Input, target string, now time.Time) []string {
+	return health.Answer(in.health(), target, now)
+}
+
 // Calm reports whether the state is current, and no host or app is unwell or changing. Only
 // then does the headline name the hosts that may be lost.
-func (in Input) Calm() bool {
+func (in Input) Calm() bool { return in.calm(health.Find(in.health(), time.Time{})) }
+
+func (in Input) calm(v health.Verdict) bool {
 	for _, h := range in.Hosts {
 		if h.Status == hostFailed || h.Status == hostSuspect {
 			return false
 		}
 	}
-	n := countApps(in.Apps)
-	return in.Fault == nil && in.Mesh.Held == "" && in.Mesh.Frozen == nil && len(unreachable(in)) == 0 && n.well > 0 && n.unwell+n.changing == 0
-}
-
-// appCounts counts apps by their condition.
-type appCounts struct{ well, unwell, changing, stopped int }
-
-func countApps(apps []topology.AppStatus) (n appCounts) {
-	for _, st := range apps {
-		switch {
-		case AppLevel(st) != Well:
-			n.unwell++
-		case st.State == topology.AppSteady:
-			n.well++
-		case st.State == topology.AppStopped:
-			n.stopped++
-		default:
-			n.changing++
-		}
-	}
-	return n
-}
-
-func headline(in Input) string {
-	n, all, unheld := countApps(in.Apps), len(in.Apps), unreachable(in)
-	switch {
-	case in.leaderless() != nil:
-		return "The mesh has no leader. " + Printable(in.leaderless().Source())
-	case in.Fault != nil:
-		return "The state of the apps is not known."
-	case len(unheld) > 0 && n.unwell == 0:
-		return unheld[0].Text
-	case all == 0:
-		return "No app is declared."
-	case n.well == all:
-		return everyApp(all) + " well."
-	case n.unwell == 1 && all == 1:
-		return "The only app is not well."
-	case n.unwell > 0:
-		return someApps(n.unwell, all) + " not well."
-	case n.stopped == all:
-		return everyApp(all) + " stopped."
-	case n.changing == all:
-		return everyApp(all) + " being changed."
-	}
-	text := someApps(n.well, all) + " well"
-	if n.changing > 0 {
-		text += "; " + count(n.changing, "is", "are") + " being changed"
-	}
-	if n.stopped > 0 {
-		text += "; " + count(n.stopped, "is", "are") + " stopped"
-	}
-	return text + "."
-}
-
-func isJob(st topology.AppStatus) bool {
-	return st.Kind == intent.KindSchedule || st.Kind == intent.KindOnce
+	n := countApps(in.Apps, v)
+	return in.Mesh.Held == "" && in.Mesh.Frozen == nil && health.Worst(v.Troubles) != Critical && n.well > 0 && n.unwell+n.changing == 0
 }

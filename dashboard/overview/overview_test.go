@@ -14,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 var now = time.Date(2026, 12, 1, 12, 0, 30, 0, time.UTC)
@@ -44,11 +45,19 @@ func fail(st *topology.AppStatus, n int, state topology.CopyState, why string) {
 	st.Copies[n].State, st.Copies[n].Ready, st.Copies[n].Why = state, false, why
 }
 
+// flat lists each trouble before its effects.
+func flat(o Overview) (all []Trouble) {
+	for _, t := range o.Troubles {
+		all = append(append(all, t), t.Effects...)
+	}
+	return all
+}
+
 // words is the summary as a person reads it, a line for each trouble.
 func words(o Overview) string {
 	lines := []string{o.Headline}
-	for _, t := range o.Troubles {
-		parts := slices.Concat([]string{string(t.Level) + ":", t.Text, t.Why}, t.Output, []string{t.Advice, t.Command})
+	for _, t := range flat(o) {
+		parts := slices.Concat([]string{map[bool]string{true: "-"}[t.Cause != ""], string(t.Level) + ":", t.Text, t.Why}, t.Output, []string{t.Advice, t.Command})
 		if t.Action != nil {
 			parts = append(parts, "["+t.Action.Question+"]")
 		}
@@ -89,13 +98,13 @@ critical: App a0 is down: no copy is ready. a0/0: no host has 9GiB. Join a host 
 		"held": {func(in *Input) {
 			in.Apps[0].State, in.Apps[0].Rollout = topology.AppHeld, topology.Rollout{From: "v0", Outcome: topology.OutcomeHeld, Reason: reason}
 			in.Apps[0].FailedCopy = "a0/2"
-			in.Outputs = map[Failure][]string{{"a0", "v1", "a0/2", reason}: {"its last line"}}
+			in.Outputs = map[Failure][]string{{App: "a0", Version: "v1", Copy: "a0/2", Reason: reason}: {"its last line"}}
 		}, `1 of 3 apps is not well.
 warning: Version v1 of a0 failed and is held; 2 of 2 copies are ready. a0/2 on h1: no database (exit 1). its last line Mend it and apply it again, or go back: ganglion rollback a0 [Roll a0 back to version v0?]`},
 		"held first version": {func(in *Input) {
 			in.Apps[0].State, in.Apps[0].Ready, in.Apps[0].Rollout = topology.AppHeld, 0, topology.Rollout{Outcome: topology.OutcomeHeld, Reason: reason}
 		}, `1 of 3 apps is not well.
-critical: Version v1 of a0 failed and is held; 0 of 2 copies are ready. a0/2 on h1: no database (exit 1). Mend it and apply it again. Its output: ganglion logs a0 --version v1`},
+critical: App a0 is down: no copy is ready. Version v1 of a0 failed and is held; 0 of 2 copies are ready. a0/2 on h1: no database (exit 1). Mend it and apply it again. Its output: ganglion logs a0 --version v1`},
 		"rolled back": {func(in *Input) {
 			in.Apps[0].Rollout = topology.Rollout{Failed: "v2", Outcome: topology.OutcomeRolledBack, Reason: reason}
 		}, `All 3 apps are well. Any one host may be lost.
@@ -120,8 +129,8 @@ warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. 
 		}, `2 of 3 apps are well; 1 is stopped. Any one host may be lost.
 notice: App a0 may not work. It needs a1, which is stopped. Start it: ganglion start a1`},
 		"power cut": {func(in *Input) {
-			in.History.boots["h1"], in.History.boots["h2"] = boot{at: now.Add(-time.Minute)}, boot{at: now, clean: true}
-			in.History.boots["h3"] = boot{at: now.Add(-recently)}
+			in.History.boots["h1"], in.History.boots["h2"] = health.Boot{At: now.Add(-time.Minute)}, health.Boot{At: now, Clean: true}
+			in.History.boots["h3"] = health.Boot{At: now.Add(-5 * time.Minute)}
 		}, `All 3 apps are well. Any one host may be lost.
 notice: Host h1 booted in the last 5 minutes. No orderly shutdown came before the boot, so writes that were not flushed may be lost. See the events: ganglion why h1`},
 		"lost voter": {func(in *Input) {
@@ -129,31 +138,31 @@ notice: Host h1 booted in the last 5 minutes. No orderly shutdown came before th
 			fail(&in.Apps[0], 0, topology.CopyLost, "host h1 does not answer")
 		}, `1 of 3 apps is not well.
 warning: Host h1 is lost. a0/0 waits for it. Bring it back. If it is gone for good: ganglion remove h1 --force
-warning: Voter h1 is missing. 2 of 3 voters are left. If one more is lost, the mesh has no leader. Bring the host back, or join another. The voters: ganglion peers
-warning: App a0 is below its count: 1 of 2 copies is ready. a0/0 on h1: host h1 does not answer. Bring host h1 back. If it is gone for good: ganglion remove h1 --force`},
+- warning: Voter h1 is missing. 2 of 3 voters are left. If one more is lost, the mesh cannot elect a leader. Bring the host back, or join another. The voters: ganglion peers
+- warning: App a0 is below its count: 1 of 2 copies is ready. a0/0 on h1: host h1 does not answer. Bring host h1 back. If it is gone for good: ganglion remove h1 --force`},
 		"gate": {func(in *Input) {
 			in.Mesh.Held, in.Mesh.GateShut = "too many hosts look unhealthy to believe it", true
 			for i := 4; i < 10; i++ {
 				in.Hosts[i].Status = hostFailed
 			}
-		}, `All 3 apps are well.
-warning: The failure gate is shut: lost hosts keep their copies. Too many hosts look unhealthy to believe it. Check the network, or remove the hosts that are gone for good. They are listed by: ganglion hosts
-warning: Hosts h5, h6, h7 and 3 more are lost. No copy waits for them. Check their network and power. They are listed by: ganglion hosts`},
+		}, `The failure gate is shut: lost hosts keep their copies.
+critical: Hosts h5, h6, h7 and 3 more are lost. No copy waits for them. Check their network and power. They are listed by: ganglion hosts
+- critical: The failure gate is shut: lost hosts keep their copies. Too many hosts look unhealthy to believe it. Check the network, or remove the hosts that are gone for good. They are listed by: ganglion hosts`},
 		"new leader": {func(in *Input) { in.Mesh.Held = "waiting until the hosts have reported to the new leader" }, `All 3 apps are well.
-warning: No copy is moved for now. Waiting until the hosts have reported to the new leader.`},
+notice: No copy is moved for now. Waiting until the hosts have reported to the new leader.`},
 		"freeze": {func(in *Input) { in.Mesh.Frozen = &api.Frozen{Hard: true, Apps: []string{"a0", "a1"}} }, `All 3 apps are well.
 warning: Apps a0 and a1 are frozen. No copy is moved, no reflex acts, and copies that exit are not restarted. End the freeze: ganglion thaw [End the freeze?]`},
 		"disks and a certificate": {func(in *Input) {
-			in.Hosts[0].Note, in.Hosts[1].Vitals.Disk = "disk full below /var/lib/ganglion: free some room; until then it gets no new copies", 0.97
-			in.Hosts[2].Note = "the certificate of mesh main ends on 2027-01-01: create a new mesh"
-			in.Hosts[3].Note = in.Hosts[2].Note
+			in.Hosts[0].Notes, in.Hosts[1].Vitals.Disk = []api.Note{{Kind: health.HostDisk, Text: "disk full: free some room"}}, 0.97
+			in.Hosts[2].Notes = []api.Note{{Kind: health.HostCertificate, Text: "the certificate of mesh main ends on 2027-01-01: create a new mesh"}}
+			in.Hosts[3].Notes = in.Hosts[2].Notes
 		}, `All 3 apps are well. Any one host may be lost.
-warning: Host h1: disk full below /var/lib/ganglion. Free some room; until then it gets no new copies.
-warning: Hosts h3 and h4: the certificate of mesh main ends on 2027-01-01. Create a new mesh.
+warning: Host h1 cannot write to its disk. Disk full: free some room.
+warning: Hosts h3 and h4 have a problem with a certificate or a key. The certificate of mesh main ends on 2027-01-01: create a new mesh.
 warning: Host h2 has almost no disk space left. The disk below data_dir is more than 95 % full. A host with a full disk gets no new copies. Free some space.`},
 		"no leader": {func(in *Input) { in.Fault, in.Hosts[1].Status = &Fault{NoLeader: true}, hostFailed }, `The state of the apps is not known.
 critical: No leader answers. Voter h2 is missing. Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters. Bring the voters back. This host's own copies: ganglion status --local
-warning: Host h2 is lost.`},
+- warning: Host h2 is lost.`},
 		"a name that a shell would run": {func(in *Input) { in.Hosts[9] = api.Host{Name: "x';$(reboot)", Status: hostFailed} }, `All 3 apps are well.
 warning: Host x';$(reboot) is lost. No copy waits for it. Bring it back. If it is gone for good: ganglion remove 'x'\'';$(reboot)' --force`},
 	} {
@@ -192,7 +201,7 @@ func TestNoTroubleIsHidden(t *testing.T) {
 			if a.State != "steady" && !strings.Contains(o.Headline, " of ") && strings.HasSuffix(o.Headline, " well.") && !strings.HasSuffix(o.Headline, "not well.") {
 				t.Fatalf("%s is %s: %s", a.Name, a.State, o.Headline)
 			}
-			told := slices.ContainsFunc(o.Troubles, func(tr Trouble) bool { return tr.App == a.Name && tr.Level == a.Level && tr.Command != "" })
+			told := slices.ContainsFunc(flat(o), func(tr Trouble) bool { return tr.App == a.Name && tr.Level == a.Level && tr.Command != "" })
 			if !told && (a.Level != Well || a.State == "degraded" || a.State == "held") {
 				t.Fatalf("%s is %s:\n%s", a.Name, a.State, words(o))
 			}

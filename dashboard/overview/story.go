@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/eventtext"
+	"github.com/ganglion-mesh/ganglion/internal/front/eventtext"
 )
 
 // Line is an event in words.

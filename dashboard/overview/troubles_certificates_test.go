@@ -22,10 +22,10 @@ func TestCertificateTroubles(t *testing.T) {
 		{0, now - 60, Critical, "a.example.com has no valid certificate."},
 		{now - 1, now - 5, Critical, "a.example.com has no valid certificate."},
 		{now + 20*day, now - day, Warning, "a.example.com needs a new certificate."},
-		{now + 6*day, now - day, Critical, "a.example.com needs a new certificate."},
+		{now + 6*day, now - day, Critical, "a.example.com needs a new certificate within a week."},
 	} {
 		r := topology.RouteStatus{Route: intent.Route{Name: "a.example.com", TLS: intent.TLSAuto}, Until: c.until, Failing: c.failing, Why: "port 80 is closed"}
-		got := certificateTroubles(topology.AppStatus{App: "web", Routes: []topology.RouteStatus{r, r}}, time.Unix(now, 0))
+		got := Build(Input{Apps: []topology.AppStatus{{App: "web", State: topology.AppSteady, Routes: []topology.RouteStatus{r, r}}}}, time.Unix(now, 0)).Troubles
 		if c.text == "" && len(got) == 0 {
 			continue
 		}

@@ -2,7 +2,6 @@ package overview
 
 import (
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -13,14 +12,14 @@ func TestChoresAsTroubles(t *testing.T) {
 		{Target: "nas", Kind: topology.ChoreCheck, Why: "the password is wrong"},
 		{Target: "nas", Kind: topology.ChoreMesh, Late: true},
 		{Target: "well", Kind: topology.ChoreCheck, Running: true},
-	}}}, time.Time{})
-	if o.Level != Warning || len(o.Troubles) != 2 {
+	}}}, now)
+	if o.Level != Warning || len(o.Troubles) != 1 {
 		t.Fatalf("%s, %+v", o.Level, o.Troubles)
 	}
 	if failed := o.Troubles[0]; failed.Why != "The password is wrong." || failed.Command != "ganglion backup check nas" {
 		t.Errorf("%+v", failed)
 	}
-	if late := o.Troubles[1]; late.Text != "The backup of the mesh to nas is late." {
+	if late := o.Troubles[0].Effects[0]; late.Text != "The backup of the mesh to nas is late." {
 		t.Errorf("%+v", late)
 	}
 }

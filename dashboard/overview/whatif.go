@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 // WhatIf is the result of losing some hosts.
@@ -32,7 +34,7 @@ type Fate struct {
 // Lose describes the plan for the loss of hosts.
 func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
 	planned := plannedFates(p)
-	w := WhatIf{Level: Well, Held: sentence(p.Held), Fates: []Fate{}, Down: []string{}}
+	w := WhatIf{Level: Well, Held: phrase.Sentence(p.Held), Fates: []Fate{}, Down: []string{}}
 	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
 		w.Level = Warning
 	}
@@ -55,12 +57,12 @@ func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time
 			w.Down = append(w.Down, st.App)
 		}
 	}
-	w.Text = "Without " + list(lost) + ", " + count(moves, "copy", "copies") + " would move"
+	w.Text = "Without " + phrase.List(lost) + ", " + phrase.Count(moves, "copy", "copies") + " would move"
 	if down := len(w.Fates) - moves; down > 0 || p.Held != "" {
 		w.Level, w.Text = Warning, w.Text+fmt.Sprintf(" and %d would be down", down)
 	}
 	if n := len(w.Down); n > 0 {
-		w.Level, w.Text = Critical, w.Text+". "+plural(n, "App ", "Apps ")+list(w.Down)+" would stop."+dependents(apps, w.Down)
+		w.Level, w.Text = Critical, w.Text+". "+phrase.Plural(n, "App ", "Apps ")+phrase.List(w.Down)+" would stop."+dependents(apps, w.Down)
 	} else {
 		w.Text += ". No app would stop."
 	}
@@ -81,12 +83,12 @@ func dependents(apps []topology.AppStatus, down []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return plural(len(names), " App ", " Apps ") + list(names) + plural(len(names), " needs ", " need ") + plural(len(down), "it.", "them.")
+	return phrase.Plural(len(names), " App ", " Apps ") + phrase.List(names) + phrase.Plural(len(names), " needs ", " need ") + phrase.Plural(len(down), "it.", "them.")
 }
 
 // live returns the ready copies of an app that is no job.
 func live(st topology.AppStatus) []topology.CopyStatus {
-	return slices.DeleteFunc(slices.Clone(st.Copies), func(c topology.CopyStatus) bool { return !c.Ready || isJob(st) })
+	return slices.DeleteFunc(slices.Clone(st.Copies), func(c topology.CopyStatus) bool { return !c.Ready || health.IsJob(st) })
 }
 
 // plannedFates returns the destination, or the reason for being down, by copy.
@@ -154,7 +156,7 @@ func layout(in Input) string {
 }
 
 func (r *Risks) sentence() string {
-	hosts := slices.SortedFunc(maps.Keys(r.Stops), compareNames)
+	hosts := slices.SortedFunc(maps.Keys(r.Stops), phrase.CompareNames)
 	var apps []string
 	for _, host := range hosts {
 		for _, app := range r.Stops[host] {
@@ -165,9 +167,9 @@ func (r *Risks) sentence() string {
 	}
 	switch {
 	case len(hosts) == 1:
-		return "Losing " + hosts[0] + " would stop " + list(apps) + "."
+		return "Losing " + hosts[0] + " would stop " + phrase.List(apps) + "."
 	case len(hosts) > 1:
-		return "Losing one of " + list(hosts) + " would stop an app: " + list(apps) + "."
+		return "Losing one of " + phrase.List(hosts) + " would stop an app: " + phrase.List(apps) + "."
 	case len(r.Voter) > 0:
 		return "Losing " + strings.Join(r.Voter, " or ") + " would leave the mesh without a leader."
 	}

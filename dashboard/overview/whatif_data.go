@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
 // DataLoss is what the loss of hosts would do to the data of one copy.
@@ -41,7 +42,7 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 			case slices.Contains(lost, d.Host):
 				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, now))
 			case len(gone) > 0 && left.Host == "":
-				text := fmt.Sprintf("%s %s of %s.", hostsNamed(gone), plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
+				text := fmt.Sprintf("%s %s of %s.", phrase.Hosts(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
 				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
 			}
 		}
@@ -76,7 +77,7 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 		if l.StartsOn = to; to != "" {
 			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
 		} else {
-			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", fromMirror(d.Copy, left.Host)
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", phrase.Command("move", d.Copy, left.Host, "--from-mirror")
 		}
 		return l
 	}
@@ -84,14 +85,14 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
 	case len(gone) > 0:
-		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + plural(len(gone), "mirror", "mirrors") + " on " + list(gone) + "."
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(gone), "mirror", "mirrors") + " on " + phrase.List(gone) + "."
 	default:
 		l.Text = d.Copy + " has no mirror on another host that answers."
 	}
 	switch {
 	case !l.Backup.IsZero():
 		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it:"
-		l.Command = command("backup", "restore", d.Copy)
+		l.Command = phrase.Command("backup", "restore", d.Copy)
 	case d.Backup != nil:
 		l.Text += " No backup of it in " + d.Backup.Target + " is known."
 	}

@@ -1,10 +1,12 @@
 package top
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unicode"
 
 	tea "charm.land/bubbletea/v2"
@@ -12,6 +14,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
 )
 
 // recorder notes the paths of actions.
@@ -115,4 +120,28 @@ func TestProjectsHaveHeadings(t *testing.T) {
 	if want := []string{"[project", "db", "web", "[no", "mail"}; !slices.Equal(got, want) {
 		t.Errorf("the lines begin with %q, want %q", got, want)
 	}
+}
+
+func TestEachTroubleIsOnTheScreen(t *testing.T) {
+	now := time.Now()
+	healthtest.Each(t, now, func(t *testing.T, in health.Input, want health.Trouble) {
+		history := overview.NewHistory()
+		for host := range in.Past.Boots {
+			history.Add(events.Event{Source: "/hosts/" + host, Type: events.TypePrefix + "host.booted", Time: now, Data: []byte("{}")})
+		}
+		for id := range in.Past.Restarts {
+			history.Add(events.Event{Subject: "app/" + id, Type: events.TypePrefix + "app.restarted", Time: now})
+		}
+		o := overview.Build(overview.Input{Mesh: in.Mesh, Hosts: in.Hosts, Apps: in.Apps, Fault: in.Fault, History: history}, now)
+		m := &model{agent: &recorder{}}
+		m.Update(tea.WindowSizeMsg{Width: 200, Height: 60})
+		m.Update(o)
+		page, _ := json.Marshal(o.Summary)
+		if screen := ansi.Strip(m.View().Content); !strings.Contains(screen, want.Text) || !strings.Contains(string(page), want.Text) {
+			t.Errorf("want %q in\n%s\n%s", want.Text, screen, page)
+		}
+		if want.Level == health.Critical && strings.HasSuffix(o.Headline, " is well.") {
+			t.Error(o.Headline)
+		}
+	})
 }

@@ -73,15 +73,26 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 	return rows
 }
 
+// maxEffects bounds the effects below a trouble. Its details have all.
+const maxEffects = 3
+
 func troubleRow(t overview.Trouble) row {
 	advice := strings.TrimSpace(t.Advice + " " + t.Command)
 	if t.Action != nil {
 		advice += " (or press a)"
 	}
-	details := slices.Concat([]string{t.Text, "", t.Why, ""}, t.Output, []string{"", advice})
+	var effects []string
+	for _, e := range t.Effects {
+		text := "- " + e.Text
+		if e.Command != t.Command {
+			text = strings.TrimSpace(text + " " + e.Advice + " " + e.Command)
+		}
+		effects = append(effects, text)
+	}
+	details := slices.Concat([]string{t.Text, "", t.Why, ""}, t.Output, []string{"", advice, ""}, effects)
 	return row{
 		section: sectionTroubles, key: "trouble " + t.Text, level: t.Level, target: cmp.Or(t.Copy, t.App), action: t.Action,
-		cells: slices.DeleteFunc([]string{t.Text, t.Why, advice}, func(s string) bool { return s == "" }),
+		cells: slices.DeleteFunc(append([]string{t.Text, t.Why, advice}, effects[:min(len(effects), maxEffects)]...), func(s string) bool { return s == "" }),
 		title: "Trouble", details: slices.Compact(details),
 	}
 }

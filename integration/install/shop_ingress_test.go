@@ -47,7 +47,8 @@ def connect(*args, **options):\
 )
 
 // TestShopBehindTheIngress sends the shop requests over HTTPS, at its address and at each host.
-// Only connections to a host that goes down may fail, and no order is stored twice.
+// Only connections to a host that goes down may fail, and no order is stored twice. The webhook gets
+// nothing until a release fails the visitors.
 func TestShopBehindTheIngress(t *testing.T) {
 	if !*ingressTrial {
 		t.Skip("takes minutes: make ingress runs it")
@@ -60,7 +61,7 @@ func TestShopBehindTheIngress(t *testing.T) {
 	s.edit("shop.hcl", routedShop)
 	s.ganglion("secret", "generate", "db-password")
 	s.ganglion("apply", shopDir)
-	f := &fleet{shop: s}
+	f, hook := &fleet{shop: s}, s.webhook()
 	v := startVisitors(f)
 	for _, step := range []struct {
 		name string
@@ -83,6 +84,12 @@ func TestShopBehindTheIngress(t *testing.T) {
 	v.stop()
 	v.judgeReboots()
 	v.judgeOrders()
+	if got := hook.Take(); len(got) > 0 {
+		t.Errorf("a healthy mesh has sent %q", got)
+	}
+	v = startVisitors(f)
+	s.badReleases(hook)
+	v.stop()
 
 	last := s.hosts[2]
 	if last.must("dpkg", "--remove", "ganglion"); last.running("ganglion ingress") != "" {
@@ -154,19 +161,21 @@ func startVisitors(f *fleet) *visitors {
 				return rig.DialIn(ctx, "/run/netns/"+f.lan, network, first.addr+":443")
 			},
 		}}
-		f.admin.await(func() error { return visit{method: http.MethodGet}.send(client).err })
+		f.admin.await(func() error { return visit{method: http.MethodGet}.send(ctx, client).err })
 		running.Go(func() {
 			for i, next := 0, first; pause.For(ctx, every); i++ {
 				next.item = fmt.Sprintf("item-%d-%d", n, i)
-				v.record(next.send(client))
+				if done := next.send(ctx, client); ctx.Err() == nil {
+					v.record(done)
+				}
 			}
 		})
 	}
 	return v
 }
 
-func (v visit) send(client *http.Client) visit {
-	req, _ := http.NewRequest(v.method, "https://"+shopName+"/"+v.item, nil)
+func (v visit) send(ctx context.Context, client *http.Client) visit {
+	req, _ := http.NewRequestWithContext(ctx, v.method, "https://"+shopName+"/"+v.item, nil)
 	v.begun = time.Now()
 	resp, err := client.Do(req)
 	if v.err = err; err == nil {

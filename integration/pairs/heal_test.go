@@ -26,6 +26,7 @@ func (h *history) finish() {
 	h.awaitMirrors()
 	h.checkBackups()
 	h.await("nothing is left over", h.leftOver)
+	h.await("no trouble is left", h.troubles)
 	h.checkKept()
 }
 
@@ -98,12 +99,12 @@ func (h *history) unrest() error {
 }
 
 var (
-	remedy  = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror)?`)
+	remedy  = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror|--restore)?`)
 	missing = regexp.MustCompile(`its data is (missing|not on this host)`)
 )
 
 // followRemedies runs the first command that the status of each app offers, and reports whether there
-// was one. A user without a backup takes the next.
+// was one. A user without a backup, or without files to put back, takes the next.
 func (h *history) followRemedies() (some bool) {
 	if h.status() != nil {
 		return false
@@ -122,7 +123,7 @@ func (h *history) followRemedies() (some bool) {
 			h.t.Errorf("data is missing, and no fault has taken it: %s", all)
 		}
 		for _, m := range remedy.FindAllStringSubmatch(all, -1) {
-			if s := h.shapeOf(st.App); !done[s] {
+			if s := h.shapeOf(st.App); !done[s] && m[4] != "--restore" {
 				h.say("remedy: %s", m[0])
 				err := h.follow(m[1], m[2], m[3], m[4])
 				done[s], some = err == nil || api.CodeOf(err) != api.CodeNotFound, true

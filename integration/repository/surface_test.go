@@ -79,7 +79,7 @@ func routeLines(t *testing.T) (out []string) {
 // types.
 func typeLines(t *testing.T) (out []string) {
 	t.Helper()
-	load := loader(t)
+	load, reached := loader(t), map[*types.TypeName]bool{}
 	for _, name := range publicPackages {
 		pkg := load(name)
 		for _, id := range pkg.Scope().Names() {
@@ -88,15 +88,54 @@ func typeLines(t *testing.T) (out []string) {
 				continue
 			}
 			out = append(out, exported(name, obj)...)
+			reach(obj.Type(), reached)
 			if _, isType := obj.(*types.TypeName); isType {
 				out = append(out, jsonLines("json "+name+"."+id, obj.Type(), nil)...)
 			}
+		}
+	}
+	for obj := range reached {
+		if name := strings.TrimPrefix(obj.Pkg().Path(), module); !slices.Contains(publicPackages, name) {
+			out = append(out, slices.DeleteFunc(exported(name, obj), func(line string) bool { return strings.Contains(line, " func(") })...)
 		}
 	}
 	for _, id := range answers {
 		out = append(out, jsonLines("json "+id, load("consensus/topology").Scope().Lookup(id).Type(), nil)...)
 	}
 	return out
+}
+
+// reach adds the types of this module that a user can get at from typ: through fields, and through the
+// signatures of the public packages. Their fields are promised too.
+func reach(typ types.Type, reached map[*types.TypeName]bool) {
+	switch u := types.Unalias(typ).(type) {
+	case *types.Named:
+		obj := u.Origin().Obj()
+		if obj.Pkg() == nil || !strings.HasPrefix(obj.Pkg().Path(), module) || reached[obj] {
+			return
+		}
+		reached[obj] = true
+		reach(u.Underlying(), reached)
+		for m := range u.Methods() {
+			if m.Exported() && slices.Contains(publicPackages, strings.TrimPrefix(obj.Pkg().Path(), module)) {
+				reach(m.Type(), reached)
+			}
+		}
+	case *types.Struct:
+		for f := range u.Fields() {
+			if f.Exported() {
+				reach(f.Type(), reached)
+			}
+		}
+	case *types.Signature:
+		for _, list := range []*types.Tuple{u.Params(), u.Results()} {
+			for v := range list.Variables() {
+				reach(v.Type(), reached)
+			}
+		}
+	case interface{ Elem() types.Type }:
+		reach(u.Elem(), reached)
+	}
 }
 
 // loader loads packages of this module from the compiler's export data.

@@ -96,6 +96,8 @@ func (c *Config) validate() error {
 // Mesh is a set of hosts on one network. Its methods belong to the goroutine of
 // the test.
 type Mesh struct {
+	webhooks int // that were started
+
 	Hosts []*Host
 	Net   *Network
 

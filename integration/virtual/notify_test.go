@@ -2,12 +2,8 @@ package virtual
 
 import (
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,39 +13,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// hook is a webhook in the virtual network. Every host reaches it at its own loopback address.
+// hook is a Webhook with expectations.
 type hook struct {
+	*Webhook
 	m *Mesh
-
-	mu       sync.Mutex
-	down     bool
-	messages []string
-}
-
-func (k *hook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.down || r.URL.Path != "/topic" {
-		http.Error(w, "cannot post to "+r.URL.Path, http.StatusServiceUnavailable)
-		return
-	}
-	k.messages = append(k.messages, string(body))
-}
-
-func (k *hook) setDown(down bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.down = down
 }
 
 // expect checks that the messages since the last call are one for each of want, and contain it.
 func (k *hook) expect(want ...string) {
 	k.m.t.Helper()
-	k.mu.Lock()
-	got := k.messages
-	k.messages = nil
-	k.mu.Unlock()
+	got := k.Take()
 	if k.m.t.Logf("the webhook got %q", got); !slices.EqualFunc(got, want, strings.Contains) {
 		k.m.t.Fatalf("want %q", want)
 	}
@@ -58,17 +31,9 @@ func (k *hook) expect(want ...string) {
 // withHook runs a mesh with a notify declaration whose address is a secret, and whose hold is 30 s.
 func withHook(t *testing.T, hosts int, f func(t *testing.T, m *Mesh, k *hook)) {
 	Run(t, Config{Hosts: hosts, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
-		addr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8099}
-		l, err := m.Net.listen("hook", addr.String(), addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		k := &hook{m: m}
-		server := &http.Server{Handler: k}
-		go server.Serve(l)
-		defer server.Close()
+		k := &hook{m.Webhook(), m}
 		m.Form()
-		m.setSecret("http://" + addr.String() + "/topic\n")
+		m.setSecret(k.URL + "\n")
 		in := intent.Intents{Notifies: []intent.Notify{{Name: "ops", URLSecret: "pw", After: 30 * intent.Second}}}
 		m.Post("/v1/apply", api.ApplyRequest{Intents: in}, nil)
 		Sleep(20 * time.Second) // for the Raft server of the second host of two
@@ -110,7 +75,7 @@ func TestNotifyOnceAcrossElections(t *testing.T) {
 		}
 		k.expect()
 
-		k.setDown(true)
+		k.SetDown(true)
 		Sleep(90 * time.Second)
 		about, err := m.About(t.Context())
 		if got := fmt.Sprint(about.Notifies); err != nil || !strings.Contains(got, "ops 0 1 ") || !strings.Contains(got, "503") || strings.Contains(got, "topic") {
@@ -118,7 +83,7 @@ func TestNotifyOnceAcrossElections(t *testing.T) {
 		}
 		leader := m.Leader()
 		leader.Kill()
-		k.setDown(false)
+		k.SetDown(false)
 		Sleep(30 * time.Second)
 		leader.Start()
 		Sleep(time.Minute)
@@ -196,5 +161,80 @@ func TestNotifyOfAVoterThatIsCutOff(t *testing.T) {
 		m.Heal()
 		Sleep(90 * time.Second)
 		k.expect(": Host " + lone + " reaches no leader")
+	})
+}
+
+func TestLostHostIsOneMessage(t *testing.T) {
+	withHook(t, 4, func(t *testing.T, m *Mesh, k *hook) {
+		all, home := &hook{m.Webhook(), m}, m.but(m.Leader())[0]
+		db, files := App("db", 1), App("files", 1)
+		db.Place.Host, files.Place.Host = home.Name, home.Name
+		m.Apply(db, files)
+		in := intent.Intents{Notifies: []intent.Notify{{Name: "all", URL: all.URL, Level: intent.NotifyWarning, After: intent.Minute}}}
+		m.Post("/v1/apply", api.ApplyRequest{Intents: in}, nil)
+		Sleep(time.Minute)
+		home.Crash()
+		Sleep(3 * time.Minute)
+		k.expect("CRITICAL in virtual: Host " + home.Name + " is lost.\n- App db is down")
+		if got := strings.Join(all.Take(), "\n"); strings.Count(got, " in virtual") != 1 || !strings.Contains(got, "- App files is down") {
+			t.Errorf("with warnings: %s", got)
+		}
+	})
+}
+
+func TestHeartbeatStopsWithATroubleOrTheMesh(t *testing.T) {
+	withHook(t, 3, func(t *testing.T, m *Mesh, _ *hook) {
+		beat, home := m.Webhook(), m.but(m.Leader())[0]
+		calls := func(least, most int) {
+			t.Helper()
+			if got := beat.Take(); len(got) < least || len(got) > most || len(got) > 0 && got[0] != "GET" {
+				t.Fatalf("the calls are %q, want %d to %d", got, least, most)
+			}
+		}
+		web := App("web", 1)
+		web.Place.Host, web.Restart.BackoffMax = home.Name, 20*intent.Second
+		m.Apply(web)
+		in := intent.Intents{Notifies: []intent.Notify{{Name: "alive", URL: beat.URL, Heartbeat: 30 * intent.Second, After: intent.Minute}}}
+		m.Post("/v1/apply", api.ApplyRequest{Intents: in}, nil)
+		Sleep(2 * time.Minute)
+		calls(4, 5)
+		crash(home, "web", 2*time.Minute)
+		calls(1, 3)
+		leader := m.Leader()
+		leader.Kill()
+		crash(home, "web", time.Minute)
+		calls(0, 0)
+		Sleep(2 * time.Minute)
+		calls(1, 4)
+		home.Crash() // with it goes the quorum
+		Sleep(2 * time.Minute)
+		calls(0, 0)
+	})
+}
+
+func TestFailingRequestsAreSent(t *testing.T) {
+	v := newVisitors()
+	Run(t, Config{Hosts: 3, Surge: 3, Traffic: v.count}, func(t *testing.T, m *Mesh) {
+		k := &hook{m.Webhook(), m}
+		m.Form()
+		m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Notifies: []intent.Notify{{Name: "ops", URL: k.URL, After: intent.Minute}}}}, nil)
+		good, bad := routedApp(2, "1"), routedApp(2, "2")
+		good.Update.MaxErrorRate, bad.Update.MaxErrorRate = 0, 0
+		v.with(func() { v.broken = bad.Version() })
+		m.Apply(good)
+		Sleep(2 * time.Minute)
+		k.expect()
+		m.Apply(bad)
+		Sleep(90 * time.Second)
+		k.expect("CRITICAL in virtual: Most requests to web fail.")
+		leader := m.Leader()
+		leader.Kill()
+		Sleep(10 * time.Second)
+		leader.Start()
+		Sleep(2 * time.Minute)
+		k.expect()
+		m.Apply(good)
+		Sleep(2 * time.Minute)
+		k.expect("RESOLVED in virtual")
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // AcceptAll in Options.Accept accepts every key that cannot be honoured.
@@ -143,9 +144,9 @@ func (p *project) readTop() {
 			f.App = s.app.Name
 		}
 		if u.Near != "" {
-			p.add(f, "%s is no key of Compose; did you mean %s?", clip(u.Path), u.Near)
+			p.add(f, "%s is no key of Compose; did you mean %s?", clip.Quoted(u.Path), u.Near)
 		} else {
-			p.add(f, "%s is no key of Compose", clip(u.Path))
+			p.add(f, "%s is no key of Compose", clip.Quoted(u.Path))
 		}
 	}
 	if n := p.model.Inactive; len(n) > 0 {
@@ -153,7 +154,7 @@ func (p *project) readTop() {
 		for _, s := range n {
 			names = append(names, s.Key)
 		}
-		p.add(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s", clip(strings.Join(names, ", ")))
+		p.add(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s", clip.Quoted(strings.Join(names, ", ")))
 	}
 }
 

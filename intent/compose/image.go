@@ -9,6 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // Blank marks a place in the HCL that the user has to fill in. No program has this name, so a copy
@@ -104,7 +105,7 @@ func readBuild(s *service, n *model.Node) {
 // sees its arguments, so only the HCL goes without a password.
 func buildArg(s *service, n *model.Node) string {
 	if p := s.project; p.hasPassword(n) && !p.Direct && !p.Secrets {
-		s.note(n.Pos, "build argument %s looks like a password; --secrets prints it", clip(n.Key))
+		s.note(n.Pos, "build argument %s looks like a password; --secrets prints it", clip.Quoted(n.Key))
 		return Blank
 	}
 	return n.Text

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // A copy on the network of its host cannot resolve the names of services. This file replaces them by
@@ -93,9 +94,9 @@ func linkText(s *service, at model.Pos, field, before, text string) string {
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
 		case other == s && (a.url || a.option || a.port > 0 || hostVariable().MatchString(field)):
-			s.note(at, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip(field), quote(a.host), meshName(s))
+			s.note(at, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip.Quoted(field), quote(a.host), meshName(s))
 		case other != s && (a.url || a.port > 0 || !otherVariable().MatchString(field) && !secretName().MatchString(field)):
-			s.note(at, "%s has the name %s, which does not resolve. If it is a host, write %s", clip(field), quote(a.host), meshName(other))
+			s.note(at, "%s has the name %s, which does not resolve. If it is a host, write %s", clip.Quoted(field), quote(a.host), meshName(other))
 		}
 	}
 	return out.String() + text[done:]
@@ -126,11 +127,11 @@ func useHost(s, other *service, at model.Pos, what string) string {
 		usePort(s, other, at, number)
 	}
 	if len(other.app.Ports) == 0 {
-		s.note(at, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip(what), meshName(other), other.app.Name)
+		s.note(at, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip.Quoted(what), meshName(other), other.app.Name)
 		return meshName(other)
 	}
 	ref, port := intent.AppRef(other.app.Name), slices.Min(slices.Collect(maps.Keys(other.app.Ports)))
-	s.note(at, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip(what), other.app.Name)
+	s.note(at, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip.Quoted(what), other.app.Name)
 	return ref.Host(port)
 }
 

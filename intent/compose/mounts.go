@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // The types of a mount.
@@ -38,11 +39,6 @@ func cleanPath(p string) string {
 		return ""
 	}
 	return path.Clean(p)
-}
-
-// within reports whether p is dir or lies in it.
-func within(p, dir string) bool {
-	return p == dir || strings.HasPrefix(p, strings.TrimSuffix(dir, "/")+"/")
 }
 
 // isLocal reports whether a path is relative to the project's directory or to the user's home.
@@ -77,7 +73,7 @@ func readVolumes(s *service, list *model.Node) {
 		case m.kind != kindBind:
 			s.differ(n.Pos, "volumes.type", "the mount of type %s cannot be honoured: ganglion has volume, bind and tmpfs", quote(m.kind))
 			continue
-		case len(dir) > 1 && within(cleanPath(m.source), dir) && !s.project.Earlier: // as from ${PWD}/data
+		case len(dir) > 1 && pathtree.Within(cleanPath(m.source), dir) && !s.project.Earlier: // as from ${PWD}/data
 			m.source = "." + strings.TrimPrefix(cleanPath(m.source), dir)
 			fallthrough
 		default:
@@ -195,7 +191,7 @@ func declareLocal(m *mount, all []*mount) (volume bool) {
 	m.local, err = s.project.Examine(source)
 	missing := errors.Is(err, fs.ErrNotExist)
 	written := slices.ContainsFunc(all, func(o *mount) bool { return o.writes() && o.store == m.store }) ||
-		m.local.Files == 0 && slices.ContainsFunc(all, func(o *mount) bool { return o.writes() && within(m.store, o.store) })
+		m.local.Files == 0 && slices.ContainsFunc(all, func(o *mount) bool { return o.writes() && pathtree.Within(m.store, o.store) })
 	switch key := m.source; {
 	case written && m.presentVolume() != "":
 		return true
@@ -258,7 +254,7 @@ func keepWithHostPaths(mounts []*mount) {
 		for _, m := range mounts {
 			s, name := m.service, writer.app.Name
 			joined := slices.Contains(s.app.Place.With, name) || slices.Contains(writer.app.Place.With, s.app.Name)
-			if s != writer && !joined && (within(m.store, w.store) || within(w.store, m.store)) {
+			if s != writer && !joined && (pathtree.Within(m.store, w.store) || pathtree.Within(w.store, m.store)) {
 				s.try(m.at, "volumes", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), name) })
 			}
 		}

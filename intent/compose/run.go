@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // readRun converts the command and the environment.
@@ -82,7 +83,7 @@ func readEnvironment(s *service) {
 		text := s.value(n)
 		alone := intent.App{Name: "a", Run: intent.Run{Image: blankImage, Env: map[string]string{n.Key: intent.Literal(n.Text)}}}
 		if err := alone.Validate(); err != nil {
-			s.differ(n.Pos, "environment."+n.Key, "variable %s cannot be set: %s", clip(n.Key), reason(err))
+			s.differ(n.Pos, "environment."+n.Key, "variable %s cannot be set: %s", clip.Quoted(n.Key), reason(err))
 			continue
 		}
 		env[n.Key], places[n.Key] = text, n.Pos

@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // reader converts one entry of a mapping.
@@ -124,7 +125,7 @@ func (s *service) leaveOut(n *model.Node, prefix string) {
 	if key := prefix + n.Key; slices.Contains(harmless, key) {
 		s.ignore(key)
 	} else {
-		s.differ(n.Pos, key, "%s cannot be honoured: %s", clip(key), cmp.Or(advice[key], "ganglion has no equivalent"))
+		s.differ(n.Pos, key, "%s cannot be honoured: %s", clip.Quoted(key), cmp.Or(advice[key], "ganglion has no equivalent"))
 	}
 }
 

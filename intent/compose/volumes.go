@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // baseName returns the name from which the mount's volume gets its own.
@@ -71,7 +72,7 @@ func (p *project) declareVolumes(mounts []*mount) {
 	for _, m := range mounts {
 		root := m.store
 		for _, outer := range mounts {
-			if !apart[m.store] && within(root, outer.store) && travels[outer.store] == travels[m.store] {
+			if !apart[m.store] && pathtree.Within(root, outer.store) && travels[outer.store] == travels[m.store] {
 				root = outer.store
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"cel.dev/cel-go/common/operators"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // The bounds of a condition.
@@ -136,13 +137,13 @@ func (v *Vars) names(src string, parsed *cel.Ast) error {
 				return
 			}
 			if name, root := path(e, inner); root != nil && !v.known(name) {
-				refuse(root, "there is no variable %s%s", clip(name), v.meant(name))
+				refuse(root, "there is no variable %s%s", clip.To(name, 60), v.meant(name))
 			} else if label, ok := strings.CutPrefix(name, HostLabels+"."); ok {
-				refuse(root, "write %s['%s']", HostLabels, clip(label))
+				refuse(root, "write %s['%s']", HostLabels, clip.To(label, 60))
 			}
 		case ast.CallKind:
 			if f := e.AsCall().FunctionName(); !slices.Contains(functions, f) && !indexesHostLabels(e) {
-				refuse(e, "there is no function %s in conditions; there are %s", clip(strings.Trim(f, "_@")), strings.Join(functions[len(functions)-8:], ", "))
+				refuse(e, "there is no function %s in conditions; there are %s", clip.To(strings.Trim(f, "_@"), 60), strings.Join(functions[len(functions)-8:], ", "))
 			}
 		case ast.StructKind, ast.MapKind:
 			refuse(e, "conditions have no maps or messages")
@@ -223,13 +224,6 @@ func (v *Vars) meant(name string) string {
 		return "; names begin with " + strings.Join(words, ", ")
 	}
 	return ""
-}
-
-func clip(s string) string {
-	if len(s) > 60 {
-		return strings.ToValidUTF8(s[:60], "") + "…"
-	}
-	return s
 }
 
 // Reads returns the sorted, distinct indexes of the variables that the condition reads.

@@ -6,6 +6,8 @@ import (
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/interpreter"
+
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // Truth is the three-valued result of a condition.
@@ -65,7 +67,7 @@ func (c *Condition) interpret(in Source) Result {
 		return Result{Missing: int(u.IDs()[0])}
 	}
 	if err != nil {
-		return Result{Missing: -1, Err: fmt.Errorf("evaluate %s: %w", clip(c.src), err)}
+		return Result{Missing: -1, Err: fmt.Errorf("evaluate %s: %w", clip.To(c.src, 60), err)}
 	}
 	switch out {
 	case types.True:
@@ -73,7 +75,7 @@ func (c *Condition) interpret(in Source) Result {
 	case types.False:
 		return Result{Truth: False, Missing: -1}
 	}
-	return Result{Missing: -1, Err: fmt.Errorf("evaluate %s: yields a %s", clip(c.src), out.Type())}
+	return Result{Missing: -1, Err: fmt.Errorf("evaluate %s: yields a %s", clip.To(c.src, 60), out.Type())}
 }
 
 // activation lets cel read variables.

@@ -49,10 +49,11 @@ func (e *Error) Error() string {
 
 // faults collects the problems of one file.
 type faults struct {
-	src    []byte
-	list   []Problem
-	judge  Judge // nil: reflexes are not compiled
-	inBody bool  // the body of a webhook is being read, which has other placeholders
+	src   []byte
+	list  []Problem
+	judge Judge // nil: reflexes are not compiled
+	// placeholders checks those of a body while one is read; nil: intent.CheckPlaceholder does.
+	placeholders func(name string) error
 }
 
 // addf reports a problem at a range of the file.

@@ -2,12 +2,12 @@ package hcl
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -120,16 +120,10 @@ func (o Options) decode(files []parsedFile) (all intent.Intents, _ error) {
 		r.fillBody(f.body)
 	}
 	var problems []Problem
-	seen := newNames()
+	seen := map[string]map[string]hcl.Range{}
 	for _, f := range files {
 		if f.body != nil && !r.broken { // a missing value would cause misleading problems
-			in := decodeFile(f, seen, r.renamed["app"])
-			all.Apps = append(all.Apps, in.Apps...)
-			all.Reflexes = append(all.Reflexes, in.Reflexes...)
-			all.Senses = append(all.Senses, in.Senses...)
-			all.BackupTargets = append(all.BackupTargets, in.BackupTargets...)
-			all.Notifies = append(all.Notifies, in.Notifies...)
-			all.Ingress = cmp.Or(all.Ingress, in.Ingress)
+			decodeFile(f, &all, seen, r.renamed["app"])
 		}
 		_ = f.err() // sorts
 		problems = append(problems, f.list...)
@@ -188,15 +182,6 @@ func read(name string) ([]byte, error) {
 	return src, nil
 }
 
-// names remembers where the intents of each kind were declared.
-type names struct {
-	apps, reflexes, senses, targets, notifies, ingress map[string]hcl.Range
-}
-
-func newNames() *names {
-	return &names{map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}, map[string]hcl.Range{}}
-}
-
 // claim reports a second declaration of a name.
 func claim(f *faults, seen map[string]hcl.Range, kind, name string, at hcl.Range) {
 	if first, ok := seen[name]; ok && name != "" {
@@ -231,54 +216,55 @@ func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 	return file.Body.(*hclsyntax.Body)
 }
 
-// decodeFile decodes a file whose variables are filled in. renamed holds the names of apps by their labels.
-func decodeFile(file parsedFile, seen *names, renamed map[string]string) intent.Intents {
+// decodeFile adds the declarations of a file, whose variables are filled in, to all. seen has the places of
+// those before it by kind and name. renamed holds the names of apps by their labels.
+func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string]hcl.Range, renamed map[string]string) {
 	f, start := file.faults, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
-	root := &block{faults: f, places: map[string]hcl.Range{}, header: start}
-	kinds := []string{"app", "reflex", "sense", "backup_target", "notify", "variable"}
-	root.read(file.body, nil, append(kinds, "ingress"), kinds...)
-	var in intent.Intents
-	for _, b := range root.named("app") {
-		app := decodeApp(b)
-		followNames(&app, renamed)
-		claim(f, seen.apps, "app", app.Name, b.label)
-		check(b.block, app.Validate(), app.Expressions())
-		for i, r := range app.Reflexes {
-			checkReflex(b.block, fmt.Sprintf("reflexes[%d].", i), r, app.Name)
+	root, in := &block{faults: f, places: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
+	_, kinds := layout(in.Type(), "")
+	var named, single []string
+	for _, kind := range kinds {
+		if isLabelled(in.Field(kind.Index)) {
+			named = append(named, kind.Key)
+		} else {
+			single = append(single, kind.Key)
 		}
-		in.Apps = append(in.Apps, app)
 	}
-	for _, b := range root.named("reflex") {
-		reflex := decodeReflex(b)
-		claim(f, seen.reflexes, "reflex", reflex.Name, b.label)
-		check(b.block, reflex.Validate(), reflex.Expressions())
-		checkReflex(b.block, "", reflex, "")
-		in.Reflexes = append(in.Reflexes, reflex)
+	named = append(named, "variable")
+	root.read(file.body, nil, slices.Concat(named, single), named...)
+	for _, kind := range kinds {
+		if seen[kind.Key] == nil {
+			seen[kind.Key] = map[string]hcl.Range{}
+		}
+		for _, b := range root.named(kind.Key) {
+			v, name := reflect.New(kind.Block).Elem(), b.name
+			if b.decode(b.body, v); !labelOf(v).IsValid() {
+				name = intent.IngressName
+			}
+			claim(f, seen[kind.Key], kind.Key, name, b.label)
+			checkDeclaration(b.block, v.Addr().Interface().(declaration), renamed)
+			store(in.Field(kind.Index), name, v)
+		}
 	}
-	for _, b := range root.named("sense") {
-		sense := decodeSense(b)
-		claim(f, seen.senses, "sense", sense.Name, b.label)
-		check(b.block, sense.Validate(), nil)
-		in.Senses = append(in.Senses, sense)
+}
+
+// declaration is a pointer to the struct of a top-level block.
+type declaration interface{ Validate() error }
+
+func checkDeclaration(b *block, d declaration, renamed map[string]string) {
+	switch d := d.(type) {
+	case *intent.App:
+		followNames(d, renamed)
+		check(b, d.Validate(), d.Expressions())
+		for i, r := range d.Reflexes {
+			checkReflex(b, fmt.Sprintf("reflexes[%d].", i), r, d.Name)
+		}
+	case *intent.Reflex:
+		check(b, d.Validate(), d.Expressions())
+		checkReflex(b, "", *d, "")
+	default:
+		check(b, d.Validate(), nil)
 	}
-	for _, b := range root.named("backup_target") {
-		target := decodeBackupTarget(b)
-		claim(f, seen.targets, "backup_target", target.Name, b.label)
-		check(b.block, target.Validate(), nil)
-		in.BackupTargets = append(in.BackupTargets, target)
-	}
-	for _, b := range root.named("notify") {
-		n := decodeNotify(b)
-		claim(f, seen.notifies, "notify", n.Name, b.label)
-		check(b.block, n.Validate(), nil)
-		in.Notifies = append(in.Notifies, n)
-	}
-	for _, b := range root.named("ingress") {
-		in.Ingress = new(decodeIngress(b))
-		claim(f, seen.ingress, "ingress", intent.IngressName, b.label)
-		check(b.block, in.Ingress.Validate(), nil)
-	}
-	return in
 }
 
 // check adds the validation problems of the declaration in b, and compiles its

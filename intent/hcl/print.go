@@ -3,6 +3,7 @@ package hcl
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,26 +22,8 @@ import (
 // values. It fails if a file cannot hold a value, or Parse would refuse it.
 func Print(in intent.Intents) ([]byte, error) {
 	file := hclwrite.NewEmptyFile()
-	root := section{file.Body()}
 	plain := in.WithoutDefaults()
-	for _, a := range plain.Apps {
-		root.entry("app", a.Name, func(s section) { s.app(a) })
-	}
-	for _, r := range plain.Reflexes {
-		root.entry("reflex", r.Name, func(s section) { s.reflex(r) })
-	}
-	for _, x := range plain.Senses {
-		root.entry("sense", x.Name, func(s section) { s.sense(x) })
-	}
-	for _, t := range plain.BackupTargets {
-		root.entry("backup_target", t.Name, func(s section) { s.backupTarget(t) })
-	}
-	for _, n := range plain.Notifies {
-		root.entry("notify", n.Name, func(s section) { s.notify(n) })
-	}
-	if plain.Ingress != nil {
-		root.entry("ingress", "", func(s section) { s.ingress(*plain.Ingress) })
-	}
+	section{body: file.Body(), root: true}.encode(reflect.ValueOf(plain))
 	text := emptyBlock.ReplaceAll(hclwrite.Format(file.Bytes()), []byte("{}"))
 	back, err := Parse("declaration", text)
 	if err != nil {
@@ -63,35 +46,34 @@ func differing(c intent.Change) string {
 var emptyBlock = regexp.MustCompile(`\{\n\s*\}`)
 
 // section is a block that is being written.
-type section struct{ body *hclwrite.Body }
+type section struct {
+	body *hclwrite.Body
+	root bool // it is the file
+}
 
-// entry appends a declaration, apart from the one before it. The ingress has no name.
-func (s section) entry(kind, name string, fill func(section)) {
-	if len(s.body.Blocks()) > 0 {
+// separate puts an empty line between two declarations.
+func (s section) separate() {
+	if s.root && len(s.body.Blocks()) > 0 {
 		s.body.AppendNewline()
 	}
-	labels := []string{name}
-	if kind == "ingress" {
-		labels = nil
-	}
-	fill(section{s.body.AppendNewBlock(kind, labels).Body()})
 }
 
 // labelled appends a block with a label, even if the block is empty.
 func (s section) labelled(kind, label string, fill func(section)) {
+	s.separate()
 	b := s.body.AppendNewBlock(kind, []string{label})
 	for _, token := range b.BuildTokens(nil) {
 		if token.Type == hclsyntax.TokenQuotedLit {
 			token.Bytes = literal(label)
 		}
 	}
-	fill(section{b.Body()})
+	fill(section{body: b.Body()})
 }
 
 // block appends a block, unless nothing is in it.
 func (s section) block(kind string, fill func(section)) {
 	b := hclwrite.NewBlock(kind, nil)
-	if fill(section{b.Body()}); len(b.Body().Attributes())+len(b.Body().Blocks()) > 0 {
+	if fill(section{body: b.Body()}); len(b.Body().Attributes())+len(b.Body().Blocks()) > 0 {
 		s.body.AppendBlock(b)
 	}
 }
@@ -180,7 +162,7 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 }
 
 // placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app(\.[a-z][a-z0-9-]*){2,3})\}`)
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app(\.[a-z][a-z0-9-]*){2,3})\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
 // escaped: a literal one, and a placeholder that must be doubled.

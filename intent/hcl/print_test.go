@@ -145,8 +145,8 @@ app "web" {
     ]
     spread  = "zone"
     host    = "h1"
-    holders = ["h2", "h3"]
     avoid   = ["db", "cache"]
+    holders = ["h2", "h3"]
   }
   check "http" {
     path     = "/healthz"
@@ -360,6 +360,14 @@ notify "phone" {
   after = "30s"
 }
 
+notify "alive" {
+  url        = "http://kuma.lan/api/push/a"
+  level      = "warning"
+  heartbeat  = "1m"
+  body       = "{\"text\": \"${notify.text}\"}"
+  allow_http = true
+}
+
 notify "chat" {
   url_secret = "chat-url"
   format     = "slack"
@@ -398,7 +406,7 @@ func TestPrintIsComplete(t *testing.T) {
 	note(set, reflect.ValueOf(in))
 	for path, is := range set {
 		if !is {
-			t.Errorf("%s is nowhere set: add it to what this test declares, and to what Print writes", path)
+			t.Errorf("%s is nowhere set: add it to what this test declares", path)
 		}
 	}
 	for _, in := range []intent.Intents{in, in.Normalize()} {

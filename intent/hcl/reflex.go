@@ -11,27 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// decodeReflex reads a reflex block, at the top level or in an app.
-func decodeReflex(b top) intent.Reflex {
-	b.read(b.body, []string{"when", "clear", "for", "clear_for", "max_age", "act", "cooldown", "limit", "scope", "mode"}, nil)
-	r := intent.Reflex{Name: b.name}
-	b.str("when", &r.When)
-	b.str("clear", &r.Clear)
-	r.When, r.Clear = unescape(r.When), unescape(r.Clear)
-	b.parsed("for", &r.For)
-	b.parsed("clear_for", &r.ClearFor)
-	b.parsed("max_age", &r.MaxAge)
-	b.parsed("cooldown", &r.Cooldown)
-	b.str("limit", &r.Limit)
-	r.Limit = plainSpanAfter("/", r.Limit)
-	b.str("scope", &r.Scope)
-	b.str("mode", &r.Mode)
-	for i, e := range b.elements("act") {
-		r.Act = append(r.Act, b.action(e, b.field("act")+"["+strconv.Itoa(i)+"]"))
-	}
-	return r
-}
-
 // positional names the arguments of an action after its target. Those of the
 // actions that are not here are numbered from 1, as run has them.
 var positional = map[string][]string{
@@ -68,9 +47,11 @@ func (b *block) action(e hclsyntax.Expression, path string) intent.Action {
 	words := 0
 	for i, arg := range call.Args {
 		if object, ok := arg.(*hclsyntax.ObjectConsExpr); ok && i == len(call.Args)-1 {
-			b.inBody = act.Op == "webhook"
+			if act.Op == "webhook" {
+				b.placeholders = intent.CheckBodyPlaceholder
+			}
 			b.arguments(&act, object, path+".args")
-			b.inBody = false
+			b.placeholders = nil
 			continue
 		}
 		s, ok := b.scalar(arg)

@@ -16,8 +16,8 @@ import (
 // placeholders; they become the text that they were written as.
 func (f *faults) template(parts []hclsyntax.Expression) (string, bool) {
 	check := intent.CheckPlaceholder
-	if f.inBody {
-		check = intent.CheckBodyPlaceholder
+	if f.placeholders != nil {
+		check = f.placeholders
 	}
 	var out, text strings.Builder // text holds the literal parts since the last placeholder
 	escape := escape

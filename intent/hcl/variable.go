@@ -377,3 +377,11 @@ func followNames(a *intent.App, names map[string]string) {
 		a.Volumes[name] = v
 	}
 }
+
+// put sets a key of a map, and makes the map if it is nil.
+func put[V any](m *map[string]V, key string, v V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	(*m)[key] = v
+}

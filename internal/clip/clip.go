@@ -1,6 +1,8 @@
 // Package clip shortens text from outside before it goes into a message.
 package clip
 
+import "strings"
+
 // Text returns s, cut to 80 bytes.
 func Text(s string) string {
 	if len(s) > 80 {
@@ -8,3 +10,14 @@ func Text(s string) string {
 	}
 	return s
 }
+
+// To returns the first most bytes of s as valid UTF-8, with an ellipsis. A shorter s stays as it is.
+func To(s string, most int) string {
+	if len(s) > most {
+		return strings.ToValidUTF8(s[:most], "") + "…"
+	}
+	return s
+}
+
+// Quoted is To for a user's text within a message about a file.
+func Quoted(s string) string { return To(s, 100) }

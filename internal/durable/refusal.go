@@ -11,19 +11,28 @@ import (
 // stand in for: see Provide.
 const SpareDir = "spare"
 
+// The reasons why a file system refuses writes.
+const (
+	Full      = "disk full"
+	OverQuota = "disk quota exceeded"
+	ReadOnly  = "file system read-only"
+	Broken    = "I/O errors"
+	NoInodes  = "disk out of inodes"
+)
+
 // Refusal returns in a few words why a file system refused a write, empty if err is of
 // another kind. Such a refusal ends by itself once there is room or the disk is
 // repaired: it is no reason for a process to end.
 func Refusal(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
-		return "disk full"
+		return Full
 	case errors.Is(err, syscall.EDQUOT):
-		return "disk quota exceeded"
+		return OverQuota
 	case errors.Is(err, syscall.EROFS):
-		return "file system read-only"
+		return ReadOnly
 	case errors.Is(err, syscall.EIO):
-		return "I/O errors"
+		return Broken
 	}
 	return ""
 }

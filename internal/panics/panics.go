@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // Error is a panic. It omits the panic's value, which may quote a declaration, unless the
@@ -120,4 +122,4 @@ const (
 )
 
 // NextRetry returns the pause that follows one of d.
-func NextRetry(d time.Duration) time.Duration { return min(max(2*d, FirstRetry), LastRetry) }
+func NextRetry(d time.Duration) time.Duration { return pause.Doubled(d, FirstRetry, LastRetry) }

@@ -20,7 +20,7 @@ func (b *Backoff) Reset() { b.ceiling = 0 }
 
 // Next returns the next pause: a random part of a ceiling that doubles.
 func (b *Backoff) Next() time.Duration {
-	b.ceiling = min(max(2*b.ceiling, backoffMin), backoffMax)
+	b.ceiling = Doubled(b.ceiling, backoffMin, backoffMax)
 	return backoffMin/2 + rand.N(b.ceiling)
 }
 
@@ -29,3 +29,8 @@ func (b *Backoff) Wait(ctx context.Context) bool { return For(ctx, b.Next()) }
 
 // Jitter returns between a half and one and a half of d.
 func Jitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }
+
+// Doubled returns the pause that follows last in a series from first to longest. last is 0 before the first.
+func Doubled(last, first, longest time.Duration) time.Duration {
+	return min(max(2*last, first), longest)
+}

@@ -26,6 +26,7 @@ type Message struct {
 	Type   string // of Body
 	Header map[string]string
 	Body   []byte
+	Get    bool // a GET without a body takes the place of the post
 }
 
 // Refusal is an answer other than a success.
@@ -66,14 +67,20 @@ func NewSender(dial func(ctx context.Context, network, addr string) (net.Conn, e
 func (send Sender) Post(ctx context.Context, address string, m Message) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(m.Body))
+	method := http.MethodPost
+	if m.Get {
+		method = http.MethodGet
+	}
+	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(m.Body))
 	if err != nil {
 		return err
 	}
 	for name, value := range m.Header {
 		req.Header.Set(name, value)
 	}
-	req.Header.Set("Content-Type", m.Type)
+	if !m.Get {
+		req.Header.Set("Content-Type", m.Type)
+	}
 	req.Header.Set("User-Agent", "ganglion")
 	req.Header.Set("Idempotency-Key", m.ID)
 	resp, err := send(req)

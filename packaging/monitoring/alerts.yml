@@ -27,6 +27,7 @@ groups:
         expr: |
           max by (mesh, app) (
             mesh_app:ganglion_app_level:max{level="critical"}
+            unless on (mesh, app) (ganglion_app_copies_ready > 0 or ganglion_app_copies_wanted == 0)
             or ALERTS{alertname="GanglionAppDown"} and on (mesh) mesh:ganglion_between_leaders:max
           )
         for: 5s # with the usual intervals: at two evaluations in a row
@@ -65,7 +66,7 @@ groups:
         expr: |
           max by (mesh, app) (
             mesh_app:ganglion_app_level:max{level=~"warning|critical"}
-            unless on (mesh, app) ganglion_app_state{state="held"}
+            unless on (mesh, app) ganglion_app_state{state=~"held|steady|stopped"}
             or ALERTS{alertname="GanglionAppDegraded"} and on (mesh) mesh:ganglion_between_leaders:max
           )
         for: 2m
@@ -133,6 +134,31 @@ groups:
           severity: critical
         annotations:
           summary: 'Too many hosts look unhealthy, so no copy is moved. See: ganglion hosts'
+
+      # The kinds of docs/troubles.md that have no alert of their level above or below.
+      - alert: GanglionTroubleCritical
+        expr: |
+          max by (mesh, kind, app, subject) (
+            ganglion_trouble{level="critical", kind!~"app-down|address-unheld|gate-shut"}
+            or ALERTS{alertname="GanglionTroubleCritical"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.subject }}. See: ganglion status --check'
+
+      - alert: GanglionTroubleWarning
+        expr: |
+          max by (mesh, kind, app, subject) (
+            ganglion_trouble{level="warning", kind!~"host-lost|frozen|live-held|target-check|app-.*|version-.*|job-.*|rolling-back|requests-fail|no-certificate|certificate-renewal|mirror-.*|.*backup-late"}
+            or ALERTS{alertname="GanglionTroubleWarning"} and on (mesh) mesh:ganglion_between_leaders:max
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.kind }} {{ $labels.subject }}. See: ganglion status --check=warning'
 
   - name: ganglion-hosts
     rules:

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -156,7 +157,7 @@ func TestSharedGroupsAreNobodysOwn(t *testing.T) {
 		group, other string
 		want         bool
 	}{{"/a/b", "/a", true}, {"/a", "/a", true}, {"/ab", "/a", false}, {"/", "/a", false}, {"/a", "/", true}} {
-		if within(c.group, c.other) != c.want {
+		if pathtree.Within(c.group, c.other) != c.want {
 			t.Errorf("%+v", c)
 		}
 	}

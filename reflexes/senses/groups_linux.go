@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
@@ -53,7 +54,7 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 				path = filepath.Dir(path)
 			}
 		}
-		if path == "" || within(own, path) {
+		if path == "" || pathtree.Within(own, path) {
 			return ""
 		}
 		for _, h := range f.hierarchies {
@@ -66,11 +67,6 @@ func (f *groupFinder) find(pid int) (groupDirs, error) {
 		return ""
 	}
 	return groupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
-}
-
-// within reports whether group is other or below it.
-func within(group, other string) bool {
-	return other == "/" || group == other || strings.HasPrefix(group, other+"/")
 }
 
 // unshared clears the groups that several copies share, such as the session's group

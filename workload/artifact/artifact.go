@@ -12,6 +12,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // Digest names a package by its content: "sha256:" and 64 hex digits.
@@ -23,10 +25,10 @@ const digestPrefix = "sha256:"
 func ParseDigest(s string) (Digest, error) {
 	hexed, ok := strings.CutPrefix(s, digestPrefix)
 	if !ok || len(hexed) != 64 || strings.ToLower(hexed) != hexed {
-		return "", fmt.Errorf("digest %q: want sha256: and 64 hex digits", clip(s))
+		return "", fmt.Errorf("digest %q: want sha256: and 64 hex digits", clip.Text(s))
 	}
 	if _, err := hex.DecodeString(hexed); err != nil {
-		return "", fmt.Errorf("digest %q: want sha256: and 64 hex digits", clip(s))
+		return "", fmt.Errorf("digest %q: want sha256: and 64 hex digits", clip.Text(s))
 	}
 	return Digest(s), nil
 }
@@ -42,13 +44,6 @@ func (d Digest) Short() string {
 		return string(d)
 	}
 	return string(d[:len(digestPrefix)+12])
-}
-
-func clip(s string) string {
-	if len(s) > 80 {
-		return s[:77] + "..."
-	}
-	return s
 }
 
 var (

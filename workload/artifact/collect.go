@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 // Keep says which packages Collect must keep.
@@ -165,7 +167,7 @@ func runsFrom(dir string) int {
 			return pidOf(p)
 		}
 		for _, link := range []string{"exe", "cwd", "root"} {
-			if to, err := os.Readlink(filepath.Join(p, link)); err == nil && inside(dir, to) {
+			if to, err := os.Readlink(filepath.Join(p, link)); err == nil && pathtree.Within(to, dir) {
 				return pidOf(p)
 			}
 		}
@@ -184,8 +186,6 @@ func overlays(proc, dir string) bool {
 	}
 	return strings.Contains(string(mounts), dir+"/")
 }
-
-func inside(dir, path string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
 
 func pidOf(proc string) (pid int) {
 	fmt.Sscan(filepath.Base(proc), &pid) //nolint:errcheck // the glob matched digits

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -98,7 +99,7 @@ func setAttributes(path string, e image.Entry) error {
 	}
 	if err == nil && e.Caps != "" {
 		if err = unix.Lsetxattr(path, "security.capability", []byte(e.Caps), 0); errors.Is(err, unix.EINVAL) {
-			return refused("%q has capabilities that the kernel cannot read", clip(e.Name))
+			return refused("%q has capabilities that the kernel cannot read", clip.Text(e.Name))
 		} else if errors.Is(err, unix.ENOTSUP) {
 			err = nil // the program runs without them, as under Docker
 		}
@@ -109,7 +110,7 @@ func setAttributes(path string, e image.Entry) error {
 		err = unix.UtimesNanoAt(unix.AT_FDCWD, path, []unix.Timespec{at, at}, unix.AT_SYMLINK_NOFOLLOW)
 	}
 	if err != nil {
-		return &fs.PathError{Op: "set the owner, mode and time of", Path: strconv.Quote(clip(e.Name)), Err: err}
+		return &fs.PathError{Op: "set the owner, mode and time of", Path: strconv.Quote(clip.Text(e.Name)), Err: err}
 	}
 	return nil
 }
@@ -201,7 +202,7 @@ func (w *rootWriter) share(ctx context.Context, path, name string, f *image.File
 	stored := filepath.Join(w.layers[f.Layer], strconv.Itoa(f.Index))
 	if info, err := os.Lstat(stored); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() != f.Size {
 		w.lost = f
-		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip(name))
+		return fmt.Errorf("the stored file of %q was removed or changed; the next try unpacks its layer again", clip.Text(name))
 	}
 	if !needsOneLink(name) && os.Link(stored, path) == nil {
 		return nil

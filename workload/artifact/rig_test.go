@@ -15,6 +15,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"go.uber.org/goleak"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 )
 
 func TestMain(m *testing.M) {
@@ -192,7 +194,7 @@ func harmless(t testing.TB, dir string) {
 				t.Errorf("%s: mode %v", path, info.Mode())
 			}
 		case fs.ModeSymlink:
-			if to, err := filepath.EvalSymlinks(path); err == nil && !inside(real, to) {
+			if to, err := filepath.EvalSymlinks(path); err == nil && !pathtree.Within(to, real) {
 				t.Errorf("%s leads out, to %s", path, to)
 			}
 		default:

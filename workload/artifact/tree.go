@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -63,26 +64,26 @@ func newTree(root *os.Root, lim Limits, packed int64) *tree {
 func (t *tree) clean(name string) (string, error) {
 	switch {
 	case len(name) > t.lim.Name:
-		return "", refused("%q: the path is longer than %d bytes", clip(name), t.lim.Name)
+		return "", refused("%q: the path is longer than %d bytes", clip.Text(name), t.lim.Name)
 	case strings.ContainsRune(name, 0):
-		return "", refused("%q: a zero byte in a name", clip(name))
+		return "", refused("%q: a zero byte in a name", clip.Text(name))
 	case strings.HasPrefix(name, "/"):
-		return "", refused("%q: an absolute path", clip(name))
+		return "", refused("%q: an absolute path", clip.Text(name))
 	}
 	var parts []string
 	for part := range strings.SplitSeq(name, "/") {
 		switch {
 		case part == "" || part == ".":
 		case part == "..":
-			return "", refused("%q: the path leads upwards", clip(name))
+			return "", refused("%q: the path leads upwards", clip.Text(name))
 		case len(part) > 255:
-			return "", refused("%q: a name of more than 255 bytes", clip(name))
+			return "", refused("%q: a name of more than 255 bytes", clip.Text(name))
 		default:
 			parts = append(parts, part)
 		}
 	}
 	if len(parts) > t.lim.Depth+1 {
-		return "", refused("%q: more than %d directories deep", clip(name), t.lim.Depth)
+		return "", refused("%q: more than %d directories deep", clip.Text(name), t.lim.Depth)
 	}
 	return strings.Join(parts, "/"), nil
 }
@@ -96,7 +97,7 @@ func (t *tree) add(name string, k kind) error {
 		}
 	}
 	if t.names[name] != kindNone {
-		return refused("%q is in the archive twice", clip(name))
+		return refused("%q is in the archive twice", clip.Text(name))
 	}
 	if len(t.names) >= t.lim.Files {
 		return refused("more than %d files", t.lim.Files)
@@ -112,7 +113,7 @@ func (t *tree) dir(name string) error {
 		return nil
 	case kindNone:
 	default:
-		return refused("%q is a directory and something else", clip(name))
+		return refused("%q is a directory and something else", clip.Text(name))
 	}
 	if name == "" {
 		return nil
@@ -145,7 +146,7 @@ func (t *tree) file(name string, exec bool, r io.Reader) error {
 	case err == nil && t.bytes > most:
 		return refused("the package unpacks to more than %d times its size", t.lim.Ratio)
 	case err != nil:
-		return fmt.Errorf("%s: %w", clip(name), err)
+		return fmt.Errorf("%s: %w", clip.Text(name), err)
 	}
 	return nil
 }
@@ -198,9 +199,9 @@ func (t *tree) symlink(name, target string) error {
 	}
 	switch {
 	case target == "" || len(target) > t.lim.Name || strings.ContainsRune(target, 0):
-		return refused("link %q: its target cannot be used", clip(name))
+		return refused("link %q: its target cannot be used", clip.Text(name))
 	case strings.HasPrefix(target, "/"):
-		return refused("link %q leads to %q: only relative links inside the package are allowed", clip(name), clip(target))
+		return refused("link %q leads to %q: only relative links inside the package are allowed", clip.Text(name), clip.Text(target))
 	}
 	up, down := 0, false
 	for part := range strings.SplitSeq(target, "/") {
@@ -209,13 +210,13 @@ func (t *tree) symlink(name, target string) error {
 		case part != "..":
 			down = true
 		case down:
-			return refused("link %q leads to %q: .. may only stand at the beginning", clip(name), clip(target))
+			return refused("link %q leads to %q: .. may only stand at the beginning", clip.Text(name), clip.Text(target))
 		default:
 			up++
 		}
 	}
 	if up > strings.Count(name, "/") {
-		return refused("link %q leads to %q, out of the package", clip(name), clip(target))
+		return refused("link %q leads to %q, out of the package", clip.Text(name), clip.Text(target))
 	}
 	if err := t.add(name, kindLink); err != nil {
 		return err
@@ -227,7 +228,7 @@ func (t *tree) symlink(name, target string) error {
 // hardlink makes a second name of a file that is in the tree already.
 func (t *tree) hardlink(name, target string) error {
 	if name == "" || t.names[target] != kindFile {
-		return refused("hard link %q leads to %q, which is not an earlier file of the package", clip(name), clip(target))
+		return refused("hard link %q leads to %q, which is not an earlier file of the package", clip.Text(name), clip.Text(target))
 	}
 	if err := t.add(name, kindFile); err != nil {
 		return err
@@ -254,7 +255,7 @@ func (t *tree) finish() error {
 	for name := range t.links {
 		// A dangling link is harmless; os.Root detects a link that leads out.
 		if _, err := t.root.Stat(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return refused("link %q: %v", clip(name), err)
+			return refused("link %q: %v", clip.Text(name), err)
 		}
 	}
 	slices.Reverse(t.dirs) // the deepest first

@@ -14,6 +14,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
@@ -186,7 +187,7 @@ func untarEntry(t *tree, h *tar.Header, r io.Reader) error {
 		}
 		return t.hardlink(name, target)
 	}
-	return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip(h.Name))
+	return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip.Text(h.Name))
 }
 
 // damaged marks a decoder's error as ErrRefused: the bytes match the digest, so

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -55,11 +56,11 @@ func unzipEntry(ctx context.Context, t *tree, e *zip.File) error {
 	mode := e.Mode()
 	switch {
 	case e.Flags&1 != 0:
-		return refused("%q is encrypted", clip(e.Name))
+		return refused("%q is encrypted", clip.Text(e.Name))
 	case mode.IsDir() || strings.HasSuffix(slashed, "/"):
 		return t.dir(name)
 	case mode.Type() != 0 && mode.Type() != fs.ModeSymlink:
-		return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip(e.Name))
+		return refused("%q is neither file, directory nor link: devices and the like are not unpacked", clip.Text(e.Name))
 	}
 	r, err := e.Open()
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/inotify"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // nameFiles are the files of the host's /etc by which a copy resolves names as its host does.
@@ -83,7 +84,7 @@ func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 	defer watching.Wait()
 	watching.Go(func() { h.watchEtc(ctx, log) })
 	var again <-chan time.Time
-	for pause := time.Duration(0); ; {
+	for wait := time.Duration(0); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -92,14 +93,14 @@ func (h *Host) FollowNames(ctx context.Context, log *slog.Logger) {
 		}
 		err := h.updateAllNames()
 		if err == nil {
-			pause, again = 0, nil
+			wait, again = 0, nil
 			continue
 		}
-		if pause == 0 {
+		if wait == 0 {
 			log.Warn("the hosts file of a copy is out of date", "error", err)
 		}
-		pause = min(max(2*pause, firstNamesRetry), lastNamesRetry)
-		again = time.After(pause)
+		wait = pause.Doubled(wait, firstNamesRetry, lastNamesRetry)
+		again = time.After(wait)
 	}
 }
 

@@ -1,14 +1,17 @@
 package hook
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/procfs"
 
 	"golang.org/x/sys/unix"
 )
@@ -50,31 +53,12 @@ func makeGroup(name string) *group {
 }
 
 // ownGroup is the directory of our own group of version 2; empty: there is none.
-func ownGroup() string {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return ""
+func ownGroup() (dir string) {
+	hierarchies, own := procfs.Own()
+	if i := slices.IndexFunc(hierarchies, procfs.Hierarchy.V2); i >= 0 {
+		dir, _ = hierarchies[i].Dir(cmp.Or(own.V2(), "/"))
 	}
-	groups, err := os.ReadFile("/proc/self/cgroup")
-	if err != nil {
-		return ""
-	}
-	path := "/"
-	for line := range strings.Lines(string(groups)) {
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
-			path = rest
-		}
-	}
-	for line := range strings.Lines(string(mounts)) {
-		f := strings.Fields(line)
-		if len(f) < 5 || !strings.Contains(line, " - cgroup2 ") {
-			continue
-		}
-		if rel, err := filepath.Rel(f[3], path); err == nil && filepath.IsLocal(rel) {
-			return filepath.Join(f[4], rel)
-		}
-	}
-	return ""
+	return dir
 }
 
 // take makes a new process start in the group.

@@ -10,13 +10,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
-	"strconv"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/ganglion-mesh/ganglion/internal/sockpath"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -34,37 +31,15 @@ func NewClient(path string) *Client { return &Client{path: path} }
 // standard input. Its directory must be open to nobody else. The caller closes the
 // file when the keeper has been started; the socket lives as long as the keeper.
 func Listen(path string) (*os.File, error) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
-	var l *net.UnixListener
-	err := at(path, func(addr *net.UnixAddr) (err error) {
-		l, err = net.ListenUnix("unix", addr)
-		return err
-	})
+	l, err := sockpath.Listen(path)
 	if err != nil {
 		return nil, err
 	}
 	defer l.Close()
-	l.SetUnlinkOnClose(false)
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, err
 	}
 	return l.File()
-}
-
-// at calls f with an address for path. The kernel takes some 100 bytes of name; a
-// longer path goes through a descriptor of its directory.
-func at(path string, f func(*net.UnixAddr) error) error {
-	if len(path) < len(unix.RawSockaddrUnix{}.Path) {
-		return f(&net.UnixAddr{Net: "unix", Name: path})
-	}
-	dir, err := os.OpenFile(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return f(&net.UnixAddr{Net: "unix", Name: "/proc/self/fd/" + strconv.Itoa(int(dir.Fd())) + "/" + filepath.Base(path)})
 }
 
 // StartError is an exec that failed, and how.
@@ -111,18 +86,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return c.ask(ctx, request{Op: opStatus})
 }
 
-func (c *Client) dial(ctx context.Context) (conn net.Conn, err error) {
-	err = at(c.path, func(addr *net.UnixAddr) error {
-		var d net.Dialer
-		conn, err = d.DialContext(ctx, "unix", addr.Name)
-		return err
-	})
-	return conn, err
-}
-
 // ask sends one request and reads its reply.
 func (c *Client) ask(ctx context.Context, req request) (Status, error) {
-	conn, err := c.dial(ctx)
+	conn, err := sockpath.Dial(ctx, c.path)
 	if err != nil {
 		return Status{}, fmt.Errorf("reach keeper: %w", err)
 	}
@@ -168,7 +134,7 @@ type Watch struct {
 // keeper sends each change and its final status, even before the caller reads. The
 // caller closes the watch.
 func (c *Client) Watch(ctx context.Context) (*Watch, error) {
-	conn, err := c.dial(ctx)
+	conn, err := sockpath.Dial(ctx, c.path)
 	if err != nil {
 		return nil, fmt.Errorf("watch keeper: %w", err)
 	}

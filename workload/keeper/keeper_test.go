@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/sockpath"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -41,7 +42,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	case "intruder":
-		conn, err := NewClient(os.Args[1]).dial(context.Background())
+		conn, err := sockpath.Dial(context.Background(), os.Args[1])
 		if err != nil {
 			fmt.Println(err)
 			os.Exit(1)

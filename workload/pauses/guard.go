@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/internal/priority"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -107,7 +108,7 @@ func (g *guard) watch(first Process) error {
 
 // stop returns when no process runs.
 func (g *guard) stop() error {
-	for look := time.Duration(0); ; look = min(max(2*look, firstLook), longestLook) {
+	for look := time.Duration(0); ; look = pause.Doubled(look, firstLook, longestLook) {
 		if err := g.wait(look); err != nil {
 			return err
 		}

@@ -9,9 +9,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/internal/procfs"
 
 	"golang.org/x/sys/unix"
 
@@ -34,23 +37,15 @@ type cgroups struct {
 // findCgroups probes which cgroup features the agent can use. Groups are made
 // below the agent's own, so that a limit on it holds for them.
 func findCgroups(name string, log *slog.Logger) cgroups {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return cgroups{log: log}
-	}
-	own, err := os.ReadFile("/proc/self/cgroup")
-	if err != nil {
-		return cgroups{log: log}
-	}
 	c := cgroups{log: log}
-	for _, m := range parseMounts(mounts) {
-		dir := filepath.Join(m.under(serviceGroup(ownPath(own, m.controllers))), name)
-		switch {
-		case m.controllers == nil:
+	hierarchies, own := procfs.Own()
+	for _, h := range hierarchies {
+		switch dir := filepath.Join(ownDir(h, own), name); {
+		case h.V2():
 			c.v2 = tryV2(dir, log)
-		case m.controllers["memory"]:
+		case slices.Contains(h.Controllers, "memory"):
 			c.v1memory = dir
-		case m.controllers["cpu"]:
+		case slices.Contains(h.Controllers, "cpu"):
 			c.v1cpu = dir
 		}
 	}
@@ -60,57 +55,12 @@ func findCgroups(name string, log *slog.Logger) cgroups {
 	return c
 }
 
-type cgroupMount struct {
-	root, point string
-	controllers map[string]bool // nil: version 2
-}
-
-// under is where a cgroup path is seen in this mount.
-func (m cgroupMount) under(path string) string {
-	rel, err := filepath.Rel(m.root, path)
-	if err != nil || !filepath.IsLocal(rel) {
-		return m.point // the path is outside of this container's view
+// ownDir returns the directory of the agent's service in a hierarchy.
+func ownDir(h procfs.Hierarchy, own procfs.Groups) string {
+	if dir, ok := h.Dir(serviceGroup(own.In(h))); ok {
+		return dir
 	}
-	return filepath.Join(m.point, rel)
-}
-
-func parseMounts(mountinfo []byte) []cgroupMount {
-	var ms []cgroupMount
-	for line := range strings.Lines(string(mountinfo)) {
-		left, right, ok := strings.Cut(line, " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if !ok || len(l) < 5 || len(r) < 3 {
-			continue
-		}
-		m := cgroupMount{root: l[3], point: l[4]}
-		switch r[0] {
-		case "cgroup":
-			m.controllers = map[string]bool{}
-			for o := range strings.SplitSeq(r[2], ",") {
-				m.controllers[o] = true
-			}
-		case "cgroup2":
-		default:
-			continue
-		}
-		ms = append(ms, m)
-	}
-	return ms
-}
-
-// ownPath is the agent's path in the hierarchy with these controllers.
-func ownPath(procCgroup []byte, controllers map[string]bool) string {
-	for line := range strings.Lines(string(procCgroup)) {
-		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
-		if len(f) != 3 {
-			continue
-		}
-		first, _, _ := strings.Cut(f[1], ",")
-		if (controllers == nil && f[0] == "0") || (first != "" && controllers[first]) {
-			return f[2]
-		}
-	}
-	return "/"
+	return h.Point // the group is outside of this container's view
 }
 
 // serviceGroup returns the group of the agent's unit if that has DelegateSubgroup=agent, and else

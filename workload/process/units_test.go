@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/procfs"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -26,10 +28,10 @@ func TestFindMounts(t *testing.T) {
 34 25 0:29 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,name=systemd
 broken
 `
-	own := []byte("4:memory:/docker/1/agent\n3:cpu,cpuacct:/agent.slice\n1:name=systemd:/x\n0::/system.slice/ganglion.service\n")
+	own := procfs.ParseGroups("4:memory:/docker/1/agent\n3:cpu,cpuacct:/agent.slice\n1:name=systemd:/x\n0::/system.slice/ganglion.service\n")
 	var got []string
-	for _, m := range parseMounts([]byte(hybrid)) {
-		got = append(got, m.under(ownPath(own, m.controllers)))
+	for _, m := range procfs.ParseHierarchies(hybrid) {
+		got = append(got, ownDir(m, own))
 	}
 	want := []string{
 		"/sys/fs/cgroup/unified/system.slice/ganglion.service", "/sys/fs/cgroup/cpu,cpuacct/agent.slice",
@@ -38,7 +40,7 @@ broken
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
-	if outside := (cgroupMount{root: "/docker/1", point: "/m"}).under("/docker/2"); outside != "/m" {
+	if outside := ownDir(procfs.Hierarchy{Root: "/docker/1", Point: "/m"}, procfs.ParseGroups("0::/docker/2")); outside != "/m" {
 		t.Errorf("outside of the mount: %s", outside)
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/procfs"
 )
 
 // LimitMemoryV1 limits the memory of a group of cgroup version 1, and with it the
@@ -51,17 +52,7 @@ func MemoryGroupV1(pid int) string {
 	if err != nil {
 		return ""
 	}
-	return memoryGroupV1(string(b))
-}
-
-func memoryGroupV1(procCgroup string) string {
-	for line := range strings.Lines(procCgroup) {
-		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
-		if len(f) == 3 && f[1] == "memory" {
-			return f[2]
-		}
-	}
-	return ""
+	return procfs.ParseGroups(string(b)).V1("memory")
 }
 
 // write writes a control file, and makes none where the kernel has none.

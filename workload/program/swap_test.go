@@ -5,7 +5,6 @@ package program
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -53,16 +52,5 @@ func TestSwapIsLimited(t *testing.T) {
 	holds(t, v2, "memory.swap.max", "0")
 	if err := DenySwap(group(t)); err != nil {
 		t.Errorf("a kernel without swap: %v", err)
-	}
-}
-
-func TestMemoryGroupV1(t *testing.T) {
-	for in, want := range map[string]string{
-		"5:memory:/ganglion.slice/web.service\n1:name=systemd:/other\n0::/x\n": "/ganglion.slice/web.service",
-		"0::/ganglion.slice/web.service\n":                                     "",
-	} {
-		if got := memoryGroupV1(in); got != want {
-			t.Errorf("group in %s: %q, want %q", strings.TrimSpace(in), got, want)
-		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -26,7 +27,7 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 			return fmt.Errorf("volume %s at %s: %w", v.Name, v.Path, err)
 		}
 		for _, w := range spec.Volumes[:i] {
-			if within(v.Path, w.Path) || within(w.Path, v.Path) {
+			if pathtree.Within(v.Path, w.Path) || pathtree.Within(w.Path, v.Path) {
 				return fmt.Errorf("volume %s at %s: volume %s is at %s; choose paths that do not lie in each other", v.Name, v.Path, w.Name, w.Path)
 			}
 		}
@@ -96,23 +97,18 @@ func checkPath(path, dataDir string) error {
 	switch {
 	case !filepath.IsAbs(path) || filepath.Clean(path) != path:
 		return errors.New("the path must be absolute, without . or .. and without a slash at its end")
-	case within(dataDir, path) || within(path, dataDir):
+	case pathtree.Within(dataDir, path) || pathtree.Within(path, dataDir):
 		return fmt.Errorf("the agent has its own files in %s; choose another path", dataDir)
 	}
 	for _, dir := range system {
-		if within(dir, path) {
+		if pathtree.Within(dir, path) {
 			return fmt.Errorf("it would hide %s of the host; choose a directory below", dir)
 		}
 	}
 	for _, dir := range inside {
-		if within(path, dir) {
+		if pathtree.Within(path, dir) {
 			return fmt.Errorf("%s belongs to the kernel; choose another path", dir)
 		}
 	}
 	return nil
-}
-
-// within reports whether a path is dir or lies below it. Both are clean.
-func within(path, dir string) bool {
-	return path == dir || dir == "/" || strings.HasPrefix(path, dir+"/")
 }

@@ -158,6 +158,9 @@ func (x *exchange) send(r *http.Request, b *backend) (*http.Response, error) {
 	}
 	if r.Body != nil {
 		r.Body = &body{client: &x.client, limited: true}
+	} else { // an upload may take any time
+		b.counter.wait(x, true)
+		defer b.counter.wait(x, false)
 	}
 	return b.send(r)
 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -20,7 +21,16 @@ type Traffic struct {
 	Version   string         `json:"version,omitempty"` // empty if no copy was asked
 	Codes     map[int]uint64 `json:"codes"`
 	Durations Histogram      `json:"durations"` // until the header of the answer
+
+	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after abandonedAfter
+	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have waited for hangsAfter, and still do
 }
+
+const (
+	abandonedAfter = time.Second
+	// hangsAfter is longer for a version that has answered so late: it serves long polls.
+	hangsAfter = time.Minute
+)
 
 // Add adds the counts of other to t.
 func (t *Traffic) Add(other Traffic) {
@@ -33,6 +43,7 @@ func (t *Traffic) Add(other Traffic) {
 	for i, n := range other.Durations.Counts {
 		t.Durations.Counts[i] += n
 	}
+	t.Abandoned, t.Hanging = t.Abandoned+other.Abandoned, t.Hanging+other.Hanging
 	t.Durations.Sum += other.Durations.Sum
 }
 
@@ -58,7 +69,7 @@ func (s *Server) Traffic() []Traffic {
 	var all []Traffic
 	for key, c := range s.counters {
 		c.mu.Lock()
-		if len(c.counts.Codes) > 0 {
+		if c.counts.Hanging = c.hanging(); len(c.counts.Codes) > 0 || c.counts.Hanging > 0 {
 			t := Traffic{App: key.app, Version: key.version}
 			t.Add(c.counts)
 			all = append(all, t)
@@ -74,8 +85,30 @@ func (s *Server) Traffic() []Traffic {
 type counter struct {
 	left time.Time // when the version left the table; guarded by Server.mu
 
-	mu     sync.Mutex
-	counts Traffic
+	mu      sync.Mutex
+	counts  Traffic
+	slowest time.Duration // of the answers below 400
+	waiting map[*exchange]struct{}
+}
+
+// wait records whether a request waits for the header of its answer.
+func (c *counter) wait(x *exchange, waits bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if waits {
+		c.waiting[x] = struct{}{}
+	} else {
+		delete(c.waiting, x)
+	}
+}
+
+func (c *counter) hanging() (n uint64) {
+	for x := range c.waiting {
+		if time.Since(x.begun) > max(hangsAfter, 2*c.slowest) {
+			n++
+		}
+	}
+	return n
 }
 
 func (c *counter) count(code int, took time.Duration) {
@@ -84,6 +117,11 @@ func (c *counter) count(code int, took time.Duration) {
 	defer c.mu.Unlock()
 	if c.counts.Codes == nil {
 		c.counts.Codes = map[int]uint64{}
+	}
+	if code < http.StatusBadRequest {
+		c.slowest = max(c.slowest, took)
+	} else if code == StatusClientLeft && took >= abandonedAfter {
+		c.counts.Abandoned++
 	}
 	c.counts.Codes[code]++
 	c.counts.Durations.Counts[bucket]++
@@ -108,7 +146,7 @@ func (cs counters) release() {
 func (cs counters) use(app, version string) *counter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
-		cs[key] = &counter{}
+		cs[key] = &counter{waiting: map[*exchange]struct{}{}}
 	}
 	cs[key].left = time.Time{}
 	return cs[key]

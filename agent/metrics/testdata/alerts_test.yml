@@ -270,3 +270,25 @@ tests:
         exp_alerts:
           - exp_labels: {mesh: m, app: web, severity: warning}
             exp_annotations: {summary: 'More than 5 % of the requests to web end with status 5xx. See: ganglion logs web'}
+  - name: a steady app whose requests fail is critical, and neither down nor degraded
+    interval: 30s
+    input_series:
+      - {series: 'ganglion_app_state{mesh="m", app="web", state="steady"}', values: '1x12'}
+      - {series: 'ganglion_app_level{mesh="m", app="web", level="critical"}', values: '1x12'}
+      - {series: 'ganglion_app_copies_ready{mesh="m", app="web"}', values: '2x12'}
+      - {series: 'ganglion_trouble{mesh="m", kind="requests-fail", level="critical", app="web", subject="web"}', values: '1x12'}
+      - {series: 'ganglion_trouble{mesh="m", kind="host-disk", level="warning", subject="h1"}', values: '1x12'}
+      - {series: 'ganglion_trouble{mesh="m", kind="host-lost", level="warning", subject="h2"}', values: '1x12'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: GanglionAppDown}
+      - {eval_time: 5m, alertname: GanglionAppDegraded}
+      - eval_time: 1m
+        alertname: GanglionTroubleCritical
+        exp_alerts:
+          - exp_labels: {mesh: m, kind: requests-fail, app: web, subject: web, severity: critical}
+            exp_annotations: {summary: 'requests-fail web. See: ganglion status --check'}
+      - eval_time: 5m
+        alertname: GanglionTroubleWarning
+        exp_alerts:
+          - exp_labels: {mesh: m, kind: host-disk, subject: h1, severity: warning}
+            exp_annotations: {summary: 'host-disk h1. See: ganglion status --check=warning'}

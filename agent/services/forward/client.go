@@ -3,6 +3,7 @@ package forward
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,9 +11,12 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/sockpath"
 )
 
 // patience bounds the start of a forwarder, and its answer.
@@ -112,12 +116,7 @@ func (c *Client) drop(kill bool) {
 }
 
 func (c *Client) dial() error {
-	dir, err := os.Open(c.Dir)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	conn, err := net.Dial("unix", socketIn(dir))
+	conn, err := sockpath.Dial(context.Background(), filepath.Join(c.Dir, socketName))
 	if err != nil {
 		return err
 	}

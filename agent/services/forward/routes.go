@@ -9,9 +9,7 @@ package forward
 
 import (
 	"crypto/sha256"
-	"fmt"
 	"net/netip"
-	"os"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -44,7 +42,3 @@ func Addr(dir string, ref intent.Reference) netip.AddrPort {
 	sum := sha256.Sum256([]byte(dir + "\x00" + ref.String()))
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 2 + sum[0]%250, sum[1], 1 + sum[2]%254}), port)
 }
-
-// socketIn returns a path of the socket in an open directory that is short enough for bind and
-// connect, however long the directory's own path is.
-func socketIn(dir *os.File) string { return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), socketName) }

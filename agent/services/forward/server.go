@@ -8,8 +8,11 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"sync"
 	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/internal/sockpath"
 )
 
 // Run is the forwarder of the data directory dir. It closes ready when its socket listens, or
@@ -35,7 +38,7 @@ func Run(dir string, ready io.WriteCloser) error {
 		}
 		// The last answer follows the removal of the socket: the agent may kill this process or
 		// start another as soon as it has the answer.
-		err = control.Close()
+		err = errors.Join(os.Remove(filepath.Join(dir, socketName)), control.Close())
 		_ = json.NewEncoder(conn).Encode(answer{})
 		return errors.Join(err, conn.Close())
 	}
@@ -43,27 +46,13 @@ func Run(dir string, ready io.WriteCloser) error {
 
 // listenIn replaces the socket in dir. Only its owner may connect, and so redirect traffic.
 func listenIn(dir string) (net.Listener, error) {
-	d, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	_ = os.Remove(socketIn(d))
 	defer syscall.Umask(syscall.Umask(0o077))
-	l, err := net.Listen("unix", socketIn(d))
+	l, err := sockpath.Listen(filepath.Join(dir, socketName))
 	if err != nil {
-		d.Close()
 		return nil, fmt.Errorf("open %s in %s: %w", socketName, dir, errors.Unwrap(err))
 	}
-	return heldListener{l, d}, nil
+	return l, nil
 }
-
-// heldListener keeps the directory open through which its socket is removed.
-type heldListener struct {
-	net.Listener
-	dir *os.File
-}
-
-func (l heldListener) Close() error { return errors.Join(l.Listener.Close(), l.dir.Close()) }
 
 // server holds the relays of a forwarder.
 type server struct {

@@ -1,6 +1,18 @@
 // What is wrong now.
 import { Action, Icon, html, memo, useFirst } from './parts.js';
 
+// An effect repeats neither the reason nor the remedy of its cause, unless users suffer from it.
+const Effect = ({ effect: e, cause }) => html`
+  <li>
+    ${e.level === 'critical' ? html`<strong>${e.text}</strong> ${e.why}` : e.text}
+    ${e.level === 'critical' && e.command !== cause.command && html` ${e.advice} ${e.command && html`<code>${e.command}</code>`}`}
+  </li>`;
+
+const Effects = ({ cause }) => {
+  const [effects, more] = useFirst(cause.effects, 8, 'effects');
+  return html`<ul class="effects" aria-label="What follows from it">${effects.map((e) => html`<${Effect} effect=${e} cause=${cause} />`)}</ul>${more}`;
+};
+
 const Trouble = ({ trouble: t, write, go }) => html`
   <li class="trouble ${t.level}">
     <${Icon} level=${t.level} />
@@ -13,6 +25,7 @@ const Trouble = ({ trouble: t, write, go }) => html`
         ${t.copy && html`<button onClick=${() => go.copy(t.copy)}>Open ${t.copy}</button>`}
         ${write && t.action && html`<${Action} action=${t.action} />`}
       </div>`}
+      ${t.effects && html`<${Effects} cause=${t} />`}
     </div>
   </li>`;
 

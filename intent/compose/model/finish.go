@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -233,7 +234,7 @@ func (c *checker) dependency(s, e *Node) bool {
 	case c.all[e.Key] == nil:
 		remedy := "add the service, or remove the dependency"
 		if near := intent.Nearest(e.Key, slices.Sorted(maps.Keys(c.all))); near != "" {
-			remedy = "did you mean " + clip(near) + "?"
+			remedy = "did you mean " + clip.Quoted(near) + "?"
 		}
 		c.fail(e.Pos, "service %s depends on %s, which the project does not have; %s", s.name(), e.name(), remedy)
 	case e.Get("required").True():

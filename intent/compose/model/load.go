@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -139,9 +140,9 @@ func (l *loader) read(at Pos, name string, optional bool) (string, bool) {
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case optional && (missing || errors.Is(err, syscall.EISDIR)): // Python users have a directory .env
 	case missing:
-		l.fail(at, "the file %s does not exist; create it, or correct the path", strconv.Quote(clip(name)))
+		l.fail(at, "the file %s does not exist; create it, or correct the path", strconv.Quote(clip.Quoted(name)))
 	case err != nil:
-		l.fail(at, "read %s: %v", strconv.Quote(clip(name)), err)
+		l.fail(at, "read %s: %v", strconv.Quote(clip.Quoted(name)), err)
 	case len(text) > MaxFile:
 		l.fail(Pos{File: name}, "the file has more than %d KiB; split it", MaxFile>>10)
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -54,15 +55,6 @@ func (r *report) spend(at Pos, nodes, bytes int) bool {
 	return r.err == nil
 }
 
-// clip shortens the user's text for a message.
-func clip(s string) string {
-	const most = 100
-	if len(s) > most {
-		return strings.ToValidUTF8(s[:most], "") + "…"
-	}
-	return s
-}
-
 // masked returns the text of n with ${NAME} in place of the value of each variable.
 func (n *Node) masked() string {
 	var out strings.Builder
@@ -73,10 +65,10 @@ func (n *Node) masked() string {
 			out.WriteString("${" + p.Variable + "}")
 		}
 	}
-	return clip(out.String())
+	return clip.Quoted(out.String())
 }
 
 func (n *Node) quoted() string { return strconv.Quote(n.masked()) }
 
 // name returns the key of n for a message.
-func (n *Node) name() string { return clip(cmp.Or(n.origin, n.Key)) }
+func (n *Node) name() string { return clip.Quoted(cmp.Or(n.origin, n.Key)) }

@@ -1,6 +1,10 @@
 package model
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+)
 
 // lookup returns the value of a variable, and reports whether it is set.
 type lookup func(name string) ([]Part, bool)
@@ -108,11 +112,11 @@ func (x expansion) substitute(s string, depth int) (value []Part, rest string) {
 		// The name may be the end of a password that has a dollar sign.
 		x.warn(x.at, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", x.at.Line)
 	case modifier == "":
-		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip(name))
+		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip.Quoted(name))
 	case word == "" || x.private:
-		x.fail(x.at, "%s is required; set it in .env or in the environment", clip(name))
+		x.fail(x.at, "%s is required; set it in .env or in the environment", clip.Quoted(name))
 	default:
-		x.fail(x.at, "%s is required (%s); set it in .env or in the environment", clip(name), clip(word))
+		x.fail(x.at, "%s is required (%s); set it in .env or in the environment", clip.Quoted(name), clip.Quoted(word))
 	}
 	return value, rest
 }

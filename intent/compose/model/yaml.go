@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/ganglion-mesh/ganglion/internal/clip"
 )
 
 // pattern compiles on first use, so that agents and keepers, which share the binary, pay nothing.
@@ -51,7 +53,7 @@ func (r *report) syntaxError(file, src string, err error) {
 		at.Line, _ = strconv.Atoi(m[1]) // 0 without a line
 		text = text[len(m[0]):]
 	}
-	text = clip(text)
+	text = clip.Quoted(text)
 	if m := pasted().FindStringIndex(src); m != nil {
 		at.Line, text = 1+strings.Count(src[:m[0]], "\n"), "the line has a non-breaking space; write a plain space"
 		if src[m[0]] == '`' {

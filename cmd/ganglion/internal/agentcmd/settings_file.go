@@ -16,7 +16,7 @@ import (
 	"github.com/zclconf/go-cty/cty/convert"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

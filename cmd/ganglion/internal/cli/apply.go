@@ -15,7 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
@@ -177,11 +178,27 @@ func (a *applyCmd) settle(ctx context.Context, change *client.Change[api.ApplyRe
 	if len(waiting) == 0 && !a.format.json() {
 		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
 	}
-	if !a.format.json() {
-		printPublished(a.cli, result.Apps)
-		printURLs(ctx, a.cli, result.Apps)
-	}
+	a.printVerdict(ctx, result.Apps)
 	return nil
+}
+
+// printVerdict prints where the applied apps answer, and their troubles.
+func (a *applyCmd) printVerdict(ctx context.Context, apps []topology.AppStatus) {
+	var routed []topology.AppStatus
+	var fault error
+	if !a.format.json() {
+		routed, fault = a.cli.mesh().AwaitRoutes(ctx, apps)
+	}
+	apps = slices.Clone(apps)
+	for _, st := range routed { // it is newer
+		apps[slices.IndexFunc(apps, func(old topology.AppStatus) bool { return old.App == st.App })] = st
+	}
+	verdict, _ := a.cli.judge(ctx, apps)
+	if !a.format.json() {
+		printPublished(a.cli, apps, verdict)
+		printURLs(a.cli, routed, fault)
+	}
+	a.cli.printTroubles(a.cli.errs, a.cli.errTerm, verdict.OfApps(apps), health.Warning)
 }
 
 // applySummary returns the summary line of a successful apply.

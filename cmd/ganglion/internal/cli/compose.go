@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
 )
 
 const composeLong = `Prints the services of a Compose file as apps, and changes nothing. No agent is needed.

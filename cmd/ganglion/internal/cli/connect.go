@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 )
 
 // mesh returns the client of the agent that target returns. It connects at the first call

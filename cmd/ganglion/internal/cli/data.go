@@ -9,7 +9,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
 // printData prints where, and for how long, the data of removed apps is kept.

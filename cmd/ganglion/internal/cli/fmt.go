@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

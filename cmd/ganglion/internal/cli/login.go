@@ -18,9 +18,9 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/failover"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/front/failover"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 	"github.com/ganglion-mesh/ganglion/trust"
 )

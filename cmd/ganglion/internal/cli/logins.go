@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/ganglion-mesh/ganglion/internal/credentials"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -166,7 +166,7 @@ func (m *maintenanceCmd) follow(ctx context.Context, id uint64) error {
 		fmt.Fprintln(m.cli.out, st)
 		return nil
 	}
-	return errors.New(textfile.OneLine(st.String() + "; " + overview.MaintenanceAdvice(st)))
+	return errors.New(textfile.OneLine(st.String() + "; " + health.MaintenanceAdvice(st)))
 }
 
 func phaseWords(step topology.MaintenanceStep, phase topology.HostPhase) string {
@@ -192,7 +192,7 @@ func printMaintenance(c *cli, st topology.MaintenanceStatus) {
 	}
 	line := "The " + st.String()
 	if !st.Active() {
-		line += "; " + overview.MaintenanceAdvice(st)
+		line += "; " + health.MaintenanceAdvice(st)
 	}
 	fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, textfile.OneLine(line)))
 }

@@ -9,7 +9,8 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -65,11 +66,18 @@ func notifyNames(ctx context.Context, c *cli, named []string) (names []string, e
 // printNotifies prints a line for each notify declaration, below the status of all apps.
 func printNotifies(c *cli, about api.Mesh) {
 	for _, n := range about.Notifies {
-		if n.Failure == "" {
-			fmt.Fprintf(c.errs, "Notify %s gets critical troubles: %d sent and open, %d to be sent.\n", textfile.OneLine(n.Name), n.Open, n.Unsent)
+		what := "critical troubles"
+		if n.Level == intent.NotifyWarning {
+			what += " and warnings"
 		}
-	}
-	for _, t := range overview.NotifyTroubles(about) {
-		fmt.Fprintln(c.errs, c.colour(c.errTerm, red, textfile.OneLine(t.Text+" "+t.Why+" "+t.Advice+" "+t.Command)))
+		switch name := textfile.OneLine(n.Name); {
+		case n.Failure != "": // it is a trouble
+		case n.Heartbeat != 0 && n.Open > 0:
+			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat: %s.\n", name, phrase.Count(n.Open, "trouble lasts", "troubles last"))
+		case n.Heartbeat != 0:
+			fmt.Fprintf(c.errs, "Notify %s gets a heartbeat every %v.\n", name, n.Heartbeat)
+		default:
+			fmt.Fprintf(c.errs, "Notify %s gets %s: %d sent and open, %d to be sent.\n", name, what, n.Open, n.Unsent)
+		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/ganglion-mesh/ganglion/internal/load"
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 

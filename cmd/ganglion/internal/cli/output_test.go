@@ -111,9 +111,9 @@ func TestJSON(t *testing.T) {
 		{"hosts", "/v1/hosts", []api.Host{}, `[]`},
 		{"peers", "/v1/peers", []api.Peer{{Name: "h1"}}, `[{"name":"h1","addr":"","voter":false,"leader":false,"healthy":false}]`},
 		{"status", "/v1/status", []topology.AppStatus{}, `[]`},
-		{"status a", "/v1/status", topology.AppStatus{App: "a"}, `{"app":"a","kind":"","version":"","state":"","want":0,"ready":0,"copies":[]}`},
-		{"status b", "/v1/status", topology.AppStatus{App: "b", Copies: []topology.CopyStatus{{ID: "b/0"}}},
-			`{"app":"b","kind":"","version":"","state":"","want":0,"ready":0,"copies":[{"id":"b/0","host":"","addr":"","version":"","state":"","ready":false,"pid":0,"restarts":0,"token":0,"ports":{},"why":""}]}`},
+		{"status a", "/v1/status", topology.AppStatus{App: "a", State: topology.AppSteady}, `{"app":"a","kind":"","version":"","state":"steady","want":0,"ready":0,"copies":[],"level":"well"}`},
+		{"status b", "/v1/status", topology.AppStatus{App: "b", State: topology.AppSteady, Copies: []topology.CopyStatus{{ID: "b/0"}}},
+			`{"app":"b","kind":"","version":"","state":"steady","want":0,"ready":0,"copies":[{"id":"b/0","host":"","addr":"","version":"","state":"","ready":false,"pid":0,"restarts":0,"token":0,"ports":{},"why":""}],"level":"well"}`},
 		{"endpoints a", "/v1/endpoints/a", []api.Endpoint{}, `[]`},
 		{"token create", "/v1/tokens", api.Token{Token: "t", Role: "agent"}, `{"token":"t","role":"agent","expires":null}`},
 	} {

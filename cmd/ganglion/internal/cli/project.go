@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -121,9 +122,11 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 }
 
 // printPublished prints where the published ports of apps answer.
-func printPublished(c *cli, list []topology.AppStatus) {
+func printPublished(c *cli, list []topology.AppStatus, v health.Verdict) {
 	for _, st := range list {
-		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Ready })
+		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool {
+			return cp.Ready && !slices.ContainsFunc(v.OfHost(cp.Host), func(t health.Trouble) bool { return t.App == st.App })
+		})
 		if st.Service == nil || i < 0 {
 			continue
 		}
@@ -145,8 +148,9 @@ func whyProject(ctx context.Context, c *cli, project string, f *format) error {
 		return err
 	}
 	var steady []string
+	verdict, _ := c.judge(ctx, all)
 	for _, st := range inProject(all, project) {
-		if st.State == topology.AppSteady {
+		if st.State == topology.AppSteady && verdict.AppLevel(st) == health.Well {
 			steady = append(steady, st.App)
 			continue
 		}

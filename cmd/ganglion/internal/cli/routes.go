@@ -78,8 +78,7 @@ func printRoutes(out io.Writer, st topology.AppStatus) {
 }
 
 // printURLs prints the routes of ready apps. A route that cannot answer yet gets the cause.
-func printURLs(ctx context.Context, c *cli, apps []topology.AppStatus) {
-	apps, fault := c.mesh().AwaitRoutes(ctx, apps)
+func printURLs(c *cli, apps []topology.AppStatus, fault error) {
 	for _, st := range apps {
 		for _, r := range st.Routes {
 			switch {
@@ -87,7 +86,7 @@ func printURLs(ctx context.Context, c *cli, apps []topology.AppStatus) {
 				fmt.Fprintf(c.out, "%s does not answer at %s yet: %s\n", st.App, r.URL, textfile.OneLine(fault.Error()))
 			case r.TLS != intent.TLSOff && r.Until == 0:
 				fmt.Fprintf(c.out, "%s has no certificate for %s yet: %s\n", st.App, r.URL, textfile.OneLine(r.Why))
-			case st.Ready > 0:
+			case st.Ready > 0 && st.Failing == nil:
 				fmt.Fprintf(c.out, "%s answers at %s\n", st.App, r.URL)
 			}
 		}

@@ -306,6 +306,10 @@ func printSeenSecrets(c *cli, r api.Removal) {
 	}
 	fmt.Fprintf(c.out, "host %s could read these secrets; renew them if you do not trust its disk:\n", r.Host)
 	for _, x := range r.Secrets {
+		if targets := r.Passwords[x.Name]; len(targets) > 0 {
+			fmt.Fprintf(c.out, "  %s: it opens backup target %s; run restic key add there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(targets, ", "))
+			continue
+		}
 		if apps := r.WithData[x.Name]; len(apps) > 0 {
 			fmt.Fprintf(c.out, "  %s: the data of %s may depend on it; change it there first, then give the same value to: ganglion secret set %[1]s\n", x.Name, strings.Join(apps, ", "))
 			continue

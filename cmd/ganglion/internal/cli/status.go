@@ -13,10 +13,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
-	"github.com/ganglion-mesh/ganglion/internal/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -27,6 +27,7 @@ type statusCmd struct {
 	project string
 	follow  bool
 	local   bool
+	level   string // of --check
 	format  *format
 }
 
@@ -35,6 +36,8 @@ func statusCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps and their copies: host, state, and the reason if not ready", Args: args(cobra.MaximumNArgs(1))}
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
+	cmd.Flags().StringVar(&v.level, "check", "", "print only troubles, and exit with 1 if one has this level or a worse one: critical or warning")
+	cmd.Flags().Lookup("check").NoOptDefVal = string(health.Critical)
 	v.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
@@ -43,6 +46,9 @@ func statusCommand(c *cli) *cobra.Command {
 				return err
 			}
 			v.app, v.project = s.app, s.project
+		}
+		if cmd.Flags().Changed("check") {
+			return v.check(cmd.Context())
 		}
 		if v.follow {
 			return v.run(cmd.Context())
@@ -83,41 +89,93 @@ func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, l
 	return list, err
 }
 
+// judgedApp is an app in the JSON of status.
+type judgedApp struct {
+	topology.AppStatus
+	Level    health.Level     `json:"level"`
+	Troubles []health.Trouble `json:"troubles,omitempty"`
+}
+
+// led reports whether a leader has given the status.
+func (v *statusCmd) led(list []topology.AppStatus) bool {
+	return !v.local && (len(list) == 0 || !list[0].Stale)
+}
+
+// judge returns the verdict on the apps of an answer. Without a leader it has only the levels of their copies.
+func (v *statusCmd) judge(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
+	if !v.led(list) {
+		return health.Find(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
+	}
+	if v.app+v.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
+		all, _ := v.cli.mesh().Apps(ctx) // the status stands without the other apps
+		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
+			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
+		}), list...)
+	}
+	return v.cli.judge(ctx, list)
+}
+
 // show prints one answer.
 func (v *statusCmd) show(ctx context.Context, list []topology.AppStatus) error {
-	for i := range list {
-		list[i] = complete(list[i])
+	verdict, about := v.judge(ctx, list)
+	judged := make([]judgedApp, len(list))
+	for i, st := range list {
+		list[i] = complete(st)
+		judged[i] = judgedApp{list[i], verdict.AppLevel(st), verdict.OfApp(st)}
 	}
 	switch {
 	case v.format.json() && v.app != "":
-		return v.cli.printJSON(list[0])
+		return v.cli.printJSON(judged[0])
 	case v.format.json():
-		return v.cli.printJSON(list)
+		return v.cli.printJSON(judged)
 	case v.app != "":
-		v.printApp(ctx, list[0])
+		v.printApp(list[0], verdict)
 	case len(list) == 0:
 		fmt.Fprintln(v.cli.errs, "No app is declared; try ganglion apply.")
 	default:
-		v.printApps(list)
+		v.printApps(list, verdict)
 	}
-	if v.project != "" && !v.format.json() {
-		printPublished(v.cli, list)
+	if v.project != "" {
+		printPublished(v.cli, list, verdict)
 		for _, st := range list {
 			printRoutes(v.cli.out, st)
 		}
 	}
-	if v.app == "" && !v.local && (len(list) == 0 || !list[0].Stale) {
+	if !v.led(list) {
+		for _, note := range hostNotes(list) {
+			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
+		}
+		return nil
+	}
+	troubles := verdict.Troubles
+	if v.app == "" {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		st, _ := v.cli.mesh().Maintenance(ctx) // the status stands without it
-		printMaintenance(v.cli, st)
-		about, _ := v.cli.mesh().Mesh(ctx)
-		for _, t := range overview.AddressTroubles(about) {
-			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, red, textfile.OneLine(t.Text+" "+t.Why)))
+		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // the status stands without it
+			printMaintenance(v.cli, st)
+			troubles = slices.DeleteFunc(troubles, func(t health.Trouble) bool { return t.Kind == health.MaintenanceStopped })
 		}
 		printNotifies(v.cli, about)
 	}
+	if v.app+v.project != "" {
+		troubles = verdict.OfApps(list)
+		for _, host := range hostsOf(list) {
+			troubles = append(troubles, slices.DeleteFunc(verdict.OfHost(host), func(t health.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
+		}
+	}
+	v.cli.printTroubles(v.cli.errs, v.cli.errTerm, troubles, health.Warning)
 	return nil
+}
+
+// hostsOf returns the hosts of the copies of some apps.
+func hostsOf(list []topology.AppStatus) []string {
+	hosts := map[string]bool{}
+	for _, st := range list {
+		for _, cp := range st.Copies {
+			hosts[cp.Host] = true
+		}
+	}
+	return sortedKeys(hosts)
 }
 
 // complete makes absent lists empty ones, as scripts rely on.
@@ -134,7 +192,7 @@ func complete(st topology.AppStatus) topology.AppStatus {
 	return st
 }
 
-func (v *statusCmd) printApps(list []topology.AppStatus) {
+func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
 	grouped := v.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
 	if grouped {
@@ -143,7 +201,6 @@ func (v *statusCmd) printApps(list []topology.AppStatus) {
 		slices.SortStableFunc(list, func(a, b topology.AppStatus) int { return strings.Compare(a.Set, b.Set) })
 	}
 	t.whole = v.format.wide()
-	verdicts := overview.Judge(overview.Input{Apps: list})
 	for _, st := range list {
 		cells := []string{st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want)}
 		if grouped {
@@ -152,10 +209,7 @@ func (v *statusCmd) printApps(list []topology.AppStatus) {
 		t.row(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
 	}
 	v.cli.printTable(t)
-	for _, note := range hostNotes(list) {
-		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
-	}
-	if frozen := frozenApps(list); frozen != "" {
+	if frozen := frozenApps(list); frozen != "" && (v.project != "" || !v.led(list)) { // else it is among the troubles
 		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, frozen))
 	}
 	for _, st := range list {
@@ -200,7 +254,7 @@ func frozenApps(list []topology.AppStatus) string {
 	return "Frozen: no automatic action is taken on " + strings.Join(apps, ", ") + "; ganglion thaw ends it (see ganglion mesh)."
 }
 
-func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
+func (v *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
 	paint := v.cli.painter(v.cli.outTerm)
 	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outTerm, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
 	if st.Frozen {
@@ -210,11 +264,8 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 		line += "  " + textfile.OneLine(st.Why)
 	}
 	fmt.Fprintln(v.cli.out, line)
-	if len(st.Needs) > 0 && !v.local && !st.Stale {
-		all, _ := v.cli.mesh().Apps(ctx) // the status stands without the other apps
-		if needs := overview.Judge(overview.Input{Apps: all}).Needs(st); needs != "" {
-			fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
-		}
+	if needs := verdict.Needs(st); needs != "" {
+		fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
 	}
 	if len(st.Copies) > 0 {
 		v.cli.printTable(copyTable(st, v.format.wide()))
@@ -224,7 +275,7 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	}
 	printRoutes(v.cli.out, st)
 	if st.Live != nil {
-		fmt.Fprintln(v.cli.out, textfile.OneLine(overview.LiveLine(st.Live)))
+		fmt.Fprintln(v.cli.out, textfile.OneLine(health.LiveLine(st.Live)))
 		printHolds(v.cli, st.Live.Holds)
 	}
 	if st.Group != nil {
@@ -232,9 +283,6 @@ func (v *statusCmd) printApp(ctx context.Context, st topology.AppStatus) {
 	}
 	for _, d := range st.Data {
 		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
-	}
-	for _, note := range hostNotes([]topology.AppStatus{st}) {
-		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errTerm, dim, note))
 	}
 	printNotes(v.cli, st.Notes)
 	printLeft(v.cli, st.Undeclared)
@@ -354,9 +402,9 @@ func (v *statusCmd) step(ctx context.Context, list []topology.AppStatus, seen ch
 		fmt.Fprint(v.cli.out, "\x1b[H\x1b[2J")
 		return v.show(ctx, list)
 	case len(news) > 0 && v.app != "":
-		v.printApp(ctx, news[0])
+		return v.show(ctx, news)
 	default:
-		verdicts := overview.Judge(overview.Input{Apps: list})
+		verdicts := health.Find(health.Input{Apps: list}, time.Now())
 		for _, st := range news {
 			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
 		}

@@ -1,0 +1,68 @@
+package api
+
+import (
+	"slices"
+	"time"
+)
+
+// Trouble is one thing that is wrong. docs/troubles.md lists the kinds.
+type Trouble struct {
+	Kind TroubleKind `json:"kind,omitempty"`
+	// Level is that of the worst among the trouble and its Effects.
+	Level TroubleLevel `json:"level"`
+	Key   string       `json:"key,omitempty"` // stays the same while the words change
+	Text  string       `json:"text"`          // one sentence
+	Why   string       `json:"why,omitempty"`
+	Since time.Time    `json:"since,omitzero"` // only of a kind with a delay
+
+	Output  []string       `json:"output,omitempty"` // the last lines of the copy that failed
+	Advice  string         `json:"advice,omitempty"`
+	Command string         `json:"command,omitempty"` // follows Advice
+	Action  *TroubleAction `json:"action,omitempty"`  // does what Command does
+
+	App   string   `json:"app,omitempty"`
+	Copy  string   `json:"copy,omitempty"`
+	Hosts []string `json:"hosts,omitempty"`
+
+	// Cause is the Text of the trouble that explains this one. Effects are those that this one explains.
+	Cause   string    `json:"cause,omitempty"`
+	Effects []Trouble `json:"effects,omitempty"`
+}
+
+// TroubleKind is the stable code of a kind of trouble, such as "app-down".
+type TroubleKind string
+
+// TroubleLevel says how urgently a person has to act.
+type TroubleLevel string
+
+// The levels, from the most urgent.
+const (
+	TroubleCritical TroubleLevel = "critical" // users suffer, or data is without its protection
+	TroubleWarning  TroubleLevel = "warning"  // it works, with less than was declared
+	TroubleNotice   TroubleLevel = "notice"   // it works as declared
+	TroubleNone     TroubleLevel = "well"
+)
+
+// Compare sorts the most urgent level first.
+func (l TroubleLevel) Compare(other TroubleLevel) int {
+	order := []TroubleLevel{TroubleCritical, TroubleWarning, TroubleNotice, TroubleNone}
+	return slices.Index(order, l) - slices.Index(order, other)
+}
+
+// AtLeast reports whether l is as urgent as other, or more.
+func (l TroubleLevel) AtLeast(other TroubleLevel) bool { return l.Compare(other) <= 0 }
+
+// TroubleAction is a change that one POST to the API makes.
+type TroubleAction struct {
+	Label    string `json:"label"`
+	Question string `json:"question"`
+	Path     string `json:"path"`
+	Body     any    `json:"body"`
+}
+
+// Note is one reason why a host cannot work as it should.
+type Note struct {
+	Kind TroubleKind `json:"kind"`
+	Text string      `json:"text"`          // the cause and the remedy, without a full stop
+	App  string      `json:"app,omitempty"` // that suffers from it
+}

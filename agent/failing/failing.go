@@ -1,0 +1,171 @@
+// Package failing finds the versions of apps whose requests mostly fail at the ingress of this host.
+// A host reports only those, so a healthy mesh sends no counts.
+package failing
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
+)
+
+const (
+	// The ingress is read at this interval, and each second for a while after its copies have changed:
+	// apply ends soon after that.
+	every    = 10 * time.Second
+	eagerFor = 30 * time.Second
+
+	// halfLife is the age at which a request counts half.
+	halfLife = 10 * time.Second
+	// fewest is the number of failures below which nothing is reported.
+	fewest = 5
+	// forgetAfter ends a spell without requests.
+	forgetAfter = 10 * time.Minute
+	// hangs is for how long the requests of api.Traffic.Hanging have waited.
+	hangs = time.Minute
+)
+
+type version struct{ app, version string }
+
+// track is the recent past of one version.
+type track struct {
+	bad, all float64   // recent requests, weighted by their age
+	seen     time.Time // the last reading with requests
+
+	// The rest describes a spell in which most requests have failed.
+	first, last time.Time // zero: there is none
+	counts      topology.Failing
+	hanging     uint64
+}
+
+// Tracker judges a series of readings. The zero value is ready.
+type Tracker struct {
+	before []api.Traffic
+	begun  bool
+	tracks map[version]*track
+}
+
+// Add takes a reading of the ingress. The first one only sets the base.
+func (t *Tracker) Add(reading []api.Traffic, now time.Time) {
+	tracks := map[version]*track{}
+	for _, more := range api.TrafficSince(t.before, reading) {
+		if key := (version{more.App, more.Version}); t.begun && more.Version != "" { // without a version, no copy was ready
+			tracks[key] = cmp.Or(t.tracks[key], &track{})
+			tracks[key].add(more, now)
+		}
+	}
+	t.before, t.begun, t.tracks = reading, true, tracks
+}
+
+func (t *track) add(more api.Traffic, now time.Time) {
+	bad, all := more.Errors()+more.Abandoned, more.Requests()
+	if t.hanging = more.Hanging; all+t.hanging == 0 {
+		if now.Sub(t.seen) > forgetAfter || t.counts.Failed == 0 {
+			*t = track{}
+		}
+		return
+	}
+	weight := math.Exp2(-now.Sub(t.seen).Seconds() / halfLife.Seconds())
+	t.bad, t.all, t.seen = t.bad*weight+float64(bad), t.all*weight+float64(all), now
+	if 2*t.bad+float64(t.hanging) <= t.all {
+		t.first, t.counts = time.Time{}, topology.Failing{}
+		return
+	}
+	if t.first.IsZero() {
+		t.first = now
+	}
+	if t.hanging > 0 && now.Sub(t.first) < hangs {
+		t.first = now.Add(-hangs)
+	}
+	if bad+t.hanging > 0 {
+		t.last = now
+	}
+	t.counts.Requests, t.counts.Failed, t.counts.Hung = t.counts.Requests+all, t.counts.Failed+bad, t.counts.Hung+more.Abandoned
+}
+
+// Reports returns the versions whose requests mostly fail, by app.
+func (t *Tracker) Reports() (list []api.FailingReport) {
+	for _, key := range slices.SortedFunc(maps.Keys(t.tracks), func(a, b version) int {
+		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.version, b.version))
+	}) {
+		tr := t.tracks[key]
+		f := tr.counts
+		f.Version, f.Seconds = key.version, int(tr.last.Sub(tr.first).Seconds())
+		f.Requests, f.Failed, f.Hung = f.Requests+tr.hanging, f.Failed+tr.hanging, f.Hung+tr.hanging
+		if !tr.first.IsZero() && f.Failed >= fewest {
+			list = append(list, api.FailingReport{App: key.app, Failing: f})
+		}
+	}
+	return list
+}
+
+// Watch runs a Tracker while this host has an ingress with routes. All exported fields are required.
+// It is safe for concurrent use.
+type Watch struct {
+	Routed func() bool
+	// Changed returns a channel that is closed when the routes or their copies may have changed.
+	Changed func() <-chan struct{}
+	Read    func(context.Context) ([]api.Traffic, error)
+	Found   func() // called when Reports has another length
+
+	mu      sync.Mutex
+	reports []api.FailingReport
+}
+
+// Run reads until ctx ends.
+func (w *Watch) Run(ctx context.Context) error {
+	var t Tracker
+	var due <-chan time.Time
+	var eager time.Time
+	for elapsed := false; ; {
+		changed := w.Changed()
+		switch now := time.Now(); {
+		case !w.Routed():
+			t, due = Tracker{}, nil
+			w.set(nil)
+		case elapsed || now.After(eager) || due == nil:
+			if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
+				t.Add(reading, now)
+				w.set(t.Reports())
+			}
+			if due = time.After(pause.Tick(every)); !elapsed || now.Before(eager) {
+				due = time.After(pause.Tick(time.Second))
+			}
+		}
+		if !elapsed {
+			eager = time.Now().Add(eagerFor)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+			elapsed = false
+		case <-due:
+			elapsed = true
+		}
+	}
+}
+
+func (w *Watch) set(list []api.FailingReport) {
+	w.mu.Lock()
+	news := len(list) != len(w.reports)
+	w.reports = list
+	w.mu.Unlock()
+	if news {
+		w.Found()
+	}
+}
+
+// Reports returns the last result of Tracker.Reports. The caller must not change it.
+func (w *Watch) Reports() []api.FailingReport {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.reports
+}

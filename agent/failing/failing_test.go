@@ -1,0 +1,60 @@
+package failing
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+)
+
+// step is some readings, ten seconds apart, each with so many more requests.
+type step struct {
+	readings                   int
+	good, bad, left, abandoned uint64
+	hanging                    uint64
+}
+
+func TestSpells(t *testing.T) {
+	const none = -1
+	for name, c := range map[string]struct {
+		steps   []step
+		seconds int
+	}{
+		"well":                       {[]step{{readings: 20, good: 50}}, none},
+		"a third fails":              {[]step{{readings: 20, good: 40, bad: 20}}, none},
+		"clients leave at once":      {[]step{{readings: 20, left: 50}}, none},
+		"four failures":              {[]step{{readings: 4, bad: 1}}, none},
+		"all fail":                   {[]step{{readings: 7, bad: 50}}, 60},
+		"all fail after good times":  {[]step{{readings: 99, good: 50}, {readings: 8, bad: 51}}, 70},
+		"one burst":                  {[]step{{readings: 1, bad: 50}, {readings: 30}}, 0},
+		"one burst long ago":         {[]step{{readings: 1, bad: 50}, {readings: 61}}, none},
+		"mended":                     {[]step{{readings: 20, bad: 50}, {readings: 2, good: 50}}, none},
+		"clients give up":            {[]step{{readings: 7, abandoned: 9}}, 60},
+		"clients wait":               {[]step{{readings: 3, good: 50}, {readings: 6}, {readings: 1, hanging: 9}}, 60},
+		"a few wait, most are well":  {[]step{{readings: 20, good: 50, hanging: 9}}, none},
+		"waiting clients are served": {[]step{{readings: 3, hanging: 9}, {readings: 1, good: 9}}, none},
+		"a check each minute": {[]step{
+			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1},
+		}, 240},
+	} {
+		var tracker Tracker
+		now, sum := time.Unix(1e9, 0), api.Traffic{App: "web", Version: "v1", Codes: map[int]uint64{500: 1000}} // before the agent's start
+		tracker.Add([]api.Traffic{sum}, now)
+		for _, s := range c.steps {
+			for range s.readings {
+				now, sum.Codes = now.Add(every), maps.Clone(sum.Codes)
+				sum.Codes[200], sum.Codes[500], sum.Codes[499] = sum.Codes[200]+s.good, sum.Codes[500]+s.bad, sum.Codes[499]+s.left+s.abandoned
+				sum.Abandoned, sum.Hanging = sum.Abandoned+s.abandoned, s.hanging
+				tracker.Add([]api.Traffic{sum}, now)
+			}
+		}
+		got := none
+		for _, r := range tracker.Reports() {
+			got = r.Seconds
+		}
+		if got != c.seconds {
+			t.Errorf("%s: %+v, want %d seconds", name, tracker.Reports(), c.seconds)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+)
+
+// Trouble is one thing that is wrong. docs/troubles.md lists the kinds.
+type Trouble = api.Trouble
+
+// Troubles returns what is wrong with the mesh, the worst first. Each cause is listed once, with its
+// effects. With the names of apps, it returns only their troubles, and each names its cause.
+//
+// A mesh without a leader is a trouble, and no error. Notices about recent restarts and boots are left out.
+func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error) {
+	var in health.Input
+	var err error
+	reads := c.Stale()
+	if in.Apps, _, err = reads.Apps(ctx, ""); err == nil {
+		in.Hosts, err = reads.Hosts(ctx)
+	}
+	if err == nil {
+		in.Mesh, err = reads.Mesh(ctx)
+	}
+	if reads.Leaderless != nil || api.CodeOf(err) == api.CodeNoLeader {
+		in.Fault = &health.Fault{NoLeader: true, Leaderless: reads.Leaderless}
+	} else if err != nil {
+		return nil, err
+	}
+	v := health.Find(in, time.Now())
+	if len(apps) == 0 || in.Fault != nil {
+		return v.Troubles, nil
+	}
+	selected := slices.DeleteFunc(slices.Clone(in.Apps), func(st AppStatus) bool { return !slices.Contains(apps, st.App) })
+	for _, app := range apps {
+		if !slices.ContainsFunc(selected, func(st AppStatus) bool { return st.App == app }) {
+			return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", app, in.Mesh.Name)
+		}
+	}
+	return v.OfApps(selected), nil
+}

@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
+)
+
+// Package healthtest also feeds the tests of the page, top, notify and the metrics.
+func TestEachTroubleInEachCommand(t *testing.T) {
+	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
+		f := newFakeAgent(t)
+		switch {
+		case want.Kind == health.AgentSilent:
+			f.answer("GET /v1/status", hangUp{})
+		case in.Fault != nil:
+			f.answer("GET /v1/status", api.Errorf(api.CodeNoLeader, "no leader"))
+		default:
+			f.answer("GET /v1/status", in.Apps)
+		}
+		f.answer("GET /v1/hosts", in.Hosts)
+		f.answer("GET /v1/mesh", in.Mesh)
+		f.answer("GET /v1/why/{name}", api.Why{})
+		shows := func(args ...string) (code int) {
+			t.Helper()
+			got := f.run(args...)
+			if !strings.Contains(got.out+got.errs, want.Text) {
+				t.Errorf("%s lacks %q:\n%s%s", args, want.Text, got.out, got.errs)
+			}
+			return got.code
+		}
+		if want.Kind == health.AgentSilent {
+			if got := f.run("status", "--check"); got.code == 0 {
+				t.Errorf("%+v", got)
+			}
+			return
+		}
+		if len(in.Past.Boots)+len(in.Past.Restarts) > 0 { // TestWhy… have them, with their events
+			return
+		}
+		if code := shows("status", "--check", "-o", "json"); (code == 1) != (want.Level == health.Critical) {
+			t.Errorf("status --check exits with %d", code)
+		}
+		if in.Fault != nil {
+			return
+		}
+		if want.App != "" {
+			shows("status", "-o", "json")
+			if want.Kind != health.NeedsStopped { // why has only its reason
+				shows("why", want.App)
+			}
+		} else if len(want.Hosts) > 0 {
+			shows("why", want.Hosts[0])
+		}
+		if !want.Level.AtLeast(health.Warning) {
+			return
+		}
+		if shows("status") != 0 || shows("status", "--check=warning") != 1 {
+			t.Error("wrong exit code")
+		}
+		if want.App != "" || want.Kind == health.NoIngress || want.Kind == health.AddressUnheld {
+			shows("status", "web", "--check=warning")
+			var out bytes.Buffer
+			apply := applyCmd{cli: &cli{out: &out, errs: &out, agent: f.inProcess(), env: func(string) (string, bool) { return "", false }}, format: new(format("json"))}
+			if apply.printVerdict(t.Context(), in.Apps); !strings.Contains(out.String(), want.Text) {
+				t.Errorf("apply ends with %q", &out)
+			}
+		}
+	})
+}
+
+func TestRemovalWarnsOfABackupPassword(t *testing.T) {
+	var out bytes.Buffer
+	printSeenSecrets(&cli{out: &out}, api.Removal{Secrets: []api.SeenSecret{{Name: "restic"}}, Passwords: map[string][]string{"restic": {"far"}}})
+	if !strings.Contains(out.String(), "run restic key add there first") {
+		t.Error(out.String())
+	}
+}

@@ -1,0 +1,43 @@
+package failover
+
+import (
+	"cmp"
+	"net"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
+)
+
+// Worth returns the hosts of a list that a login is to remember: the voters first, then the other
+// hosts that are alive. known are the hosts so far, and via is the address that gave the list.
+func Worth(listed []api.Host, known []credentials.Host, via string) []credentials.Host {
+	rank := func(h api.Host) int {
+		switch {
+		case h.Role == "leader", h.Role == "voter":
+			return 0
+		case h.Status == "alive":
+			return 1
+		}
+		return 2
+	}
+	listed = slices.SortedFunc(slices.Values(listed), func(a, b api.Host) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
+	_, port, _ := net.SplitHostPort(via)
+	hosts := []credentials.Host{}
+	for _, h := range listed {
+		addr := h.MeshAddr
+		if i := slices.IndexFunc(known, func(k credentials.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
+			addr = known[i].Addr // gossip forgets a host that is off
+		} else if addr == "" { // a leader of an earlier release gives only the address of gossip
+			addr = net.JoinHostPort(h.Addr, port)
+		}
+		taken := slices.ContainsFunc(hosts, func(k credentials.Host) bool { return k.Addr == addr })
+		if !h.Worker && !taken && credentials.CheckAddr(addr) == nil {
+			hosts = append(hosts, credentials.Host{Name: h.Name, Addr: addr})
+		}
+		if len(hosts) == credentials.MaxHosts {
+			break
+		}
+	}
+	return hosts
+}

@@ -1,0 +1,55 @@
+package statustext
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// Progress describes how many bytes of some work are done.
+func Progress(done, total int64) string {
+	return topology.DataSize(done) + " of " + topology.DataSize(max(done, total))
+}
+
+// Mirror describes the mirror of a copy, as in "on h2, 40 seconds ago".
+func Mirror(m topology.MirrorStatus, now time.Time) string {
+	text := "none on another host"
+	if !m.Taken.IsZero() {
+		text = "on " + m.Host + ", " + topology.Ago(now.Sub(m.Taken))
+	}
+	for _, h := range m.Holders {
+		if h.Total > 0 {
+			text += "; " + h.Host + " has " + Progress(h.Done, h.Total)
+		}
+	}
+	if m.Emptied != "" {
+		text += "; it has the last files of the emptied " + textfile.OneLine(string(m.Emptied))
+	}
+	return text + trouble(m.Late, m.Why)
+}
+
+// Backup describes the last backup of a copy, as in "in offsite, 2 hours ago".
+func Backup(b topology.BackupStatus, now time.Time) string {
+	text := "none in " + b.Target + " yet"
+	if b.Host != "" { // an earlier holder may have made some
+		text = "none by " + b.Host + " in " + b.Target + " yet"
+	}
+	if !b.Taken.IsZero() {
+		text = "in " + b.Target + ", " + topology.Ago(now.Sub(b.Taken))
+	}
+	if b.Running && b.Total > 0 {
+		text += "; the next has " + Progress(b.Done, b.Total)
+	}
+	return text + trouble(b.Late, b.Why)
+}
+
+func trouble(late bool, why string) string {
+	switch {
+	case late:
+		return "; late: " + textfile.OneLine(why)
+	case why != "":
+		return "; " + textfile.OneLine(why)
+	}
+	return ""
+}

@@ -1,0 +1,116 @@
+package health
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// Alarm is a trouble that a webhook is to get.
+type Alarm struct {
+	Trouble
+	Planned bool // a reboot or an upgrade of a host may be its cause
+}
+
+// Alarms are the troubles for a webhook at one moment.
+type Alarms struct {
+	List []Alarm // each key once
+	// Pending holds the keys that are not in List, although their subjects do not work yet. An
+	// earlier alarm with such a key has not ended.
+	Pending map[string]bool
+}
+
+// warningKey precedes the key of a warning, so that it is sent again if it becomes critical.
+const warningKey = "warning/"
+
+// Alarms selects the troubles of at least a level. Each critical one is an alarm, because each ends by
+// itself. A warning that has a cause is only named in the alarm of that cause.
+func (v Verdict) Alarms(level Level) Alarms {
+	out, listed, planned := Alarms{Pending: v.starting()}, map[string]bool{}, v.planned()
+	for _, cause := range v.Troubles {
+		for i, t := range append([]Trouble{v.own(cause)}, cause.Effects...) {
+			switch key := t.Key; {
+			case young(t, v.now), t.Level == Warning && i > 0:
+				out.Pending[warningKey+key] = true
+				out.Pending[key] = out.Pending[key] || young(t, v.now)
+			case t.Level == Critical && !listed[key]:
+				listed[key], out.Pending[warningKey+key] = true, true
+				out.List = append(out.List, Alarm{t, planned[t.App]})
+			case t.Level == Warning && level == Warning && !listed[warningKey+key]:
+				listed[warningKey+key] = true
+				t.Key, t.Why = warningKey+key, phrase.Sentences(t.Why, warningsOf(cause))
+				out.List = append(out.List, Alarm{t, planned[""]})
+			}
+		}
+	}
+	return out
+}
+
+// own returns a cause without its effects, and so with its own level.
+func (v Verdict) own(t Trouble) Trouble {
+	if t.Level, t.Effects = Table[rank(t.Kind)].Level, nil; young(t, v.now) {
+		t.Level = Warning
+	}
+	return t
+}
+
+// warningsOf names the first effects of a trouble that are warnings.
+func warningsOf(cause Trouble) (text string) {
+	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
+	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
+		text = phrase.Sentences(text, t.Text)
+	}
+	return text
+}
+
+// starting returns the keys of the subjects that are on their way without a trouble.
+func (v Verdict) starting() map[string]bool {
+	keys := map[string]bool{}
+	for _, st := range v.in.Apps {
+		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.trouble(v.now).Key }
+		if st.Ready == 0 && st.Want > 0 && !IsJob(st) && st.State != topology.AppStopped && st.State != topology.AppSteady {
+			keys[key(AppDown)], keys[key(RequestsFail)] = true, true
+		}
+		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.Backup != nil && d.Backup.Running }) {
+			keys[key(BackupLate)] = true
+		}
+	}
+	starts := v.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Starts() })
+	if len(starts) > 0 && len(v.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Ready })) == 0 {
+		keys[Table[rank(NoIngress)].Key] = true
+	}
+	return keys
+}
+
+// planned returns the apps that a reboot or an upgrade may take down, and "" for the mesh.
+func (v Verdict) planned() map[string]bool {
+	away := v.hostsWith(func(h api.Host) bool { return h.Maintenance != nil && h.Maintenance.Active() })
+	if len(away) == 0 {
+		return nil
+	}
+	apps := map[string]bool{"": true}
+	for _, st := range v.in.Apps {
+		_, cause := v.follow(st)
+		apps[st.App] = slices.ContainsFunc(cause.Copies, func(c topology.CopyStatus) bool { return c.Host == "" || c.Host == away[0] })
+	}
+	return apps
+}
+
+// LeaderAlarm returns the trouble of a host that reaches no leader. The host cannot know whether the
+// other voters are down or only out of its reach, so the words say both.
+func LeaderAlarm(l api.Leaderless) Alarm {
+	t := Find(Input{Fault: &Fault{NoLeader: true, Leaderless: &l}}, time.Time{}).All[0]
+	if t.Text = "Host " + l.Host + " reaches no leader."; l.Gone() {
+		t.Text = "Host " + l.Host + " reaches no leader, and finds that " + l.Cause() + "."
+	}
+	t.Why = "If only " + l.Host + " is cut off, the other hosts work on. Otherwise " + inSentence(withoutLeader)
+	t.Advice = "First run ganglion status on another host. If that finds no leader either, " + inSentence(t.Advice)
+	return Alarm{Trouble: t}
+}
+
+// inSentence gives a sentence of this package a small first letter.
+func inSentence(s string) string { return strings.ToLower(s[:1]) + s[1:] }

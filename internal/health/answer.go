@@ -1,0 +1,169 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// Answer says in at most three lines how an app, a copy such as "web/2", or a host is: its state,
+// the cause, and the remedy. Its other troubles follow, and lines about mirrors and backups. It
+// returns nothing for an unknown name.
+func Answer(in Input, target string, now time.Time) (lines []string) {
+	name, _, _ := strings.Cut(target, "/")
+	app := slices.IndexFunc(in.Apps, func(st topology.AppStatus) bool { return st.App == name })
+	if app >= 0 {
+		in.Apps = slices.Clone(in.Apps)
+		in.Apps[app] = copyFirst(in.Apps[app], target)
+	}
+	var t Trouble
+	var all []Trouble
+	switch v := Find(in, now); {
+	case in.Fault != nil:
+		t = v.All[0]
+		for _, lost := range v.All {
+			if lost.Kind == HostLost {
+				t.Text = phrase.Sentences(t.Text, lost.Text)
+			}
+		}
+	case app >= 0:
+		t, all = withLive(v.appAnswer(in.Apps[app]), in.Apps[app].Live), v.OfApp(in.Apps[app])
+	default:
+		t, all = v.hostAnswer(target), v.OfHost(target)
+	}
+	if t.Command == phrase.Command("why", cmp.Or(t.App, target)) {
+		t.Advice, t.Command = "", ""
+	}
+	texts := []string{t.Text, t.Why, phrase.Sentences(t.Advice, t.Command)}
+	for _, other := range all {
+		if other.Level.AtLeast(Warning) && other.Key != t.Key {
+			texts = append(texts, "Also: "+phrase.Sentences(other.Text, other.Why))
+		}
+	}
+	for _, line := range append(texts, dataLines(in.Apps, target, now)...) {
+		if line = strings.TrimSpace(phrase.Printable(line)); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+func (v Verdict) hostAnswer(name string) Trouble {
+	i := slices.IndexFunc(v.in.Hosts, func(h api.Host) bool { return h.Name == name })
+	if i < 0 {
+		return Trouble{}
+	}
+	if list := v.OfHost(name); len(list) > 0 && list[0].Kind != PowerCut {
+		return list[0]
+	}
+	h := v.in.Hosts[i]
+	t := Trouble{Text: "Host " + name + " is " + h.Status + "."}
+	if drained(h) {
+		t = Trouble{Text: "Host " + name + " is " + string(h.Drain) + ".", Advice: "Let it take copies again:", Command: phrase.Command("undrain", name)}
+	}
+	if b, ok := v.in.Past.Boots[name]; ok {
+		t.Why = b.sentence("It booted", v.now)
+	}
+	return t
+}
+
+// copyFirst moves one copy to the front, so that its cause is preferred to that of another.
+func copyFirst(st topology.AppStatus, id string) topology.AppStatus {
+	if i := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == id }); i > 0 {
+		st.Copies = slices.Concat(st.Copies[i:i+1], st.Copies[:i], st.Copies[i+1:])
+	}
+	if i := slices.IndexFunc(st.Data, func(d topology.CopyData) bool { return d.Copy == id }); i > 0 {
+		st.Data = slices.Concat(st.Data[i:i+1], st.Data[:i], st.Data[i+1:])
+	}
+	return st
+}
+
+// appAnswer returns the worst trouble of an app that is not well. For any other app it returns the
+// state, with the most urgent thing that a person may be asking about.
+func (v Verdict) appAnswer(st topology.AppStatus) Trouble {
+	own := v.OfApp(st)
+	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyOf(st) + ".", Why: phrase.Sentence(st.Why)}
+	if IsJob(st) {
+		t.Text = "Job " + st.App + " is " + string(st.State) + "."
+	}
+	stopped := slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return c.State == topology.CopyStopped && c.Role == "" })
+	r := &remedy{}
+	switch {
+	case copiesLevel(st) != Well:
+		return own[0]
+	case st.State == topology.AppStopped || !IsJob(st) && st.Kind != intent.KindPerHost && st.Want+len(st.Copies) == 0:
+		t, r = Trouble{Text: "App " + st.App + " is stopped."}, startRemedy(st)
+	case Worst(own) == Critical:
+		return own[0]
+	case v.Needs(st) != "":
+		needed := v.explain(st, finding{})
+		t.Why, r = needed.why, needed.remedy
+	case st.Frozen && st.State == topology.AppRolling:
+		r = advise(endFreeze, "thaw")
+	case stopped >= 0 && st.State == topology.AppSteady && !IsJob(st):
+		id := st.Copies[stopped].ID
+		t.Why, r = id+" is stopped.", advise("Start it:", "start", id)
+	case len(own) > 0:
+		first := own[0]
+		first.Text = phrase.Sentences(t.Text, first.Text)
+		return first
+	case len(st.Notes) > 0: // its trouble is listed under another app with the same note
+		t.Why = st.Notes[0] + "."
+	case t.Why == "":
+		t.Why = v.lastInterruption(st)
+	}
+	t.Advice, t.Command = r.advice, r.command
+	return t
+}
+
+// lastInterruption describes the latest exit or boot after which a copy of an app has started.
+func (v Verdict) lastInterruption(st topology.AppStatus) (text string) {
+	var latest time.Time
+	for _, c := range st.Copies {
+		if b, ok := v.in.Past.Boots[c.Host]; ok && b.At.After(latest) && c.Since.After(b.At) && c.Since.Sub(b.At) < recently {
+			latest, text = b.At, b.sentence(c.ID+" started after host "+c.Host+" booted", v.now)
+		}
+		for _, r := range v.in.Past.ownRestarts(c.ID, latest) {
+			latest, text = r.At, phrase.Sentences(c.ID+" was restarted "+topology.Ago(v.now.Sub(r.At))+".", r.Exit)
+		}
+	}
+	return text
+}
+
+// sentence completes a clause about the boot with its time and its kind.
+func (b Boot) sentence(clause string, now time.Time) string {
+	text := clause + " " + topology.Ago(now.Sub(b.At)) + "."
+	if !b.Clean {
+		text += " " + noShutdown
+	}
+	return text
+}
+
+// dataLines describes the mirror and the backup of one copy, or of the first copies of an app.
+func dataLines(apps []topology.AppStatus, target string, now time.Time) (lines []string) {
+	app, _, _ := strings.Cut(target, "/")
+	for _, st := range apps {
+		if st.App == app && st.Group != nil {
+			lines = append(lines, statustext.Group(st.Group))
+		}
+		for i, d := range st.Data {
+			if d.Copy != target && (st.App != target || i >= phrase.MaxListed) {
+				continue
+			}
+			if d.Mirror != nil {
+				lines = append(lines, d.Copy+": mirror: "+statustext.Mirror(*d.Mirror, now))
+			}
+			if d.Backup != nil {
+				lines = append(lines, d.Copy+": backup: "+statustext.Backup(*d.Backup, now))
+			}
+		}
+	}
+	return lines
+}

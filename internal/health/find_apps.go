@@ -1,0 +1,210 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// Failure identifies a failed version of an app.
+type Failure struct {
+	App, Version string
+	Copy         string // the copy that failed first; empty: not known
+	Reason       string
+}
+
+// FailureOf returns the version of an app that is held or was rolled back.
+func FailureOf(st topology.AppStatus) (Failure, bool) {
+	f := Failure{App: st.App, Version: st.Rollout.Failed, Copy: st.FailedCopy, Reason: st.Rollout.Reason}
+	if st.State == topology.AppHeld {
+		f.Version = cmp.Or(f.Version, st.Version)
+	}
+	return f, f.Version != "" && f.Reason != "" && st.State != topology.AppStopped
+}
+
+// IsJob reports whether an app runs to completion.
+func IsJob(st topology.AppStatus) bool {
+	return st.Kind == intent.KindSchedule || st.Kind == intent.KindOnce
+}
+
+// copiesLevel returns the level of an app by its copies alone. It is Well for an app that is as
+// declared, or on its way there without an obstacle.
+func copiesLevel(st topology.AppStatus) Level {
+	switch st.State {
+	case topology.AppSteady, topology.AppStopped:
+		return Well
+	case topology.AppPending, topology.AppRolling:
+		if st.Rollout.Failed == "" && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, Stuck) {
+			return Well
+		}
+	}
+	if st.Ready == 0 && st.Want > 0 && !IsJob(st) {
+		return Critical
+	}
+	return Warning
+}
+
+// Stuck reports whether a copy is failing or has no host, as opposed to starting.
+func Stuck(c topology.CopyStatus) bool {
+	return c.NoPlace != "" || c.State == topology.CopyBackoff || c.State == topology.CopyFailed || c.State == topology.CopyLost
+}
+
+// copies finds the failed version and the missing copies of an app.
+func (f finder) copies(st topology.AppStatus) []finding {
+	all := f.faults(st)
+	for i, t := range all {
+		if t.kind != RolledBack {
+			all[i] = f.explain(st, t)
+		}
+	}
+	return all
+}
+
+// faults is copies without regard to other apps. The worst finding comes last.
+func (f finder) faults(st topology.AppStatus) (out []finding) {
+	failure, failed := FailureOf(st)
+	if failed {
+		out = append(out, f.failedVersion(st, failure))
+	}
+	level := copiesLevel(st)
+	if level != Well && (!failed || st.State == topology.AppDegraded || out[0].kind == RolledBack) {
+		out = append(out, f.shortApp(st))
+	}
+	if last := len(out) - 1; level == Critical && out[last].kind != AppDown {
+		t := &out[last]
+		t.why, t.remedy = phrase.Sentences(t.trouble(f.now).Text, t.why), t.cure()
+		t.kind = AppDown
+	}
+	return out
+}
+
+// failedVersion describes a version that is held, is being rolled back, or was rolled back.
+func (f finder) failedVersion(st topology.AppStatus, failure Failure) finding {
+	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.Sentence(failure.Reason), output: f.in.Outputs[failure]}
+	switch {
+	case st.State == topology.AppHeld:
+		t.kind, t.detail = VersionHeld, readyOf(st)
+		if to := st.Rollout.From; to != "" && to != st.Version {
+			t.remedy = advise("Mend it and apply it again, or go back:", "rollback", st.App)
+			t.remedy.action = &Action{
+				Label: "Roll back", Question: "Roll " + st.App + " back to version " + to + "?",
+				Path: AppPath(st.App, "rollback"), Body: api.RollbackRequest{To: to},
+			}
+		}
+	case st.Rollout.Outcome != "":
+		t.kind, t.detail = RolledBack, st.Version
+	}
+	return t
+}
+
+func readyOf(st topology.AppStatus) string {
+	return fmt.Sprintf("%d of %s %s ready", st.Ready, phrase.Count(st.Want, "copy", "copies"), phrase.Plural(cmp.Or(st.Ready, st.Want), "is", "are"))
+}
+
+// shortApp describes an app that lacks copies, or a job whose run failed.
+func (f finder) shortApp(st topology.AppStatus) finding {
+	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyOf(st), why: phrase.Sentence(st.Why)}
+	if st.AwaitedJob != "" {
+		t.suspects = []subject{{app: st.AwaitedJob}}
+	}
+	switch {
+	case st.State == topology.AppHeld && st.AwaitedJob != "":
+		t.kind, t.names = VersionWaits, []string{st.AwaitedJob}
+		if slices.ContainsFunc(f.in.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
+			t.remedy = advise("Start the job:", "start", st.AwaitedJob)
+		}
+		return t
+	case st.Skipped > 0:
+		t.kind = JobHangs
+		return t
+	case IsJob(st):
+		t.kind = JobFails
+	case copiesLevel(st) == Critical:
+		t.kind = AppDown
+	case st.Ready < st.Want:
+		t.kind = AppShort
+	}
+	i := slices.IndexFunc(st.Copies, Stuck)
+	if i < 0 {
+		i = slices.IndexFunc(st.Copies, func(c topology.CopyStatus) bool { return !c.Ready && c.State != topology.CopyStopped })
+	}
+	if i < 0 {
+		return t
+	}
+	c := st.Copies[i]
+	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
+	if !IsJob(st) {
+		t.why = topology.CopyReason(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
+	}
+	if c.HostNote != "" && c.State != topology.CopyLost {
+		t.why = phrase.Sentences(t.why, phrase.Sentence("Host "+c.Host+": "+c.HostNote))
+	}
+	return t
+}
+
+// notices finds what a person should know of an app that works as declared.
+func (f finder) notices(st topology.AppStatus) (out []finding) {
+	if copiesLevel(st) == Well {
+		if text, last := f.follow(st); text != "" && copiesLevel(last) == Well { // an app that is down has a trouble of its own
+			out = append(out, f.explain(st, finding{kind: NeedsStopped, app: st.App}))
+		}
+		out = append(out, f.restarts(st)...)
+	}
+	for _, d := range st.Data {
+		if d.Loss != "" {
+			out = append(out, finding{kind: WritesLost, app: st.App, copy: d.Copy, why: phrase.Sentence(d.Loss)})
+		}
+	}
+	if st.OneHost != "" {
+		out = append(out, finding{kind: OneHost, app: st.App, names: []string{st.OneHost}, why: "The app is down for a while if that host fails, and other hosts have room."})
+	}
+	return out
+}
+
+// restarts finds the copies of an app that exited a moment ago and run again.
+func (f finder) restarts(st topology.AppStatus) []finding {
+	var last Restart
+	times, t := 0, finding{kind: Restarted, app: st.App}
+	for _, c := range st.Copies {
+		recent := f.in.Past.ownRestarts(c.ID, f.now.Add(-recently))
+		if len(recent) == 0 || IsJob(st) {
+			continue
+		}
+		t.names, times = append(t.names, c.ID), times+len(recent)
+		if r := recent[len(recent)-1]; r.At.After(last.At) {
+			last, t.copy, t.why, t.remedy = r, c.ID, r.Exit, exitRemedy(st.App, c)
+		}
+	}
+	if times == 0 {
+		return nil
+	}
+	if times > len(t.names) {
+		t.detail = fmt.Sprintf(", %d times", times)
+	}
+	return []finding{t}
+}
+
+// connections finds the limits on how apps are reached or reach others, each once.
+func (f finder) connections() (out []finding) {
+	byNote := map[string][]string{}
+	for _, st := range f.in.Apps {
+		for _, note := range st.Notes {
+			byNote[note] = append(byNote[note], st.App)
+		}
+	}
+	for _, note := range slices.Sorted(maps.Keys(byNote)) {
+		out = append(out, finding{kind: Connections, app: byNote[note][0], names: byNote[note], why: note + "."})
+	}
+	return out
+}
+
+// AppPath returns the route of an action on an app.
+func AppPath(app, verb string) string { return "/v1/apps/" + url.PathEscape(app) + "/" + verb }

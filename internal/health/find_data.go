@@ -1,0 +1,90 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// lateData finds the late mirrors of an app as one trouble, and its late backups as another. Each
+// has the cause of its first copy, and the age of its oldest.
+func (f finder) lateData(st topology.AppStatus) (out []finding) {
+	add := func(t finding, d topology.CopyData) {
+		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
+		if i < 0 {
+			t.app, t.copy, i = st.App, d.Copy, len(out)
+			out = append(out, t)
+		}
+		if out[i].names = append(out[i].names, d.Copy); t.since.Before(out[i].since) {
+			out[i].since = t.since
+		}
+	}
+	for _, d := range st.Data {
+		if d.Mirror != nil && d.Mirror.Late {
+			add(f.lateMirror(d), d)
+		}
+		if d.Backup != nil && d.Backup.Late {
+			add(f.lateBackup(d), d)
+		}
+	}
+	return out
+}
+
+func (f finder) lateMirror(d topology.CopyData) finding {
+	m, last := d.Mirror, "No other host that answers has a mirror of "+d.Copy+"."
+	if !m.Taken.IsZero() {
+		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + topology.Ago(f.now.Sub(m.Taken)) + "."
+	}
+	t := finding{kind: MirrorLate, since: cmp.Or(m.LateSince, f.now), why: phrase.Sentences(phrase.Sentence(m.Why), last), suspects: hostSubjects(d.Host)}
+	for _, h := range m.Holders {
+		t.suspects = append(t.suspects, subject{host: h.Host})
+	}
+	if m.Short {
+		t.kind, t.since = MirrorShort, time.Time{}
+	}
+	return t
+}
+
+func (f finder) lateBackup(d topology.CopyData) finding {
+	b, last := d.Backup, "No backup of "+d.Copy+" in "+d.Backup.Target+" is known."
+	if !b.Taken.IsZero() {
+		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + topology.Ago(f.now.Sub(b.Taken)) + "."
+	}
+	return finding{
+		kind: BackupLate, since: cmp.Or(b.LateSince, f.now), why: phrase.Sentences(phrase.Sentence(b.Why), last),
+		suspects: append(hostSubjects(b.Host, d.Host), subject{target: b.Target}),
+	}
+}
+
+// chores finds each failed or late chore of a backup target.
+func (f finder) chores() (out []finding) {
+	for _, c := range f.in.Mesh.BackupChores {
+		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late"}
+		if c.Kind != topology.ChoreCheck {
+			t.kind, t.since, t.suspects = MeshBackupLate, cmp.Or(c.LateSince, f.now), []subject{{target: c.Target}}
+		}
+		switch {
+		case !c.Trouble():
+			continue
+		case c.Why != "":
+			t.detail, t.why = "has failed", phrase.Sentence(c.Why)
+		case c.Done.IsZero():
+			t.why = "It has never succeeded."
+		default:
+			t.why = "It last succeeded at " + c.Done.UTC().Format(time.DateTime) + " UTC."
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// DataOf returns the data of a copy, or the zero value if it has none.
+func DataOf(st topology.AppStatus, id string) topology.CopyData {
+	if i := slices.IndexFunc(st.Data, func(d topology.CopyData) bool { return d.Copy == id }); i >= 0 {
+		return st.Data[i]
+	}
+	return topology.CopyData{}
+}

@@ -1,0 +1,131 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
+	for _, h := range f.in.Hosts {
+		if match(h) {
+			names = append(names, h.Name)
+		}
+	}
+	return names
+}
+
+// isLost reports whether a host has failed, and is not carrying out a reboot or an upgrade.
+func isLost(h api.Host) bool {
+	return h.Status == hostFailed && (h.Maintenance == nil || !h.Maintenance.Active() || h.Maintenance.Phase != topology.HostOrdered)
+}
+
+// lostHosts finds each lost host with the copies that wait for it. Many lost hosts are one trouble.
+func (f finder) lostHosts() (out []finding) {
+	lost, size := f.hostsWith(isLost), 1
+	if len(lost) > phrase.MaxListed {
+		size = len(lost)
+	}
+	for names := range slices.Chunk(lost, size) {
+		t, them := finding{kind: HostLost, hosts: names}, phrase.Plural(len(names), "it.", "them.")
+		if len(names) > 1 {
+			t.remedy = advise("Check their network and power. They are listed by:", "hosts")
+		}
+		switch waiting := waitingFor(f.in.Apps, names); {
+		case f.in.Fault != nil:
+			t.remedy = &remedy{} // the trouble about the leader has it
+		case len(waiting) > 0:
+			t.why = phrase.List(waiting) + phrase.Plural(len(waiting), " waits", " wait") + " for " + them
+		default:
+			t.why = "No copy waits for " + them
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// waitingFor lists the copies that are down with one of the hosts, or have no other place.
+func waitingFor(apps []topology.AppStatus, hosts []string) (ids []string) {
+	for _, st := range apps {
+		for _, c := range st.Copies {
+			if slices.Contains(hosts, c.WaitsFor) || st.Want > 0 && c.State == topology.CopyLost && slices.Contains(hosts, c.Host) {
+				ids = append(ids, c.ID)
+			}
+		}
+	}
+	return ids
+}
+
+// notesOf returns the notes of a host. One of an earlier or a later release gets the general kind.
+func notesOf(h api.Host) []api.Note {
+	if len(h.Notes) == 0 && h.Note != "" {
+		return []api.Note{{Kind: HostFault, Text: h.Note}}
+	}
+	notes := slices.Clone(h.Notes)
+	for i, n := range notes {
+		if at := rank(n.Kind); at < 0 || !Table[at].Note {
+			notes[i].Kind = HostFault
+		}
+	}
+	return notes
+}
+
+// hostNotes finds the notes of hosts that are not lost, each note once.
+func (f finder) hostNotes() (out []finding) {
+	byNote, up := map[api.Note][]string{}, 0
+	for _, h := range f.in.Hosts {
+		if h.Status == hostAlive && !h.Worker {
+			up++
+		}
+		if h.Status != hostFailed {
+			for _, n := range notesOf(h) {
+				byNote[n] = append(byNote[n], h.Name)
+			}
+		}
+	}
+	unbound := map[string]int{}
+	for n, hosts := range byNote {
+		if n.Kind == HostPort && n.App != "" {
+			unbound[n.App] += len(hosts)
+		}
+	}
+	for _, n := range slices.SortedFunc(maps.Keys(byNote), func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Text, b.Text), cmp.Compare(a.Kind, b.Kind)) }) {
+		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: phrase.Sentence(n.Text)}
+		if n.Kind == HostPort && unbound[n.App] >= max(up, 1) {
+			t.kind = PortUnbound
+		}
+		out = append(out, t)
+	}
+	return out
+}
+
+// lowDisk is the used share of a disk from which it is a trouble.
+const lowDisk = 0.95
+
+func (f finder) lowDisks() []finding {
+	names := f.hostsWith(func(h api.Host) bool { return h.Status != hostFailed && h.Vitals.Disk >= lowDisk })
+	if len(names) == 0 {
+		return nil
+	}
+	why := fmt.Sprintf("The disk below data_dir is more than %.0f %% full. A host with a full disk gets no new copies.", 100*lowDisk)
+	return []finding{{kind: HostDiskLow, hosts: names, why: why}}
+}
+
+// powerCuts finds the hosts that have just booted without an orderly shutdown.
+func (f finder) powerCuts() []finding {
+	names := f.hostsWith(func(h api.Host) bool {
+		b, ok := f.in.Past.Boots[h.Name]
+		return ok && !b.Clean && f.now.Sub(b.At) < recently
+	})
+	if len(names) == 0 {
+		return nil
+	}
+	return []finding{{kind: PowerCut, hosts: names, why: noShutdown}}
+}
+
+const noShutdown = "No orderly shutdown came before the boot, so writes that were not flushed may be lost."

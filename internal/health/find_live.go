@@ -1,0 +1,75 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// livePrograms finds the live programs whose output the mesh does not have, each once.
+func (f finder) livePrograms() (out []finding) {
+	for _, p := range f.in.Mesh.Live {
+		out = append(out, liveProgram(p.Set, p.Paused, p.Holds)...)
+	}
+	return out
+}
+
+func liveProgram(set string, paused bool, holds []topology.Hold) []finding {
+	if paused {
+		return []finding{{kind: LivePaused, names: []string{set}}}
+	}
+	i := slices.IndexFunc(holds, topology.Hold.Trouble)
+	if i < 0 {
+		return nil
+	}
+	t := finding{kind: LiveHeld, names: []string{set}, app: holds[i].App, why: phrase.Sentence(holds[i].Why)}
+	if holds[i].Kind == topology.HoldApproval || holds[i].Kind == topology.HoldLimit {
+		t.remedy = advise("If that is right, approve it:", "live", "approve", set)
+	}
+	return []finding{t}
+}
+
+// withLive adds what a live program has done with an app, and what it waits for, to the answer
+// about the app.
+func withLive(t Trouble, live *topology.AppLive) Trouble {
+	if live == nil {
+		return t
+	}
+	if t.Level == Critical || t.Level == Warning {
+		t.Why = phrase.Sentences(t.Why, LiveLine(live))
+	} else {
+		t.Why = phrase.Sentences(LiveLine(live), t.Why)
+	}
+	if found := liveProgram(live.Set, live.Paused, live.Holds); len(found) > 0 && t.Command == "" {
+		own := found[0].trouble(time.Time{})
+		t.Why, t.Advice, t.Command = phrase.Sentences(t.Why, phrase.Sentences(own.Text, own.Why)), own.Advice, own.Command
+	} else if len(live.Holds) > 0 && t.Kind != LiveHeld {
+		t.Why = phrase.Sentences(t.Why, phrase.Sentence(live.Holds[0].Why))
+	}
+	return t
+}
+
+// LiveLine says what a live program last did with an app: "infra raised the count to 9: jobs_waiting was 912."
+func LiveLine(live *topology.AppLive) string {
+	if live.Last == "" {
+		return "The live program " + live.Set + " declares it."
+	}
+	return live.Set + " " + live.Last + "."
+}
+
+// liveReason returns the reason that lists show for a steady app of a live program.
+func liveReason(live *topology.AppLive) string {
+	switch {
+	case live == nil:
+		return ""
+	case live.Paused:
+		return "live program " + live.Set + " is paused"
+	}
+	if i := slices.IndexFunc(live.Holds, topology.Hold.Trouble); i >= 0 {
+		return "live program " + live.Set + " is held: " + live.Holds[i].Why
+	}
+	return live.Set + " " + cmp.Or(live.Last, "declares it")
+}

@@ -1,0 +1,112 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// voters finds missing voters, or the loss of the leader.
+func (f finder) voters() []finding {
+	voters := f.in.Mesh.Voters
+	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive })
+	missing := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return slices.Contains(alive, name) })
+	slices.SortFunc(missing, phrase.CompareNames)
+	absent := finding{kind: VoterMissing, names: missing, suspects: hostSubjects(missing...)}
+	if f.in.Fault != nil {
+		t := finding{kind: NoLeader, detail: " answers", why: withoutLeader}
+		if l := f.in.Fault.Leaderless; l != nil && l.Gone() {
+			t.detail, t.remedy = ": "+l.Cause(), &remedy{}
+			t.remedy.advice, t.remedy.command = l.Advice()
+		} else if len(missing) > 0 {
+			t.why = phrase.Sentences(absent.trouble(f.now).Text, t.why)
+		}
+		return []finding{t}
+	}
+	if len(missing) == 0 || len(f.in.Hosts) == 0 {
+		return nil
+	}
+	left := len(voters) - len(missing)
+	absent.why = fmt.Sprintf("%d of %d voters are left. If one more is lost, the mesh cannot elect a leader.", left, len(voters))
+	if spare := left - (len(voters)/2 + 1); spare > 0 {
+		absent.why = fmt.Sprintf("%d of %d voters are left; %d more may be lost.", left, len(voters), spare)
+	}
+	return []finding{absent}
+}
+
+const withoutLeader = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
+
+// holds finds the failure gate and a freeze.
+func (f finder) holds() (out []finding) {
+	m := f.in.Mesh
+	if m.GateShut {
+		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(f.hostsWith(isLost)...)})
+	} else if m.Held != "" {
+		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})
+	}
+	if m.Frozen == nil {
+		return out
+	}
+	t := finding{kind: Frozen, detail: "The mesh is", why: "No copy is moved and no reflex acts; copies that exit are still restarted."}
+	t.remedy = t.cure()
+	t.remedy.action = &Action{Label: "Thaw", Question: "End the freeze?", Path: "/v1/thaw", Body: api.ThawRequest{}}
+	if n := len(m.Frozen.Apps); n > 0 {
+		t.detail = phrase.Plural(n, "App ", "Apps ") + phrase.List(m.Frozen.Apps) + phrase.Plural(n, " is", " are")
+	}
+	if m.Frozen.Hard {
+		t.why = "No copy is moved, no reflex acts, and copies that exit are not restarted."
+	}
+	return append(out, t)
+}
+
+// notifies finds each webhook that does not take its messages.
+func (f finder) notifies() (out []finding) {
+	for _, n := range f.in.Mesh.Notifies {
+		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.Sentence(n.Failure)}
+		if n.Heartbeat != 0 {
+			t.detail = "its heartbeat"
+		}
+		if n.Failure != "" {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+// maintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
+func (f finder) maintenance() []finding {
+	i := slices.IndexFunc(f.in.Hosts, func(h api.Host) bool { return h.Maintenance != nil })
+	if i < 0 {
+		return nil
+	}
+	m := *f.in.Hosts[i].Maintenance
+	t := finding{kind: Maintenance, hosts: []string{f.in.Hosts[i].Name}, detail: string(m.Step), why: phrase.Sentence(m.Why)}
+	if m.Active() {
+		return []finding{t}
+	}
+	t.kind = MaintenanceStopped
+	if rest := untouched(m); len(rest) > 0 {
+		t.why = phrase.Sentences(t.why, phrase.Hosts(rest)+phrase.Plural(len(rest), " was", " were")+" not touched.")
+	}
+	return []finding{t}
+}
+
+// MaintenanceAdvice says what to do after a reboot or an upgrade has ended early.
+func MaintenanceAdvice(m topology.MaintenanceStatus) string {
+	advice := "see ganglion why " + m.Host
+	if rest := untouched(m); len(rest) > 0 && m.Step == topology.StepReboot {
+		advice += "; to go on with the other hosts: ganglion reboot " + strings.Join(rest, " ")
+	}
+	if m.Outcome == topology.MaintenanceFailed {
+		advice += "; to dismiss this: ganglion " + string(m.Step) + " --cancel"
+	}
+	return advice
+}
+
+func untouched(m topology.MaintenanceStatus) []string {
+	return slices.DeleteFunc(slices.Clone(m.Pending), func(host string) bool { return host == m.Host })
+}

@@ -1,0 +1,118 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+// noIngress finds a mesh with routes in which no ingress is ready. The notes of the hosts have
+// the remedies.
+func (f finder) noIngress() []finding {
+	hosts := slices.DeleteFunc(slices.Clone(f.in.Hosts), func(h api.Host) bool { return h.Ingress == nil })
+	routed := slices.ContainsFunc(f.in.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
+	if len(hosts) == 0 && len(f.in.Hosts) > 0 && routed {
+		return []finding{{
+			kind: NoIngress, detail: "no host is to run the ingress",
+			remedy: advise("Name a host of the mesh in hosts of the ingress block:", "show", topology.IngressKey),
+		}}
+	}
+	if len(hosts) == 0 || slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Ingress.Ready || h.Ingress.Starts() }) {
+		return nil
+	}
+	why := hosts[0].Ingress.Why
+	alike := f.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Why == why })
+	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.Sentence(phrase.Hosts(alike) + ": " + why), suspects: hostSubjects(alike...)}}
+}
+
+// unheldAddresses finds each address that should have a holder and has none.
+func (f finder) unheldAddresses() (out []finding) {
+	for _, a := range f.in.Mesh.Addresses {
+		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.Sentence(a.Why)}
+		if a.Rule != "" {
+			t.detail = "reflex " + a.Rule
+		}
+		if a.Host == "" {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+func (f finder) ingressAddress() string {
+	if i := slices.IndexFunc(f.in.Mesh.Addresses, func(a api.MeshAddress) bool { return a.Rule == "" }); i >= 0 {
+		return f.in.Mesh.Addresses[i].Address
+	}
+	return ""
+}
+
+// requests finds a version of an app whose requests mostly fail. An app without a ready copy has
+// another trouble.
+func (f finder) requests(st topology.AppStatus) []finding {
+	x := st.Failing
+	if x == nil || st.Ready == 0 {
+		return nil
+	}
+	t := finding{kind: RequestsFail, app: st.App, since: f.now.Add(-time.Duration(x.Seconds) * time.Second)}
+	t.why = fmt.Sprintf("%d of %d requests to version %s ", x.Failed, x.Requests, x.Version)
+	if x.Hung*2 > x.Failed {
+		t.why += "got no answer"
+	} else {
+		t.why += "ended with status 5xx"
+	}
+	t.why += " at the ingress of " + phrase.List(x.Hosts) + "."
+	serving := 0
+	for _, c := range st.Copies {
+		if c.Ready && c.Version == x.Version {
+			serving++
+		}
+	}
+	if 2*serving < st.Ready { // a canary: most users are served
+		t.since = f.now
+	}
+	if from := st.Rollout.From; from != "" && from != x.Version && st.Rollout.Version == x.Version {
+		t.remedy = advise("Read its output. If the last release is the cause:", "rollback", st.App)
+	}
+	return []finding{f.explain(st, t)}
+}
+
+// endsSoon is the remaining life from which a certificate that is not renewed is critical.
+const endsSoon = 7 * 24 * time.Hour
+
+// certificates finds the names of an app that have no valid certificate as one trouble, and those
+// that get no new one as another. Each has the cause of the name whose certificate ends first.
+func (f finder) certificates(st topology.AppStatus) (out []finding) {
+	for _, valid := range []bool{false, true} {
+		var names []string
+		var first topology.RouteStatus
+		for _, r := range st.Routes {
+			if r.Failing == 0 || r.Until > f.now.Unix() != valid || slices.Contains(names, r.Name) {
+				continue
+			}
+			if names = append(names, r.Name); len(names) == 1 || r.Until < first.Until {
+				first = r
+			}
+		}
+		if len(names) == 0 {
+			continue
+		}
+		t := finding{kind: NoCertificate, app: st.App, names: names, detail: first.Name, why: phrase.Sentence(first.Why)}
+		if until := time.Unix(first.Until, 0).UTC(); valid {
+			t.why = phrase.Sentences(t.why, "The present one of "+first.Name+" serves until "+until.Format(time.DateTime)+" UTC.")
+			if t.kind = CertificateRenewal; until.Sub(f.now) < endsSoon {
+				t.kind = CertificateEnds
+			}
+		} else if first.Until == 0 {
+			t.since = time.Unix(first.Failing, 0).UTC()
+		}
+		if first.Secret() != "" {
+			t.remedy = &remedy{} // its reason has it
+		}
+		out = append(out, t)
+	}
+	return out
+}

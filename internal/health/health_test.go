@@ -1,0 +1,132 @@
+package health_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/health/healthtest"
+)
+
+var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
+
+// outline has a line for each cause, with its effects.
+func outline(in Input) string {
+	var lines []string
+	for _, t := range Find(in, now).Troubles {
+		line := fmt.Sprint(t.Level, " ", t.Kind)
+		for _, e := range t.Effects {
+			line += fmt.Sprint(", ", e.Level, " ", e.Kind)
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+func keys(in Input, level Level) string {
+	var list []string
+	for _, a := range Find(in, now).Alarms(level).List {
+		list = append(list, a.Key)
+	}
+	return strings.Join(list, " ")
+}
+
+func expect(t *testing.T, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestRowsAreWhole(t *testing.T) {
+	expect(t, outline(healthtest.Well()), "")
+	seen := map[Kind]bool{}
+	healthtest.Each(t, now, func(t *testing.T, _ Input, got Trouble) {
+		if seen[got.Kind] || got.Key == "" || !strings.HasSuffix(got.Text, ".") || strings.ContainsAny(got.Text+got.Command, "{}'") && got.Kind != NoIngress || strings.Contains(got.Text, "  ") {
+			t.Errorf("%+v", got)
+		}
+		seen[got.Kind] = true
+	})
+	for _, row := range Table {
+		if row.Level.AtLeast(Warning) && row.Advice == "" && !row.Note && row.Kind != PortUnbound { // a note has its own
+			t.Errorf("%s has no remedy", row.Kind)
+		}
+		if row.Delay != 0 && row.Level != Critical || slices.ContainsFunc(row.Causes, func(k Kind) bool { return !seen[k] }) {
+			t.Errorf("%+v", row)
+		}
+	}
+}
+
+// withoutH1 is a mesh whose host h1 is off. It ran a copy of web, and the only one of db, which api needs.
+func withoutH1() Input {
+	in := healthtest.Well()
+	in.Hosts[0].Status = "failed"
+	healthtest.Fail(&in.Apps[0], 0, topology.CopyLost)
+	data := in.Apps[0].Data[0]
+	data.Mirror.Late, data.Backup.Late = true, true
+	for name, c := range map[string]topology.CopyStatus{"db": {Host: "h1", State: topology.CopyLost}, "api": {Host: "h2", State: topology.CopyBackoff}} {
+		c.ID = name + "/0"
+		in.Apps = append(in.Apps, topology.AppStatus{App: name, State: topology.AppDegraded, Want: 1, Copies: []topology.CopyStatus{c}, Needs: []string{"db"}})
+	}
+	slices.SortFunc(in.Apps, func(a, b topology.AppStatus) int { return strings.Compare(a.App, b.App) })
+	return in
+}
+
+func TestLostHostIsOneTrouble(t *testing.T) {
+	in := withoutH1()
+	expect(t, outline(in), "critical host-lost, critical app-down, critical app-down, warning voter-missing, warning app-short, warning mirror-late, warning backup-late")
+	expect(t, keys(in, Critical), "app/api app/db") // as stored by earlier releases
+	expect(t, keys(in, Warning), "warning/host-lost/h1 app/api app/db")
+}
+
+func TestRebootGivesNoWarning(t *testing.T) {
+	in := withoutH1()
+	in.Apps = in.Apps[2:]
+	in.Hosts[0].Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: "h1", Phase: topology.HostOrdered}
+	expect(t, outline(in), "notice maintenance, notice voter-missing, notice app-short, notice mirror-late, notice backup-late")
+	expect(t, keys(in, Warning), "")
+}
+
+func TestAppsThatNeedEachOtherKeepATrouble(t *testing.T) {
+	in := withoutH1()
+	in.Hosts[0].Status, in.Apps = "alive", in.Apps[:2]
+	in.Apps[1].Needs, in.Apps[1].Copies[0].State = []string{"api"}, topology.CopyBackoff
+	expect(t, outline(in), "critical app-down, critical app-down")
+}
+
+func TestTroubleIsAWarningWithinItsDelay(t *testing.T) {
+	in := healthtest.Well()
+	web := &in.Apps[0]
+	web.Failing = &topology.Failing{Version: "v1", Seconds: 59}
+	expect(t, outline(in)+keys(in, Warning), "warning requests-fail")
+	web.Failing.Seconds++
+	expect(t, outline(in)+" "+keys(in, Critical), "critical requests-fail requests-fail/web")
+	web.Failing.Version, web.Ready = "v2", 3
+	web.Copies = append(web.Copies, topology.CopyStatus{Version: "v2", Ready: true})
+	expect(t, outline(in), "warning requests-fail")
+}
+
+func TestNotesOfOtherReleasesAreGeneral(t *testing.T) {
+	in := healthtest.Well()
+	in.Hosts[0].Note = "of an earlier one"
+	in.Hosts[1].Notes = []api.Note{{Kind: "of-a-later-one", Text: "a"}, {Kind: AppDown, Text: "b"}}
+	expect(t, outline(in), "warning host-fault\nwarning host-fault\nwarning host-fault")
+}
+
+func TestPortIsCriticalOnlyIfNoHostHasIt(t *testing.T) {
+	in := healthtest.Well()
+	for i, want := range []string{"warning host-port", "warning host-port", "critical port-unbound"} {
+		in.Hosts[i].Notes = []api.Note{{Kind: HostPort, App: "web", Text: "it is taken"}}
+		expect(t, outline(in), want)
+	}
+}
+
+func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
+	st := topology.AppStatus{App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate", Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}}}
+	expect(t, Find(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
+}

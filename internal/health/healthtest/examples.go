@@ -1,0 +1,148 @@
+// Package healthtest has a mesh for each kind of trouble, for the tests of all outputs.
+package healthtest
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+)
+
+// Well returns three hosts and the app web, which has a copy on h1 and h2, a route, mirrors and backups.
+func Well() health.Input {
+	web := topology.AppStatus{
+		App: "web", Kind: intent.KindReplicated, Version: "v1", State: topology.AppSteady, Want: 2, Ready: 2,
+		Routes: []topology.RouteStatus{{Route: intent.Route{Name: "shop.test", TLS: intent.TLSAuto}, Until: 1 << 40}},
+	}
+	in := health.Input{Mesh: api.Mesh{Name: "main", Voters: []string{"h1", "h2", "h3"}}}
+	for _, name := range in.Mesh.Voters {
+		in.Hosts = append(in.Hosts, api.Host{Name: name, Status: "alive", Ingress: &api.IngressReport{Ready: true}})
+	}
+	for i, id := range []string{"web/0", "web/1"} {
+		host := in.Hosts[i].Name
+		web.Copies = append(web.Copies, topology.CopyStatus{ID: id, Host: host, Version: "v1", State: topology.CopyRunning, Ready: true})
+		web.Data = append(web.Data, topology.CopyData{
+			Copy: id, Host: host, Mirror: &topology.MirrorStatus{Holders: []topology.HolderStatus{{Host: "h3"}}}, Backup: &topology.BackupStatus{Target: "far", Host: "h3"},
+		})
+	}
+	in.Apps = []topology.AppStatus{web}
+	return in
+}
+
+// Fail makes a copy unready.
+func Fail(st *topology.AppStatus, n int, state topology.CopyState) {
+	st.State, st.Ready = topology.AppDegraded, st.Ready-1
+	st.Copies[n].State, st.Copies[n].Ready, st.Copies[n].Why = state, false, "exit 1"
+}
+
+// Each runs f for each row of health.Table, with a mesh that has had that trouble for an hour.
+func Each(t *testing.T, now time.Time, f func(t *testing.T, in health.Input, want health.Trouble)) {
+	for _, row := range health.Table {
+		t.Run(string(row.Kind), func(t *testing.T) {
+			in := Well()
+			if row.Note {
+				in.Hosts[0].Notes = []api.Note{{Kind: row.Kind, Text: "the cause; the remedy"}}
+			}
+			breakMesh(&in, row.Kind, now)
+			breakApp(&in, &in.Apps[0], row.Kind, now)
+			all := health.Find(in, now).All
+			i := slices.IndexFunc(all, func(t health.Trouble) bool { return t.Kind == row.Kind })
+			if i < 0 || all[i].Level != row.Level {
+				t.Fatalf("package healthtest has no example of this kind and level: %+v", all)
+			}
+			f(t, in, all[i])
+		})
+	}
+}
+
+func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
+	m, h := &in.Mesh, &in.Hosts[2]
+	switch kind {
+	case health.AgentSilent:
+		in.Fault = &health.Fault{Error: "connection refused"}
+	case health.NoLeader:
+		in.Fault = &health.Fault{NoLeader: true}
+	case health.GateShut, health.MovesHeld:
+		m.Held, m.GateShut = "a reason", kind == health.GateShut
+	case health.Frozen:
+		m.Frozen = &api.Frozen{}
+	case health.VoterMissing, health.HostLost:
+		h.Status = "failed"
+	case health.Maintenance:
+		h.Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: h.Name}
+	case health.MaintenanceStopped:
+		h.Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: h.Name, Outcome: topology.MaintenanceFailed}
+	case health.NotifyFails:
+		m.Notifies = []api.NotifyStatus{{Name: "ops", Unsent: 1, Failure: "it answers 500"}}
+	case health.LiveHeld, health.LivePaused:
+		m.Live = []api.LiveStatus{{Set: "infra", Paused: kind == health.LivePaused, Holds: []topology.Hold{{Kind: topology.HoldFailed, Why: "it panics"}}}}
+	case health.PowerCut:
+		in.Past.Boots = map[string]health.Boot{h.Name: {At: now}}
+	case health.NoIngress:
+		for i := range in.Hosts {
+			in.Hosts[i].Ingress = &api.IngressReport{Why: "port 80 is taken"}
+		}
+	case health.PortUnbound:
+		for i := range in.Hosts {
+			in.Hosts[i].Notes = []api.Note{{Kind: health.HostPort, App: "web", Text: "another program has port 53"}}
+		}
+	case health.AddressUnheld:
+		m.Addresses = []api.MeshAddress{{Address: "192.0.2.10"}}
+	case health.TargetCheck:
+		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreCheck, Why: "wrong password"}}
+	case health.MeshBackupLate:
+		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreMesh, Why: "wrong password", LateSince: now.Add(-time.Hour)}}
+	}
+}
+
+func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now time.Time) {
+	since, route, data := now.Add(-time.Hour), &web.Routes[0], &web.Data[0]
+	switch kind {
+	case health.AppDown:
+		Fail(web, 1, topology.CopyBackoff)
+		fallthrough
+	case health.AppShort:
+		Fail(web, 0, topology.CopyBackoff)
+	case health.AppAstray:
+		web.State = topology.AppDegraded
+	case health.VersionHeld:
+		web.State, web.Rollout = topology.AppHeld, topology.Rollout{Reason: "exit 1", Outcome: topology.OutcomeHeld}
+	case health.VersionWaits:
+		web.State, web.AwaitedJob = topology.AppHeld, "migrate"
+	case health.RollingBack:
+		web.State, web.Rollout = topology.AppRolling, topology.Rollout{Failed: "v2", Reason: "exit 1"}
+	case health.RolledBack:
+		web.Rollout = topology.Rollout{Failed: "v2", Reason: "exit 1", Outcome: topology.OutcomeRolledBack}
+	case health.JobFails:
+		web.Kind, web.State = intent.KindOnce, topology.AppDegraded
+	case health.JobHangs:
+		web.Kind, web.State, web.Skipped = intent.KindSchedule, topology.AppDegraded, 1
+	case health.NeedsStopped:
+		web.Needs = []string{"db"}
+		in.Apps = append(in.Apps, topology.AppStatus{App: "db", State: topology.AppStopped})
+	case health.Restarted:
+		in.Past.Restarts = map[string][]health.Restart{"web/0": {{At: now}}}
+	case health.OneHost:
+		web.OneHost = "h1"
+	case health.Connections:
+		web.Notes = []string{"it listens on loopback"}
+	case health.RequestsFail:
+		web.Failing = &topology.Failing{Version: "v1", Seconds: 3600, Requests: 210, Failed: 210, Hosts: []string{"h1"}}
+	case health.NoCertificate:
+		route.Failing, route.Until = since.Unix(), 0
+	case health.CertificateEnds:
+		route.Failing, route.Until = since.Unix(), now.Add(24*time.Hour).Unix()
+	case health.CertificateRenewal:
+		route.Failing = since.Unix()
+	case health.MirrorLate, health.MirrorShort:
+		data.Mirror.Late, data.Mirror.LateSince, data.Mirror.Short = true, since, kind == health.MirrorShort
+	case health.BackupLate:
+		data.Backup.Late, data.Backup.LateSince, data.Backup.Why = true, since, "wrong password"
+	case health.WritesLost:
+		data.Loss = "it started from its mirror"
+	}
+}

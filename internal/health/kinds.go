@@ -1,0 +1,215 @@
+package health
+
+import "time"
+
+// The kinds of troubles. Their codes are promised to users.
+const (
+	AgentSilent        Kind = "agent-silent"
+	NoLeader           Kind = "no-leader"
+	GateShut           Kind = "gate-shut"
+	MovesHeld          Kind = "moves-held"
+	Frozen             Kind = "frozen"
+	VoterMissing       Kind = "voter-missing"
+	Maintenance        Kind = "maintenance"
+	MaintenanceStopped Kind = "maintenance-stopped"
+	NotifyFails        Kind = "notify-fails"
+	LiveHeld           Kind = "live-held"
+	LivePaused         Kind = "live-paused"
+
+	HostLost        Kind = "host-lost"
+	HostSilent      Kind = "host-silent"
+	HostDisk        Kind = "host-disk"
+	HostDiskLow     Kind = "host-disk-low"
+	HostIdentity    Kind = "host-identity"
+	HostCertificate Kind = "host-certificate"
+	HostClock       Kind = "host-clock"
+	HostNetwork     Kind = "host-network"
+	HostIngress     Kind = "host-ingress"
+	HostPort        Kind = "host-port"
+	HostEvents      Kind = "host-events"
+	HostOverloaded  Kind = "host-overloaded"
+	HostLeaving     Kind = "host-leaving"
+	HostFault       Kind = "host-fault"
+	PowerCut        Kind = "power-cut"
+
+	AppDown      Kind = "app-down"
+	AppShort     Kind = "app-short"
+	AppAstray    Kind = "app-not-as-declared"
+	VersionHeld  Kind = "version-held"
+	VersionWaits Kind = "version-waits"
+	RollingBack  Kind = "rolling-back"
+	RolledBack   Kind = "rolled-back"
+	JobFails     Kind = "job-fails"
+	JobHangs     Kind = "job-hangs"
+	NeedsStopped Kind = "needs-stopped"
+	Restarted    Kind = "restarted"
+	OneHost      Kind = "one-host"
+	Connections  Kind = "connections"
+
+	NoIngress          Kind = "no-ingress"
+	AddressUnheld      Kind = "address-unheld"
+	RequestsFail       Kind = "requests-fail"
+	PortUnbound        Kind = "port-unbound"
+	NoCertificate      Kind = "no-certificate"
+	CertificateEnds    Kind = "certificate-ends"
+	CertificateRenewal Kind = "certificate-renewal"
+
+	MirrorLate     Kind = "mirror-late"
+	MirrorShort    Kind = "mirror-short"
+	BackupLate     Kind = "backup-late"
+	MeshBackupLate Kind = "mesh-backup-late"
+	TargetCheck    Kind = "target-check"
+	WritesLost     Kind = "writes-lost"
+)
+
+// Row describes a kind of trouble.
+//
+// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {detail}, {names}
+// and the first {name}. {one|many} follows the number of names.
+type Row struct {
+	Kind  Kind
+	Level Level
+	// Delay is how long a trouble must last to be critical. Until then it is a warning, and is not sent.
+	Delay  time.Duration
+	Causes []Kind // the kinds that can explain it, the likeliest first
+	Key    string // empty: the kind and the subject
+	Note   bool   // hosts report it as an api.Note
+
+	Text string
+	// Advice and Command are the remedy, unless the finding has a better one.
+	Advice, Command string
+}
+
+// keepsFailing is the delay of mirrors and backups. It covers a reboot, and several attempts.
+const keepsFailing = 15 * time.Minute
+
+const (
+	appKey         = "app/{app}"
+	certificateKey = "certificate/{app}"
+	aboutHosts     = "{Host|Hosts} {names} "
+	seeWhy         = "See what led to it:"
+	mendVersion    = "Mend it and apply it again. Its output:"
+	renew          = "Mend the cause. The leader tries again by itself, or at once with:"
+)
+
+var (
+	hostAway  = []Kind{HostLost, Maintenance}
+	hostFails = []Kind{HostLost, Maintenance, HostSilent, HostDisk}
+	appFails  = append([]Kind{AppDown, JobFails}, hostFails...)
+)
+
+// Table has a row for each kind. Troubles of one level are listed in its order.
+var Table = []Row{
+	{Kind: AgentSilent, Level: Critical, Text: "The agent does not answer.", Advice: "Apps run on without it. This view goes on when the agent is back."},
+	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{detail}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},
+	{
+		Kind: NoIngress, Level: Critical, Key: "ingress", Causes: []Kind{HostIngress, HostLost, Maintenance},
+		Text: "No route answers: {detail}.", Advice: "The hosts:", Command: "hosts",
+	},
+	{
+		Kind: AddressUnheld, Level: Critical, Key: "address/{name}", Causes: []Kind{NoIngress},
+		Text: "No host holds {name}, the address of {detail}.", Advice: "Until one does, users reach no app there. The hosts:", Command: "hosts -o wide",
+	},
+	{
+		Kind: GateShut, Level: Critical, Causes: []Kind{HostLost}, Text: "The failure gate is shut: lost hosts keep their copies.",
+		Advice: "Check the network, or remove the hosts that are gone for good. They are listed by:", Command: "hosts",
+	},
+	{Kind: MovesHeld, Level: Notice, Text: "No copy is moved for now."},
+	{Kind: Frozen, Level: Warning, Text: "{detail} frozen.", Advice: endFreeze, Command: "thaw"},
+	{Kind: Maintenance, Level: Notice, Text: "The {detail} of host {name} is under way.", Advice: "Follow it:", Command: "{detail}"},
+	{
+		Kind: MaintenanceStopped, Level: Warning, Text: "The {detail} stopped at host {name}.",
+		Advice: "Repair the host, and begin again. To dismiss this:", Command: "{detail} --cancel",
+	},
+	{
+		Kind: HostLost, Level: Warning, Causes: []Kind{NoLeader}, Text: aboutHosts + "{is|are} lost.",
+		Advice: "Bring it back. If it is gone for good:", Command: "remove {name} --force",
+	},
+	{
+		Kind: VoterMissing, Level: Warning, Causes: []Kind{HostLost, Maintenance, HostSilent}, Text: "{Voter|Voters} {names} {is|are} missing.",
+		Advice: "Bring the host back, or join another. The voters:", Command: "peers",
+	},
+
+	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork}, Text: aboutHosts + "{does|do} not report.", Advice: seeWhy, Command: "why {name}"},
+	{Kind: HostDisk, Level: Warning, Note: true, Text: aboutHosts + "cannot write to {its disk|their disks}."},
+	{Kind: HostIdentity, Level: Warning, Note: true, Text: aboutHosts + "{shares its|share their} identity with another machine."},
+	{Kind: HostCertificate, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with a certificate or a key."},
+	{Kind: HostClock, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a wrong clock."},
+	{Kind: HostNetwork, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a network problem."},
+	{Kind: HostIngress, Level: Warning, Note: true, Text: aboutHosts + "{has|have} a problem with the ingress."},
+	{Kind: HostPort, Level: Warning, Note: true, Text: aboutHosts + "cannot publish a port."},
+	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "cannot store or send all events."},
+	{Kind: HostOverloaded, Level: Warning, Note: true, Text: aboutHosts + "{is|are} overloaded."},
+	{Kind: HostLeaving, Level: Notice, Note: true, Text: aboutHosts + "{is|are} being removed."},
+	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{does|do} not work as {it|they} should.", Advice: seeWhy, Command: "why {name}"},
+	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{has|have} almost no disk space left.", Advice: "Free some space."},
+	{Kind: PowerCut, Level: Notice, Text: aboutHosts + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
+
+	{Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.", Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}"},
+	{Kind: LivePaused, Level: Notice, Text: "Live program {name} is paused.", Advice: "Its apps no longer follow the mesh. Give them back to it:", Command: "live resume {name}"},
+	{
+		Kind: TargetCheck, Level: Warning, Text: "The check of backup target {name} {detail}.",
+		Advice: "No old backup is removed until a check succeeds. Run one now:", Command: "backup check {name}",
+	},
+	{
+		Kind: MeshBackupLate, Level: Critical, Delay: keepsFailing, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {detail}.",
+		Advice: "The leader tries again by itself. See when:", Command: "backup list --target {name}",
+	},
+	{
+		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {detail}.",
+		Advice: "Mend the cause. The leader tries again by itself. Send a test message:", Command: "notify test {name}",
+	},
+
+	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {detail}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {detail}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{
+		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {detail}.",
+		Advice: "Mend the job and apply it again. Its output:", Command: "logs {name}",
+	},
+	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is below its count: {detail}.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is not as declared.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: JobFails, Level: Warning, Key: appKey, Causes: appFails, Text: "Job {app} failed or cannot run.", Advice: seeWhy, Command: "why {app}"},
+	{
+		Kind: JobHangs, Level: Warning, Key: appKey, Text: "Job {app} hangs, or runs longer than its schedule allows.",
+		Advice: "End this run and begin another:", Command: "restart {app} --detach",
+	},
+
+	{
+		Kind: RequestsFail, Level: Critical, Delay: time.Minute, Causes: []Kind{AppDown}, Text: "Most requests to {app} fail.",
+		Advice: "Read its output:", Command: "logs {app}",
+	},
+	{Kind: PortUnbound, Level: Critical, Text: "No host can publish a port of {app}."},
+	{
+		Kind: NoCertificate, Level: Critical, Delay: time.Minute, Key: certificateKey, Causes: []Kind{NoIngress},
+		Text: "{names} {has|have} no valid certificate.", Advice: renew, Command: "certificate renew {detail}",
+	},
+	{
+		Kind: CertificateEnds, Level: Critical, Key: certificateKey, Causes: []Kind{NoIngress},
+		Text: "{names} {needs|need} a new certificate within a week.", Advice: renew, Command: "certificate renew {detail}",
+	},
+	{
+		Kind: CertificateRenewal, Level: Warning, Key: certificateKey, Causes: []Kind{NoIngress},
+		Text: "{names} {needs|need} a new certificate.", Advice: renew, Command: "certificate renew {detail}",
+	},
+
+	{
+		Kind: MirrorLate, Level: Critical, Delay: keepsFailing, Causes: hostFails, Text: "The {mirror|mirrors} of {names} {is|are} late.",
+		Advice: "Mend the cause; the mirror then catches up by itself. Its state:", Command: "volume list {app}",
+	},
+	{
+		Kind: MirrorShort, Level: Warning, Causes: hostAway, Text: "The {mirror|mirrors} of {names} {has|have} too few holders.",
+		Advice: "Join a host, or declare fewer holders. Its state:", Command: "volume list {app}",
+	},
+	{
+		Kind: BackupLate, Level: Critical, Delay: keepsFailing, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFails...),
+		Text: "The {backup|backups} of {names} {is|are} late.", Advice: "Mend the cause, and try again:", Command: "backup now {copy}",
+	},
+
+	{Kind: NeedsStopped, Level: Notice, Text: "App {app} may not work.", Advice: "Start it:", Command: "start {name}"},
+	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{detail} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},
+	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data."},
+	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
+	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},
+}

@@ -1,0 +1,51 @@
+// Package sockpath reaches the control sockets of helper processes, whose paths may be longer than the
+// kernel takes in an address.
+package sockpath
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+)
+
+// longest is the size of a name in a socket address, on every system.
+const longest = 103
+
+// at calls f with an address for path. A long one goes through a descriptor of its directory.
+func at(path string, f func(*net.UnixAddr) error) error {
+	if len(path) > longest {
+		dir, err := os.Open(filepath.Dir(path))
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		path = "/proc/self/fd/" + strconv.Itoa(int(dir.Fd())) + "/" + filepath.Base(path)
+	}
+	return f(&net.UnixAddr{Net: "unix", Name: path})
+}
+
+// Dial connects to the socket at path.
+func Dial(ctx context.Context, path string) (conn *net.UnixConn, err error) {
+	err = at(path, func(addr *net.UnixAddr) error {
+		c, err := new(net.Dialer).DialContext(ctx, addr.Net, addr.Name)
+		conn, _ = c.(*net.UnixConn)
+		return err
+	})
+	return conn, err
+}
+
+// Listen replaces the socket at path. Closing the listener leaves the file.
+func Listen(path string) (l *net.UnixListener, err error) {
+	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
+		return nil, err
+	}
+	err = at(path, func(addr *net.UnixAddr) (err error) {
+		if l, err = net.ListenUnix(addr.Net, addr); err == nil {
+			l.SetUnlinkOnClose(false)
+		}
+		return err
+	})
+	return l, err
+}
