@@ -62,9 +62,9 @@ func (f finder) lateBackup(d topology.CopyData) finding {
 // chores finds each failed or late chore of a backup target.
 func (f finder) chores() (out []finding) {
 	for _, c := range f.in.Mesh.BackupChores {
-		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late"}
+		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late", since: cmp.Or(c.LateSince, f.now)}
 		if c.Kind != topology.ChoreCheck {
-			t.kind, t.since, t.suspects = MeshBackupLate, cmp.Or(c.LateSince, f.now), []subject{{target: c.Target}}
+			t.kind, t.suspects = MeshBackupLate, []subject{{target: c.Target}}
 		}
 		switch {
 		case !c.Trouble():

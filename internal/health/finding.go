@@ -122,15 +122,16 @@ func (f finding) expand(text string) string {
 			out.WriteString(f.copy)
 		case "version":
 			out.WriteString(f.version)
-		case "detail":
-			out.WriteString(f.detail)
 		case "names":
 			out.WriteString(phrase.List(names))
 		case "name":
 			out.WriteString(phrase.List(names[:min(len(names), 1)]))
 		default:
-			one, many, _ := strings.Cut(name, "|")
-			out.WriteString(phrase.Plural(len(names), one, many))
+			if one, many, plural := strings.Cut(name, "|"); plural {
+				out.WriteString(phrase.Plural(len(names), one, many))
+			} else {
+				out.WriteString(f.detail)
+			}
 		}
 	}
 }

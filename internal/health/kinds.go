@@ -64,8 +64,9 @@ const (
 
 // Row describes a kind of trouble.
 //
-// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {detail}, {names}
-// and the first {name}. {one|many} follows the number of names.
+// Its texts have placeholders for the values of a finding: {app}, {copy}, {version}, {names} and the
+// first {name}. {one|many} follows the number of names. Any other text in braces is an example of the
+// finding's detail, which replaces it.
 type Row struct {
 	Kind  Kind
 	Level Level
@@ -101,25 +102,25 @@ var (
 // Table has a row for each kind. Troubles of one level are listed in its order.
 var Table = []Row{
 	{Kind: AgentSilent, Level: Critical, Text: "The agent does not answer.", Advice: "Apps run on without it. This view goes on when the agent is back."},
-	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{detail}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},
+	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{ answers}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},
 	{
 		Kind: NoIngress, Level: Critical, Key: "ingress", Causes: []Kind{HostIngress, HostLost, Maintenance},
-		Text: "No route answers: {detail}.", Advice: "The hosts:", Command: "hosts",
+		Text: "No route answers: {REASON}.", Advice: "The hosts:", Command: "hosts",
 	},
 	{
 		Kind: AddressUnheld, Level: Critical, Key: "address/{name}", Causes: []Kind{NoIngress},
-		Text: "No host holds {name}, the address of {detail}.", Advice: "Until one does, users reach no app there. The hosts:", Command: "hosts -o wide",
+		Text: "No host holds {name}, the address of {the ingress}.", Advice: "Until one does, users reach no app there. The hosts:", Command: "hosts -o wide",
 	},
 	{
 		Kind: GateShut, Level: Critical, Causes: []Kind{HostLost}, Text: "The failure gate is shut: lost hosts keep their copies.",
 		Advice: "Check the network, or remove the hosts that are gone for good. They are listed by:", Command: "hosts",
 	},
 	{Kind: MovesHeld, Level: Notice, Text: "No copy is moved for now."},
-	{Kind: Frozen, Level: Warning, Text: "{detail} frozen.", Advice: endFreeze, Command: "thaw"},
-	{Kind: Maintenance, Level: Notice, Text: "The {detail} of host {name} is under way.", Advice: "Follow it:", Command: "{detail}"},
+	{Kind: Frozen, Level: Warning, Text: "{The mesh is} frozen.", Advice: endFreeze, Command: "thaw"},
+	{Kind: Maintenance, Level: Notice, Text: "The {reboot} of host {name} is under way.", Advice: "Follow it:", Command: "{reboot}"},
 	{
-		Kind: MaintenanceStopped, Level: Warning, Text: "The {detail} stopped at host {name}.",
-		Advice: "Repair the host, and begin again. To dismiss this:", Command: "{detail} --cancel",
+		Kind: MaintenanceStopped, Level: Warning, Text: "The {reboot} stopped at host {name}.",
+		Advice: "Repair the host, and begin again. To dismiss this:", Command: "{reboot} --cancel",
 	},
 	{
 		Kind: HostLost, Level: Warning, Causes: []Kind{NoLeader}, Text: aboutHosts + "{is|are} lost.",
@@ -148,27 +149,27 @@ var Table = []Row{
 	{Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.", Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}"},
 	{Kind: LivePaused, Level: Notice, Text: "Live program {name} is paused.", Advice: "Its apps no longer follow the mesh. Give them back to it:", Command: "live resume {name}"},
 	{
-		Kind: TargetCheck, Level: Warning, Text: "The check of backup target {name} {detail}.",
+		Kind: TargetCheck, Level: Critical, Delay: keepsFailing, Text: "The check of backup target {name} {has failed}.",
 		Advice: "No old backup is removed until a check succeeds. Run one now:", Command: "backup check {name}",
 	},
 	{
-		Kind: MeshBackupLate, Level: Critical, Delay: keepsFailing, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {detail}.",
+		Kind: MeshBackupLate, Level: Critical, Delay: keepsFailing, Causes: []Kind{TargetCheck}, Text: "The backup of the mesh to {name} {has failed}.",
 		Advice: "The leader tries again by itself. See when:", Command: "backup list --target {name}",
 	},
 	{
-		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {detail}.",
+		Kind: NotifyFails, Level: Warning, Text: "Notify {name} cannot send {N troubles}.",
 		Advice: "Mend the cause. The leader tries again by itself. Send a test message:", Command: "notify test {name}",
 	},
 
 	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
-	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {detail}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
 	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: mendVersion, Command: "logs {app} --version {version}"},
-	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {detail}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
 	{
-		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {detail}.",
+		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {N of M copies are ready}.",
 		Advice: "Mend the job and apply it again. Its output:", Command: "logs {name}",
 	},
-	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is below its count: {detail}.", Advice: seeWhy, Command: "why {app}"},
+	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhy, Command: "why {app}"},
 	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFails, Text: "App {app} is not as declared.", Advice: seeWhy, Command: "why {app}"},
 	{Kind: JobFails, Level: Warning, Key: appKey, Causes: appFails, Text: "Job {app} failed or cannot run.", Advice: seeWhy, Command: "why {app}"},
 	{
@@ -183,15 +184,15 @@ var Table = []Row{
 	{Kind: PortUnbound, Level: Critical, Text: "No host can publish a port of {app}."},
 	{
 		Kind: NoCertificate, Level: Critical, Delay: time.Minute, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {has|have} no valid certificate.", Advice: renew, Command: "certificate renew {detail}",
+		Text: "{names} {has|have} no valid certificate.", Advice: renew, Command: "certificate renew {NAME}",
 	},
 	{
 		Kind: CertificateEnds, Level: Critical, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {needs|need} a new certificate within a week.", Advice: renew, Command: "certificate renew {detail}",
+		Text: "{names} {needs|need} a new certificate within a week.", Advice: renew, Command: "certificate renew {NAME}",
 	},
 	{
 		Kind: CertificateRenewal, Level: Warning, Key: certificateKey, Causes: []Kind{NoIngress},
-		Text: "{names} {needs|need} a new certificate.", Advice: renew, Command: "certificate renew {detail}",
+		Text: "{names} {needs|need} a new certificate.", Advice: renew, Command: "certificate renew {NAME}",
 	},
 
 	{
@@ -208,7 +209,7 @@ var Table = []Row{
 	},
 
 	{Kind: NeedsStopped, Level: Notice, Text: "App {app} may not work.", Advice: "Start it:", Command: "start {name}"},
-	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{detail} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},
+	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{, N times} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},
 	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data."},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,22 +17,15 @@ func TestReferenceIsGenerated(t *testing.T) {
 	const file, head = "../../docs/troubles.md", "| kind | level | delay | text | can follow from | remedy |\n|---|---|---|---|---|---|\n"
 	table := head
 	for _, row := range Table {
-		f := finding{kind: row.Kind, app: "APP", copy: "COPY", version: "VERSION", detail: "…", names: []string{"NAME"}}
-		if row.Kind == NoLeader {
-			f.detail = " answers"
-		}
 		delay, remedy := "", row.Advice
 		if row.Delay != 0 {
 			delay = intent.Duration(row.Delay).String()
 		}
 		if row.Command != "" {
-			remedy += " `ganglion " + f.expand(strings.Replace(row.Command, "{detail}", "{name}", 1)) + "`"
-		}
-		if row.Kind == Maintenance || row.Kind == MaintenanceStopped {
-			remedy = row.Advice + " `ganglion " + strings.Replace(row.Command, "{detail}", "reboot", 1) + "`"
+			remedy += " `ganglion " + example(row.Command) + "`"
 		}
 		causes := strings.ReplaceAll(strings.Trim(fmt.Sprint(row.Causes), "[]"), " ", ", ")
-		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n", row.Kind, row.Level, delay, f.expand(row.Text), causes, remedy)
+		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n", row.Kind, row.Level, delay, example(row.Text), causes, remedy)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -45,4 +39,13 @@ func TestReferenceIsGenerated(t *testing.T) {
 	if err != nil || string(text) != intro+table {
 		t.Errorf("docs/troubles.md is not current (%v); run go test ./internal/health -update", err)
 	}
+}
+
+var placeholder = regexp.MustCompile(`\{[^}]*\}`)
+
+// example fills the placeholders of a text with their names.
+func example(text string) string {
+	return placeholder.ReplaceAllStringFunc(text, func(p string) string {
+		return finding{app: "APP", copy: "COPY", version: "VERSION", names: []string{"NAME"}, detail: strings.Trim(p, "{}")}.expand(p)
+	})
 }

@@ -93,7 +93,7 @@ func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
 	case health.AddressUnheld:
 		m.Addresses = []api.MeshAddress{{Address: "192.0.2.10"}}
 	case health.TargetCheck:
-		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreCheck, Why: "wrong password"}}
+		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreCheck, Why: "wrong password", LateSince: now.Add(-time.Hour)}}
 	case health.MeshBackupLate:
 		m.BackupChores = []api.BackupChore{{Target: "far", Kind: topology.ChoreMesh, Why: "wrong password", LateSince: now.Add(-time.Hour)}}
 	}
