@@ -64,6 +64,7 @@ func (d *Disk) CutPower() {
 func (d *Disk) LeaveRoom(free int64) {
 	path := filepath.Join(d.host.DataDir(), "lost+found", "ballast")
 	if d.must(os.RemoveAll(path)); free < 0 {
+		d.run("sync", "--file-system", d.host.DataDir()) // or a loss of power would bring it back
 		return
 	}
 	f, err := os.Create(path)

@@ -95,7 +95,10 @@ func (f finder) hostNotes() (out []finding) {
 		}
 	}
 	for _, n := range slices.SortedFunc(maps.Keys(byNote), func(a, b api.Note) int { return cmp.Or(cmp.Compare(a.Text, b.Text), cmp.Compare(a.Kind, b.Kind)) }) {
-		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: phrase.Sentence(n.Text)}
+		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // the text may end with a command
+		if n.Kind == HostSilent {
+			t.why, t.remedy = phrase.Sentence(n.Text), nil
+		}
 		if n.Kind == HostPort && unbound[n.App] >= max(up, 1) {
 			t.kind = PortUnbound
 		}

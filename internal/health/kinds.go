@@ -142,7 +142,7 @@ var Table = []Row{
 	{Kind: HostEvents, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "cannot store or send all events."},
 	{Kind: HostOverloaded, Level: Warning, Note: true, Text: aboutHosts + "{is|are} overloaded."},
 	{Kind: HostLeaving, Level: Notice, Note: true, Text: aboutHosts + "{is|are} being removed."},
-	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{does|do} not work as {it|they} should.", Advice: seeWhy, Command: "why {name}"},
+	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{does|do} not work as {it|they} should."},
 	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: aboutHosts + "{has|have} almost no disk space left.", Advice: "Free some space."},
 	{Kind: PowerCut, Level: Notice, Text: aboutHosts + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
 

@@ -1,10 +1,10 @@
 // What is wrong now.
 import { Action, Icon, html, memo, useFirst } from './parts.js';
 
-// An effect repeats neither the reason nor the remedy of its cause, unless users suffer from it.
+// An effect has a remedy of its own only if it is critical.
 const Effect = ({ effect: e, cause }) => html`
   <li>
-    ${e.level === 'critical' ? html`<strong>${e.text}</strong> ${e.why}` : e.text}
+    ${e.level === 'critical' ? html`<strong>${e.text}</strong>` : e.text} <span>${e.why}</span>
     ${e.level === 'critical' && e.command !== cause.command && html` ${e.advice} ${e.command && html`<code>${e.command}</code>`}`}
   </li>`;
 

@@ -27,11 +27,11 @@ func (c *cli) judge(ctx context.Context, apps []topology.AppStatus) (health.Verd
 // printTroubles prints the troubles of at least a level, each with its effects below it.
 func (c *cli) printTroubles(w io.Writer, terminal bool, list []health.Trouble, level health.Level) {
 	line := func(indent string, t health.Trouble, remedy bool) {
-		text := phrase.Sentences(t.Text, t.Why)
+		text := t.Text
 		if t.Cause != "" && indent == "" {
 			text += " Cause: " + t.Cause
 		}
-		if remedy {
+		if text = phrase.Sentences(text, t.Why); remedy {
 			text = phrase.Sentences(text, phrase.Sentences(t.Advice, t.Command))
 		}
 		text = indent + strings.ToUpper(string(t.Level)) + ": " + phrase.Printable(text)
