@@ -93,7 +93,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 	d.Mirror.Late, d.Mirror.Why = true, "h3 has no space left"
 	second := *d
 	second.Copy = "db/1"
-	in.Apps[0].Data = append(in.Apps[0].Data, second)
+	in.Apps[0].Data, in.Apps[0].Copies = append(in.Apps[0].Data, second), append(in.Apps[0].Copies, topology.CopyStatus{ID: "db/1", Ready: true})
 	const mirrors = "\nwarning: The mirrors of db/0 and db/1 are late. h3 has no space left. The newest mirror of db/0 is on h2 and was taken 10 seconds ago. " +
 		"Mend the cause; the mirror then catches up by itself. Its state: ganglion volume list db\nwarning: The backups of db/0 and db/1 are late."
 	if got := words(Build(in, now)); !strings.Contains(got, mirrors) {

@@ -99,7 +99,10 @@ func Answer(in Input, target string, now time.Time) []string {
 
 // Calm reports whether the state is current, and no host or app is unwell or changing. Only
 // then does the headline name the hosts that may be lost.
-func (in Input) Calm() bool { return in.calm(health.Find(in.health(), time.Time{})) }
+func (in Input) Calm() bool {
+	in.History, in.Outputs = nil, nil // they give only notices and details, and another goroutine may change them
+	return in.calm(Judge(in))
+}
 
 func (in Input) calm(v health.Verdict) bool {
 	for _, h := range in.Hosts {

@@ -23,14 +23,20 @@ func (f finder) lateData(st topology.AppStatus) (out []finding) {
 		}
 	}
 	for _, d := range st.Data {
-		if d.Mirror != nil && d.Mirror.Late {
+		if d.Mirror != nil && d.Mirror.Late && inUse(st, d) {
 			add(f.lateMirror(d), d)
 		}
-		if d.Backup != nil && d.Backup.Late {
+		if d.Backup != nil && d.Backup.Late && inUse(st, d) {
 			add(f.lateBackup(d), d)
 		}
 	}
 	return out
+}
+
+// inUse reports whether data can change. That of a copy which a smaller count has ended cannot. Other
+// apps may borrow that of copy 0.
+func inUse(st topology.AppStatus, d topology.CopyData) bool {
+	return d.Copy == st.App+"/0" || slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy })
 }
 
 func (f finder) lateMirror(d topology.CopyData) finding {

@@ -130,3 +130,12 @@ func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
 	st := topology.AppStatus{App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate", Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}}}
 	expect(t, Find(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
 }
+
+func TestDataOfAnEndedCopyIsNeverLate(t *testing.T) {
+	in := healthtest.Well()
+	web := &in.Apps[0]
+	web.Data[1].Mirror.Late = true
+	expect(t, outline(in), "warning mirror-late")
+	web.Copies, web.Want, web.Ready = web.Copies[:1], 1, 1
+	expect(t, outline(in), "")
+}
