@@ -9,17 +9,31 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
-// Trouble and the following names are released. Package internal/health defines them.
-type (
-	Trouble  = health.Trouble
-	Action   = health.Action
-	Level    = health.Level
-	Fault    = health.Fault
-	Failure  = health.Failure
-	Alarm    = health.Alarm
-	Alarms   = health.Alarms
-	Verdicts = health.Verdict
-)
+// The names in this file are released. Package internal/health defines them.
+
+// Trouble is one thing that is wrong.
+type Trouble = health.Trouble
+
+// Action is a change that one POST to the API makes.
+type Action = health.Action
+
+// Level says how urgently a person has to act.
+type Level = health.Level
+
+// Fault is the reason why the state of the mesh is not known.
+type Fault = health.Fault
+
+// Failure identifies a failed version of an app.
+type Failure = health.Failure
+
+// Alarm is a trouble that a webhook is to get.
+type Alarm = health.Alarm
+
+// Alarms are the troubles for a webhook at one moment.
+type Alarms = health.Alarms
+
+// Verdicts are all that is wrong with a mesh at one moment.
+type Verdicts = health.Verdict
 
 // The levels, from the most urgent.
 const (

@@ -11,13 +11,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Trouble and its parts are in package api, where users see them.
-type (
-	Trouble = api.Trouble
-	Kind    = api.TroubleKind
-	Level   = api.TroubleLevel
-	Action  = api.TroubleAction
-)
+// Trouble is one thing that is wrong.
+type Trouble = api.Trouble
+
+// Kind is the stable code of a row of Table.
+type Kind = api.TroubleKind
+
+// Level says how urgently a person has to act.
+type Level = api.TroubleLevel
+
+// Action is a change that one POST to the API makes.
+type Action = api.TroubleAction
 
 // The levels, from the most urgent.
 const (

@@ -2,12 +2,16 @@ package procfs
 
 import "github.com/ganglion-mesh/ganglion/internal/procfs"
 
-// Hierarchy and the following names are defined in package internal/procfs, which the drivers use too.
-type (
-	Hierarchy = procfs.Hierarchy
-	Mount     = procfs.Mount
-	Groups    = procfs.Groups
-)
+// The names in this file are released. Package internal/procfs defines them, for the drivers too.
+
+// Hierarchy is one hierarchy of control groups as it is mounted here.
+type Hierarchy = procfs.Hierarchy
+
+// Mount is one line of mountinfo.
+type Mount = procfs.Mount
+
+// Groups are the control groups that a process is in.
+type Groups = procfs.Groups
 
 // ParseHierarchies reads the hierarchies of control groups in /proc/PID/mountinfo.
 func ParseHierarchies(mountinfo string) []Hierarchy { return procfs.ParseHierarchies(mountinfo) }
