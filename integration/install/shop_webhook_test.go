@@ -46,7 +46,7 @@ func (s *shop) badReleases(hook *virtual.Webhook) {
 	}
 	release := func(answer string) string {
 		s.edit("app/shop.py", `/# bad$/d; /^    def do_\(GET\|POST\)/a\        if self.path != "/health": `+answer+"; return self.end_headers()  # bad")
-		return s.ganglion("apply", shopDir)
+		return s.admin.must("sh", "-c", "ganglion apply "+shopDir+" 2>&1")
 	}
 	if out := release("self.send_response_only(500)"); !strings.Contains(out, "Most requests to web fail.") {
 		s.Errorf("apply: %s", out)

@@ -43,8 +43,8 @@ const withoutLeader = "Copies run on and are restarted, but nothing is moved or 
 // holds finds the failure gate and a freeze.
 func (f finder) holds() (out []finding) {
 	m := f.in.Mesh
-	if m.GateShut {
-		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(f.hostsWith(isLost)...)})
+	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 { // else it holds nothing back, and opens by itself
+		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(lost...)})
 	} else if m.Held != "" {
 		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})
 	}

@@ -66,8 +66,10 @@ func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
 		in.Fault = &health.Fault{Error: "connection refused"}
 	case health.NoLeader:
 		in.Fault = &health.Fault{NoLeader: true}
-	case health.GateShut, health.MovesHeld:
-		m.Held, m.GateShut = "a reason", kind == health.GateShut
+	case health.GateShut:
+		m.Held, m.GateShut, h.Status = "a reason", true, "failed"
+	case health.MovesHeld:
+		m.Held, m.GateShut = "a reason", true
 	case health.Frozen:
 		m.Frozen = &api.Frozen{}
 	case health.VoterMissing, health.HostLost:
