@@ -15,6 +15,7 @@ func (m *member) newIngress(directory *services.Directory) *ingress.Keeper {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,
+		Rerouted: func() { notify.Send(m.failing.Changed) },
 		Reported: func(fault string) {
 			m.notes.Set(health.HostIngress, "ingress", fault)
 			m.decommission.wake()

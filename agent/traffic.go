@@ -65,13 +65,13 @@ func (m *member) trialCounter(changed func() <-chan struct{}) *trials.Counter {
 	}
 }
 
-// failingWatch returns the watch for requests that mostly fail. changed is as for trialCounter.
-func (m *member) failingWatch(changed func() <-chan struct{}) *failing.Watch {
+// failingWatch returns the watch for requests that mostly fail.
+func (m *member) failingWatch() *failing.Watch {
 	return &failing.Watch{
 		Routed: func() bool {
 			order := m.assignments.Current().Ingress
 			return order != nil && len(order.Routes) > 0
 		},
-		Changed: changed, Read: m.traffic, Found: func() { notify.Send(m.reportNow) },
+		Changed: make(chan struct{}, 1), Read: m.traffic, Found: func() { notify.Send(m.reportNow) },
 	}
 }

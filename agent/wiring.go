@@ -114,7 +114,7 @@ func (m *member) openWork() error {
 		return err
 	}
 	m.paths, m.ingress = m.newPathGuard(), m.newIngress(directory)
-	m.trials, m.failing = m.trialCounter(directory.Changed), m.failingWatch(directory.Changed)
+	m.trials, m.failing = m.trialCounter(directory.Changed), m.failingWatch()
 	recorded := &copyEvents{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err

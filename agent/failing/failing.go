@@ -109,9 +109,8 @@ func (t *Tracker) Reports() (list []api.FailingReport) {
 // Watch runs a Tracker while this host has an ingress with routes. All exported fields are required.
 // It is safe for concurrent use.
 type Watch struct {
-	Routed func() bool
-	// Changed returns a channel that is closed when the routes or their copies may have changed.
-	Changed func() <-chan struct{}
+	Routed  func() bool
+	Changed chan struct{} // cap 1: the routes or their copies have changed
 	Read    func(context.Context) ([]api.Traffic, error)
 	Found   func() // called when Reports has another length
 
@@ -124,32 +123,31 @@ func (w *Watch) Run(ctx context.Context) error {
 	var t Tracker
 	var due <-chan time.Time
 	var eager time.Time
-	for elapsed := false; ; {
-		changed := w.Changed()
-		switch now := time.Now(); {
-		case !w.Routed():
-			t, due = Tracker{}, nil
-			w.set(nil)
-		case elapsed || now.After(eager) || due == nil:
-			if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
-				t.Add(reading, now)
-				w.set(t.Reports())
-			}
-			if due = time.After(pause.Tick(every)); !elapsed || now.Before(eager) {
-				due = time.After(pause.Tick(time.Second))
-			}
-		}
-		if !elapsed {
-			eager = time.Now().Add(eagerFor)
-		}
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-changed:
-			elapsed = false
+		case <-w.Changed:
+			was := time.Now().Before(eager)
+			if eager = time.Now().Add(eagerFor); was && due != nil {
+				continue
+			}
 		case <-due:
-			elapsed = true
 		}
+		if !w.Routed() {
+			t, due = Tracker{}, nil
+			w.set(nil)
+			continue
+		}
+		now, wait := time.Now(), every
+		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is a trouble of its own
+			t.Add(reading, now)
+			w.set(t.Reports())
+		}
+		if now.Before(eager) {
+			wait = time.Second
+		}
+		due = time.After(pause.Tick(wait))
 	}
 }
 

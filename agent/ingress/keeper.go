@@ -51,6 +51,7 @@ type Config struct {
 	Secrets  Secrets
 	// Reported is called after each change of Report or Runs. fault is for the notes of the host.
 	Reported func(fault string)
+	Rerouted func() // called after each change of the table. Optional.
 	Logger   *slog.Logger
 
 	// Driver is nil on a simulated host, which keeps a table, runs no process and counts as ready.
@@ -225,7 +226,9 @@ func (k *Keeper) provide(order *topology.IngressOrder, view names.View) {
 	if c == was {
 		return
 	}
-	k.setContent(c)
+	if k.setContent(c); c.table != was.table && k.cfg.Rerouted != nil {
+		k.cfg.Rerouted()
+	}
 	if k.cfg.Driver == nil || c.table == was.table {
 		return
 	}

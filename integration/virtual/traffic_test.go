@@ -109,11 +109,11 @@ func TestErrorsFailAVersionOverAnElection(t *testing.T) {
 				})
 				m.Apply(next)
 				awaitRollout(m, topology.OutcomeDone)
-				Sleep(time.Second)
+				Sleep(time.Minute)
 				v.with(func() { v.readings = 0 })
 				Sleep(time.Minute)
 				v.with(func() {
-					if v.readings > 0 {
+					if v.readings > 3*6 { // each host looks for failing requests every ten seconds
 						t.Errorf("%d readings of the ingress after the update", v.readings)
 					}
 				})
