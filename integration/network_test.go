@@ -229,3 +229,33 @@ func TestImagesWithFixedPorts(t *testing.T) {
 		release(version + 1)
 	}
 }
+
+func TestPublishedPortThatIsTaken(t *testing.T) {
+	t.Parallel()
+	nginx := images.Archive(t, "nginx")
+	r := rig.New(t, 1)
+	r.Start()
+	h := r.Hosts[0]
+	other, err := rig.ListenIn(h.Netns(), "tcp", "127.0.0.53:8053")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	const trouble = "CRITICAL: No host can publish a port of web. port http of app web is not published"
+	stdout, stderr, _ := h.CLI("apply", h.File("web.hcl", fmt.Sprintf(`app "web" {
+  run {
+    image   = %q
+    network = "own"
+  }
+  port "http" {
+    static  = 80
+    publish = "8053"
+  }
+}`, nginx)))
+	if strings.Contains(stdout, "answers at") || !strings.Contains(stderr, trouble) {
+		t.Errorf("apply:\n%s%s", stdout, stderr)
+	}
+	if stdout, _, _ = h.CLI("status", "--check"); !strings.Contains(stdout, trouble) {
+		t.Errorf("status --check: %s", stdout)
+	}
+}
