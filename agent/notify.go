@@ -31,7 +31,7 @@ func (m *member) newNotifier() *notifier.Notifier {
 	})
 }
 
-// describe returns what a client would read from this leader. It reports false while the leader waits
+// describe returns the mesh, its hosts and its apps from this leader. It reports false while the leader waits
 // for reports: all apps would look degraded.
 func (m *member) describe(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {

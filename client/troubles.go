@@ -12,7 +12,7 @@ import (
 // Trouble is one thing that is wrong. docs/troubles.md lists the kinds.
 type Trouble = api.Trouble
 
-// Troubles returns what is wrong with the mesh, the worst first. Each cause is listed once, with its
+// Troubles returns the troubles of the mesh, the worst first. Each cause is listed once, with its
 // effects. With the names of apps, it returns only their troubles, and each names its cause.
 //
 // A mesh without a leader is a trouble, and no error. Notices about recent restarts and boots are left out.

@@ -220,10 +220,7 @@ func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
 	w.Must(Command{Place: &Place{Remove: []CopyKey{db0}}})
 	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
 	w.Must(Command{SetRunning: &SetRunning{App: "db"}})
-	w.settle()
-	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != 0 {
-		t.Errorf("%+v stays, want number 0", on)
-	}
+	w.expectOnlyCopy(0)
 }
 
 // A copy that an earlier count ended does not return in place of one that runs.
@@ -235,10 +232,7 @@ func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
 	w.settle()
 	w.Put(NewApp("db", 2, withData(intent.OnLossWait)))
 	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
-	w.settle()
-	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != 1 {
-		t.Errorf("%+v stays, want number 1", on)
-	}
+	w.expectOnlyCopy(1)
 }
 
 func TestSmallerCountKeepsAFirstCopyOfARemovedHost(t *testing.T) {
@@ -249,4 +243,13 @@ func TestSmallerCountKeepsAFirstCopyOfARemovedHost(t *testing.T) {
 	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
 	w.settle()
 	expectText(t, w.statusOf("db").Copies[0].Why, "waits for "+home)
+}
+
+// expectOnlyCopy lets the mesh converge, and checks that only copy n of db is placed.
+func (w *homeWorld) expectOnlyCopy(n int) {
+	w.T.Helper()
+	w.settle()
+	if on := w.State.PlacementsOf("db"); len(on) != 1 || on[0].N != n {
+		w.T.Errorf("%+v stays, want number %d", on, n)
+	}
 }

@@ -150,7 +150,7 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	return t
 }
 
-// notices finds what a person should know of an app that works as declared.
+// notices finds the notices of an app: a stopped dependency, restarts, lost writes, and copies on one host.
 func (f finder) notices(st topology.AppStatus) (out []finding) {
 	if copiesLevel(st) == Well {
 		if text, last := f.follow(st); text != "" && copiesLevel(last) == Well { // an app that is down has a trouble of its own

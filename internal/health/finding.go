@@ -28,7 +28,7 @@ type finding struct {
 	target   string // the backup target that it is about
 }
 
-// remedy is what a person can do about a trouble.
+// remedy is the advice for a trouble, and the command that follows it.
 type remedy struct {
 	advice, command string
 	action          *Action
@@ -50,7 +50,7 @@ func hostSubjects(names ...string) (list []subject) {
 	return list
 }
 
-// subjects returns what f is about.
+// subjects returns the hosts, the target or the app of f.
 func (f finding) subjects() []subject {
 	switch {
 	case len(f.hosts) > 0:

@@ -31,7 +31,7 @@ const (
 	Well     = api.TroubleNone
 )
 
-// Input is what was read from an agent. Any part may be missing.
+// Input holds the answers of an agent. Any part may be missing.
 type Input struct {
 	Mesh  api.Mesh
 	Hosts []api.Host
@@ -51,7 +51,7 @@ type Fault struct {
 	Leaderless *api.Leaderless
 }
 
-// Past is what recent events say about hosts and copies.
+// Past holds the recent boots of hosts and restarts of copies.
 type Past struct {
 	Boots    map[string]Boot      // the last one of each host
 	Restarts map[string][]Restart // by copy, the oldest first

@@ -21,7 +21,7 @@ type Verdict struct {
 	unreachable   []Trouble // keep users from every app with a route
 }
 
-// finder holds what the detectors read.
+// finder holds the input of the detectors.
 type finder struct {
 	in   Input
 	now  time.Time

@@ -13,8 +13,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
-// judge returns the verdict on some apps and on what a leader says about the hosts and the mesh. The
-// verdict stands without a part that cannot be read in time.
+// judge returns the verdict on some apps, the hosts and the mesh. It leaves out the hosts or the mesh
+// if the leader does not return them in time.
 func (c *cli) judge(ctx context.Context, apps []topology.AppStatus) (health.Verdict, api.Mesh) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
