@@ -78,6 +78,7 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 			delete(t.tracks, a.Key)
 		}
 	}
+	ripe := map[string]bool{} // by key: it has lasted for its hold
 	for _, alarm := range alarms {
 		tr, hold := t.tracks[alarm.Key], after
 		if alarm.Planned {
@@ -89,9 +90,11 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 		if !alarm.Since.IsZero() && alarm.Since.Before(tr.since) {
 			tr.since = alarm.Since
 		}
-		if tr.held = min(tr.held, hold); tr.held == hold {
-			list = raise(list, alarm, tr.since)
-		}
+		tr.held = min(tr.held, hold)
+		ripe[alarm.Key] = tr.held == hold
+	}
+	for _, alarm := range toRaise(alarms, ripe) {
+		list = raise(list, alarm, t.tracks[alarm.Key].since)
 	}
 	before, listed := t.pending, map[string]bool{}
 	for _, alarm := range alarms {
@@ -104,6 +107,19 @@ func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, l
 		}
 	}
 	return list
+}
+
+// toRaise returns the alarms that are to have an alert. A cause and its effects begin some seconds apart,
+// and belong in one message. So a cause goes with its first effect, and a warning waits for that.
+func toRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
+	ripeEffect := map[string]bool{} // has the key of each alarm with effects
+	for _, a := range alarms {
+		ripeEffect[a.Under] = ripeEffect[a.Under] || ripe[a.Key]
+	}
+	return slices.DeleteFunc(slices.Clone(alarms), func(a health.Alarm) bool {
+		pulled, explains := ripeEffect[a.Key]
+		return !pulled && (!ripe[a.Key] || explains && a.Level == health.Warning)
+	})
 }
 
 // advance credits the time since the last look to the conditions of that look, and notes the new ones.

@@ -247,3 +247,23 @@ func TestDelayCountsOnlyWhileItIsWatched(t *testing.T) {
 		}
 	}
 }
+
+func TestCauseAndEffectAreOneMessage(t *testing.T) {
+	cause := health.Alarm{Trouble: health.Trouble{Key: "lost", Level: health.Warning}}
+	effect := health.Alarm{Trouble: health.Trouble{Key: "down", Level: health.Critical}, Under: cause.Key}
+	both := health.Alarms{List: []health.Alarm{cause, effect}}
+	for _, first := range []health.Alarm{cause, {Trouble: effect.Trouble}} {
+		s := newSender()
+		s.run(after/2, health.Alarms{List: []health.Alarm{first}})
+		s.run(3*after, both)
+		if len(s.got) != 1 || s.heard("lost") != "b" || s.heard("down") != "b" {
+			t.Errorf("%s begins first: got %+v", first.Key, s.got)
+		}
+	}
+	s := newSender()
+	s.run(after/2, both)
+	s.run(after, health.Alarms{List: []health.Alarm{cause}})
+	if s.heard("lost") != "b" || s.heard("down") != "" {
+		t.Errorf("with a short effect: got %+v", s.got)
+	}
+}

@@ -14,6 +14,8 @@ import (
 type Alarm struct {
 	Trouble
 	Planned bool // a reboot or an upgrade of a host may be its cause
+	// Under is the key of the alarm of its cause, if it has one.
+	Under string
 }
 
 // Alarms are the troubles for a webhook at one moment.
@@ -32,6 +34,7 @@ const warningKey = "warning/"
 func (v Verdict) Alarms(level Level) Alarms {
 	out, listed, planned := Alarms{Pending: v.starting()}, map[string]bool{}, v.planned()
 	for _, cause := range v.Troubles {
+		under := ""
 		for i, t := range append([]Trouble{v.own(cause)}, cause.Effects...) {
 			switch key := t.Key; {
 			case young(t, v.now), t.Level == Warning && i > 0:
@@ -39,11 +42,14 @@ func (v Verdict) Alarms(level Level) Alarms {
 				out.Pending[key] = out.Pending[key] || young(t, v.now)
 			case t.Level == Critical && !listed[key]:
 				listed[key], out.Pending[warningKey+key] = true, true
-				out.List = append(out.List, Alarm{t, planned[t.App]})
+				out.List = append(out.List, Alarm{t, planned[t.App], under})
 			case t.Level == Warning && level == Warning && !listed[warningKey+key]:
 				listed[warningKey+key] = true
 				t.Key, t.Why = warningKey+key, phrase.Sentences(t.Why, warningsOf(cause))
-				out.List = append(out.List, Alarm{t, planned[""]})
+				out.List = append(out.List, Alarm{t, planned[""], under})
+			}
+			if i == 0 && listed[t.Key] {
+				under = t.Key
 			}
 		}
 	}
