@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -82,11 +83,20 @@ func eval[T any](b *browser, script string) T {
 	return run(b, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
 }
 
-// open leaves the page again before the cleanup of its server.
+// open leaves the page again before the cleanup of its server. If only the fragment is new, the
+// page reloads itself after the navigation, so open waits for a new document.
 func (b *browser) open(url string) {
 	b.Helper()
+	eval[bool](b, "window.former = true")
 	run(b, chromedp.Navigate(url))
 	b.Cleanup(b.leave)
+	rig.Await(b, func() error {
+		loaded, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!window.former && document.readyState == 'complete'"))
+		if err == nil && !loaded {
+			return errors.New("the page has not loaded")
+		}
+		return err
+	})
 }
 
 func (b *browser) leave() { b.Helper(); run(b, chromedp.Navigate("about:blank")) }
