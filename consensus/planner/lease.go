@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -14,6 +15,8 @@ type lease struct {
 	live   bool          // its holder may run the copy: nobody else may
 	lapsed bool          // the lease expired without being released
 	left   time.Duration // until it lapses, while it is live
+	// counted is set if reasons name left. Those of a decision do not, because each change of one is an event.
+	counted bool
 }
 
 // lease evaluates the lease of an app or address.
@@ -131,7 +134,11 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 
 // leaseWaitReason names the host whose lease has to end first.
 func leaseWaitReason(a *appPlan) string {
-	return "waiting for the lease of " + a.lease.Host + " to end"
+	why := "waiting for the lease of " + a.lease.Host + " to end"
+	if a.lease.counted {
+		why += fmt.Sprintf(" (in %d s at most)", (a.lease.left+time.Second-1)/time.Second)
+	}
+	return why
 }
 
 // orphanWaitReason names a host that still runs the app without a lease, as it may if the

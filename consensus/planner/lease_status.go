@@ -1,8 +1,6 @@
 package planner
 
 import (
-	"fmt"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -10,14 +8,8 @@ import (
 
 // showLease adds a singleton's lease to the status of its copy.
 func (a *appPlan) showLease(cs *topology.CopyStatus) {
-	if !a.lease.live {
-		return
-	}
-	if cs.Host == a.lease.Host && cs.State != topology.CopyStopped {
+	if a.lease.live && cs.Host == a.lease.Host && cs.State != topology.CopyStopped {
 		cs.Token = a.lease.Token
-	}
-	if strings.HasSuffix(cs.Why, leaseWaitReason(a)) {
-		cs.Why += fmt.Sprintf(" (in %d s at most)", int((a.lease.left+time.Second-1)/time.Second))
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
 func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	decided := newPlanner(s, obs)
+	for _, a := range decided.view.apps {
+		a.lease.counted = a.lease.live
+	}
 	decision := decided.decide()
 	reasons := map[string][]topology.Unplaced{}
 	for _, u := range decision.Unplaced {

@@ -238,7 +238,7 @@ const (
 )
 
 // CopyReason formats a copy's name, host and problem as one line, for rollouts and statuses
-// alike.
+// alike. Its start is a stored format: the state names a failed copy only in Rollout.Reason.
 func CopyReason(id, host, why string) string {
 	if host == "" {
 		return id + ": " + why
