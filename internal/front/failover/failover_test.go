@@ -269,6 +269,15 @@ func TestRequestsAboutOneHostStayThere(t *testing.T) {
 	}
 }
 
+func TestRecoveryGoesToAHostThatIsLeft(t *testing.T) {
+	m := newMesh(t, "h1", "h2")
+	m.hosts[0].server.Close()
+	m.hosts[1].refuse.Store(noLeader)
+	if err := m.Post(t.Context(), "/v1/recover", nil, nil, nil); api.CodeOf(err) != api.CodeOf(noLeader) {
+		t.Errorf("h2 did not answer: %v", err)
+	}
+}
+
 func TestErrorsNameTheHosts(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.transport.pace.dial = 10 * time.Millisecond

@@ -14,7 +14,7 @@ func aboutOneHost(req *http.Request) bool {
 	switch req.URL.Path {
 	case "/v1/local/hosts", "/v1/local/freeze": // views of the whole mesh
 		return false
-	case "/v1/init", "/v1/join", "/v1/leave", "/v1/recover":
+	case "/v1/init", "/v1/join", "/v1/leave":
 		return true
 	}
 	return strings.HasPrefix(req.URL.Path, "/v1/local/")
@@ -36,7 +36,7 @@ func Harmless(req *http.Request) bool {
 // of the leader drops a write whose key it knows; some routes act outside of that log, or drop the key.
 func repeatable(req *http.Request) bool {
 	ignoresKey := aboutOneHost(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
-		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh"}, req.URL.Path)
+		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh", "/v1/recover"}, req.URL.Path)
 	return Harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
 }
 
