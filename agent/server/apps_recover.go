@@ -3,6 +3,8 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
@@ -77,12 +80,26 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
 	resp.Group, resp.Waits = membersOf(state, key.App), planner.RecoveryWaits(state, obs, move)
 	resp.Warnings = planner.RecoveryWarnings(state, obs, move)
+	if resp.Backup != nil {
+		resp.Warnings = append(resp.Warnings, passwordWarning(state, *resp.Backup, app.Spec)...)
+	}
 	if req.DryRun {
 		return resp, nil
 	}
 	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// passwordWarning warns of a restore into an app with other secrets or variables. A database
+// takes its password from those only at its first start.
+func passwordWarning(state *topology.State, b api.Backup, into intent.App) []string {
+	name, _, _ := strings.Cut(b.Copy, "/")
+	from, _ := state.App(name)
+	if len(into.Secrets)+len(into.Run.Env) == 0 || maps.Equal(from.Spec.Secrets, into.Secrets) && maps.Equal(from.Spec.Run.Env, into.Run.Env) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), into.Name)}
 }
 
 // findSource returns the backup or the kept data that a request names, and adds it to resp. It returns

@@ -33,7 +33,10 @@ app "db" {
   }
 }
 app "other" {
-  run { command = ["/bin/sleep", "1000"] }
+  run {
+    command = ["/bin/sleep", "1000"]
+    env     = { PASSWORD = "staging" }
+  }
   update { healthy_for = "100ms" }
   volume "scratch" {}
 }
@@ -73,6 +76,7 @@ func TestBackUpAndRestore(t *testing.T) {
 	run(2, "declares no backup", "backup", "now", "other")
 
 	run(2, "--yes", "backup", "restore", "db")
+	run(2, "keeps the users and passwords of db", "backup", "restore", "db", "--as", "other")
 	run(1, "the oldest backup of db/0", "backup", "restore", "db", "--at", "2001-01-01", "--yes")
 	run(0, "other/0: has its data on h1 from backup ", "backup", "restore", "db", "--as", "other", "--yes")
 	inState("other", "cat row", "second")
