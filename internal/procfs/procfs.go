@@ -2,6 +2,7 @@
 package procfs
 
 import (
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,20 +112,29 @@ type Groups struct {
 // ParseGroups reads /proc/PID/cgroup.
 func ParseGroups(s string) Groups {
 	g := Groups{v1: map[string]string{}}
-	for line := range strings.Lines(s) {
-		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
-		if len(f) != 3 || !strings.HasPrefix(f[2], "/") {
+	for controllers, path := range GroupLines(s) {
+		if controllers == "" {
+			g.v2 = path
 			continue
 		}
-		if f[0] == "0" && f[1] == "" {
-			g.v2 = f[2]
-			continue
-		}
-		for c := range strings.SplitSeq(f[1], ",") {
-			g.v1[c] = f[2]
+		for c := range strings.SplitSeq(controllers, ",") {
+			g.v1[c] = path
 		}
 	}
 	return g
+}
+
+// GroupLines yields the controllers and the path in each line of /proc/PID/cgroup. Controllers have
+// commas between them, and version 2 has none.
+func GroupLines(s string) iter.Seq2[string, string] {
+	return func(yield func(controllers, path string) bool) {
+		for line := range strings.Lines(s) {
+			f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
+			if len(f) == 3 && strings.HasPrefix(f[2], "/") && (f[1] != "" || f[0] == "0") && !yield(f[1], f[2]) {
+				return
+			}
+		}
+	}
 }
 
 // V2 is the path in the hierarchy of version 2, empty if there is none.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/procfs"
 	"github.com/ganglion-mesh/ganglion/internal/spawn"
 )
 
@@ -31,9 +32,7 @@ func (m *mounts) takeGroups(p *Plan, procs []string) error {
 		return nil
 	}
 	own, _ := os.ReadFile("/proc/self/cgroup") // missing without control groups
-	for line := range strings.Lines(string(own)) {
-		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
-		controllers, path, _ := strings.Cut(rest, ":")
+	for controllers, path := range procfs.GroupLines(string(own)) {
 		names := strings.Split(controllers, ",")
 		top, err := filepath.EvalSymlinks(filepath.Join(cgroupDir, names[0]))
 		if err != nil || !slices.ContainsFunc(names, func(c string) bool { return slices.Contains([]string{"memory", "cpu", "cpuacct", "cpuset", "pids"}, c) }) {
