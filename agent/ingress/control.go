@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
-	"github.com/ganglion-mesh/ganglion/internal/sockpath"
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 )
 
 const (
@@ -49,7 +49,7 @@ func socketPath(dir string, slot int) string { return filepath.Join(dir, strconv
 func ask(ctx context.Context, dir string, slot int, r request) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	conn, err := sockpath.Dial(ctx, socketPath(dir, slot))
+	conn, err := helperproc.Dial(ctx, socketPath(dir, slot))
 	if err != nil {
 		return a, err
 	}
@@ -89,7 +89,7 @@ func listenersIn(rights []byte) (out []net.Listener) {
 
 // listenControl replaces the control socket of a slot. Only the owner of dir can reach it.
 func listenControl(dir string, slot int) (l *net.UnixListener, err error) {
-	l, err = sockpath.Listen(socketPath(dir, slot))
+	l, err = helperproc.Listen(socketPath(dir, slot))
 	if err != nil {
 		return nil, fmt.Errorf("open the control socket in %s: %w", dir, err)
 	}

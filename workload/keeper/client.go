@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/sockpath"
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -31,7 +31,7 @@ func NewClient(path string) *Client { return &Client{path: path} }
 // standard input. Its directory must be open to nobody else. The caller closes the
 // file when the keeper has been started; the socket lives as long as the keeper.
 func Listen(path string) (*os.File, error) {
-	l, err := sockpath.Listen(path)
+	l, err := helperproc.Listen(path)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 
 // ask sends one request and reads its reply.
 func (c *Client) ask(ctx context.Context, req request) (Status, error) {
-	conn, err := sockpath.Dial(ctx, c.path)
+	conn, err := helperproc.Dial(ctx, c.path)
 	if err != nil {
 		return Status{}, fmt.Errorf("reach keeper: %w", err)
 	}
@@ -134,7 +134,7 @@ type Watch struct {
 // keeper sends each change and its final status, even before the caller reads. The
 // caller closes the watch.
 func (c *Client) Watch(ctx context.Context) (*Watch, error) {
-	conn, err := sockpath.Dial(ctx, c.path)
+	conn, err := helperproc.Dial(ctx, c.path)
 	if err != nil {
 		return nil, fmt.Errorf("watch keeper: %w", err)
 	}

@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/internal/sockpath"
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	case "intruder":
-		conn, err := sockpath.Dial(context.Background(), os.Args[1])
+		conn, err := helperproc.Dial(context.Background(), os.Args[1])
 		if err != nil {
 			fmt.Println(err)
 			os.Exit(1)

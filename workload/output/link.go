@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -225,8 +225,7 @@ func Spawn(argv []string) func(context.Context) error {
 			reaped, _ := unix.Wait4(pid, nil, unix.WNOHANG, nil)
 			return reaped != 0
 		})
-		cmd := exec.Command(argv[0], argv[1:]...)
-		cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}
+		cmd := helperproc.Command(argv)
 		if err := cmd.Start(); err != nil {
 			return err
 		}

@@ -80,6 +80,22 @@ func (g *Gate) Interrupt(why error) (done func()) {
 	return func() { g.change(func() { g.busy-- }) }
 }
 
+// WhileStopped ends a pause, takes the lock that a start of the copy needs, and calls do once vacate
+// has ended the copy's processes. Errors begin with the operation op.
+func (g *Gate) WhileStopped(starts sync.Locker, op string, id workload.CopyID, vacate, do func() error) error {
+	defer g.Interrupt(ErrReplaced)()
+	starts.Lock()
+	defer starts.Unlock()
+	err := vacate()
+	if err == nil {
+		err = do()
+	}
+	if err != nil {
+		return fmt.Errorf("%s %s: %w", op, id, err)
+	}
+	return nil
+}
+
 // Admit waits until a command may be launched beside the copy. No pause begins until launched
 // names the command's processes, or done is called. Pauses include them until done is called.
 func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err error) {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
-	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
@@ -205,16 +204,7 @@ func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string
 	if err != nil {
 		return err
 	}
-	defer s.gate.Interrupt(pauses.ErrReplaced)()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err = d.vacate(ctx, s, id); err == nil {
-		err = do()
-	}
-	if err != nil {
-		return fmt.Errorf("%s %s: %w", op, id, err)
-	}
-	return nil
+	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.vacate(ctx, s, id) }, do)
 }
 
 // CopyDir implements workload.Dirs.

@@ -6,11 +6,10 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"syscall"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 )
@@ -68,10 +67,8 @@ func (d *Driver) startGuard(_ context.Context, socket *os.File) (kill func(), er
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
 	}
-	cmd := &exec.Cmd{
-		Path: d.cfg.Guard[0], Args: d.cfg.Guard, Dir: "/", Env: []string{}, Stdin: socket,
-		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
-	}
+	cmd := helperproc.Command(d.cfg.Guard)
+	cmd.Stdin = socket
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("execute %s: %w", cmd.Path, err)
 	}

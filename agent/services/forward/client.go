@@ -13,10 +13,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/internal/sockpath"
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 )
 
 // patience bounds the start of a forwarder, and its answer.
@@ -116,7 +115,7 @@ func (c *Client) drop(kill bool) {
 }
 
 func (c *Client) dial() error {
-	conn, err := sockpath.Dial(context.Background(), filepath.Join(c.Dir, socketName))
+	conn, err := helperproc.Dial(context.Background(), filepath.Join(c.Dir, socketName))
 	if err != nil {
 		return err
 	}
@@ -144,9 +143,8 @@ func (c *Client) start() error {
 		return err
 	}
 	defer output.Close()
-	c.child = exec.Command(c.Command[0], append(slices.Clone(c.Command[1:]), c.Dir)...)
-	c.child.Dir, c.child.Env, c.child.Stdout = "/", []string{}, input
-	c.child.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	c.child = helperproc.Command(append(slices.Clone(c.Command), c.Dir))
+	c.child.Stdout = input
 	err = c.child.Start()
 	input.Close()
 	if err != nil {

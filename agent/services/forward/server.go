@@ -12,7 +12,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/ganglion-mesh/ganglion/internal/sockpath"
+	"github.com/ganglion-mesh/ganglion/internal/helperproc"
 )
 
 // Run is the forwarder of the data directory dir. It closes ready when its socket listens, or
@@ -47,7 +47,7 @@ func Run(dir string, ready io.WriteCloser) error {
 // listenIn replaces the socket in dir. Only its owner may connect, and so redirect traffic.
 func listenIn(dir string) (net.Listener, error) {
 	defer syscall.Umask(syscall.Umask(0o077))
-	l, err := sockpath.Listen(filepath.Join(dir, socketName))
+	l, err := helperproc.Listen(filepath.Join(dir, socketName))
 	if err != nil {
 		return nil, fmt.Errorf("open %s in %s: %w", socketName, dir, errors.Unwrap(err))
 	}

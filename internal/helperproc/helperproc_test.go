@@ -1,6 +1,6 @@
 //go:build linux
 
-package sockpath
+package helperproc
 
 import (
 	"os"

@@ -1,14 +1,24 @@
-// Package sockpath reaches the control sockets of helper processes, whose paths may be longer than the
-// kernel takes in an address.
-package sockpath
+// Package helperproc starts the agent's helper processes, and reaches their control sockets. The path of
+// such a socket may be longer than the kernel takes in an address.
+package helperproc
 
 import (
 	"context"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
+	"syscall"
 )
+
+// Command returns the command of a helper that may outlive the agent. It has a session of its own,
+// no environment, and keeps no directory busy.
+func Command(argv []string) *exec.Cmd {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
 
 // longest is the size of a name in a socket address, on every system.
 const longest = 103
