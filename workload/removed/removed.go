@@ -196,8 +196,14 @@ func removeAll(root *os.Root, name string) error {
 
 // List returns the kept directories, the oldest first.
 func (s *Store) List() (out []Entry) {
+	var seen []fs.FileInfo // two paths may lead to one directory
 	for _, dir := range s.dirs {
-		apps, _ := os.ReadDir(dir) // mostly there is none
+		info, err := os.Stat(dir)
+		if err != nil || slices.ContainsFunc(seen, func(other fs.FileInfo) bool { return os.SameFile(info, other) }) {
+			continue // mostly there is none
+		}
+		seen = append(seen, info)
+		apps, _ := os.ReadDir(dir)
 		for _, app := range apps {
 			list, _ := os.ReadDir(filepath.Join(dir, app.Name()))
 			for _, e := range list {

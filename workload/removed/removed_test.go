@@ -1,6 +1,7 @@
 package removed
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -94,5 +95,16 @@ func TestClear(t *testing.T) {
 	}
 	if list := s.List(); len(list) != 3 || list[0].App != "web" || !exists(filepath.Join(list[1].Path, "backup/file")) {
 		t.Errorf("kept: %+v", list)
+	}
+}
+
+// The systemd driver names two places, which are one with the default data_dir.
+func TestDirectoryWithSeveralPathsIsListedOnce(t *testing.T) {
+	data, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	if err := errors.Join(os.Symlink(data, link), os.MkdirAll(filepath.Join(data, dirName, "db", "0-"+time.Now().UTC().Format(stamp)), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if got := Open(data+"/apps", data+"/apps", link+"/apps").List(); len(got) != 1 {
+		t.Errorf("the list is %+v", got)
 	}
 }
