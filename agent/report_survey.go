@@ -79,7 +79,7 @@ func (r *hostSurvey) report() api.Report {
 	}
 	rep.Disk, rep.Services = r.room.Why(), r.services.Report(all, index)
 	rep.Stored, rep.Removed = r.stored.List(), r.driver.removed.Dir()
-	rep.Data, rep.Mirrors = r.data.Checkpoints(), r.mirrors.Reports()
+	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free = inv.Lineages, inv.Kept, inv.Free
 	if index != 0 { // the running copies are adopted

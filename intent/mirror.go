@@ -17,12 +17,17 @@ type Mirror struct {
 	MaxAge Duration `json:"max_age,omitempty"`
 }
 
-// Backup has restic save the mirror of an app's volumes.
+// Backup has restic save an app's volumes, by default from their mirror.
 type Backup struct {
 	To       string `json:"to"`                 // name of a BackupTarget
 	Schedule string `json:"schedule,omitempty"` // default @hourly
 	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
+	// Files has the home save the files while the copy writes to them. It does not suit a database.
+	Files bool `json:"files,omitempty"`
 }
+
+// AtHome reports whether the copy's home makes the backup, without a mirror.
+func (b Backup) AtHome() bool { return b.Files }
 
 // Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
 // and years that have one.
@@ -46,14 +51,14 @@ const (
 	maxKeep               = 10_000
 )
 
-// Mirror returns the mirror of the app's volumes, with its defaults. A backup needs a mirror, and
+// Mirror returns the mirror of the app's volumes, with its defaults. A backup of the mirror
 // has an hourly one if none is declared.
 func (a App) Mirror() (m Mirror, ok bool) {
 	for _, v := range a.Volumes { // all that have one agree
 		if v.Mirror != nil {
 			return v.Mirror.withDefaults(), true
 		}
-		ok = ok || v.Backup != nil
+		ok = ok || v.Backup != nil && !v.Backup.AtHome()
 	}
 	if !ok {
 		return Mirror{}, false

@@ -108,11 +108,12 @@ func (a App) WithVolumesOf(made App) App {
 		}
 	}
 	_, mirrored := a.Mirror()
+	_, saved := a.Backup()
 	for name, v := range made.Volumes {
 		if v.Path == "" {
 			continue
 		}
-		if now, kept := a.Volumes[name]; (kept || mirrored) && v.From == "" {
+		if now, kept := a.Volumes[name]; (kept || mirrored || saved) && v.From == "" {
 			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
 				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
 			}

@@ -26,6 +26,7 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	if len(in.BackupTargets) == 0 && !slices.ContainsFunc(in.Apps, func(a intent.App) bool { _, ok := a.Backup(); return ok }) {
 		return out
 	}
+	out = append(out, sourceWarnings(in, state, obs)...)
 	var lacking []string
 	for _, h := range state.Hosts() {
 		if o := obs.Hosts[h.Name]; o.Reported && !o.Restic {
@@ -33,7 +34,7 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		}
 	}
 	if len(lacking) > 0 {
-		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+": backups need it on the holders of mirrors and on the voters; install the package restic")
+		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+": backups need it on the voters, and on the holders of mirrors or the homes of copies; install the package restic")
 	}
 	return out
 }

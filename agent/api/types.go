@@ -439,7 +439,8 @@ type Report struct {
 
 	Data []topology.CopyCheckpoint `json:"data,omitempty"` // checkpoints that the mesh has yet to record
 
-	Mirrors []topology.MirrorObs `json:"mirrors,omitempty"` // that the host holds
+	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // that the host holds
+	Backups []topology.HomeBackup `json:"backups,omitempty"`
 
 	// These are as in topology.HostObs.
 	Lineages []topology.CopyLineage `json:"lineages,omitempty"`

@@ -218,7 +218,7 @@ func (k *Keeper) Reports() (out []Report) {
 // Files of a Keeper in Config.Dir:
 //
 //	APP.N.id           the marker of a copy
-//	APP.N.sent         a note: the copy is to go from here with its data, or has a mirror
+//	APP.N.sent         a note: the copy is to go from here with its data, or has a mirror or backup
 //	incoming/ID        the directory of a transfer.Receiver
 //	incoming/ID/done   a note: all of it is there
 const (

@@ -145,7 +145,7 @@ func (k *Keeper) Source(id workload.CopyID, want topology.Data, mirror topology.
 	}
 	held.Lineage = cmp.Or(held.Lineage, a.Lineage.Anew(newTimeline())) // an earlier release has left a copy that is not placed
 	held, err = k.ownTimeline(id, held)
-	return mirrors.Source{Dir: k.cfg.Dirs.CopyDir(id), Lineage: held.Lineage, Serial: held.Checkpoint.Serial}, err
+	return mirrors.Source{Dir: k.cfg.Dirs.CopyDir(id), Lineage: held.Lineage, Serial: held.Checkpoint.Serial, Bytes: k.cfg.Usage(id).Bytes}, err
 }
 
 // Advance implements mirrors.Owner.

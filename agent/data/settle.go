@@ -128,6 +128,7 @@ func (k *Keeper) remedies(id workload.CopyID) topology.Remedies {
 			r.Mirror, r.Backup = true, r.Backup || o.Backup.To != ""
 		}
 	}
+	r.Backup = r.Backup || savedHere(s, id)
 	return r
 }
 

@@ -19,14 +19,22 @@ import (
 // tidyEvery is how often a Keeper looks for data that copies have left or are to have.
 const tidyEvery = 20 * time.Second
 
-// noteSent records which copies may leave with their data, or start elsewhere from a mirror. This
-// host may never see the assignments that stop them, if the next ones follow at once. A note that
+// noteSent records which copies may leave with their data, or start elsewhere from a mirror or backup.
+// This host may never see the assignments that stop them, if the next ones follow at once. A note that
 // a full disk refuses is tried again at each call.
 func (k *Keeper) noteSent(s topology.HostAssignments) {
-	for _, o := range s.Mirrors {
-		if path := k.cfg.file(workload.CopyID(o.Copy), sentSuffix); o.Home == k.cfg.Host && !exists(path) {
-			k.unsaved[path] = note{App: o.Copy.App, N: o.Copy.N}
+	mayLeave := func(key topology.CopyKey) {
+		if path := k.cfg.file(workload.CopyID(key), sentSuffix); !exists(path) {
+			k.unsaved[path] = note{App: key.App, N: key.N}
 		}
+	}
+	for _, o := range s.Mirrors {
+		if o.Home == k.cfg.Host {
+			mayLeave(o.Copy)
+		}
+	}
+	for _, o := range s.Backups {
+		mayLeave(o.Copy)
 	}
 	for _, o := range s.Transfers {
 		n := noteOf(s.Era, o)
@@ -61,7 +69,7 @@ func (k *Keeper) tidy(ctx context.Context) {
 			continue
 		}
 		sent := strings.HasSuffix(path, sentSuffix)
-		if moves(s, n.copy()) || sent && k.mirrored(s, n.copy()) {
+		if moves(s, n.copy()) || sent && (k.mirrored(s, n.copy()) || savedHere(s, n.copy())) {
 			continue
 		}
 		if sent && placed(s, n.copy()) { // it has stayed, or come back
@@ -91,6 +99,11 @@ func moves(s topology.HostAssignments, id workload.CopyID) bool {
 // mirrored reports whether this host is the home of a copy with a mirror.
 func (k *Keeper) mirrored(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return workload.CopyID(o.Copy) == id && o.Home == k.cfg.Host })
+}
+
+// savedHere reports whether this host makes the backups of a copy as its home.
+func savedHere(s topology.HostAssignments, id workload.CopyID) bool {
+	return slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return workload.CopyID(o.Copy) == id })
 }
 
 // placed reports whether a copy is to run here, or would if it were not stopped.

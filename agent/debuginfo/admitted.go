@@ -34,6 +34,7 @@ var admitted = map[string]string{
 	"topology.App":             "Version Set Stable",
 	"topology.AppStatus":       "App Kind Version State FailedCopy WhyCopy AwaitedJob Needs OneHost Set ServiceName",
 	"topology.Applied":         "Version By Outcome",
+	"topology.BackupOrder":     "Volumes",
 	"topology.CopyData":        "Copy Host OlderHost",
 	"topology.CopyKey":         "App",
 	"topology.CopyObs":         "Version State SmokeEnd",

@@ -191,7 +191,7 @@ func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
-		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && sameMaintenance(a.Maintenance, b.Maintenance) &&
+		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackup) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
@@ -220,6 +220,12 @@ func sameMirror(a, b topology.MirrorObs) bool {
 		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Served: o.Served, Backup: o.Backup}
 	}
 	return lasting(a) == lasting(b)
+}
+
+// sameBackup reports whether a and b differ only in their byte counts.
+func sameBackup(a, b topology.HomeBackup) bool {
+	a.Done, a.Total, b.Done, b.Total = 0, 0, 0, 0
+	return a == b
 }
 
 // Forget drops the records of a host that left the roster.
@@ -424,6 +430,13 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 		m.Why, m.Backup.Why, m.Backup.Snapshot = topology.Clip(m.Why), topology.Clip(m.Backup.Why), clip.Text(m.Backup.Snapshot)
 		m.Emptied = topology.DirSet(topology.Clip(string(m.Emptied)))
 		ho.Mirrors[m.Copy] = m
+	}
+	for _, b := range r.Backups {
+		if ho.Backups == nil {
+			ho.Backups = make(map[topology.CopyKey]topology.BackupObs)
+		}
+		b.Why, b.Snapshot, b.Database = topology.Clip(b.Why), clip.Text(b.Snapshot), topology.Clip(b.Database)
+		ho.Backups[b.Copy] = b.BackupObs
 	}
 	ho.Ingress = r.Ingress != nil && r.Ingress.Ready
 	for _, t := range r.Trials {

@@ -3,6 +3,7 @@
 package mirrors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,17 +34,21 @@ const (
 	clockCheck = 10 * time.Minute
 )
 
-// backupRecord is the last backup of a mirror.
+// backupRecord is the last backup of a series.
 type backupRecord struct {
 	Repository string    `json:"repository"`
 	Snapshot   string    `json:"snapshot"`
-	Taken      int64     `json:"taken"`  // of the mirror
+	Taken      int64     `json:"taken"`  // of its content
 	Began      time.Time `json:"began"`  // by this host's clock
-	Served     uint64    `json:"served"` // topology.MirrorOrder.Requested
+	Served     uint64    `json:"served"` // topology.BackupOrder.Requested
+
+	// Of a backup of files at the home:
+	Filled   uint64 `json:"filled,omitempty"` // topology.Data.ID, if its volumes had a file
+	Database string `json:"database,omitempty"`
 }
 
 // dueIn returns the time until the next backup of an order into a repository.
-func (r backupRecord) dueIn(o topology.MirrorOrder, repository string, now time.Time) time.Duration {
+func (r backupRecord) dueIn(o topology.BackupOrder, repository string, now time.Time) time.Duration {
 	if r.Repository != repository || r.Served < o.Requested || r.Began.After(now) {
 		return 0
 	}
@@ -54,50 +59,65 @@ func (r backupRecord) dueIn(o topology.MirrorOrder, repository string, now time.
 	return clockCheck
 }
 
-func (h *holder) backupPath() string { return filepath.Join(h.k.dir(h.name), backupFile) }
+func (r backupRecord) obs() topology.BackupObs {
+	return topology.BackupObs{Snapshot: r.Snapshot, Taken: r.Taken, Served: r.Served, Database: r.Database}
+}
 
-// lastBackup reads and reports the record of the last backup. Without one, a backup is due.
-func (h *holder) lastBackup() (last backupRecord) {
-	if durable.Read(h.backupPath(), backupFormat, &last) != nil {
+// backupSource is the origin of the backups of a copy: a holder, or the home.
+type backupSource interface {
+	// backupOrder returns the current order. It has no target while this host is to make no backups.
+	backupOrder() topology.BackupOrder
+	setBackup(change func(*topology.BackupObs))
+	// awaitData reports whether an attempt can begin. If not, it has first waited for a change.
+	awaitData(ctx context.Context, requested bool) bool
+	// save makes a backup, and returns its record without Repository, Began and Served. It may return
+	// both a record and an error.
+	save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord) (backupRecord, error)
+}
+
+// series makes the backups of one copy.
+type series struct {
+	k      *Keeper
+	source backupSource
+	path   string          // of the record
+	wake   <-chan struct{} // the assignments have changed
+}
+
+// last reads and reports the record of the last backup. Without one, a backup is due.
+func (b series) last() (last backupRecord) {
+	if durable.Read(b.path, backupFormat, &last) != nil {
 		return backupRecord{}
 	}
-	h.set(func(o *topology.MirrorObs) {
-		o.Backup = topology.BackupObs{Snapshot: last.Snapshot, Taken: last.Taken, Served: last.Served}
-	})
+	b.source.setBackup(func(obs *topology.BackupObs) { *obs = last.obs() })
 	return last
 }
 
-// backUp makes the backups of the mirror until ctx ends, while its order asks for them.
-func (h *holder) backUp(ctx context.Context, last backupRecord) {
+// run makes backups until ctx ends, while the order asks for them.
+func (b series) run(ctx context.Context, last backupRecord) {
 	var failed backupFailure
-	for ctx.Err() == nil {
-		o := h.current()
-		s, _ := h.k.current()
+	for served := last.Served; ctx.Err() == nil; {
+		o := b.source.backupOrder()
+		s, _ := b.k.current()
 		target, _ := s.Target(o.Backup.To)
-		attempt := fmt.Sprint(target, o.Requested)
+		attempt, requested := fmt.Sprint(target, o.Requested), o.Requested > served
 		due := last.dueIn(o, target.Spec.Repository, time.Now())
 		switch {
-		case o.Backup.To == "", target.Opening, h.report().Taken == 0 && o.Requested <= last.Served:
-			select {
-			case <-ctx.Done():
-			case <-h.backups:
-			}
+		case o.Backup.To == "", target.Opening:
+			wait(ctx, b.wake, clockCheck)
 		case attempt == failed.attempt && time.Now().Before(failed.retryAt):
-			wait(ctx, h.backups, time.Until(failed.retryAt))
+			wait(ctx, b.wake, time.Until(failed.retryAt))
 		case due > 0 && failed.attempt == "":
-			wait(ctx, h.backups, due)
-		default:
-			requested := o.Requested > h.report().Backup.Served
-			err := h.backUpOnce(ctx, o, target, &last)
+			wait(ctx, b.wake, due)
+		case b.source.awaitData(ctx, requested):
+			err := b.attempt(ctx, o, target, &last)
 			if ctx.Err() != nil {
 				return
 			}
-			why := failed.record(attempt, err, requested)
-			h.set(func(obs *topology.MirrorObs) {
-				obs.Backup = topology.BackupObs{Snapshot: last.Snapshot, Taken: last.Taken, Served: o.Requested, Why: why}
-			})
-			if why != "" {
-				h.k.cfg.Logger.Warn("a backup has failed", "copy", h.name.copy.String(), "why", why)
+			now := last.obs()
+			served, now.Served, now.Why = o.Requested, o.Requested, failed.record(attempt, err, requested)
+			b.source.setBackup(func(obs *topology.BackupObs) { *obs = now })
+			if now.Why != "" {
+				b.k.cfg.Logger.Warn("a backup has failed", "copy", o.Copy.String(), "why", now.Why)
 			}
 		}
 	}
@@ -127,48 +147,81 @@ func (f *backupFailure) record(attempt string, err error, requested bool) (why s
 	return err.Error()
 }
 
-// backUpOnce brings the mirror up to date and backs it up. If the round fails, the mirror is still
-// backed up, unless the last backup has it already: its home may be lost.
-func (h *holder) backUpOnce(ctx context.Context, o topology.MirrorOrder, target topology.TargetOrder, last *backupRecord) error {
+// attempt tries one backup, and updates the record if there is a new one.
+func (b series) attempt(ctx context.Context, o topology.BackupOrder, target topology.TargetOrder, last *backupRecord) error {
 	if target.Spec.Name == "" {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
 	}
-	h.set(func(obs *topology.MirrorObs) { obs.Backup.Running = true })
+	b.source.setBackup(func(obs *topology.BackupObs) { obs.Running = true })
 	select {
-	case h.k.restic <- struct{}{}:
-		defer func() { <-h.k.restic }()
+	case b.k.restic <- struct{}{}:
+		defer func() { <-b.k.restic }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	repo, err := h.k.cfg.Repository(ctx, target)
+	repo, err := b.k.cfg.Repository(ctx, target)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
+	began, before := time.Now(), *last
+	if before.Repository != target.Spec.Repository {
+		before = backupRecord{}
+	}
+	made, failure := b.source.save(ctx, o, repo, before)
+	if made.Snapshot == "" {
+		return failure
+	}
+	made.Repository, made.Began, made.Served = target.Spec.Repository, began, o.Requested
+	*last = made
+	data, err := durable.Marshal(backupFormat, made)
+	if err == nil {
+		err = errors.Join(durable.MkdirAll(filepath.Dir(b.path), 0o700), durable.Replace(b.path, data, 0o600))
+	}
+	if err != nil { // the next agent only repeats the backup
+		b.k.cfg.Logger.Warn("record a backup", "copy", o.Copy.String(), "error", err)
+	}
+	return failure
+}
+
+func recordOf(s restic.Snapshot) backupRecord {
+	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli()}
+}
+
+func (h *holder) series() series {
+	return series{k: h.k, source: h, path: filepath.Join(h.k.dir(h.name), backupFile), wake: h.backups}
+}
+
+func (h *holder) backupOrder() topology.BackupOrder { return h.current().BackupOrder() }
+
+func (h *holder) setBackup(change func(*topology.BackupObs)) {
+	h.set(func(obs *topology.MirrorObs) { change(&obs.Backup) })
+}
+
+// awaitData waits for the first round, unless a user waits.
+func (h *holder) awaitData(ctx context.Context, requested bool) bool {
+	if requested || h.report().Taken != 0 {
+		return true
+	}
+	wait(ctx, h.backups, clockCheck)
+	return false
+}
+
+// save brings the mirror up to date and backs it up. If the round fails, the mirror is still
+// backed up, unless the last backup has it already: its home may be lost.
+func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord) (backupRecord, error) {
 	var old error
 	if err := h.round(ctx); err != nil {
-		old = fmt.Errorf("its mirror is old: %s", h.k.whyNot(o, err))
-		if taken := h.report().Taken; taken == 0 || taken == last.Taken && last.Repository == target.Spec.Repository {
-			return old
+		old = fmt.Errorf("its mirror is old: %s", h.k.whyNot(h.current(), err))
+		if taken := h.report().Taken; taken == 0 || taken == last.Taken {
+			return backupRecord{}, old
 		}
 	}
 	snapshot, err := h.snapshot(ctx, o, repo)
-	if err != nil {
-		return err
-	}
-	*last = backupRecord{Repository: target.Spec.Repository, Snapshot: snapshot.ID, Taken: snapshot.Taken.UnixMilli(), Began: began, Served: o.Requested}
-	b, err := durable.Marshal(backupFormat, *last)
-	if err == nil {
-		err = durable.Replace(h.backupPath(), b, 0o600)
-	}
-	if err != nil { // the next agent only repeats the backup
-		h.k.cfg.Logger.Warn("record a backup", "copy", h.name.copy.String(), "error", err)
-	}
-	return old
+	return recordOf(snapshot), cmp.Or(err, old)
 }
 
 // snapshot runs restic on the volumes of the resting mirror.
-func (h *holder) snapshot(ctx context.Context, o topology.MirrorOrder, repo restic.Repository) (restic.Snapshot, error) {
+func (h *holder) snapshot(ctx context.Context, o topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	h.mu.Lock()
@@ -179,24 +232,33 @@ func (h *holder) snapshot(ctx context.Context, o topology.MirrorOrder, repo rest
 		return restic.Snapshot{}, err
 	}
 	defer release()
-	volumes := slices.DeleteFunc(slices.Clone(o.Volumes), func(dir string) bool { return !isOwnDir(tree, dir) })
-	if len(volumes) == 0 {
-		return restic.Snapshot{}, errors.New("the copy has no volume yet")
-	}
-	for _, dir := range volumes { // without its record, a restored volume would get removed files of its source again
-		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
-			volumes = append(volumes, dir+workload.SourceRecord)
-		}
+	paths, err := volumePaths(tree, o.Volumes)
+	if err != nil {
+		return restic.Snapshot{}, err
 	}
 	return repo.Backup(ctx, restic.Backup{
 		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy),
-		Dir:     tree, Paths: volumes, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
+		Dir:     tree, Paths: paths, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
 		Progress: func(done, total int64) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			h.obs.Backup.Done, h.obs.Backup.Total = done, total
 		},
 	})
+}
+
+// volumePaths returns the paths that a backup takes from a copy's directory, or from its mirror.
+func volumePaths(tree string, volumes []string) ([]string, error) {
+	paths := slices.DeleteFunc(slices.Clone(volumes), func(dir string) bool { return !isOwnDir(tree, dir) })
+	if len(paths) == 0 {
+		return nil, errors.New("the copy has no volume yet")
+	}
+	for _, dir := range paths { // without its record, a restored volume would get removed files of its source again
+		if info, err := os.Lstat(filepath.Join(tree, dir+workload.SourceRecord)); err == nil && info.Mode().IsRegular() {
+			paths = append(paths, dir+workload.SourceRecord)
+		}
+	}
+	return paths, nil
 }
 
 // isOwnDir reports whether a path below tree is a directory, with no link on the way. The copy

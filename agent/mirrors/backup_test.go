@@ -17,7 +17,7 @@ import (
 
 func TestBackupIsDue(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 55, 0, 0, time.UTC)
-	o := topology.MirrorOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
+	o := topology.BackupOrder{Backup: intent.Backup{Schedule: "CRON_TZ=UTC 0 * * * *"}, Requested: 3}
 	for name, c := range map[string]struct {
 		last backupRecord
 		want time.Duration

@@ -34,7 +34,7 @@ type holder struct {
 	stopped <-chan struct{}
 	turn    chan struct{} // cap 1: held during a round
 	rounds  chan struct{} // cap 1: wakes keep
-	backups chan struct{} // cap 1: wakes backUp
+	backups chan struct{} // cap 1: wakes the series
 
 	mu      sync.Mutex
 	users   sync.WaitGroup // of mirror; none is added once ended is set
@@ -57,9 +57,9 @@ func startHolder(ctx context.Context, k *Keeper, o topology.MirrorOrder) *holder
 	if _, done, err := h.use(); err == nil { // so that the first report has the stored state; a round reports an error
 		done()
 	}
-	last := h.lastBackup()
+	last := h.series().last()
 	h.users.Go(func() { h.keep(ctx) })
-	h.users.Go(func() { h.backUp(ctx, last) })
+	h.users.Go(func() { h.series().run(ctx, last) })
 	return h
 }
 

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package mirrors keeps the mirrors that a host holds, serves those of its own copies, and has
-// restic back them up, as the host's assignments order it. DESIGN.md has the states on disk.
+// restic back up mirrors and copies, as the host's assignments order it. DESIGN.md has the states on disk.
 package mirrors
 
 import (
@@ -47,6 +47,7 @@ type Source struct {
 	Dir     string
 	Lineage topology.Lineage
 	Serial  uint64 // of its checkpoint, for leaders of earlier releases
+	Bytes   int64  // as last measured; 0: not known
 }
 
 // Config of a Keeper.
@@ -78,6 +79,7 @@ type Keeper struct {
 	assigned topology.HostAssignments
 	heard    bool // Set was called
 	holders  map[name]*holder
+	homes    map[topology.CopyKey]*home
 	senders  map[string]sender // by senderName
 	rests    map[topology.CopyKey]rest
 }
@@ -103,6 +105,7 @@ func parseName(s string) (n name, ok bool) {
 const (
 	heldDir = "mirrors" // APP.N.ID: a transfer.Mirror
 	sentDir = "senders" // APP.N.ID.HOLDER: the work of a transfer.Sender
+	homeDir = "backups" // APP.N.json: the backupRecord of a home
 )
 
 // sweepAgain is the wait after a directory could not be removed yet.
@@ -110,7 +113,7 @@ const sweepAgain = 20 * time.Second
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), restic: make(chan struct{}, 1), holders: map[name]*holder{}, senders: map[string]sender{}}
+	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), restic: make(chan struct{}, 1), holders: map[name]*holder{}, homes: map[topology.CopyKey]*home{}, senders: map[string]sender{}}
 }
 
 func (k *Keeper) dir(n name) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
@@ -118,7 +121,7 @@ func (k *Keeper) dir(n name) string { return filepath.Join(k.cfg.Dir, heldDir, n
 // Set replaces the current assignments. A host that is being removed gives its mirrors up.
 func (k *Keeper) Set(s topology.HostAssignments) {
 	if s.Removing && s.Drain == topology.DrainDrained {
-		s.Mirrors = nil
+		s.Mirrors, s.Backups = nil, nil
 	}
 	k.mu.Lock()
 	k.assigned, k.heard = s, true
@@ -153,8 +156,9 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 }
 
-// reconcile starts, updates and ends holders.
+// reconcile starts, updates and ends holders and homes.
 func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
+	k.reconcileHomes(ctx, s.Backups)
 	ended := k.all()
 	for _, o := range s.Mirrors {
 		n := nameOf(o)
@@ -197,6 +201,12 @@ func (k *Keeper) sweep(s topology.HostAssignments) (err error) {
 		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == k.cfg.Host && senderName(o) == e.Name() }) {
 			k.closeSender(e.Name())
 			err = errors.Join(err, os.RemoveAll(filepath.Join(k.cfg.Dir, sentDir, e.Name())))
+		}
+	}
+	records, _ := os.ReadDir(filepath.Join(k.cfg.Dir, homeDir))
+	for _, e := range records {
+		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), recordName(o.Copy)) }) {
+			err = errors.Join(err, os.Remove(filepath.Join(k.cfg.Dir, homeDir, e.Name())))
 		}
 	}
 	held, _ := os.ReadDir(filepath.Join(k.cfg.Dir, heldDir))

@@ -126,6 +126,15 @@ var hostFilters = []filter{
 
 var capacityFilters = []filter{
 	{
+		check: func(n *need, h *hostPlan) bool {
+			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy whose data is there already stays
+				return true
+			}
+			b, _ := n.app.Spec.Backup()
+			return !b.AtHome()
+		},
+		explain: func(*need, *hostPlan) string { return "a worker, which makes no backups" },
+	}, {
 		check:   func(n *need, h *hostPlan) bool { return imageRefuses(n.spec.Run, h.obs) == "" },
 		explain: func(n *need, h *hostPlan) string { return imageRefuses(n.spec.Run, h.obs) },
 	}, {

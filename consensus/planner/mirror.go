@@ -54,9 +54,8 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 		}
 	}
 	isHome := func(host string) bool { return host == h.Host }
-	_, saved := a.Spec.Backup()
 	switch {
-	case len(sound) == 0 && saved && !p.view.byName[h.Host].Worker: // restic needs a mirror, so the home holds one
+	case len(sound) == 0 && a.savesMirror() && !p.view.byName[h.Host].Worker: // restic needs a mirror, so the home holds one
 		sound, spare = []string{h.Host}, slices.DeleteFunc(spare, isHome)
 	case slices.ContainsFunc(sound, func(host string) bool { return p.view.mirrorOn(host, a, h).Taken == 0 }):
 	case len(sound) >= m.Hosts:
@@ -156,7 +155,7 @@ const mirrorReserve = 64 << 20
 // restic if that is needed, a host where the copy may run, another value of the spread label, and
 // much free space for each mirror.
 func (p *mirrorPlanner) choose(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
-	saved := slices.ContainsFunc(a.members(), func(a *appPlan) bool { _, ok := a.Spec.Backup(); return ok })
+	saved := slices.ContainsFunc(a.members(), (*appPlan).savesMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
 	for _, h := range a.together(home) {
 		size, _ := dataUsage(p.view.homeHost(&h.Home), h.Key(), h.Checkpoint)
@@ -194,8 +193,14 @@ func (a *appPlan) admits(h *hostPlan) bool {
 // trusts reports whether a host may hold the app's mirrors. A worker must be named by the app, and
 // never makes backups: the credentials of a target open those of all apps.
 func (a *appPlan) trusts(h *hostPlan) bool {
-	return !h.Worker || !slices.ContainsFunc(a.members(), func(a *appPlan) bool { _, saved := a.Spec.Backup(); return saved }) &&
+	return !h.Worker || !slices.ContainsFunc(a.members(), (*appPlan).savesMirror) &&
 		slices.ContainsFunc(a.members(), func(a *appPlan) bool { return names(a.Spec, h.Name) })
+}
+
+// savesMirror reports whether the app has backups that the first holder makes.
+func (a *appPlan) savesMirror() bool {
+	b, saved := a.Spec.Backup()
+	return saved && !b.AtHome()
 }
 
 // names reports whether an app names a host for its copies or its mirrors.

@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -24,18 +25,16 @@ const (
 
 // addMirror adds the mirror and the backup of a copy to its data, and their trouble to a steady app.
 func (sb *statusBuilder) addMirror(a *appPlan, h topology.Home, d *topology.CopyData, st *topology.AppStatus) {
-	m, ok := a.Spec.Mirror()
-	if !ok {
-		return
+	if m, ok := a.Spec.Mirror(); ok {
+		d.Mirror = sb.mirrorStatus(a, h, m)
 	}
-	d.Mirror = sb.mirrorStatus(a, h, m)
 	if b, _ := a.Spec.Backup(); a.BacksUp(h) {
 		d.Backup = sb.backupStatus(a, h, b)
 	}
 	before := st.Why
 	switch {
 	case st.State != topology.AppSteady || before != "" && d.Loss == "" && d.OlderHost == "":
-	case d.Mirror.Late:
+	case d.Mirror != nil && d.Mirror.Late:
 		st.Why = fmt.Sprintf("%s; the mirror of %s is late: %s", before, d.Copy, d.Mirror.Why)
 	case d.Backup != nil && d.Backup.Late:
 		st.Why = fmt.Sprintf("%s; the backup of %s is late: %s", before, d.Copy, d.Backup.Why)
@@ -110,10 +109,10 @@ func lateAge(m intent.Mirror, o topology.MirrorObs) time.Duration {
 }
 
 // lacksHolder reports whether a copy with too few holders gets no further one. On a mesh of one
-// host, workers aside, that is normal for an app with a backup.
+// host, workers aside, that is normal for an app with backups of its mirror.
 func (sb *statusBuilder) lacksHolder(a *appPlan, h topology.Home) bool {
 	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != h.Host && !host.Worker })
-	if _, saved := a.Spec.Backup(); saved && alone || !sb.view.obs.Settled {
+	if a.savesMirror() && alone || !sb.view.obs.Settled {
 		return false
 	}
 	for _, host := range sb.view.hosts {
@@ -126,14 +125,19 @@ func (sb *statusBuilder) lacksHolder(a *appPlan, h topology.Home) bool {
 
 func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Backup) *topology.BackupStatus {
 	st := &topology.BackupStatus{Target: b.To, Pending: h.Requested != 0}
-	if len(h.Holders) == 0 {
+	var o topology.BackupObs
+	switch home := sb.view.homeHost(&h); {
+	case b.AtHome() && home != nil:
+		st.Host, o = h.Host, home.homeBackup(a.key(h))
+	case !b.AtHome() && len(h.Holders) > 0:
+		st.Host = h.Holders[0].Host
+		o = sb.view.mirrorOn(st.Host, a, h).Backup
+	default:
 		return st
 	}
-	st.Host = h.Holders[0].Host
-	o := sb.view.mirrorOn(st.Host, a, h).Backup
 	st.Snapshot, st.Taken, st.Pending = o.Snapshot, millis(o.Taken), o.Served < h.Requested
 	st.Running, st.Done, st.Total, st.Why, st.Late = o.Running, o.Done, o.Total, o.Why, o.Why != ""
-	st.LateSince = millis(o.Failing)
+	st.LateSince, st.Database = millis(o.Failing), o.Database
 	if !sb.view.byName[st.Host].obs.Alive {
 		st.Running, st.Why = false, "host "+st.Host+", which makes it, does not answer"
 	}
@@ -146,6 +150,20 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 		}
 	}
 	return st
+}
+
+// homeBackup returns the state of the backups that a host makes of its own copy, or why it makes none.
+func (h *hostPlan) homeBackup(key topology.CopyKey) topology.BackupObs {
+	none := topology.BackupObs{Served: math.MaxUint64}
+	switch {
+	case h.Worker:
+		none.Why = "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"
+	case !h.knows(topology.LineageLevel):
+		none.Why = "its home " + h.Name + " has an agent of an earlier release, which backs up only mirrors; upgrade it"
+	default:
+		return h.obs.Backups[key]
+	}
+	return none
 }
 
 // millis returns a time in Unix milliseconds; 0 is the zero time.

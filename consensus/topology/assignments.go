@@ -55,6 +55,7 @@ type HostAssignments struct {
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // that the host takes part in, by app
 	Mirrors   []MirrorOrder   `json:"mirrors,omitempty"`   // of which the host is the home or the holder
+	Backups   []BackupOrder   `json:"backups,omitempty"`   // that the host makes as the home
 	Targets   []TargetOrder   `json:"targets,omitempty"`   // that the host backs up to or restores from, by name
 
 	Ingress *IngressOrder `json:"ingress,omitempty"` // set if the host is to run the ingress
@@ -97,6 +98,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)
 	out.Mirrors, out.Targets, out.Ingress = share.mirrors(), share.targets(), share.ingress()
+	out.Backups = share.backups()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
@@ -174,6 +176,9 @@ func (h hostShare) targets() (list []TargetOrder) {
 	host, _ := h.state.Host(h.host)
 	for o := range prefixed(h.state.mirrors.tree, h.host) {
 		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker // it may hold a mirror that has just got a backup
+	}
+	for _, o := range h.backups() {
+		used[o.Backup.To] = true
 	}
 	for x := range values(h.state.transfers) {
 		used[x.Source.Target] = used[x.Source.Target] || x.To == h.host

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
@@ -8,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Holder is a host that keeps a mirror of a copy's data. The first holder of a copy also makes its
-// backups.
+// Holder is a host that keeps a mirror of a copy's data. The first holder of a copy also makes the
+// backups of the mirror.
 type Holder struct {
 	Host string `json:"host"`
 	ID   uint64 `json:"id"` // index at which the host became a holder; it names the mirror there
@@ -78,30 +79,36 @@ type CopyRest struct {
 	Since int64   `json:"since"` // Unix milliseconds by the home's clock
 }
 
-// BackupObs is the state of a copy's backups, as the holder that makes them reports it.
+// BackupObs is the state of a copy's backups, as the host that makes them reports it.
 type BackupObs struct {
 	Snapshot string `json:"snapshot,omitempty"` // restic's id of the last one
-	Taken    int64  `json:"taken,omitempty"`    // MirrorObs.Taken of its content
-	Served   uint64 `json:"served,omitempty"`   // the last MirrorOrder.Requested whose attempt has ended
+	Taken    int64  `json:"taken,omitempty"`    // the time of its content, as MirrorObs.Taken
+	Served   uint64 `json:"served,omitempty"`   // the last BackupOrder.Requested whose attempt has ended
 	Running  bool   `json:"running,omitempty"`
 	Done     int64  `json:"done,omitempty"` // bytes, while one runs
 	Total    int64  `json:"total,omitempty"`
 	Why      string `json:"why,omitempty"`     // why the last attempt failed
 	Failing  int64  `json:"failing,omitempty"` // as in MirrorObs
+	// Database is a file that looks like that of a database, if the last backup was of files in use.
+	Database string `json:"database,omitempty"`
 }
 
-// mirrorOrders returns the orders of all mirrors of an app.
+// mirrorOrders returns the orders of all mirrors of an app. A backup at the home has one without a holder.
 func (a App) mirrorOrders() (list []MirrorOrder) {
-	mirror, ok := a.Spec.Mirror()
-	if !ok {
+	mirror, mirrored := a.Spec.Mirror()
+	backup, saved := a.Spec.Backup()
+	if !mirrored && !saved {
 		return nil
 	}
 	volumes := a.Spec.VolumeDirs()
-	backup, saved := a.Spec.Backup()
 	for _, h := range a.Homes {
-		for i, holder := range h.Holders {
-			o := MirrorOrder{Copy: CopyKey{a.Spec.Name, h.N}, Home: h.Host, Data: h.Data, Holder: holder, Mirror: mirror, Volumes: volumes}
-			if saved && i == 0 {
+		key := CopyKey{a.Spec.Name, h.N}
+		if backup.AtHome() {
+			list = append(list, MirrorOrder{Copy: key, Home: h.Host, Data: h.Data, Volumes: volumes, Backup: backup, Requested: h.Requested})
+		}
+		for i := 0; mirrored && i < len(h.Holders); i++ {
+			o := MirrorOrder{Copy: key, Home: h.Host, Data: h.Data, Holder: h.Holders[i], Mirror: mirror, Volumes: volumes}
+			if saved && i == 0 && !backup.AtHome() {
 				o.Backup, o.Requested = backup, h.Requested
 			}
 			list = append(list, o)
@@ -110,14 +117,14 @@ func (a App) mirrorOrders() (list []MirrorOrder) {
 	return list
 }
 
-// mirrorIndex finds the orders of a host's mirrors. It follows from the apps, and is not stored.
+// mirrorIndex finds the orders of a host's mirrors and backups. It follows from the apps, and is not stored.
 type mirrorIndex struct {
 	tree *iradix.Tree[*MirrorOrder]
 }
 
 // keys returns the keys of an order: one for its home, and one for its holder.
 func (o MirrorOrder) keys() [2][]byte {
-	return [2][]byte{append(hostKey(o.Home, o.Copy), o.Holder.Host...), append(hostKey(o.Holder.Host, o.Copy), o.Holder.Host...)}
+	return [2][]byte{append(hostKey(o.Home, o.Copy), o.Holder.Host...), append(hostKey(cmp.Or(o.Holder.Host, o.Home), o.Copy), o.Holder.Host...)}
 }
 
 func (x *mirrorIndex) replace(old, now []MirrorOrder) {
@@ -155,7 +162,10 @@ func (a App) HasFiles(h Home) bool {
 // mirrors returns the orders of a host. The index has them as level 7 makes them, because all voters
 // must mark the same hosts.
 func (h hostShare) mirrors() []MirrorOrder {
-	list := h.state.mirrors.of(h.host)
+	list := slices.DeleteFunc(h.state.mirrors.of(h.host), func(o MirrorOrder) bool { return o.Holder == Holder{} })
+	if len(list) == 0 {
+		return nil
+	}
 	for i, o := range list {
 		app, _ := h.state.App(o.Copy.App)
 		home, _ := app.Home(o.Copy.N)

@@ -104,6 +104,8 @@ type HostObs struct {
 	Free int64 `json:"-"`
 	// Mirrors are those that the host holds.
 	Mirrors map[CopyKey]MirrorObs `json:"-"`
+	// Backups are those that the host makes as the home.
+	Backups map[CopyKey]BackupObs `json:"-"`
 	// Ingress reports whether its ingress answers.
 	Ingress bool `json:"-"`
 	// Trials holds the counts of its ingress for each app with App.CountsErrors.

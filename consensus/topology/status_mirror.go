@@ -53,4 +53,6 @@ type BackupStatus struct {
 	Late      bool      `json:"late,omitempty"`
 	Why       string    `json:"why,omitempty"`
 	LateSince time.Time `json:"late_since,omitzero"` // zero: not known, or a backup runs
+	// Database is a file that looks like that of a database, among files that were saved while in use.
+	Database string `json:"database,omitempty"`
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
-// Backup describes a snapshot to make. The files must rest while restic reads them.
+// Backup describes a snapshot to make. The files must rest while restic reads them, unless InUse is set.
 type Backup struct {
 	Subject
 	Dir      string
@@ -27,6 +27,8 @@ type Backup struct {
 	UID, GID int       // kept in a tag
 	Lineage  string    // likewise, unless it is empty
 	OnDisk   int64     // bytes without holes; kept with Lineage
+	// InUse is set if a program writes to the files. One that vanishes meanwhile is left out.
+	InUse bool
 	// Progress may be nil. It is called from another goroutine and must not block.
 	Progress func(done, total int64)
 }
@@ -58,7 +60,7 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 		}
 	}
 	err = r.run(ctx, command{
-		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, progress: b.Progress,
+		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: b.InUse, progress: b.Progress,
 		line: func(line []byte) {
 			var m message
 			if json.Unmarshal(line, &m) == nil && m.Type == "summary" && snapshotID.MatchString(m.SnapshotID) {

@@ -39,6 +39,7 @@ const (
 type command struct {
 	args     []string
 	dir      string
+	inUse    bool              // a program writes to the files in dir
 	urgent   bool              // run at normal priority
 	line     func(line []byte) // gets standard output; may be nil
 	raw      io.Writer         // gets standard output in place of line; may be nil
@@ -140,9 +141,12 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	}
 	said := complaints{longestWait: cmp.Or(c.longestWait, laterRetries)}
 	var verdict *Error
+	began, skipped := time.Now(), false
 	stdout := &lineWriter{most: cmp.Or(c.maxLine, maxLine), each: c.output}
 	stderr := &lineWriter{most: maxLine, each: func(line []byte) {
-		if err := said.add(line); err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
+		if c.inUse && vanished(line, c.dir, began) {
+			skipped = true
+		} else if err := said.add(line); err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
 			verdict = err
 			stop(err)
 		}
@@ -151,13 +155,13 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	if c.raw != nil {
 		cmd.Stdout = c.raw
 	}
-	err := runOnOwnThread(cmd, c.urgent)
+	err := runOnOwnThread(cmd, c)
 	stdout.flush()
 	stderr.flush()
 	switch {
 	case verdict != nil && verdict.incomplete:
 		return verdict
-	case cmd.ProcessState != nil && cmd.ProcessState.Success():
+	case cmd.ProcessState != nil && (cmd.ProcessState.Success() || skipped && cmd.ProcessState.ExitCode() == exitIncomplete):
 		return nil
 	}
 	return explain(ctx, err, &said)
@@ -167,11 +171,13 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 // cannot write for a failing repository, and retries for a minute.
 const cacheReserve = 64 << 20
 
+// exitIncomplete is the exit code of a backup that has left something out.
+const exitIncomplete = 3
+
 var errSilent = errors.New("no answer")
 
 // explain returns the reason for which restic has failed with err.
 func explain(ctx context.Context, err error, said *complaints) *Error {
-	const exitIncomplete = 3
 	var verdict *Error
 	var exit *exec.ExitError
 	switch cause := context.Cause(ctx); {
@@ -208,17 +214,20 @@ func (c command) output(line []byte) {
 
 // runOnOwnThread runs cmd without the priority and the OOM protection of this process. The thread
 // lives as long as the child, because the kernel sends Pdeathsig when the thread ends.
-func runOnOwnThread(cmd *exec.Cmd, urgent bool) error {
+func runOnOwnThread(cmd *exec.Cmd, c command) error {
 	// A session of its own has no terminal to prompt on, and its own share under autogroup scheduling.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	result := make(chan error, 1)
 	go program.OwnThread(func() {
 		_, err := program.ConfineThread(program.Confinement{Plain: true})
+		if c.inUse {
+			followNoLinks(c.dir)
+		}
 		if err == nil {
 			err = cmd.Start()
 		}
 		if err == nil {
-			demote(cmd.Process.Pid, urgent)
+			demote(cmd.Process.Pid, c.urgent)
 			err = cmd.Wait()
 		}
 		result <- err

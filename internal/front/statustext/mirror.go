@@ -41,6 +41,9 @@ func Backup(b topology.BackupStatus, now time.Time) string {
 	if b.Running && b.Total > 0 {
 		text += "; the next has " + Progress(b.Done, b.Total)
 	}
+	if b.Database != "" {
+		text += "; it may not open, because " + textfile.OneLine(b.Database) + " looks like a database in use"
+	}
 	return text + trouble(b.Late, b.Why)
 }
 

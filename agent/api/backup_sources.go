@@ -1,0 +1,52 @@
+package api
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+// databaseWord matches the names of databases in those of images, programs and directories.
+var databaseWord = regexp.MustCompile(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
+	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
+
+// sourceWarnings returns a line for each app whose backup may not bring its data back.
+func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+	for _, a := range in.Apps {
+		if b, _ := a.Backup(); !b.Files {
+			continue
+		}
+		if sign := databaseSign(a, state, obs); sign != "" {
+			out = append(out, fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
+				"remove files to back up its mirror", a.Name, sign))
+		}
+	}
+	return out
+}
+
+// databaseSign returns a file that a home has seen, or a word of the declaration, that points to a database.
+func databaseSign(a intent.App, state *topology.State, obs topology.Observations) string {
+	stored, _ := state.App(a.Name)
+	for _, h := range stored.Homes {
+		if file := obs.Hosts[h.Host].Backups[topology.CopyKey{App: a.Name, N: h.N}].Database; file != "" {
+			return "it has the file " + textfile.OneLine(file)
+		}
+	}
+	words := slices.Concat([]string{a.Run.Image, a.Run.User}, a.Run.Command, a.Run.Args)
+	for _, name := range slices.Sorted(maps.Keys(a.Volumes)) {
+		words = append(words, a.Volumes[name].Path)
+	}
+	for _, word := range strings.Fields(strings.Join(words, " ")) {
+		// A URL or a flag names the database of a client.
+		if found := databaseWord.FindStringSubmatch(word); found != nil && !strings.Contains(word, "://") && word[0] != '-' && !strings.Contains(word, "${app.") {
+			return "it names " + found[1]
+		}
+	}
+	return ""
+}

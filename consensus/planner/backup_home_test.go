@@ -1,0 +1,63 @@
+package planner
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	. "github.com/ganglion-mesh/ganglion/consensus/topology"
+	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func newSavedWorld(t *testing.T, v intent.Volume) *homeWorld {
+	w := newHomeWorld(t)
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{PutSecret: new(NewPutSecret(w.State, "pw", SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}))})
+	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{
+		BackupTargets: []intent.BackupTarget{{Name: "vault", Repository: "/vault", Password: "pw"}},
+		Apps:          []intent.App{NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": v} })},
+	}.Normalize()}})
+	return w
+}
+
+func TestOnlyTheHomeGetsABackupWithoutAMirror(t *testing.T) {
+	for holders, mirror := range []*intent.Mirror{nil, {}} {
+		w := newSavedWorld(t, intent.Volume{Mirror: mirror, Backup: &intent.Backup{To: "vault", Files: true}})
+		w.settle()
+		if got := w.holders(); len(got) != holders {
+			t.Errorf("the holders are %q, want %d", got, holders)
+		}
+		for _, h := range w.State.Hosts() {
+			s, want := w.State.AssignmentsOf(h.Name), 0
+			if h.Name == w.hostOf("db") {
+				want = 1
+			}
+			if len(s.Backups) != want || len(s.Targets) != want || len(s.Secrets) != want || len(s.Mirrors) > holders || len(s.Mirrors) > 0 && s.Mirrors[0].Backup.To != "" {
+				t.Errorf("%s has the backups %v, the targets %v and the mirrors %v", h.Name, s.Backups, s.Targets, s.Mirrors)
+			}
+		}
+		w.observe(w.hostOf("db"), func(o *HostObs) {
+			o.Backups = map[CopyKey]BackupObs{db0: {Snapshot: "ab", Taken: w.obs.Now.Add(-3 * time.Hour).UnixMilli()}}
+		})
+		if _, st := w.why("db"); !st.Data[0].Backup.Late || st.Data[0].Backup.Snapshot != "ab" || (st.Data[0].Mirror != nil) != (mirror != nil) {
+			t.Errorf("the backup is %+v, and the mirror %+v", st.Data[0].Backup, st.Data[0].Mirror)
+		}
+	}
+}
+
+func TestBackupAtHomeAvoidsEarlierReleases(t *testing.T) {
+	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
+	earlier := func(o *HostObs) { o.LevelsBehind = Level - RetentionLevel }
+	w.observe("box1", earlier)
+	w.observe("box2", earlier)
+	if w.settle(); w.hostOf("db") != "box3" {
+		t.Fatalf("the copy is on %q", w.hostOf("db"))
+	}
+	w.observe("box3", earlier)
+	w.Must(Command{Backup: &RequestBackup{App: "db"}})
+	w.settle()
+	if _, st := w.why("db"); w.hostOf("db") != "box3" || st.Data[0].Backup.Pending || !st.Data[0].Backup.Late || !strings.Contains(st.Data[0].Backup.Why, "upgrade it") {
+		t.Errorf("on %q, the backup is %+v", w.hostOf("db"), st.Data[0].Backup)
+	}
+}
