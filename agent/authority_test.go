@@ -129,6 +129,7 @@ var endpoints = []struct {
 	{"DELETE /v1/local/kept/{id}", "/v1/local/kept/0123456789", nil, "host handed-on-agent"},
 	{"GET /v1/backups", "", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/check", "/v1/backup-targets/none/check", nil, anyMember},
+	{"POST /v1/backup-targets/{name}/mesh", "/v1/backup-targets/none/mesh", nil, anyMember},
 	{"DELETE /v1/ingress", "/v1/ingress", nil, anyMember},
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},

@@ -24,7 +24,17 @@ func (c *Client) Backups(ctx context.Context, q api.BackupQuery) (api.Backups, e
 // CheckBackupTarget has the leader check the repository of a target and remove old backups, and waits
 // for the outcome, which is in Why. The check goes on if ctx ends.
 func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
-	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/check", struct{}{})
+	return c.doChore(ctx, "check backup target "+name, name, "check")
+}
+
+// BackUpMesh has the leader back up the mesh to a target. It waits like CheckBackupTarget.
+func (c *Client) BackUpMesh(ctx context.Context, target string) (api.BackupChore, error) {
+	return c.doChore(ctx, "back up the mesh to "+target, target, "mesh")
+}
+
+// doChore posts to a route of a target, and waits for the chore that this begins.
+func (c *Client) doChore(ctx context.Context, what, name, route string) (api.BackupChore, error) {
+	before, err := postOnce[api.BackupChore](ctx, c, "/v1/backup-targets/"+url.PathEscape(name)+"/"+route, struct{}{})
 	if err != nil {
 		return before, knownRoute(err)
 	}
@@ -35,12 +45,12 @@ func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.Backup
 		}
 		i := slices.IndexFunc(m.BackupChores, func(x api.BackupChore) bool { return x.Target == name && x.Kind == before.Kind })
 		if i < 0 {
-			return before, fmt.Errorf("check backup target %s: it was deleted meanwhile", name)
+			return before, fmt.Errorf("%s: it was deleted meanwhile", what)
 		}
 		switch now := m.BackupChores[i]; {
 		case now.Running:
 		case now.Tried.IsZero(), now.Tried.Equal(before.Tried) && now.Successes == before.Successes && now.Failures == before.Failures:
-			return now, fmt.Errorf("check backup target %s: the leader or the target has changed meanwhile; try again", name)
+			return now, fmt.Errorf("%s: the leader or the target has changed meanwhile; try again", what)
 		default:
 			return now, nil
 		}

@@ -45,6 +45,8 @@ type Rebuild struct {
 	Secrets    int
 	Copies     []RebuildCopy // that wait for their data
 	Undeclared []string      // copies that have backups in the repository, of apps that the backup of the mesh lacks
+	// Missing lists those of them that were backed up after the mesh. The others are of deleted apps.
+	Missing []string
 
 	client  *Client
 	repo    repository
@@ -196,7 +198,9 @@ func (r *Rebuild) plan(present *topology.State, last map[string]savedBackup) err
 	for _, subject := range slices.Sorted(maps.Keys(last)) {
 		name, _, isCopy := strings.Cut(subject, "/")
 		if isCopy && !slices.ContainsFunc(apps, func(a topology.App) bool { return a.Spec.Name == name }) {
-			r.Undeclared = append(r.Undeclared, subject)
+			if r.Undeclared = append(r.Undeclared, subject); last[subject].taken.After(last[restic.MeshSubject].taken) {
+				r.Missing = append(r.Missing, subject)
+			}
 		}
 	}
 	return nil

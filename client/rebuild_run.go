@@ -47,8 +47,9 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		}
 	}
 	// One at a time, because the choice of a host counts only the copies that are placed.
+	var taken []api.Backup
 	for _, cp := range r.Copies {
-		restored, err := r.restoreCopy(ctx, cp, timeout)
+		restored, err := r.restoreCopy(ctx, cp, timeout, &taken)
 		switch {
 		case ctx.Err() != nil:
 			return done, ctx.Err()
@@ -57,6 +58,9 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		default:
 			done.Restored = append(done.Restored, restored)
 		}
+	}
+	for _, line := range misfits(r.saved.Apps(), taken) {
+		r.client.notifyf(NoticeWarning, "%s", line)
 	}
 	return done, nil
 }
@@ -159,8 +163,8 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 }
 
 // restoreCopy starts a copy from its last backup, and waits for the data. It does not wait until the
-// copy is ready, which may need the data of another copy.
-func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration) (topology.CopyData, error) {
+// copy is ready, which may need the data of another copy. It adds the backup to taken.
+func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, taken *[]api.Backup) (topology.CopyData, error) {
 	c := r.client
 	if cp.Target == "" {
 		return topology.CopyData{}, fmt.Errorf("its app declares no backup; to begin without the data: ganglion move %s HOST --empty", cp.Copy)
@@ -169,7 +173,13 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	app, _ := splitTarget(cp.Copy)
 	st, err := c.Status(ctx, app)
 	if d := dataOf(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // else an earlier run has begun it
-		_, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.at}})
+		var change *Change[api.RecoverResponse]
+		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.at}}); err == nil {
+			*taken = append(*taken, *change.Response.Backup)
+			for _, line := range change.Response.Doubt.Warnings() {
+				c.notifyf(NoticeWarning, "%s", line)
+			}
+		}
 	}
 	if err != nil {
 		return topology.CopyData{}, err

@@ -43,6 +43,12 @@ type Keep struct {
 // DefaultKeep returns the Keep of a backup that states none.
 func DefaultKeep() Keep { return Keep{Last: 10, Hourly: 24, Daily: 14, Weekly: 8, Monthly: 12} }
 
+// Covers reports whether k keeps all backups that other keeps: none of its numbers is lower.
+func (k Keep) Covers(other Keep) bool {
+	return k.Last >= other.Last && k.Hourly >= other.Hourly && k.Daily >= other.Daily &&
+		k.Weekly >= other.Weekly && k.Monthly >= other.Monthly && k.Yearly >= other.Yearly
+}
+
 // The bounds of mirrors and backups.
 const (
 	MaxMirrors = 3 // holders of one copy

@@ -11,8 +11,19 @@ import (
 
 // BackupWarnings returns what a user has to know about the backups that in declares, one line each.
 func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+	for _, app := range in.Apps {
+		old, _ := state.App(app.Name)
+		out = append(out, ProtectionWarnings(old.Spec, app)...)
+	}
 	for _, t := range in.BackupTargets {
 		old, had := state.BackupTarget(t.Name)
+		switch was := old.Spec.Mesh; {
+		case was == nil:
+		case t.Mesh == nil:
+			out = append(out, "backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")
+		case !t.Mesh.Keep.Covers(was.Keep):
+			out = append(out, shorterKeep("the mesh", t.Name))
+		}
 		moved := !had || old.Spec.Repository != t.Repository
 		if moved {
 			out = append(out, keepPassword(t))
@@ -37,6 +48,27 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+": backups need it on the voters, and on the holders of mirrors or the homes of copies; install the package restic")
 	}
 	return out
+}
+
+// ProtectionWarnings returns what the data of an app loses by a change of its declaration.
+func ProtectionWarnings(was, next intent.App) (out []string) {
+	_, hadMirror := was.Mirror()
+	if _, hasMirror := next.Mirror(); hadMirror && !hasMirror {
+		out = append(out, was.Name+" loses its mirror: no other host will have its data ready to run")
+	}
+	before, had := was.Backup()
+	switch b, has := next.Backup(); {
+	case !had:
+	case !has:
+		out = append(out, fmt.Sprintf("%s loses its backup: its data is no longer saved to %s; the backups that are there stay", was.Name, before.To))
+	case b.To == before.To && !b.Keep.Covers(before.Keep):
+		out = append(out, shorterKeep(was.Name, b.To))
+	}
+	return out
+}
+
+func shorterKeep(of, target string) string {
+	return fmt.Sprintf("%s gets a shorter keep: the next check of %s removes the backups that it does not cover, for good", of, target)
 }
 
 // PasswordWarnings returns what a user has to know who gives a secret another value.

@@ -15,7 +15,7 @@ type RecoverRequest struct {
 	DryRun bool          `json:"dry_run,omitempty"` // only answer
 }
 
-// BackupChoice selects the newest backup that matches. Each field is optional.
+// BackupChoice selects the newest backup that matches, in the series that ChooseSeries returns. Each field is optional.
 type BackupChoice struct {
 	Of     string    `json:"of,omitempty"`     // an app, or a copy as in db/0; empty: the copy that is recovered
 	Target string    `json:"target,omitempty"` // empty: that of the app, or else any
@@ -40,6 +40,8 @@ type RecoverResponse struct {
 	Kept  *topology.KeptData `json:"kept,omitempty"`
 	// Warnings name newer data, and the danger of two writers.
 	Warnings []string `json:"warnings,omitempty"`
+	// Doubt is set if the request names no id, and backups of other data match it too.
+	Doubt BackupDoubt `json:"doubt,omitzero"`
 }
 
 // BackupResponse is the answer of POST /v1/apps/{app}/backup.

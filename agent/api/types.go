@@ -232,7 +232,7 @@ type ApplyResponse struct {
 	// UnknownLabels describes the labels that the apps name and no host has, and likewise the hosts
 	// and apps of their place blocks.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
-	// BackupWarnings are about the passwords of backup targets, and about hosts without restic.
+	// BackupWarnings are about the passwords of backup targets, hosts without restic, and data that loses a mirror or backups.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
 	// EarlierData names the copies that begin empty while a host keeps data of their name.
 	EarlierData []string `json:"earlier_data,omitempty"`

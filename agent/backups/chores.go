@@ -43,6 +43,7 @@ func (k *Keeper) Lead(ctx context.Context, node *consensus.Node) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	clear(k.requests)
+	clear(k.saves)
 }
 
 // follow gives each target a worker, and ends those of repositories that are no longer declared.
@@ -78,7 +79,7 @@ func (k *Keeper) Chores() (list []api.BackupChore) {
 	}
 	for i, c := range list {
 		w := k.workers[c.Target]
-		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target]
+		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target] || c.Kind == topology.ChoreMesh && k.saves[c.Target]
 	}
 	return list
 }
@@ -107,7 +108,8 @@ type worker struct {
 	node               *consensus.Node
 	target, repository string
 	cancel             context.CancelFunc
-	wake               chan struct{} // cap 1: a check was requested
+	wake               chan struct{} // cap 1: a chore was requested
+	changes            meshChanges
 
 	running topology.ChoreKind // guarded by k.mu
 }
@@ -122,7 +124,7 @@ func (w *worker) run(ctx context.Context) {
 			continue
 		}
 		now := time.Now()
-		next := nextChore(t, now)
+		next := w.next(state, t, now)
 		kind, requested := w.begin(next, now)
 		if kind == "" {
 			w.wait(ctx, w.node.Changed(state.Revision()), min(next.Next.Sub(now), clockCheck))
@@ -157,6 +159,10 @@ func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKin
 	default:
 		w.running = next.Kind
 	}
+	if w.running == topology.ChoreMesh {
+		requested = w.k.saves[w.target]
+		delete(w.k.saves, w.target)
+	}
 	return w.running, requested
 }
 
@@ -183,7 +189,7 @@ func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.
 		return err
 	}
 	if kind == topology.ChoreMesh {
-		return w.k.backUpMesh(ctx, repo)
+		return w.saveMesh(ctx, t, repo)
 	}
 	// Only the first check initialises: later, a missing repository is a loss. Unless it was requested,
 	// it takes no lock, because the first backups or restores begin now.
@@ -209,10 +215,8 @@ func (w *worker) check(ctx context.Context, repo restic.Repository, part int) er
 	if err != nil {
 		return err
 	}
-	for _, r := range retentions(state, w.target, list) {
-		if err := repo.Forget(ctx, r.subject, r.keep); err != nil {
-			return err
-		}
+	if err := repo.Forget(ctx, expired(state, w.target, list)); err != nil {
+		return err
 	}
 	return repo.Prune(ctx)
 }
@@ -226,6 +230,8 @@ func (w *worker) record(ctx context.Context, kind topology.ChoreKind, failure er
 	if failure != nil {
 		outcome.Why = failure.Error()
 		w.k.cfg.Logger.Warn("a chore of a backup target has failed", "target", w.target, "chore", kind, "error", failure)
+	} else if kind == topology.ChoreMesh {
+		outcome.Saved = w.changes.saved
 	}
 	res, err := w.node.Apply(ctx, topology.Command{RecordChore: &outcome})
 	if err == nil && res.Err != nil {

@@ -45,6 +45,7 @@ type Keeper struct {
 	mu       sync.Mutex
 	workers  map[string]*worker // by target; only while this host leads
 	requests map[string]bool    // the targets whose requested check has not begun
+	saves    map[string]bool    // likewise for a backup of the mesh
 }
 
 // New returns a Keeper that does no chore before Lead. It removes the keys that a crash has left in StagingDir.
@@ -54,7 +55,7 @@ func New(cfg Config) *Keeper {
 	}
 	return &Keeper{
 		cfg: cfg, lists: make(chan struct{}, listsAtOnce), chores: make(chan struct{}, choresAtOnce),
-		workers: map[string]*worker{}, requests: map[string]bool{},
+		workers: map[string]*worker{}, requests: map[string]bool{}, saves: map[string]bool{},
 	}
 }
 

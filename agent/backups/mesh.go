@@ -22,7 +22,7 @@ const fetchLimit = 30 * time.Minute
 
 // backUpMesh backs up the mesh's snapshot and the packages in use. A missing package fails the chore,
 // but only after all else is in the repository.
-func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository) error {
+func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra bool) error {
 	b, err := k.cfg.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("take the mesh's snapshot: %w", err)
@@ -42,7 +42,7 @@ func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository) error {
 	}
 	_, err = repo.Backup(ctx, restic.Backup{
 		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: restic.MeshSubject},
-		Dir:     dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(),
+		Dir:     dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(), Extra: extra,
 	})
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 const (
@@ -79,38 +78,4 @@ func timeOf(unix int64) time.Time {
 		return time.Time{}
 	}
 	return time.Unix(unix, 0).UTC()
-}
-
-// retention says which snapshots of one subject stay.
-type retention struct {
-	subject restic.Subject
-	keep    restic.Keep
-}
-
-// retentions returns the subjects in a target that may have too many snapshots. Without a declaration
-// that backs a subject up to the target, all its snapshots stay. Each Keep covers the newest one.
-func retentions(state *topology.State, target string, list []restic.Snapshot) (out []retention) {
-	seen := map[restic.Subject]int{}
-	for _, s := range list {
-		keep, ok := keepOf(state, target, s.Subject)
-		if seen[s.Subject]++; ok && seen[s.Subject] == max(keep.Last, 1)+1 {
-			out = append(out, retention{s.Subject, keep})
-		}
-	}
-	return out
-}
-
-func keepOf(state *topology.State, target string, s restic.Subject) (_ restic.Keep, declared bool) {
-	t, _ := state.BackupTarget(target)
-	var key topology.CopyKey
-	switch {
-	case s.Mesh != state.MeshName():
-	case s.Name == restic.MeshSubject && t.Spec.Mesh != nil:
-		return restic.Keep(t.Spec.Mesh.Keep), true
-	case key.UnmarshalText([]byte(s.Name)) == nil:
-		app, _ := state.App(key.App)
-		b, ok := app.Spec.Backup()
-		return restic.Keep(b.Keep), ok && b.To == target
-	}
-	return restic.Keep{}, false
 }

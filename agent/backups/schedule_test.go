@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 func TestWhenAChoreIsDueAndLate(t *testing.T) {
@@ -46,36 +44,5 @@ func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
 	target.Check = topology.Chore{Done: now.Unix(), Tried: now.Unix()}
 	if got := fmt.Sprint(first, " ", nextChore(target, now).Kind); got != "check mesh" {
 		t.Errorf("the order is %s", got)
-	}
-}
-
-func TestRetentionSparesWhatNoDeclarationCovers(t *testing.T) {
-	w := topologytest.NewWorld(t)
-	w.Must(topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("x")}))})
-	saved := func(name, to string, keep intent.Keep) intent.App {
-		return topologytest.NewApp(name, 1, func(a *intent.App) {
-			a.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: to, Keep: keep}}}
-		})
-	}
-	one := intent.Keep{Last: 1}
-	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{
-		Apps: []intent.App{saved("db", "a", intent.Keep{Daily: 7}), saved("few", "a", intent.Keep{Last: 3}), saved("moved", "b", one), topologytest.NewApp("plain", 1)},
-		BackupTargets: []intent.BackupTarget{
-			{Name: "a", Repository: "/a", Password: "pw", Mesh: &intent.MeshBackup{Keep: one}}, {Name: "b", Repository: "/b", Password: "pw"},
-		},
-	}.Normalize()}})
-	var list []restic.Snapshot
-	for range 3 {
-		for _, name := range []string{"db/0", "few/0", "moved/0", "plain/0", "gone/0", "mesh", "odd"} {
-			list = append(list, restic.Snapshot{Subject: restic.Subject{Mesh: "main", Name: name}}, restic.Snapshot{Subject: restic.Subject{Mesh: "other", Name: name}})
-		}
-	}
-	for target, want := range map[string]string{
-		"a": "[{{main db/0} {0 0 7 0 0 0}} {{main mesh} {1 0 0 0 0 0}}]",
-		"b": "[{{main moved/0} {1 0 0 0 0 0}}]",
-	} {
-		if got := fmt.Sprint(retentions(w.State, target, list)); got != want {
-			t.Errorf("target %s: %s, want %s", target, got, want)
-		}
 	}
 }

@@ -355,6 +355,12 @@ func (w *worker) apply(ctx context.Context, state *topology.State, op api.Operat
 	if i := slices.IndexFunc(put.Live.Remove, func(key string) bool { return !op.Covers(key) }); i >= 0 {
 		return &refusal{fmt.Errorf("remove %s: operator %s may only %s", put.Live.Remove[i], op.Name, op.Rights)}
 	}
+	for _, key := range put.Live.Remove {
+		app, _ := state.App(key)
+		if _, saved := app.Spec.Backup(); saved && op.Scoped() {
+			return &refusal{fmt.Errorf("remove %s, which would end its backup: operator %s may only %s", key, op.Name, op.Rights)}
+		}
+	}
 	if put.Far, err = api.Far(put.Intents); err != nil {
 		return &refusal{err}
 	}

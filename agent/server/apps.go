@@ -168,6 +168,15 @@ func (s *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	if node := s.raft.Node(); node != nil {
 		before = node.State()
 	}
+	if rightsOf(r).Scoped() {
+		state, err := s.raft.Settled(r.Context())
+		if err == nil {
+			err = permitRemoval(operatorAt(r, state), state, name)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	data := s.view.removedData(before, gone)
 	res, err := commitDelete(r, s.raft, name, topology.Command{DeleteApp: &topology.DeleteApp{Name: name}})
 	if err != nil {

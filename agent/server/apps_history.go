@@ -88,7 +88,7 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	out.Revision = res.Revision
 	if node := s.raft.Node(); node != nil {
 		if app, ok := node.State().App(name); ok {
-			out.Versions[name] = app.Version
+			out.Versions[name], out.BackupWarnings = app.Version, api.ProtectionWarnings(before.Spec, app.Spec)
 			out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
 		}
 	}

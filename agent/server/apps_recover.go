@@ -79,7 +79,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	home, _ := app.Home(key.N)
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
 	resp.Group, resp.Waits = membersOf(state, key.App), planner.RecoveryWaits(state, obs, move)
-	resp.Warnings = planner.RecoveryWarnings(state, obs, move)
+	resp.Warnings = append(planner.RecoveryWarnings(state, obs, move), resp.Doubt.Warnings()...)
 	if resp.Backup != nil {
 		resp.Warnings = append(resp.Warnings, passwordWarning(state, *resp.Backup, app.Spec)...)
 	}
@@ -109,9 +109,13 @@ func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topolog
 	case req.Backup != nil && req.Kept != "":
 		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
 	case req.Backup != nil:
-		b, err := s.findBackup(r, state, key, *req.Backup)
-		resp.Backup = &b
-		return topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}, err
+		series, doubt, err := s.findBackups(r, state, key, *req.Backup)
+		if err != nil {
+			return topology.Source{}, err
+		}
+		b := series[len(series)-1]
+		resp.Backup, resp.Doubt = &b, doubt
+		return topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}, nil
 	case req.Kept == "":
 		return topology.Source{}, nil
 	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an app of that name may have been somebody else's
@@ -173,49 +177,51 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil
 }
 
-// findBackup reads the targets for the backup from which a copy is to start.
-func (s *appsAPI) findBackup(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (api.Backup, error) {
+// findBackups reads the targets for the series from whose last backup a copy is to start.
+func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	want.Of = cmp.Or(want.Of, key.String())
 	name, _, _ := strings.Cut(want.Of, "/")
 	if err := checkCovered(r, "restore a backup of", name); err != nil {
-		return api.Backup{}, err
+		return nil, none, err
 	}
 	app, _ := state.App(name)
 	declared, _ := app.Spec.Backup()
 	if rightsOf(r).Scoped() && (want.Mesh != "" || declared.To == "" || cmp.Or(want.Target, declared.To) != declared.To) {
-		return api.Backup{}, outOfScope(r, "restore from another mesh, or from a target that the app does not declare")
+		return nil, none, outOfScope(r, "restore from another mesh, or from a target that the app does not declare")
 	}
 	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesKinds(app.Spec, into.Spec) {
-		return api.Backup{}, outOfScope(r, "restore files between an image and a program of the hosts")
+		return nil, none, outOfScope(r, "restore files between an image and a program of the hosts")
 	}
 	list, err := s.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(want.Target, declared.To), Of: want.Of, Mesh: want.Mesh})
 	if err != nil {
-		return api.Backup{}, err
+		return nil, none, err
 	}
 	for _, t := range list.Targets {
 		if t.Error != "" { // it may have a newer backup
-			return api.Backup{}, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, targetError(r, t.Error))
+			return nil, none, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, targetError(r, t.Error))
 		}
 	}
-	return chooseBackup(list.Backups, key, want)
+	return chooseBackups(state, list.Backups, key, want)
 }
 
-// chooseBackup returns the last backup of a list that matches.
-func chooseBackup(list []api.Backup, key topology.CopyKey, want api.BackupChoice) (api.Backup, error) {
+// chooseBackups returns the backups of a list that match, of one series.
+func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
 	of := clip.Text(want.Of)
 	if want.ID != "" {
 		list = slices.DeleteFunc(list, func(b api.Backup) bool { return b.ID != want.ID })
 	}
 	switch {
 	case len(list) == 0:
-		return api.Backup{}, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s)", key, of)
+		return nil, none, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s)", key, of)
 	case slices.ContainsFunc(list, func(b api.Backup) bool { return b.Copy != list[0].Copy }):
-		return api.Backup{}, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, of, clip.Text(list[0].Copy))
+		return nil, none, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, of, clip.Text(list[0].Copy))
 	}
-	for _, b := range slices.Backward(list) {
-		if want.At.IsZero() || !b.Taken.Truncate(time.Second).After(want.At) { // lists show whole seconds
-			return b, nil
-		}
+	var saved topology.CopyKey
+	_ = saved.UnmarshalText([]byte(list[0].Copy)) // any other subject has no home
+	app, _ := state.App(saved.App)
+	home, _ := app.Home(saved.N)
+	if series, doubt := api.ChooseSeries(list, home.Lineage, want.At); len(series) > 0 {
+		return series, doubt, nil
 	}
-	return api.Backup{}, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, of, list[0].Taken.UTC().Format(time.RFC3339))
+	return nil, none, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, of, list[0].Taken.UTC().Format(time.RFC3339))
 }

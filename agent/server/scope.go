@@ -59,7 +59,7 @@ func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyReque
 	case len(req.Lose)+len(req.Drain) > 0:
 		return denied(op, "plan the loss or drain of hosts")
 	}
-	return cmp.Or(permit(op, state, req, in), permitSet(op, state, req.Set, in.Apps))
+	return cmp.Or(permit(op, state, req, in), permitSet(op, state, req.Set, in.Apps), permitPrune(op, state, req, in))
 }
 
 // Permit refuses checked intents that reach beyond an operator's apps.
@@ -118,10 +118,8 @@ func permit(op api.Operator, state *topology.State, req api.ApplyRequest, in int
 		if err := permitGroup(op, state, app); err != nil {
 			return err
 		}
-		// A target sends its credentials to further hosts, and they open the backups of all apps.
-		had, _ := stored.Spec.Backup()
-		if b, ok := app.Backup(); ok && b.To != had.To {
-			return denied(op, "give app "+app.Name+" the backup target "+b.To)
+		if err := permitBackup(op, stored, app); err != nil {
+			return err
 		}
 		for _, reflex := range app.Reflexes {
 			if !topology.StaysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {

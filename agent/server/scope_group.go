@@ -73,12 +73,12 @@ func checkGroupCovered(r *http.Request, state *topology.State, verb, app string)
 	return nil
 }
 
-// checkTiesOf is permitGroup and permitVersion for the version that a rollback returns to.
+// checkTiesOf is permitGroup, permitVersion and permitBackupChange for the version that a rollback returns to.
 func checkTiesOf(r *http.Request, state *topology.State, stored topology.App, made intent.App) error {
 	op, _ := operatorOf(r)
 	if !op.Scoped() {
 		return nil
 	}
 	made.Name, made.Place = stored.Spec.Name, stored.Spec.Place
-	return cmp.Or(permitGroup(op, state, made), permitVersion(op, state, made, nil))
+	return cmp.Or(permitGroup(op, state, made), permitVersion(op, state, made, nil), permitBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(made)))
 }

@@ -40,6 +40,8 @@ type Chore struct {
 	// Failures counts the failed attempts since the last success, or since the last change of the
 	// target or its secrets.
 	Failures int `json:"failures,omitempty"`
+	// Saved is a digest of the declarations and secrets in the last backup of the mesh.
+	Saved string `json:"saved,omitempty"`
 }
 
 // Chore returns the record of a chore with its schedule, and whether the target has that chore.
@@ -69,8 +71,9 @@ type RecordChore struct {
 	Target     string    `json:"target"`
 	Repository string    `json:"repository"`
 	Kind       ChoreKind `json:"kind"`
-	At         int64     `json:"at"`            // Unix seconds
-	Why        string    `json:"why,omitempty"` // empty: it succeeded
+	At         int64     `json:"at"`              // Unix seconds
+	Why        string    `json:"why,omitempty"`   // empty: it succeeded
+	Saved      string    `json:"saved,omitempty"` // as in Chore
 }
 
 // TargetOrder is what a host needs to use a target.
@@ -270,7 +273,7 @@ func (ed *targetEditor) record(c RecordChore) *Rejected {
 	}
 	chore.Tried, chore.Why, chore.Failures = c.At, Clip(c.Why), chore.Failures+1
 	if c.Why == "" {
-		chore.Done, chore.Count, chore.Failures = c.At, chore.Count+1, 0
+		chore.Done, chore.Count, chore.Failures, chore.Saved = c.At, chore.Count+1, 0, Clip(c.Saved)
 	}
 	if c.Kind == ChoreMesh {
 		t.Mesh = chore

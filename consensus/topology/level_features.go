@@ -246,6 +246,7 @@ var features = []Feature{
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{
 		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",
 	}},
+	{Level: LineageLevel, Fields: []string{"topology.Chore.Saved", "topology.RecordChore.Saved"}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{

@@ -70,6 +70,22 @@ func lineageOf(identity uint64, lines []timeline) Lineage {
 // ParseLineage returns the Lineage with a text, or the unknown one if the text is malformed.
 func ParseLineage(text string) Lineage { return lineageOf(Lineage(text).parse()) }
 
+// Origin identifies the empty start from which the data has come; 0: unknown. Data of another identity
+// has another origin, and so has a result of Anew.
+func (l Lineage) Origin() uint64 {
+	if _, lines := l.parse(); lines != nil {
+		return lines[0].id
+	}
+	return 0
+}
+
+// Young reports whether the data has had no restore, failover, move or restart of its agent since its
+// origin. The first round begins its second timeline.
+func (l Lineage) Young() bool {
+	_, lines := l.parse()
+	return len(lines) == 1 || len(lines) == 2
+}
+
 // Compare returns how l stands to other. An unknown Lineage is unrelated to all.
 func (l Lineage) Compare(other Lineage) Relation {
 	identity, lines := l.parse()

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
@@ -26,6 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -71,7 +71,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a tmpfs for each host")
 	}
-	t.Setenv("PATH", hurriedRestic(t))
+	restictest.Hurry(t)
 	w := &virtualWorld{book: newBook()}
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
 	for _, host := range hosts {
@@ -100,16 +100,6 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 }
 
 const diskSize = 1 << 30
-
-// hurriedRestic returns a PATH whose restic undoes the low priority that agents give it. Histories
-// fill the machine, and virtual time stands still while restic runs.
-func hurriedRestic(t *testing.T) string {
-	dir := t.TempDir()
-	if path, err := exec.LookPath("restic"); err == nil {
-		must(t, os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\nexec setsid -w ionice -c 2 nice -n -19 "+path+" \"$@\"\n"), 0o755))
-	}
-	return dir + ":" + os.Getenv("PATH")
-}
 
 // write ticks at instants at which no other goroutine is awake, so a copy cannot stop within a write.
 func (w *virtualWorld) write(ctx context.Context) {

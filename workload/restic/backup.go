@@ -27,6 +27,7 @@ type Backup struct {
 	UID, GID int       // kept in a tag
 	Lineage  string    // likewise, unless it is empty
 	OnDisk   int64     // bytes without holes; kept with Lineage
+	Extra    bool      // it is made apart from a schedule; kept in a tag
 	// InUse is set if a program writes to the files. One that vanishes meanwhile is left out.
 	InUse bool
 	// Progress may be nil. It is called from another goroutine and must not block.
@@ -52,6 +53,9 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 	args := append(b.flags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
 	if b.Lineage != "" {
 		args = append(args, fmt.Sprintf("--tag=lineage=%s,bytes=%d", escape(b.Lineage), b.OnDisk))
+	}
+	if s.Extra = b.Extra; s.Extra {
+		args = append(args, "--tag=extra")
 	}
 	for _, parent := range slices.Backward(before) { // restic's own choice depends on the absolute paths
 		if parent.Subject == b.Subject {

@@ -35,7 +35,6 @@ func TestBadInputIsRefusedBeforeResticRuns(t *testing.T) {
 		"no such file":            backup("gone"),
 		"not the id":              r.Restore(ctx, "--help", dir, nil),
 		"no part 0 of 7":          r.Check(ctx, 0, 7),
-		"keep daily is -1":        r.Forget(ctx, db, Keep{Daily: -1}),
 		"RESTIC_PASSWORD_COMMAND": Repository{Location: dir, Password: "p", Env: map[string]string{"RESTIC_PASSWORD_COMMAND": "true"}}.Prune(ctx),
 	} {
 		wantError(t, err, KindOther, words)

@@ -51,12 +51,10 @@ type Snapshot struct {
 	Taken    time.Time
 	Bytes    int64 // 0: unknown, as in the lists of restic before 0.17
 	UID, GID int
-	Lineage  string // these two are as in Backup
+	Lineage  string // these three are as in Backup
 	OnDisk   int64
+	Extra    bool
 }
-
-// Keep says how many snapshots of each period stay. Periods are in UTC. The zero value keeps all.
-type Keep struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
 
 const (
 	ourTag   = "ganglion"
@@ -70,7 +68,7 @@ var snapshotID = regexp.MustCompile(`^[0-9a-f]{8,64}$`)
 // escape removes commas and spaces, at which restic splits and trims tags.
 func escape(s string) string { return strings.ReplaceAll(url.PathEscape(s), "%2F", "/") }
 
-// flags label the subject's snapshots in a backup, and select them in other commands.
+// flags label the subject's snapshots in a backup.
 func (s Subject) flags() []string {
 	mesh, name := escape(s.Mesh), escape(s.Name)
 	return []string{"--host=" + mesh + "/" + name, "--tag=" + ourTag + ",mesh=" + mesh + ",subject=" + name}
@@ -116,7 +114,7 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 			key, value, _ := strings.Cut(tag, "=")
 			tags[key], _ = url.PathUnescape(value)
 		}
-		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"]}
+		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
 		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag
 		if _, err := fmt.Sscanf(tags["owner"], "%d:%d", &snap.UID, &snap.GID); err == nil && snap.Name != "" && snapshotID.MatchString(s.ID) {
 			snap.ID = s.ID[:idDigits]
@@ -125,24 +123,6 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 	}
 	slices.SortStableFunc(list, func(a, b Snapshot) int { return a.Taken.Compare(b.Taken) })
 	return list, nil
-}
-
-// Forget removes the subject's snapshots that keep does not cover. Their data stays until Prune.
-// Like Prune and Check, it needs the repository for itself: beside a backup it fails with KindLocked.
-func (r Repository) Forget(ctx context.Context, s Subject, keep Keep) error {
-	const op = "forget old snapshots in"
-	if keep == (Keep{}) {
-		return nil
-	}
-	args := append([]string{"forget", "--quiet", "--group-by=host"}, s.flags()...)
-	periods := []string{"last", "hourly", "daily", "weekly", "monthly", "yearly"}
-	for i, n := range []int{keep.Last, keep.Hourly, keep.Daily, keep.Weekly, keep.Monthly, keep.Yearly} {
-		if n < 0 {
-			return r.failed(op, &Error{Cause: fmt.Sprintf("keep %s is %d", periods[i], n), Remedy: "use 0 or more"})
-		}
-		args = append(args, fmt.Sprintf("--keep-%s=%d", periods[i], n))
-	}
-	return r.failed(op, r.probeAndRun(ctx, command{args: args}))
 }
 
 // Prune deletes the data that no snapshot uses.

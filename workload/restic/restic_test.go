@@ -173,7 +173,7 @@ func TestRetentionFollowsTheSubject(t *testing.T) {
 	if got := output(t, byHand(r, "cat", "snapshot", made[3].ID)); !strings.Contains(got, `"parent": "`+made[0].ID) {
 		t.Errorf("the parent is not %s: %s", made[0].ID, got)
 	}
-	must(t, r.Forget(t.Context(), db, Keep{Last: 1, Daily: 1}))
+	must(t, r.Forget(t.Context(), made[:1]))
 	must(t, r.Prune(t.Context()))
 	list, err := r.Snapshots(t.Context())
 	must(t, err)
@@ -283,9 +283,9 @@ func TestLocks(t *testing.T) {
 	kill := sync.OnceFunc(func() { holder.Process.Kill(); holder.Wait() })
 	defer kill()
 	waittest.Until(t, "the lock", func() bool { return len(locks(r)) > 0 })
-	wantError(t, r.Forget(t.Context(), db, Keep{Last: 1}), KindLocked, fmt.Sprintf("PID %d on ", holder.Process.Pid), "since 2", "restic unlock")
+	wantError(t, r.Forget(t.Context(), []Snapshot{{ID: "0123abcd"}}), KindLocked, fmt.Sprintf("PID %d on ", holder.Process.Pid), "since 2", "restic unlock")
 	kill()
-	must(t, r.Forget(t.Context(), db, Keep{Last: 1}))
+	must(t, r.Forget(t.Context(), []Snapshot{{ID: "0123abcd"}}))
 }
 
 func TestRestoreIgnoresAnExclusiveLock(t *testing.T) {

@@ -94,6 +94,7 @@ func (b *rollbackCmd) run(ctx context.Context, app string) error {
 	}
 	resp := change.Response
 	version := resp.Versions[app]
+	printWarnings(b.cli, resp.BackupWarnings...)
 	switch {
 	case resp.GivenUp != "":
 		fmt.Fprintf(b.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n", resp.GivenUp, app, version, textfile.OneLine(resp.Why))

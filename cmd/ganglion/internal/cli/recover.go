@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
@@ -31,15 +31,12 @@ func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
 // recoverCopy starts a copy from a mirror, a backup or kept data, after it has named the data and asked.
 func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool, w waitFlags) error {
 	var warned []string
-	if !yes {
-		req.DryRun = true
-		planned, err := c.mesh().Recover(ctx, t.String(), req)
+	if !yes || req.Backup != nil && req.Backup.ID == "" {
+		r, err := planRecovery(ctx, c, t, req, yes)
 		if err != nil {
 			return err
 		}
-		r := planned.Response
 		warned = r.Warnings
-		printWarnings(c, warned...)
 		question := fmt.Sprintf("Start %s on host %s from %s? Its present data on %s is set aside.", r.Copy, r.To, recoveredData(r, time.Now()), r.From)
 		switch {
 		case len(r.Group) > 1 && r.To == r.From:
@@ -47,10 +44,10 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		case len(r.Group) > 1:
 			question += " Its " + groupText(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
 		}
-		if err := c.confirm(false, "start "+r.Copy+" from "+recoveredData(r, time.Now()), question); err != nil {
+		if err := c.confirm(yes, "start "+r.Copy+" from "+recoveredData(r, time.Now()), question); err != nil {
 			return err
 		}
-		if req.DryRun, req.Host = false, r.To; r.Backup != nil {
+		if req.Host = r.To; r.Backup != nil {
 			req.Backup.ID = r.Backup.ID
 		}
 	}
@@ -59,9 +56,7 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		return err
 	}
 	r, verb := change.Response, "starts"
-	if !slices.Equal(r.Warnings, warned) {
-		printWarnings(c, r.Warnings...)
-	}
+	printWarnings(c, slices.DeleteFunc(slices.Clone(r.Warnings), func(line string) bool { return slices.Contains(warned, line) })...)
 	from := recoveredData(r, time.Now())
 	if !w.detach && r.Waits == "" {
 		if _, err := change.Wait(ctx, w.timeout); err != nil {
@@ -81,6 +76,26 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	return nil
 }
 
+// planRecovery makes a dry run, and prints its warnings. If backups of different data match, it has one chosen.
+func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
+	req.DryRun = true
+	planned, err := c.mesh().Recover(ctx, t.String(), req)
+	if err != nil {
+		return api.RecoverResponse{}, err
+	}
+	r := planned.Response
+	if len(r.Doubt.Others) == 0 {
+		printWarnings(c, r.Warnings...)
+		return r, nil
+	}
+	b, err := chooseSeries(c, *r.Backup, r.Doubt, yes)
+	if err != nil {
+		return r, err
+	}
+	req.Backup.ID = b.ID
+	return planRecovery(ctx, c, t, req, yes)
+}
+
 // recoveredData names the data of a recovery and its age.
 func recoveredData(r api.RecoverResponse, now time.Time) string {
 	what := "the mirror on " + r.Holder
@@ -97,6 +112,9 @@ const restoreLong = `Replaces the data of a copy with its newest backup. The cop
 writes the backup to the disk; then it restarts on that data. The data that it had
 goes to removed/ on its host. If anything fails before that, the copy keeps its data.
 
+A project gets backups that fit together: none is newer than that of an app which
+needs it, so that no row of a database names a file that is not there.
+
 With --as the backup goes to another app, which must be declared and have a volume.`
 
 func restoreBackupCommand(c *cli) *cobra.Command {
@@ -106,7 +124,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		yes          bool
 		w            waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY]", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "restore APP[/COPY]|PROJECT", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().StringVar(&at, "at", "", "take the last backup up to this time, such as 2026-03-01T12:00:00Z, '2026-03-01 12:00' or 2h (ago)")
 	cmd.Flags().StringVar(&want.ID, "id", "", "take the backup with this id")
 	cmd.Flags().StringVar(&as, "as", "", "give the data to this APP[/COPY] instead")
@@ -116,24 +134,38 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	w.addTo(cmd, "restore")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if _, err := parseTarget("backup restore", args[0]); err != nil && as != "" { // it may name a deleted app
-			return err
-		}
-		to, err := c.findTarget(cmd.Context(), "backup restore", cmp.Or(as, args[0]))
-		if err != nil {
-			return err
-		}
-		if as != "" {
-			want.Of = args[0]
-		}
 		if at != "" {
 			if want.At, err = parseInstant(at, time.Now()); err != nil {
 				return err
 			}
 		}
-		return recoverCopy(cmd.Context(), c, to, api.RecoverRequest{Host: host, Backup: &want}, yes, w)
+		var to selection
+		if as == "" {
+			to, err = c.selectSaved(cmd.Context(), "backup restore", args[0])
+		} else if want.Of, err = savedName(cmd.Context(), c, args[0]); err == nil {
+			to.target, err = c.findTarget(cmd.Context(), "backup restore", as)
+		}
+		switch {
+		case err != nil:
+			return err
+		case to.app != "":
+			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want}, yes, w)
+		case want.ID != "" || w.detach:
+			return usagef("backup restore: --id and --detach are for one app, and %s is a project; name the app", to.project)
+		}
+		return restoreProject(cmd.Context(), c, client.SetRestoreRequest{Set: to.project, Target: want.Target, Mesh: want.Mesh, At: want.At, Host: host}, yes, w)
 	}
 	return cmd
+}
+
+// savedName resolves the app or copy whose backup goes to another app. A plain name stays as it is,
+// because it may be that of a deleted app.
+func savedName(ctx context.Context, c *cli, typed string) (string, error) {
+	t, err := parseTarget("backup restore", typed)
+	if err != nil {
+		t, err = c.findTarget(ctx, "backup restore", typed)
+	}
+	return t.String(), err
 }
 
 // parseInstant reads a time or an age. A time without a zone is in that of now, and a day alone
@@ -157,12 +189,15 @@ func parseInstant(s string, now time.Time) (time.Time, error) {
 
 func backUpNowCommand(c *cli) *cobra.Command {
 	var w waitFlags
-	cmd := &cobra.Command{Use: "now APP[/COPY]", Short: "Back up the volumes of an app at once", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "now APP[/COPY]|PROJECT", Short: "Back up the volumes of an app or a project at once", Args: args(cobra.ExactArgs(1))}
 	w.addTo(cmd, "backup")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := c.findTarget(cmd.Context(), "backup now", args[0])
+		t, err := c.selectSaved(cmd.Context(), "backup now", args[0])
 		if err != nil {
 			return err
+		}
+		if t.app == "" || t.project != "" && !w.detach {
+			return backUpProject(cmd.Context(), c, t.project, w)
 		}
 		change, err := c.mesh().BackUp(cmd.Context(), t.String())
 		if err != nil {
@@ -180,16 +215,10 @@ func backUpNowCommand(c *cli) *cobra.Command {
 				}
 			}
 		}
-		if w.format.json() {
-			return c.printJSON(saved)
-		}
-		if w.detach {
+		if w.detach && !w.format.json() {
 			fmt.Fprintf(c.out, "%s: a backup is requested (ganglion volume list %s)\n", t, t.app)
 		}
-		for _, d := range saved {
-			fmt.Fprintf(c.out, "%s: backed up to %s as %s\n", d.Copy, d.Backup.Target, textfile.Escaped(d.Backup.Snapshot))
-		}
-		return nil
+		return printSaved(c, saved, w.format)
 	}
 	return cmd
 }

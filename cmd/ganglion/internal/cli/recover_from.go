@@ -40,7 +40,7 @@ func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
 	}
 	printRebuild(c, plan, time.Now())
 	if plan.Resumes && len(plan.Copies) == 0 {
-		return nil
+		return missingApps(plan)
 	}
 	if err := c.confirm(yes, "recover mesh "+plan.Mesh, "Recover mesh "+plan.Mesh+"?"); err != nil {
 		return err
@@ -60,9 +60,22 @@ func (f *recoverFrom) run(ctx context.Context, c *cli, yes bool) error {
 		return fmt.Errorf("recover mesh %s: %w; run the command again to go on", plan.Mesh, err)
 	case len(done.Waiting) > 0:
 		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; mend the cause or join more hosts, and run the command again", plan.Mesh, len(done.Waiting), len(plan.Copies))
+	case len(plan.Missing) > 0:
+		return missingApps(plan)
+	case len(plan.Undeclared) > 0:
+		printWarnings(c, textfile.Escaped(strings.Join(plan.Undeclared, ", "))+" did not return, because the mesh was backed up without the apps; if they were deleted by mistake, apply them and run ganglion backup restore")
 	}
 	fmt.Fprintf(c.out, "Mesh %s is recovered. ganglion status shows its apps as they start.\n", plan.Mesh)
 	return nil
+}
+
+// missingApps returns an error if apps with backups were declared after the backup of the mesh.
+func missingApps(plan *client.Rebuild) error {
+	if len(plan.Missing) == 0 {
+		return nil
+	}
+	return fmt.Errorf("recover mesh %s: it runs, but %s did not return, because the backup of the mesh is older than the apps; set their secrets, apply them, and run ganglion backup restore before they take requests",
+		plan.Mesh, textfile.Escaped(strings.Join(plan.Missing, ", ")))
 }
 
 // plan asks for what the flags leave open, and reads the repository.

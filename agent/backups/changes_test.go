@@ -1,0 +1,58 @@
+package backups
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func TestWhenAChangeIsSaved(t *testing.T) {
+	w, done := targetWorld(t), time.Unix(1e9, 0)
+	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: digest(w.State)}})
+	var c meshChanges
+	due := func(what string, now, want time.Duration) { // after the last backup; 0: never
+		t.Helper()
+		target, _ := w.State.BackupTarget("a")
+		if got := c.due(w.State, target, done.Add(now)); got.IsZero() != (want == 0) || want != 0 && !got.Equal(done.Add(want)) {
+			t.Errorf("%s: due after %v, want %v", what, got.Sub(done), want)
+		}
+	}
+	const h = time.Hour
+	due("it rests", 0, leastRest)
+	due("nothing has changed", leastRest, 0)
+	w.Enrol("h1")
+	due("a new host", h, h+settleTime)
+	due("a new host needs no backup", h+settleTime, 0)
+	w.Put(topologytest.NewApp("web", 1))
+	due("a new app", 2*h, 2*h+settleTime)
+	w.Put(topologytest.NewApp("web", 2))
+	due("a further change delays nothing", 2*h+settleTime, 2*h+settleTime)
+	c = meshChanges{took: h}
+	due("after a slow backup", 3*h, restFactor*h)
+}
+
+func TestDigestLeavesOutTheOutputOfALiveProgram(t *testing.T) {
+	w := targetWorld(t)
+	changes := func(what string, want bool, c topology.Command) {
+		t.Helper()
+		before := digest(w.State)
+		if w.Must(c); (digest(w.State) != before) != want {
+			t.Errorf("%s: want a change of the digest: %v", what, want)
+		}
+	}
+	output := func(count int) topology.Command {
+		p, _ := w.State.Program("shop")
+		in := intent.Intents{Apps: []intent.App{topologytest.NewApp("web", count)}}.Normalize()
+		return topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: in, Live: &topology.LiveStep{After: p.Modified}}}
+	}
+	changes("a new value of a secret", true, topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")}))})
+	changes("a new program", true, topology.Command{PutProgram: &topology.PutProgram{Spec: topology.ProgramSpec{
+		Set: "shop", Binaries: map[string]string{"amd64": "sha256:" + strings.Repeat("a", 64)}, Limits: intent.LiveLimits{}.WithDefaults(),
+	}}})
+	changes("its first output", false, output(1))
+	changes("its next output", false, output(2))
+}

@@ -1,0 +1,156 @@
+//go:build linux
+
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+)
+
+// savedMesh is a virtual mesh of one host, with a target that the real restic serves.
+type savedMesh struct {
+	*virtual.Mesh
+	t    *testing.T
+	repo restic.Repository
+}
+
+func withTarget(t *testing.T, mesh *intent.MeshBackup, test func(*testing.T, savedMesh)) {
+	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
+	restictest.Hurry(t)
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		expect(t, m, 0, "", repo.Password, "secret set pw")
+		target := intent.BackupTarget{Name: "nas", Repository: repo.Location, Password: "pw", Check: "@yearly", Mesh: mesh}
+		m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{BackupTargets: []intent.BackupTarget{target}}}, nil)
+		test(t, savedMesh{m, t, repo})
+	})
+}
+
+// deploy applies an app of the project shop, and waits for the backup that follows its first start.
+func (m savedMesh) deploy(service string, keep intent.Keep, after ...string) {
+	app := virtual.App("shop-"+service, 1)
+	app.Service, app.After = service, after
+	app.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas", Schedule: "@yearly", Keep: keep}}}
+	m.Post("/v1/apply", api.ApplyRequest{Set: "shop", Intents: intent.Intents{Apps: []intent.App{app}}}, nil)
+	m.AwaitReady(time.Minute, app.Name, 1)
+	m.write(app.Name, "new")
+	m.Await(5*time.Minute, "the first backup", func(ctx context.Context) error {
+		if st, err := m.Status(ctx, app.Name); err != nil || st.Data[0].Backup.Snapshot == "" {
+			return fmt.Errorf("%+v, %w", st.Data, err)
+		}
+		return nil
+	})
+}
+
+func (m savedMesh) file(app string) string {
+	return filepath.Join(m.Hosts[0].CopyDir(app+"/0"), "state/file")
+}
+
+func (m savedMesh) write(app, content string) {
+	if err := errors.Join(os.MkdirAll(filepath.Dir(m.file(app)), 0o755), os.WriteFile(m.file(app), []byte(content), 0o600)); err != nil {
+		m.t.Fatal(err)
+	}
+}
+
+func (m savedMesh) has(app, want string) {
+	m.t.Helper()
+	if got, err := os.ReadFile(m.file(app)); string(got) != want {
+		m.t.Errorf("%s has %q, %v; want %q", app, got, err, want)
+	}
+}
+
+func (m savedMesh) snapshots(subject string) []restic.Snapshot {
+	list, err := m.repo.Snapshots(m.t.Context())
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return slices.DeleteFunc(list, func(s restic.Snapshot) bool { return s.Name != subject })
+}
+
+func TestBackupsOfADeletedAppOutliveItsNamesake(t *testing.T) {
+	withTarget(t, nil, func(t *testing.T, m savedMesh) {
+		m.deploy("db", intent.Keep{Daily: 7})
+		m.write("shop-db", "orders")
+		expect(t, m.Mesh, 0, "backed up", "", "backup now shop/db")
+		expect(t, m.Mesh, 0, "", "", "delete shop-db --yes")
+		m.deploy("db", intent.Keep{Daily: 7})
+		expect(t, m.Mesh, 0, "no errors", "", "backup check")
+		left := m.snapshots("shop-db/0")
+		if len(left) != 2 {
+			t.Fatalf("want the last backup of each app: %+v", left)
+		}
+		expect(t, m.Mesh, exitUsage, "--id "+left[0].ID+" (before)", "", "backup restore shop-db --yes")
+
+		var out bytes.Buffer
+		c := &cli{in: strings.NewReader("2\ny\n"), out: &out, errs: &out, asks: true, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+		if code := c.run(t.Context(), []string{"backup", "restore", "shop-db"}); code != 0 || !strings.Contains(out.String(), "2  "+left[0].ID) {
+			t.Errorf("exit %d: %s", code, &out)
+		}
+		m.has("shop-db", "orders")
+
+		// The restored data is now the default, although the empty backup is later.
+		m.write("shop-db", "damaged")
+		expect(t, m.Mesh, 0, "takes it with --id "+left[1].ID, "", "backup restore shop-db --yes")
+		m.has("shop-db", "orders")
+	})
+}
+
+func TestProjectIsRestoredFromBackupsThatFit(t *testing.T) {
+	withTarget(t, nil, func(t *testing.T, m savedMesh) {
+		m.deploy("sql", intent.Keep{})
+		m.deploy("app", intent.Keep{}, "shop-sql") // by name it would be first
+		m.write("shop-sql", "row 1")
+		m.write("shop-app", "file 1")
+		expect(t, m.Mesh, exitUsage, "has to wait", "", "backup now shop --detach")
+		expect(t, m.Mesh, 0, "shop-app/0: backed up", "", "backup now shop")
+		m.write("shop-sql", "row 2")
+		m.write("shop-app", "file 2")
+		expect(t, m.Mesh, 0, "backed up", "", "backup now shop/sql")
+
+		expect(t, m.Mesh, exitUsage, "name the app", "", "backup restore shop --id 0123abcd")
+		expect(t, m.Mesh, 0, "may name files that the backup of shop-app/0 lacks", "", "backup restore shop --yes")
+		m.has("shop-sql", "row 1")
+		m.has("shop-app", "file 1")
+		expect(t, m.Mesh, 0, "shop-app/0: has its data", "", "backup restore shop/sql --as shop/app --yes")
+		m.has("shop-app", "row 2")
+	})
+}
+
+func TestMeshIsSavedAfterAChange(t *testing.T) {
+	withTarget(t, &intent.MeshBackup{Schedule: "@yearly", Keep: intent.Keep{Last: 1}}, func(t *testing.T, m savedMesh) {
+		after := func(what string, wait time.Duration, want int) {
+			t.Helper()
+			virtual.Sleep(wait)
+			if got := m.snapshots(restic.MeshSubject); len(got) != want {
+				t.Fatalf("%s: want %d backups: %+v", what, want, got)
+			}
+		}
+		after("the new target", 3*time.Minute, 1)
+		for count := range 3 {
+			m.Apply(virtual.App("web", count+1))
+		}
+		after("three applies", 15*time.Second, 2)
+		expect(t, m.Mesh, 0, "", "", "secret generate key")
+		after("a new secret", 75*time.Second, 3)
+		m.Hosts[0].Stop()
+		m.Hosts[0].Start()
+		after("a new leader of an idle mesh", 5*time.Minute, 3)
+		expect(t, m.Mesh, 0, "the mesh: backed up to nas", "", "backup mesh")
+		expect(t, m.Mesh, 0, "no errors", "", "backup check")
+		after("the command, and a check", 0, 4)
+	})
+}

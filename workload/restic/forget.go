@@ -1,0 +1,55 @@
+//go:build linux
+
+package restic
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Keep says how many snapshots of each period stay. Periods are in UTC. The zero value keeps all.
+type Keep struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
+
+// Expired returns the snapshots of a list that k does not cover. Both lists have the oldest first.
+//
+// The rules are those of restic's --keep flags. restic cannot apply them itself, because it groups
+// only by whole tags, and each snapshot has another lineage.
+func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
+	if k == (Keep{}) {
+		return nil
+	}
+	left := [...]int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
+	var later [len(left)]string
+	for i, s := range slices.Backward(list) {
+		t, stays := s.Taken.UTC(), false
+		periods := [...]string{fmt.Sprint(i), t.Format("2006-01-02 15"), t.Format(time.DateOnly), fmt.Sprint(t.ISOWeek()), t.Format("2006-01"), t.Format("2006")}
+		for p := range periods {
+			if left[p] != 0 && periods[p] != later[p] {
+				left[p], stays = left[p]-1, true
+			}
+		}
+		if later = periods; !stays {
+			expired = append(expired, s)
+		}
+	}
+	slices.Reverse(expired)
+	return expired
+}
+
+// Forget removes snapshots. Their data stays until Prune. Like Prune and Check, it needs the
+// repository for itself: beside a backup it fails with KindLocked.
+func (r Repository) Forget(ctx context.Context, list []Snapshot) error {
+	const atOnce = 4096 // ids that fit on any command line
+	for part := range slices.Chunk(list, atOnce) {
+		args := []string{"forget", "--quiet", "--"}
+		for _, s := range part {
+			args = append(args, s.ID)
+		}
+		if err := r.probeAndRun(ctx, command{args: args}); err != nil {
+			return r.failed("forget old snapshots in", err)
+		}
+	}
+	return nil
+}
