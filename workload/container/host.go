@@ -152,9 +152,12 @@ func (p *Plan) handOver(own *os.Root) error {
 		return nil
 	}
 	state := p.Binds[i].Source
-	former, _ := program.OwnerIn(own, state) // restored volumes may come without it
+	former, known := program.OwnerIn(own, state)
 	if former == p.User.UID {
 		return nil
+	}
+	if !known { // restored volumes may come without it; then only the owner of each one counts
+		former = p.User.UID
 	}
 	for _, b := range p.Binds {
 		if b.Kind != bindVolume {
@@ -167,10 +170,15 @@ func (p *Plan) handOver(own *os.Root) error {
 		}
 	}
 	for _, b := range p.AppBinds { // its shared volumes; the files of other apps' users stay theirs
-		if b.Fill && b.Source == p.Own && !b.ReadOnly {
-			if err := program.HandOver(own, b.Below, p.User.UID, p.User.GID, former); err != nil {
-				return err
-			}
+		if !b.Fill || b.Source != p.Own || b.ReadOnly {
+			continue
+		}
+		user := former
+		if top, ok := program.OwnerIn(own, b.Below); ok && top == 0 && !known {
+			user = top
+		}
+		if err := program.HandOver(own, b.Below, p.User.UID, p.User.GID, user); err != nil {
+			return err
 		}
 	}
 	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
