@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
 var onReal = flag.Int("real", 0, "run so many histories on real agents")
@@ -63,7 +64,7 @@ type realHost struct {
 
 func newRealWorld(t *testing.T, binary string) *realWorld {
 	w := &realWorld{t: t, rig: rig.New(t, len(hosts)), book: newBook(), program: rig.Public(t, ledgerProgram(t)), hosts: map[string]*realHost{}}
-	w.dir, w.rig.Env = filepath.Dir(w.rig.Hosts[0].Dir), []string{"PATH=" + hurriedRestic(t)}
+	w.dir, w.rig.Env = filepath.Dir(w.rig.Hosts[0].Dir), []string{"PATH=" + restictest.HurriedPath(t)}
 	w.image = sync.OnceValue(func() string {
 		content, err := os.ReadFile(w.program)
 		must(t, err)

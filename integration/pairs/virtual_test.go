@@ -71,7 +71,7 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a tmpfs for each host")
 	}
-	restictest.Hurry(t)
+	t.Setenv("PATH", restictest.HurriedPath(t))
 	w := &virtualWorld{book: newBook()}
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
 	for _, host := range hosts {

@@ -9,17 +9,15 @@ import (
 	"testing"
 )
 
-// Hurry puts a restic into PATH that undoes the low priority that agents give it. Tests in virtual time
-// need that: their time stands still while restic runs, and other tests fill the machine.
-func Hurry(t *testing.T) {
+// HurriedPath returns a PATH whose restic undoes the low priority that agents give it. Tests fill the
+// machine, and virtual time stands still while restic runs.
+func HurriedPath(t testing.TB) string {
 	t.Helper()
-	path, err := exec.LookPath("restic")
-	if err != nil || os.Getuid() != 0 {
-		return
-	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\nexec setsid -w ionice -c 2 nice -n -19 "+path+" \"$@\"\n"), 0o755); err != nil { //nolint:gosec // a program
-		t.Fatal(err)
+	if path, err := exec.LookPath("restic"); err == nil && os.Getuid() == 0 {
+		if err := os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\nexec setsid -w ionice -c 2 nice -n -19 "+path+" \"$@\"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
 	}
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	return dir + ":" + os.Getenv("PATH")
 }

@@ -30,7 +30,7 @@ type savedMesh struct {
 
 func withTarget(t *testing.T, mesh *intent.MeshBackup, test func(*testing.T, savedMesh)) {
 	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
-	restictest.Hurry(t)
+	t.Setenv("PATH", restictest.HurriedPath(t))
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", repo.Password, "secret set pw")
