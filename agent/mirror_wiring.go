@@ -22,7 +22,7 @@ func (m *member) openData() (err error) {
 	cfg := m.dataConfig(locator)
 	cfg.Mirrors = mirrors.Config{
 		Mesh: m.self.MeshName(), Home: locator.mirrorHome, Repository: m.repository,
-		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (func() error, error) {
+		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error) {
 			return m.copies.Pause(ctx, id, limit)
 		},
 	}

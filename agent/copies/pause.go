@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Pause stops everything that can write to the copy's directory, for at most limit. resume ends
+// Pause stops everything that can write to the copy's directory, for at most limit. Resume ends
 // the pause; it returns an error if the pause did not hold throughout: limit passed
 // (workload.ErrPauseLimit), or the copy exited or was started, restarted or stopped. A command
 // that would begin beside the copy waits for the end of the pause. A copy that does not run, or
@@ -20,16 +20,16 @@ import (
 // its volumes for writing.
 //
 // Pause first waits for an earlier pause of the copy, for a start or stop in progress, and for a
-// check that is repeated because of a pause. ctx bounds only the call. resume may be called again.
-func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+// check that is repeated because of a pause. ctx bounds only the call. Resume may be called again.
+func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (p workload.Pause, err error) {
 	driver, ok := m.cfg.Driver.(workload.Pauser)
 	if !ok {
-		return nil, fmt.Errorf("pause %s: the driver of this host cannot pause copies", id)
+		return p, fmt.Errorf("pause %s: the driver of this host cannot pause copies", id)
 	}
 	select {
 	case <-m.adopted: // before that, the driver would take a running copy for a stopped one
 	case <-ctx.Done():
-		return nil, fmt.Errorf("pause %s: wait for the adoption of copies: %w", id, ctx.Err())
+		return p, fmt.Errorf("pause %s: wait for the adoption of copies: %w", id, ctx.Err())
 	}
 	writers := m.writersOf(id)
 	var ends []func() error
@@ -46,7 +46,7 @@ func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Dura
 		turn := m.pauses.turnOf(w)
 		if err := turn.take(ctx); err != nil {
 			_ = finish() // it only gives the turns back
-			return nil, fmt.Errorf("pause %s: wait for another pause or a check: %w", w, err)
+			return p, fmt.Errorf("pause %s: wait for another pause or a check: %w", w, err)
 		}
 		turn.edges.Add(1)
 		ends = append(ends, func() error {
@@ -55,22 +55,20 @@ func (m *Manager) Pause(ctx context.Context, id workload.CopyID, limit time.Dura
 			return nil
 		})
 	}
-	for _, w := range writers {
-		end, err := driver.Pause(ctx, w, limit)
-		if err != nil {
-			_ = finish() // err is the cause
-			return nil, err
-		}
-		ends = append(ends, end)
+	if p, err = driver.Pause(ctx, writers, limit); err != nil {
+		_ = finish() // err is the cause
+		return p, err
 	}
+	ends = append(ends, p.Resume)
 	late := time.AfterFunc(limit+pauseSlack, func() { _ = finish() }) // a caller that hangs must not hold up checks
-	return func() error {
+	p.Resume = func() error {
 		late.Stop()
 		return finish()
-	}, nil
+	}
+	return p, nil
 }
 
-// pauseSlack lets the driver's limit pass first, so that resume reports it.
+// pauseSlack lets the driver's limit pass first, so that Resume reports it.
 const pauseSlack = 10 * time.Millisecond
 
 // pauseTurns holds a turn for each copy that was ever paused.

@@ -14,11 +14,11 @@ import (
 
 func (r *rig) pause(id workload.CopyID, limit time.Duration) (resume func() error) {
 	r.t.Helper()
-	resume, err := r.m.Pause(r.t.Context(), id, limit)
+	p, err := r.m.Pause(r.t.Context(), id, limit)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return resume
+	return p.Resume
 }
 
 func TestPausesTakeTurnsAndEnd(t *testing.T) {

@@ -17,9 +17,8 @@ import (
 )
 
 const (
-	// The wait after a failed round grows from retryAfter to retryMost, or to Mirror.Every if that is less.
-	retryAfter = time.Second
-	retryMost  = time.Minute
+	// longPauses is how many pauses in a row must be long before that is reported.
+	longPauses = 3
 	// patience is for how long a home may be out of reach before that is reported. A restart of its
 	// agent takes less time.
 	patience = 30 * time.Second
@@ -44,6 +43,7 @@ type holder struct {
 	obs     topology.MirrorObs
 	asked   int64     // topology.CopyRest.Since of the last round that the leader has asked for
 	failing time.Time // since when rounds fail; zero: the last one did not
+	long    int       // pauses in a row that have needed more than half of max_pause
 
 	endBackup context.CancelCauseFunc // of the last run of restic
 }
@@ -171,22 +171,12 @@ func (h *holder) report() topology.MirrorObs {
 	return obs
 }
 
-// keep runs rounds until ctx ends. They begin Mirror.Every apart, and take at most half of the time.
+// keep runs rounds until ctx ends.
 func (h *holder) keep(ctx context.Context) {
-	for retry := retryAfter; ctx.Err() == nil; {
+	for b := (backoff{}); ctx.Err() == nil; {
 		begun := time.Now()
 		err := h.round(ctx)
-		took, every := time.Since(begun), h.current().Mirror.Every.Std()
-		rest := max(every-took, took)
-		switch {
-		case err == nil:
-			retry = retryAfter
-		case lasting(err): // a retry would only pause the copy more often
-			rest = min(rest, max(retryMost, took))
-		default:
-			rest, retry = min(retry, every), min(2*retry, retryMost)
-		}
-		wait(ctx, h.rounds, rest)
+		wait(ctx, h.rounds, b.rest(err, time.Since(begun), h.current().Mirror.Every.Std()))
 	}
 }
 
@@ -220,7 +210,9 @@ func (h *holder) round(ctx context.Context) error {
 		h.k.cfg.Logger.Debug("mirror a copy", "copy", h.name.copy.String(), "error", err)
 	}
 	why := h.k.whyNot(h.current(), err)
+	pause := h.pauseOf(err)
 	h.set(func(o *topology.MirrorObs) {
+		h.notePause(pause)
 		switch {
 		case err == nil:
 			h.failing, o.Why, o.Full, o.Served = time.Time{}, "", false, asked
@@ -241,6 +233,30 @@ func (h *holder) round(ctx context.Context) error {
 		notify.Send(h.backups)
 	}
 	return err
+}
+
+// pauseOf returns the pause that the last round has needed; 0: none, or it is not known.
+func (h *holder) pauseOf(err error) time.Duration {
+	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
+		return e.Needed
+	}
+	if st, whole := h.state(); whole && err == nil {
+		return st.Pause
+	}
+	return 0
+}
+
+// notePause is called with mu held.
+func (h *holder) notePause(pause time.Duration) {
+	switch {
+	case pause == 0:
+	case pause <= h.order.Mirror.MaxPause.Std()/2:
+		h.long, h.obs.LongPauseMS = 0, 0
+	default:
+		if h.long++; h.long >= longPauses {
+			h.obs.LongPauseMS = pause.Milliseconds()
+		}
+	}
 }
 
 // recoversFrom reports whether a copy is to start from a mirror.
@@ -289,7 +305,7 @@ func (h *holder) fetch(ctx context.Context, o topology.MirrorOrder) error {
 // whyNot formats the error of a round for users.
 func (k *Keeper) whyNot(o topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
-		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; raise that, or back up a dump that a job writes to a volume of its own", e.Limit)
+		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause", e.Limit)
 	}
 	if e, ok := errors.AsType[*transfer.RoomError](err); ok {
 		return k.cfg.Owner.NoRoom(e)

@@ -59,7 +59,7 @@ type Config struct {
 	// Home returns the client and URL that fetch a round from the home of a mirror.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
 	// Pause is transfer.Capture.Pause for a local copy.
-	Pause func(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error)
+	Pause func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error)
 	// Repository returns the repository of a target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.

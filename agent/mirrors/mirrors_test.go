@@ -61,8 +61,8 @@ func newPair(t *testing.T) *pair {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: p, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 			Home: func(topology.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
-			Pause: func(context.Context, workload.CopyID, time.Duration) (func() error, error) {
-				return func() error { return nil }, nil
+			Pause: func(context.Context, workload.CopyID, time.Duration) (workload.Pause, error) {
+				return workload.Pause{Resume: func() error { return nil }}, nil
 			},
 		})
 		k.Set(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}})

@@ -36,7 +36,7 @@ func (k *Keeper) Serve(holder topology.Holder, id workload.CopyID) (http.Handler
 	o := s.Mirrors[i]
 	capture := transfer.Capture{
 		MaxPause: o.Mirror.MaxPause.Std(), MayBeEmpty: o.Borrows,
-		Pause: func(ctx context.Context, limit time.Duration) (func() error, error) {
+		Pause: func(ctx context.Context, limit time.Duration) (workload.Pause, error) {
 			return k.cfg.Pause(ctx, id, limit)
 		},
 	}

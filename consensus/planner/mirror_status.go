@@ -62,6 +62,9 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		if i >= m.Hosts { // it is being replaced
 			continue
 		}
+		if limit := m.MaxPause.Std().Milliseconds(); o.LongPauseMS > max(limit/2, st.LongPauseMS) {
+			st.LongPauseMS, st.MaxPauseMS = o.LongPauseMS, limit
+		}
 		overdue := o.Taken != 0 && now.Sub(one.Taken) > lateAge(m, o)
 		if overdue || o.Taken == 0 && one.Why != "" {
 			st.Late, st.Why = true, cmp.Or(one.Why, "its round on "+x.Host+" takes long")

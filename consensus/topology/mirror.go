@@ -69,6 +69,8 @@ type MirrorObs struct {
 	Lineage Lineage `json:"lineage,omitempty"`
 	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are empty at the home, and have their last files here
 	Served  int64   `json:"served,omitempty"`  // the last CopyRest.Since for which a round has ended
+	// LongPauseMS is the last pause that a round has needed, while those are above half of max_pause.
+	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
 
 	Backup BackupObs `json:"backup,omitzero"`
 }

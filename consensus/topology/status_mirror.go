@@ -25,6 +25,9 @@ type MirrorStatus struct {
 	Behind    bool `json:"behind,omitempty"`
 	// Emptied lists the directories of volumes that are empty at the home, and have their last files in the mirror.
 	Emptied DirSet `json:"emptied,omitempty"`
+	// LongPauseMS is the pause that rounds need, if that stays above half of MaxPauseMS. Else both are 0.
+	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
+	MaxPauseMS  int64 `json:"max_pause_ms,omitempty"`
 }
 
 // HolderStatus is the state of the mirror on one holder.

@@ -118,11 +118,11 @@ func (d *lifeDriver) ReplaceDir(ctx context.Context, id workload.CopyID, with st
 }
 
 // Pause implements workload.Pauser.
-func (d *lifeDriver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (func() error, error) {
+func (d *lifeDriver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
 	if err := d.alive(ctx); err != nil {
-		return nil, err
+		return workload.Pause{}, err
 	}
-	return d.Driver.(workload.Pauser).Pause(ctx, id, limit)
+	return d.Driver.(workload.Pauser).Pause(ctx, ids, limit)
 }
 
 // SecretFiles implements workload.SecretsDriver.

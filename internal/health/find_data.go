@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/phrase"
 )
 
-// lateData finds the late mirrors of an app as one trouble, and its late backups as another. Each
-// has the cause of its first copy, and the age of its oldest.
+// lateData finds the late mirrors of an app as one trouble, and likewise its long pauses and its late backups.
+// Each has the cause of its first copy, and the age of its oldest.
 func (f finder) lateData(st topology.AppStatus) (out []finding) {
 	add := func(t finding, d topology.CopyData) {
 		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
@@ -25,6 +26,9 @@ func (f finder) lateData(st topology.AppStatus) (out []finding) {
 	for _, d := range st.Data {
 		if d.Mirror != nil && d.Mirror.Late && inUse(st, d) {
 			add(f.lateMirror(d), d)
+		}
+		if d.Mirror != nil && d.Mirror.LongPauseMS != 0 && inUse(st, d) {
+			add(longPause(d), d)
 		}
 		if d.Backup != nil && d.Backup.Late && inUse(st, d) {
 			add(f.lateBackup(d), d)
@@ -52,6 +56,11 @@ func (f finder) lateMirror(d topology.CopyData) finding {
 		t.kind, t.since = MirrorShort, time.Time{}
 	}
 	return t
+}
+
+func longPause(d topology.CopyData) finding {
+	need, limit := time.Duration(d.Mirror.LongPauseMS)*time.Millisecond, time.Duration(d.Mirror.MaxPauseMS)*time.Millisecond
+	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
 }
 
 func (f finder) lateBackup(d topology.CopyData) finding {

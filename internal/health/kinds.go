@@ -56,6 +56,7 @@ const (
 
 	MirrorLate     Kind = "mirror-late"
 	MirrorShort    Kind = "mirror-short"
+	MirrorPause    Kind = "mirror-pause"
 	BackupLate     Kind = "backup-late"
 	MeshBackupLate Kind = "mesh-backup-late"
 	TargetCheck    Kind = "target-check"
@@ -202,6 +203,10 @@ var Table = []Row{
 	{
 		Kind: MirrorShort, Level: Warning, Causes: hostAway, Text: "The {mirror|mirrors} of {names} {has|have} too few holders.",
 		Advice: "Join a host, or declare fewer holders. Its state:", Command: "volume list {app}",
+	},
+	{
+		Kind: MirrorPause, Level: Warning, Causes: []Kind{MirrorLate}, Text: "The {mirror|mirrors} of {names} {needs|need} long pauses.",
+		Advice: "Back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause. Its state:", Command: "volume list {app}",
 	},
 	{
 		Kind: BackupLate, Level: Critical, Delay: keepsFailing, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFails...),

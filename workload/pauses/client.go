@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // Timeouts for a guard to start, and to answer once its pause is over. They allow for a starved
@@ -25,7 +27,7 @@ type StartGuard func(ctx context.Context, socket *os.File) (kill func(), err err
 
 // guarded has a guard carry out a task until ctx ends, and calls begun once all processes have
 // stopped. It returns when they run again: with nil if the pause has held until the end of ctx.
-func guarded(ctx context.Context, start StartGuard, task Task, begun func()) error {
+func guarded(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("make a socket for its guard: %w", err)
@@ -38,9 +40,9 @@ func guarded(ctx context.Context, start StartGuard, task Task, begun func()) err
 	if err != nil {
 		return fmt.Errorf("start its guard: %w", err)
 	}
-	if task.Record != "" {
-		_ = os.WriteFile(task.Record, nil, 0o600) // a full disk must not prevent the pause
-		defer os.Remove(task.Record)              //nolint:errcheck // it may not have been written
+	for _, record := range task.Records {
+		_ = os.WriteFile(record, nil, 0o600) // a full disk must not prevent the pause
+		defer os.Remove(record)              //nolint:errcheck // it may not have been written
 	}
 	r, err := follow(ctx, conn, task, begun)
 	if err == nil {
@@ -58,7 +60,7 @@ func guarded(ctx context.Context, start StartGuard, task Task, begun func()) err
 }
 
 // follow sends the task and returns the guard's last reply.
-func follow(ctx context.Context, conn *os.File, task Task, begun func()) (r reply, err error) {
+func follow(ctx context.Context, conn *os.File, task Task, begun func(workload.Pause)) (r reply, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return r, err
@@ -77,7 +79,7 @@ func follow(ctx context.Context, conn *os.File, task Task, begun func()) (r repl
 	}
 	late := time.AfterFunc(task.Limit+guardAnswer, func() { _ = conn.SetDeadline(time.Now()) })
 	defer late.Stop()
-	begun()
+	begun(r.pause())
 	err = replies.Decode(&r)
 	return r, err
 }

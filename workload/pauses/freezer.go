@@ -74,6 +74,17 @@ func (f *freezer) stop() (bool, error) {
 	return hasEvent(f.dir(), "frozen 1") || !hasEvent(f.dir(), "populated 1"), nil
 }
 
+// pids includes the groups that the copy has made.
+func (f *freezer) pids() (pids []int, err error) {
+	err = filepath.WalkDir(f.dir(), func(dir string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			pids = append(pids, members(dir)...)
+		}
+		return err
+	})
+	return pids, err
+}
+
 // held does not ask for "frozen 1", which is 0 while a killed process exits.
 func (f *freezer) held() bool {
 	return len(f.outside()) == 0 && (Frozen(f.dir()) || !hasEvent(f.dir(), "populated 1"))

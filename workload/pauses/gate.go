@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -29,7 +28,7 @@ type Gate struct {
 	changed  chan struct{}
 }
 
-// hold is one pause.
+// hold is one pause. The gates of all its copies share it.
 type hold struct {
 	end   context.CancelCauseFunc
 	ended chan struct{} // closed when the processes run again
@@ -125,62 +124,16 @@ func (g *Gate) Admit(ctx context.Context) (launched func(Part), done func(), err
 	return launched, done, nil
 }
 
-// Pause implements workload.Pauser for one copy. describe gets a task with the commands beside the
-// copy, and adds the copy. It is called while no start or stop is in progress.
-func (g *Gate) Pause(ctx context.Context, id workload.CopyID, limit time.Duration, start StartGuard, describe func(context.Context, *Task) error) (resume func() error, err error) {
+// shut waits until no start, stop or other pause is in progress, and gives the gate to a pause until open
+// is called. It returns the commands beside the copy.
+func (g *Gate) shut(ctx context.Context, h *hold) (commands []Part, open func(), err error) {
 	if err := g.lockWhen(ctx, func() bool { return g.hold == nil && g.busy == 0 }); err != nil {
-		return nil, fmt.Errorf("pause %s: wait for a start, a stop or another pause: %w", id, err)
+		return nil, nil, context.Cause(ctx)
 	}
-	life, end := context.WithCancelCause(context.Background())
-	h, task := &hold{end: end, ended: make(chan struct{})}, Task{Limit: limit}
+	defer g.mu.Unlock()
 	for _, part := range g.commands {
-		task.Parts = append(task.Parts, *part)
+		commands = append(commands, *part)
 	}
 	g.hold = h
-	g.mu.Unlock()
-	begun := make(chan struct{})
-	go func() {
-		defer close(h.ended)
-		defer g.change(func() { g.hold = nil })
-		defer end(nil)
-		err := describe(life, &task)
-		if err == nil {
-			err = carryOut(life, start, task, func() { close(begun) })
-		}
-		if why := context.Cause(life); why != nil && !errors.Is(why, errReleased) {
-			err = why
-		}
-		if err != nil {
-			h.err = fmt.Errorf("pause %s: %w", id, err)
-		}
-	}()
-	resume = func() error {
-		end(errReleased)
-		<-h.ended
-		return h.err
-	}
-	select {
-	case <-begun:
-		return resume, nil
-	case <-ctx.Done():
-		end(ctx.Err())
-	case <-h.ended:
-	}
-	return nil, resume()
-}
-
-// carryOut is guarded, except that a copy without processes needs no guard.
-func carryOut(ctx context.Context, start StartGuard, task Task, begun func()) error {
-	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.empty() }) {
-		return guarded(ctx, start, task, begun)
-	}
-	limit := time.NewTimer(task.Limit)
-	defer limit.Stop()
-	begun()
-	select {
-	case <-ctx.Done():
-		return nil
-	case <-limit.C:
-		return workload.ErrPauseLimit
-	}
+	return commands, func() { g.change(func() { g.hold = nil }) }, nil
 }

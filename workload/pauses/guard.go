@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/internal/priority"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -45,23 +47,25 @@ func RunGuard() error {
 	if err := json.NewDecoder(os.Stdin).Decode(&task); err != nil {
 		return fmt.Errorf("guard a pause: read the task: %w", err)
 	}
-	send := func(err error) { _ = json.NewEncoder(os.Stdin).Encode(replyOf(err)) } // the agent may be dead
+	send := func(r reply) { _ = json.NewEncoder(os.Stdin).Encode(r) } // the agent may be dead
 	g := guard{ends: []unix.PollFd{{Fd: 0, Events: unix.POLLRDHUP}}}
-	send(g.run(task, func() { send(nil) }))
+	send(replyOf(g.run(task, send)))
 	return nil
 }
 
 // guard carries out one Task.
 type guard struct {
 	brakes   []brake
-	ends     []unix.PollFd // the agent's socket, and a pidfd of the copy's first process
+	ends     []unix.PollFd // the agent's socket, and a pidfd of each copy's first process
 	deadline time.Time
 }
 
 // run returns nil if the pause has held until the agent ended it.
-func (g *guard) run(task Task, begun func()) error {
-	if err := g.watch(task.First); err != nil {
-		return err
+func (g *guard) run(task Task, begun func(reply)) error {
+	for _, first := range append(task.Others, task.First) {
+		if err := g.watch(first); err != nil {
+			return err
+		}
 	}
 	defer g.release()
 	for _, part := range task.Parts {
@@ -71,11 +75,12 @@ func (g *guard) run(task Task, begun func()) error {
 			return err
 		}
 	}
+	began := bootclock.Now()
 	g.deadline = time.Now().Add(task.Limit)
 	if err := g.stop(); err != nil {
 		return err
 	}
-	begun()
+	begun(reply{Began: began, Pids: g.pids()})
 	var err error
 	for err == nil {
 		err = g.wait(task.Limit)
@@ -89,6 +94,19 @@ func (g *guard) run(task Task, begun func()) error {
 		}
 	}
 	return nil
+}
+
+// pids returns all stopped processes, or nil if some are not known.
+func (g *guard) pids() []int {
+	all := []int{}
+	for _, b := range g.brakes {
+		pids, err := b.pids()
+		if err != nil {
+			return nil
+		}
+		all = append(all, pids...)
+	}
+	return all
 }
 
 func (g *guard) watch(first Process) error {
@@ -133,7 +151,7 @@ func (g *guard) wait(d time.Duration) error {
 	switch {
 	case err != nil && !errors.Is(err, unix.EINTR):
 		return fmt.Errorf("wait for the end of the pause: %w", err)
-	case len(g.ends) > 1 && g.ends[1].Revents != 0:
+	case slices.ContainsFunc(g.ends[1:], func(fd unix.PollFd) bool { return fd.Revents != 0 }):
 		return errExited
 	case !time.Now().Before(g.deadline):
 		return workload.ErrPauseLimit

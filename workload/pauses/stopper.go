@@ -120,6 +120,13 @@ func (p Process) stopped() bool {
 	return true
 }
 
+func (s *stopper) pids() (pids []int, _ error) {
+	for _, m := range s.members {
+		pids = append(pids, m.Pid)
+	}
+	return pids, nil
+}
+
 func (s *stopper) held() bool {
 	return !slices.ContainsFunc(s.members, func(m member) bool { return !m.stopped() })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -39,9 +40,21 @@ type Task struct {
 	// First is the first process of the copy, if that runs. Its exit ends the pause: a restart
 	// into a frozen group would block the keeper.
 	First Process `json:"first,omitzero"`
-	Parts []Part  `json:"parts"`
-	// Record names an empty file that exists during the pause, for the next agent. Empty: none.
-	Record string `json:"-"`
+	// Others are the first processes of further copies.
+	Others []Process `json:"others,omitempty"`
+	Parts  []Part    `json:"parts"`
+	// Records name empty files that exist during the pause, for the next agent.
+	Records []string `json:"-"`
+}
+
+// add adds the task of one copy.
+func (t *Task) add(one Task) {
+	t.Parts, t.Records = append(t.Parts, one.Parts...), append(t.Records, one.Records...)
+	if t.First.Pid == 0 {
+		t.First = one.First
+	} else if one.First.Pid != 0 {
+		t.Others = append(t.Others, one.First)
+	}
 }
 
 // SetFirst names the first process of a copy that is not over.
@@ -58,6 +71,17 @@ func (t *Task) SetFirst(i workload.Instance) error {
 type reply struct {
 	Err   string `json:"err,omitempty"`
 	Limit bool   `json:"limit,omitempty"` // the error is workload.ErrPauseLimit
+	// The first line has the fields of workload.Pause. Began is by bootclock.Now.
+	Began time.Duration `json:"began,omitempty"`
+	Pids  []int         `json:"pids"`
+}
+
+func (r reply) pause() workload.Pause {
+	p := workload.Pause{Pids: r.Pids}
+	if r.Began != 0 {
+		p.Began = time.Now().Add(r.Began - bootclock.Now())
+	}
+	return p
 }
 
 func replyOf(err error) reply {
@@ -83,6 +107,8 @@ type brake interface {
 	prepare() error
 	// stop is called until it reports that no process runs.
 	stop() (stopped bool, err error)
+	// pids returns the stopped processes.
+	pids() ([]int, error)
 	// held reports whether all processes are still stopped.
 	held() bool
 	// release lets the processes run, and cleanUp undoes prepare.

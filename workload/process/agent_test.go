@@ -124,7 +124,7 @@ func playAgent(role string) int {
 	}
 	for _, h := range hs {
 		if cfg.Pause {
-			if _, err := d.Pause(ctx, h.Instance().Spec.ID, time.Hour); err != nil {
+			if _, err := d.Pause(ctx, []workload.CopyID{h.Instance().Spec.ID}, time.Hour); err != nil {
 				log.Error("pause", "error", err)
 				return 1
 			}

@@ -19,12 +19,16 @@ import (
 const pausedFile = "paused"
 
 // Pause implements workload.Pauser.
-func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
+	return pauses.Pause(ctx, ids, limit, d.startGuard, d.toPause)
+}
+
+func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
 	s, err := d.slot(id)
 	if err != nil {
-		return nil, err
+		return pauses.Copy{}, err
 	}
-	return s.gate.Pause(ctx, id, limit, d.startGuard, func(_ context.Context, task *pauses.Task) error {
+	return pauses.Copy{Gate: &s.gate, Describe: func(_ context.Context, task *pauses.Task) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, mark := range s.orphans {
@@ -38,9 +42,9 @@ func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Durat
 		if first == nil || s.live.gone.Load() {
 			return nil
 		}
-		task.Record = filepath.Join(d.dirs.recordDir(id), pausedFile)
+		task.Records = []string{filepath.Join(d.dirs.recordDir(id), pausedFile)}
 		return task.SetFirst(*first)
-	})
+	}}, nil
 }
 
 // part names the processes of a copy or a command, for a pause.

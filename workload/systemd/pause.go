@@ -26,12 +26,16 @@ const logNotice = int32(5)
 var errNoCgroupV2 = errors.New("this host mounts no control groups of version 2; boot it with systemd.unified_cgroup_hierarchy=1")
 
 // Pause implements workload.Pauser.
-func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
+	return pauses.Pause(ctx, ids, limit, d.startGuard, d.toPause)
+}
+
+func (d *Driver) toPause(id workload.CopyID) (pauses.Copy, error) {
 	s, err := d.slot(id)
 	if err != nil {
-		return nil, err
+		return pauses.Copy{}, err
 	}
-	return s.gate.Pause(ctx, id, limit, d.startGuard, func(ctx context.Context, task *pauses.Task) error {
+	return pauses.Copy{Gate: &s.gate, Describe: func(ctx context.Context, task *pauses.Task) error {
 		if h := s.running(); h != nil && !h.over() {
 			if err := task.SetFirst(h.first()); err != nil {
 				return err
@@ -39,7 +43,7 @@ func (d *Driver) Pause(ctx context.Context, id workload.CopyID, limit time.Durat
 			task.Parts = append(task.Parts, h.part(h.unit, h.Instance().Pid))
 		}
 		return d.findGroups(ctx, task)
-	})
+	}}, nil
 }
 
 // part names the processes of the unit, whose main process is main.

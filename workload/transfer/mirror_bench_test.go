@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // fill writes a file in which the first n bytes of each MiB are noise, and the rest is a hole.
@@ -28,9 +30,9 @@ func (p *pair) fill(b *testing.B, name string, size int64, n int) {
 // pauseAfter makes the pause cost nothing but a call of f.
 func (p *pair) pauseAfter(f func()) {
 	p.set(func(c *Capture) {
-		c.Pause = func(context.Context, time.Duration) (func() error, error) {
+		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			f()
-			return func() error { return nil }, nil
+			return workload.Pause{Resume: func() error { return nil }}, nil
 		}
 	})
 }

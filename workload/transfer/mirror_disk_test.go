@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 func needRoot(t testing.TB) {
@@ -245,15 +246,15 @@ func TestPauseOnlyClonesWhereItCan(t *testing.T) {
 	var want []string
 	var read int64
 	p.set(func(c *Capture) {
-		c.Pause = func(context.Context, time.Duration) (func() error, error) {
+		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			p.patch(t, "db", 5<<20, []byte("before the pause"))
 			p.patch(t, "new", 0, noise(2<<20, 2))
 			want, read = describe(t, p.from), p.sender.read.Load()
-			return func() error {
+			return workload.Pause{Resume: func() error {
 				read = p.sender.read.Load() - read
 				p.patch(t, "db", 2<<20, []byte("after the pause"))
 				return os.Truncate(p.path("new"), 0)
-			}, nil
+			}}, nil
 		}
 	})
 	_, err := p.try()

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // pair is a home and a holder.
@@ -40,14 +42,14 @@ func newPair(t testing.TB, home, holder string) *pair {
 	p.sender, err = OpenSender(SenderConfig{Dir: p.from, Work: filepath.Join(home, "work")})
 	must(t, err, os.Mkdir(p.from, 0o755))
 	p.sender.racy = tick
-	p.capture = Capture{MaxPause: time.Minute, Pause: func(context.Context, time.Duration) (func() error, error) {
+	p.capture = Capture{MaxPause: time.Minute, Pause: func(context.Context, time.Duration) (workload.Pause, error) {
 		p.before()
 		p.writers.Lock()
 		tree := describe(t, p.from)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.pauses, p.atPause = p.pauses+1, tree
-		return func() error { p.writers.Unlock(); return nil }, nil
+		return workload.Pause{Resume: func() error { p.writers.Unlock(); return nil }}, nil
 	}}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p.mu.Lock()

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // round is one round at the home.
@@ -156,6 +158,12 @@ func again(n int, took, cost, limit time.Duration) bool {
 	return n < maxLivePasses && (cost > limit/2 || n == 1 && took > limit)
 }
 
+// mayFit reports whether a pause with a predicted cost is worth trying. A prediction can be too high,
+// because the writers compete with a live pass. So one attempt goes beyond the limit.
+func mayFit(cost, limit, overran time.Duration) bool {
+	return cost <= limit || cost <= 2*limit && overran < limit
+}
+
 // passes sends the ops of the round, and reports whether there were any.
 func (r *round) passes(ctx context.Context) (res outcome, changed bool, err error) {
 	res.Taken = time.Now().UnixNano()
@@ -174,7 +182,7 @@ func (r *round) passes(ctx context.Context) (res outcome, changed bool, err erro
 		took := time.Since(begun)
 		switch cost := took - s.spared; {
 		case again(n, took, cost, limit):
-		case cost > 2*limit:
+		case !mayFit(cost, limit, r.overran):
 			return res, false, &PauseError{Limit: limit, Needed: cost}
 		default:
 			res, err = r.lastPass(ctx, cost)
@@ -223,12 +231,14 @@ func (r *round) lastPass(ctx context.Context, predicted time.Duration) (res outc
 
 // pause runs a scan while the writers are paused. It resumes them at the limit even if the scan hangs in a read.
 func (r *round) pause(ctx context.Context, s *scan, predicted time.Duration) (res outcome, err error) {
-	limit, begun := r.capture.MaxPause, time.Now()
-	resume, err := r.capture.Pause(ctx, limit)
-	if err != nil {
+	limit, called := r.capture.MaxPause, time.Now()
+	p, err := r.capture.Pause(ctx, limit)
+	if errors.Is(err, workload.ErrPauseLimit) {
+		return res, &PauseError{Limit: limit, Needed: limit}
+	} else if err != nil {
 		return res, fmt.Errorf("pause the writers: %w", err)
 	}
-	resume = sync.OnceValue(resume)
+	begun, resume := cmp.Or(p.Began, called), sync.OnceValue(p.Resume)
 	res.Taken = time.Now().UnixNano()
 	var cancel context.CancelFunc
 	s.ctx, cancel = context.WithDeadline(ctx, begun.Add(limit))
@@ -241,11 +251,13 @@ func (r *round) pause(ctx context.Context, s *scan, predicted time.Duration) (re
 	switch {
 	case ctx.Err() != nil:
 		return res, context.Cause(ctx)
-	case late || resumed != nil && res.Pause >= limit:
+	case late || errors.Is(resumed, workload.ErrPauseLimit):
+		r.overran = limit
 		return res, &PauseError{Limit: limit, Needed: max(res.Pause, predicted)}
 	case resumed != nil:
 		return res, fmt.Errorf("the pause of the writers did not hold: %w", resumed)
 	}
+	r.overran = 0
 	return res, err
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/bootclock"
 )
 
@@ -30,9 +31,9 @@ type SenderConfig struct {
 type Capture struct {
 	// MaxPause bounds the pause. Default: 1 s.
 	MaxPause time.Duration
-	// Pause stops all writers for at most limit. resume is called once, from any goroutine. It returns
-	// an error if the pause did not hold throughout; the round then fails. Nil: nothing writes.
-	Pause func(ctx context.Context, limit time.Duration) (resume func() error, err error)
+	// Pause stops all writers for at most limit. Its Resume is called once, from any goroutine, and
+	// an error of that fails the round. Nil: nothing writes.
+	Pause func(ctx context.Context, limit time.Duration) (workload.Pause, error)
 	// Serial comes back in MirrorState.
 	Serial uint64
 	// Label names the state of the tree before the round. If the round finds changes, Relabel names the
@@ -53,8 +54,9 @@ type Sender struct {
 	read      atomic.Int64 // bytes of file content, in all rounds
 	total     atomic.Int64 // bytes of the tree in the last pass
 
-	serving  sync.Mutex // held during a round; it guards draining
-	draining []string   // the volumes that were emptied in the middle of a failed round
+	serving  sync.Mutex    // held during a round; it guards draining and overran
+	draining []string      // the volumes that were emptied in the middle of a failed round
+	overran  time.Duration // the limit that the last pause has exceeded; 0: it has not
 	mu       sync.Mutex
 	cancel   context.CancelCauseFunc // of the newest request
 	closed   bool

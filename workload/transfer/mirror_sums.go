@@ -35,8 +35,9 @@ type hasher struct {
 	read *atomic.Int64 // counts the bytes that were read
 }
 
+// newHasher counts cores, because an idle agent has lowered GOMAXPROCS until it gets work.
 func newHasher(key []byte, read *atomic.Int64) *hasher {
-	h := &hasher{key: key, read: read, bufs: make([][]byte, min(runtime.GOMAXPROCS(0), maxCores))}
+	h := &hasher{key: key, read: read, bufs: make([][]byte, min(runtime.NumCPU(), maxCores))}
 	for i := range h.bufs {
 		h.bufs[i] = make([]byte, blockSize)
 	}

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 func TestMirrorHasAllOfTheTree(t *testing.T) {
@@ -127,9 +129,9 @@ func hiddenChanges(t *testing.T, p *pair, kinds int) {
 	must(t, err)
 	defer unix.Munmap(mem)
 	p.set(func(c *Capture) {
-		c.Pause = func(context.Context, time.Duration) (func() error, error) {
+		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			p.before()
-			return func() error { return nil }, nil
+			return workload.Pause{Resume: func() error { return nil }}, nil
 		}
 	})
 	p.sync(t)
@@ -379,12 +381,12 @@ func TestFailedPauseKeepsTheMirror(t *testing.T) {
 		paused, resumed := 0, 0
 		p.set(func(to *Capture) {
 			to.MaxPause = c.limit
-			to.Pause = func(context.Context, time.Duration) (func() error, error) {
+			to.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 				if c.refusal == nil {
 					paused++
 				}
 				<-time.After(c.slow)
-				return func() error { resumed++; return c.broken }, c.refusal
+				return workload.Pause{Resume: func() error { resumed++; return c.broken }}, c.refusal
 			}
 		})
 		_, err := p.try()
@@ -421,7 +423,10 @@ func TestMirrorReportsARefusalAndASilentHome(t *testing.T) {
 	p.holder.Stall = 20 * time.Millisecond
 	p.reopen(t)
 	p.set(func(c *Capture) {
-		c.Pause = func(ctx context.Context, _ time.Duration) (func() error, error) { <-ctx.Done(); return nil, ctx.Err() }
+		c.Pause = func(ctx context.Context, _ time.Duration) (workload.Pause, error) {
+			<-ctx.Done()
+			return workload.Pause{}, ctx.Err()
+		}
 	})
 	if _, err := p.try(); !errors.Is(err, errStalled) {
 		t.Errorf("a silent home: %v", err)

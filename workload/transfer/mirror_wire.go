@@ -37,6 +37,9 @@ func (e *EmptiedError) Error() string {
 // ErrHomeFull means that the home lacks the room for the files of a round.
 var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
 
+// ErrAtHome wraps the other errors of a round that the home has begun to serve.
+var ErrAtHome = errors.New("at the home")
+
 // NoRoom reports whether an error of the home comes from its full disk. bbolt wraps no error of the kernel.
 func NoRoom(err error) bool {
 	return errors.Is(err, ErrHomeFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
@@ -151,7 +154,7 @@ func (f *failure) err() error {
 	case f.Emptied != nil:
 		return &EmptiedError{Volume: string(f.Emptied)}
 	}
-	return fmt.Errorf("at the home: %.1000s", f.Why)
+	return fmt.Errorf("%w: %.1000s", ErrAtHome, f.Why)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

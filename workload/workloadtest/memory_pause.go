@@ -1,6 +1,7 @@
 package workloadtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// pause is one pause of a copy.
+// pause is one pause of some copies.
 type pause struct {
+	ids   []workload.CopyID
 	limit *time.Timer
 	ended chan struct{}
 	err   error // valid when ended is closed
@@ -26,31 +28,36 @@ func (h *Host) Paused(id workload.CopyID) bool {
 }
 
 // Pause implements workload.Pauser.
-func (m *Memory) Pause(ctx context.Context, id workload.CopyID, limit time.Duration) (resume func() error, err error) {
+func (m *Memory) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
 	h := m.host
-	if err := h.lockUnpaused(ctx, id); err != nil {
-		return nil, fmt.Errorf("pause %s: %w", id, err)
+	if err := h.lockUnpaused(ctx, ids...); err != nil {
+		return workload.Pause{}, fmt.Errorf("pause %s: %w", ids[0], err)
 	}
 	defer h.mu.Unlock()
-	p := &pause{ended: make(chan struct{})}
+	p := &pause{ids: ids, ended: make(chan struct{})}
 	end := func(why error) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.pauses[id] == p {
-			h.endPause(id, why)
+		if h.pauses[ids[0]] == p {
+			h.endPause(ids[0], why)
 		}
 		return p.err
 	}
 	p.limit = time.AfterFunc(limit, func() { _ = end(workload.ErrPauseLimit) })
-	h.pauses[id] = p
-	return func() error { return end(nil) }, nil
+	for _, id := range ids {
+		h.pauses[id] = p
+	}
+	return workload.Pause{Began: time.Now(), Resume: func() error { return end(nil) }}, nil
 }
 
-// lockUnpaused locks the host at a moment when a copy is not paused.
-func (h *Host) lockUnpaused(ctx context.Context, id workload.CopyID) error {
+// lockUnpaused locks the host at a moment when none of the copies is paused.
+func (h *Host) lockUnpaused(ctx context.Context, ids ...workload.CopyID) error {
 	for ctx.Err() == nil {
 		h.mu.Lock()
-		p := h.pauses[id]
+		var p *pause
+		for _, id := range ids {
+			p = cmp.Or(p, h.pauses[id])
+		}
 		if p == nil {
 			return nil
 		}
@@ -73,6 +80,8 @@ func (h *Host) endPause(id workload.CopyID, why error) {
 		p.err = fmt.Errorf("pause %s: %w", id, why)
 	}
 	p.limit.Stop()
-	delete(h.pauses, id)
+	for _, id := range p.ids {
+		delete(h.pauses, id)
+	}
 	close(p.ended)
 }

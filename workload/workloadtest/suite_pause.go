@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -21,6 +22,7 @@ func runPauses(t *testing.T, h Harness) {
 		cases["Writers"] = func(t *testing.T, b *bench) { testPauseWriters(t, b, b.spec("db", 1, Writer("copy"))) }
 		cases["Singleton"] = func(t *testing.T, b *bench) { testPauseWriters(t, b, b.leased(Writer("copy"), time.Hour, time.Second)) }
 		cases["Keeper"] = testPauseKeeper
+		cases["Group"] = testPauseGroup
 	}
 	for name, f := range cases {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
@@ -70,13 +72,13 @@ func (b *bench) written(id workload.CopyID, file string) Written {
 	return Written(filepath.Join(b.d.(workload.StateDirs).StateDir(id), file))
 }
 
-func (b *bench) pause(id workload.CopyID) (resume func() error) {
+func (b *bench) pause(ids ...workload.CopyID) (resume func() error) {
 	b.t.Helper()
-	resume, err := b.d.(workload.Pauser).Pause(b.ctx(), id, time.Hour)
+	p, err := b.d.(workload.Pauser).Pause(b.ctx(), ids, time.Hour)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	return resume
+	return p.Resume
 }
 
 // briefly returns a context for a call that must still be waiting when the context ends.
@@ -111,7 +113,7 @@ func testPauseEnds(t *testing.T, b *bench) {
 	h := b.start(s, 1)
 	d := b.d.(workload.Pauser)
 	resume := b.pause(s.ID)
-	if _, err := d.Pause(b.briefly(), s.ID, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := d.Pause(b.briefly(), []workload.CopyID{s.ID}, time.Hour); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a second pause did not wait for the first: %v", err)
 	}
 	if _, err := b.d.Exec(b.briefly(), s, b.p.Exit(0)); !errors.Is(err, context.DeadlineExceeded) {
@@ -121,10 +123,10 @@ func testPauseEnds(t *testing.T, b *bench) {
 		t.Error(err)
 	}
 
-	resume, err := d.Pause(b.ctx(), s.ID, 50*time.Millisecond)
+	p, err := d.Pause(b.ctx(), []workload.CopyID{s.ID}, 50*time.Millisecond)
 	if err == nil { // else a starved machine has reached the limit already
 		b.eventually(s, b.p.Exit(0))
-		err = resume()
+		err = p.Resume()
 	}
 	if !errors.Is(err, workload.ErrPauseLimit) {
 		t.Errorf("after the limit: %v", err)
@@ -184,6 +186,39 @@ func testPauseWriters(t *testing.T, b *bench, s workload.Spec) {
 	}
 }
 
+// Copies pause together, and the exit of any of them ends the pause for all.
+func testPauseGroup(t *testing.T, b *bench) {
+	var ids []workload.CopyID
+	var handles []workload.Handle
+	var files []Written
+	for n := range 2 {
+		s := b.spec("db", n, Writer("copy"))
+		ids, handles, files = append(ids, s.ID), append(handles, b.start(s, 1)), append(files, b.written(s.ID, "copy"))
+		files[n].Grows(t)
+	}
+	called := time.Now()
+	p, err := b.d.(workload.Pauser).Pause(b.ctx(), ids, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if Rests(t, files...); p.Began.Before(called) || p.Began.After(time.Now()) {
+		t.Errorf("a pause that was asked for at %v began at %v", called, p.Began)
+	}
+	for _, h := range handles {
+		if !slices.Contains(p.Pids, h.Instance().Pid) {
+			t.Errorf("process %d is not among the paused ones, %v", h.Instance().Pid, p.Pids)
+		}
+	}
+	if err := handles[1].Signal(syscall.SIGKILL); err != nil {
+		t.Fatal(err)
+	}
+	if files[0].Grows(t); p.Resume() == nil {
+		t.Error("the pause has held through an exit")
+	}
+	b.exit(handles[1])
+	b.stop(handles[0], 0)
+}
+
 // The keeper of a paused copy takes requests, restarts the copy, and ends it with its lease.
 func testPauseKeeper(t *testing.T, b *bench) {
 	s := b.leased(Writer("copy"), time.Hour, time.Second)
@@ -205,7 +240,7 @@ func testPauseKeeper(t *testing.T, b *bench) {
 
 	b.inTime(func(in time.Duration) bool {
 		s, h, _ := b.startShort(b.p.Sleep, in, 0)
-		resume, err := b.d.(workload.Pauser).Pause(b.ctx(), s.ID, time.Hour)
+		p, err := b.d.(workload.Pauser).Pause(b.ctx(), []workload.CopyID{s.ID}, time.Hour)
 		if err != nil && !b.fenced(*s.Lease) {
 			t.Fatal(err)
 		}
@@ -213,7 +248,7 @@ func testPauseKeeper(t *testing.T, b *bench) {
 		if e := b.exit(h); !e.Fenced || !e.Known {
 			t.Errorf("exit %+v", e)
 		}
-		if err == nil && resume() == nil && paused {
+		if err == nil && p.Resume() == nil && paused {
 			t.Error("the pause has held through the end of the lease")
 		}
 		return paused

@@ -142,6 +142,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		route.Failing = since.Unix()
 	case health.MirrorLate, health.MirrorShort:
 		data.Mirror.Late, data.Mirror.LateSince, data.Mirror.Short = true, since, kind == health.MirrorShort
+	case health.MirrorPause:
+		data.Mirror.LongPauseMS, data.Mirror.MaxPauseMS = 1300, 2000
 	case health.BackupLate:
 		data.Backup.Late, data.Backup.LateSince, data.Backup.Why = true, since, "wrong password"
 	case health.WritesLost:

@@ -1,0 +1,39 @@
+//go:build linux
+
+package mirrors
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+func TestRestsAfterFailures(t *testing.T) {
+	for _, c := range []struct {
+		err         error
+		took, every time.Duration
+		want        string
+	}{
+		{&transfer.PauseError{}, 0, time.Hour, "[1m0s 2m0s 4m0s 8m0s 16m0s 32m0s 1h0m0s 1h0m0s]"},
+		{&transfer.PauseError{}, 3 * time.Second, 10 * time.Second, "[7s 7s 7s 7s 7s 7s 7s 7s]"},
+		{&transfer.RoomError{}, 5 * time.Minute, time.Minute, "[5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s]"},
+		{&transfer.EmptiedError{}, 0, time.Hour, "[1m0s 1m0s 1m0s 1m0s 1m0s 1m0s 1m0s 1m0s]"},
+		{transfer.ErrAtHome, 0, time.Hour, "[1s 2s 4s 8s 16s 32s 1m4s 2m8s]"},
+		{errors.New("no route"), 0, time.Hour, "[1s 2s 4s 8s 16s 32s 1m0s 1m0s]"},
+	} {
+		var b backoff
+		for range 2 {
+			var rests []time.Duration
+			for range 8 {
+				rests = append(rests, b.rest(c.err, c.took, c.every))
+			}
+			if got := fmt.Sprint(rests); got != c.want {
+				t.Errorf("%T, every %v: %s, want %s", c.err, c.every, got, c.want)
+			}
+			b.rest(nil, c.took, c.every)
+		}
+	}
+}
