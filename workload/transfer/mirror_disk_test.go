@@ -156,7 +156,7 @@ func loopDisk(t testing.TB, fs string) (image, dir string) {
 	tiertest.Slow(t, "makes file systems")
 	needRoot(t)
 	image, dir = filepath.Join(t.TempDir(), "image"), t.TempDir()
-	size := map[string]string{"ext4": "16M", "xfs": "320M"}[fs]
+	size := map[string]string{"ext4": "16M", "xfs": "320M", "btrfs": "320M"}[fs]
 	if err := errors.Join(run("truncate", "-s", size, image), run("mkfs."+fs, "-q", image), run("mount", "-o", "loop", image, dir)); err != nil {
 		t.Skip("needs loop devices and", fs, err)
 	}

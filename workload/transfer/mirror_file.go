@@ -33,8 +33,10 @@ type source struct {
 func (s *scan) file(p place, a attr) (uint64, error) {
 	defer func(done int64) { s.bytes += a.Used; s.advance(done + a.Used) }(s.bytes)
 	if p.old.current(a) {
+		s.index(p, a)
 		return p.old.ID, nil
 	}
+	defer func(begun time.Time) { s.inFiles += time.Since(begun) }(time.Now())
 	f, err := openAt(p.dir, p.name, 0)
 	if err != nil {
 		return 0, s.failed(p, err)
@@ -43,6 +45,11 @@ func (s *scan) file(p place, a attr) (uint64, error) {
 	before, trusted, err := s.prepare(f)
 	if err != nil {
 		return 0, s.failed(p, err)
+	}
+	busy := s.busy(p, before)
+	if busy && !s.last && s.postpone(f, before) {
+		s.leave(p)
+		return 0, nil
 	}
 	src := source{File: f, path: p.path, id: p.old.ID, size: before.Size, fresh: !s.keeps(p.old)}
 	if src.fresh {
@@ -54,11 +61,15 @@ func (s *scan) file(p place, a attr) (uint64, error) {
 	var e held
 	src.close, e = s.meta(opClose, before, readXattrs(int(f.Fd())), nil)
 	begun, spared, clonable := time.Now(), s.spared, s.canClone && src.size >= cloneSize
-	if !s.paused || !clonable || !s.clone(src) {
-		if err := s.compare(&src, !bytes.Equal(e.Meta, p.old.Meta)); err != nil {
-			return 0, err
-		}
-	} else if err := s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.close); err != nil {
+	switch force := !bytes.Equal(e.Meta, p.old.Meta); {
+	case s.paused && clonable && s.clone(src):
+		err = s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.close)
+	case busy:
+		err = s.compareBusy(&src, before.Ino, force)
+	default:
+		err = s.compare(&src, force)
+	}
+	if err != nil {
 		return 0, err
 	}
 	if clonable {
@@ -73,12 +84,14 @@ func (s *scan) file(p place, a attr) (uint64, error) {
 	}
 	switch { // the ops are out, so the ledger must get the entry in any case
 	case err != nil || after.stamp() != before.stamp():
-		s.deferred++
+		s.leave(p)
 	case trusted:
 		e.Have = before.stamp()
+	default:
+		s.watch.leave(p.path)
 	}
 	e.ID = src.id
-	s.ledger.setEntry(p.key, e)
+	s.ledger.setInode(p, e, before.Ino)
 	return src.id, nil
 }
 

@@ -41,10 +41,11 @@ func (r *round) mayLeaveOut() bool {
 // visitVolume visits the top of a guarded volume.
 func (s *scan) visitVolume(p place, g *guard) error {
 	if g.emptied = s.empty(p.path); g.emptied {
+		s.watch.leave(p.path)
 		return nil
 	}
 	if !s.last && slices.Contains(s.draining, p.path) { // or a busy spool could fail each round
-		s.deferred++
+		s.leave(p)
 		return nil
 	}
 	ops := s.ops

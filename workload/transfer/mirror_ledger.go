@@ -31,6 +31,8 @@ type held struct {
 	Primary []byte `cbor:"7,keyasint,omitempty"`
 	// Shared is the holder's inode number of a listed file that has several names.
 	Shared uint64 `cbor:"8,keyasint,omitempty"`
+	// Ino is the home's inode number, under which inodeKey finds the entry; 0: it is not indexed.
+	Ino uint64 `cbor:"9,keyasint,omitempty"`
 }
 
 // current reports whether the holder's entry is known to equal the one with these attributes.
@@ -40,7 +42,7 @@ func (e *held) current(a attr) bool {
 
 // Buckets of a ledger, and the keys of bRound.
 var (
-	bHeld  = []byte("held")  // see entryKey, sumsKey and claimKey
+	bHeld  = []byte("held")  // see entryKey, sumsKey, inodeKey and claimKey
 	bUndo  = []byte("undo")  // number → key and earlier value in bHeld
 	bNames = []byte("names") // the inodes of one pass that do not fit into memory
 	bRound = []byte("round")
@@ -59,6 +61,9 @@ func entryKey(dir uint64, name string) []byte { return append(numberKey('e', dir
 func sumsKey(file uint64, chunk int64) []byte {
 	return binary.BigEndian.AppendUint64(numberKey('s', file), uint64(chunk))
 }
+
+// inodeKey leads to the path of the entry with that key.
+func inodeKey(ino uint64, entry []byte) []byte { return append(numberKey('i', ino), entry...) }
 
 // claimKey is present once a name has taken over the holder's inode held.Shared.
 func claimKey(shared uint64) []byte { return numberKey('c', shared) }
@@ -244,6 +249,27 @@ func (x *ledger) setEntry(key []byte, e held) {
 	}
 }
 
+// setInode is setEntry for an entry that has the inode number ino at the home.
+func (x *ledger) setInode(p place, e held, ino uint64) {
+	if e.Ino = ino; p.old.Ino != ino {
+		if p.old.Ino != 0 {
+			x.set(inodeKey(p.old.Ino, p.key), nil)
+		}
+		x.set(inodeKey(ino, p.key), []byte(p.path))
+	}
+	x.setEntry(p.key, e)
+}
+
+// eachPath calls f with the paths at which a pass has last seen an inode.
+func (x *ledger) eachPath(ino uint64, f func(string)) {
+	if b := x.bucket(bHeld); b != nil {
+		c, prefix := b.Cursor(), inodeKey(ino, nil)
+		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
+			f(string(v))
+		}
+	}
+}
+
 // lookup returns the entry of a clean path.
 func (x *ledger) lookup(path string) held {
 	e := x.entry(entryKey(0, "."))
@@ -329,6 +355,9 @@ func (x *ledger) remove(key []byte, e held, check func() error) error {
 		for chunk, _ := x.nextSums(e.ID, 0); chunk != noChunk; chunk, _ = x.nextSums(e.ID, chunk+1) {
 			x.setSums(e.ID, chunk, nil)
 		}
+	}
+	if e.Ino != 0 {
+		x.set(inodeKey(e.Ino, key), nil)
 	}
 	x.set(key, nil)
 	return check()

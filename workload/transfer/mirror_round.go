@@ -32,12 +32,16 @@ type round struct {
 	wire     *opWriter
 	canClone bool
 	guarded  map[string]*guard // by path
+	watch    *watch
+	walkCost time.Duration      // of the last full pass, without the files that it has read
+	readings map[uint64]reading // by inode number
 
 	ticks atomic.Int64 // grows while the round does any work
 	done  atomic.Int64 // bytes of the tree that the furthest pass has looked at
 }
 
 func (r *round) close() {
+	r.unwatch()
 	if r.ledger != nil {
 		r.ledger.close()
 	}
@@ -110,9 +114,10 @@ func (r *round) run(ctx context.Context) (res outcome, err error) {
 		return res, err
 	}
 	res, changed, err := r.passes(ctx)
-	if err != nil {
+	if r.earlier = nil; err != nil {
 		return res, err
 	}
+	r.earlier = r.readings
 	if res.Emptied, err = r.emptiedVolumes(); err != nil {
 		return res, err
 	}
@@ -175,12 +180,20 @@ func (r *round) passes(ctx context.Context) (res outcome, changed bool, err erro
 	r.canClone = clones(r.cfg.Work)
 	limit := r.capture.MaxPause
 	for n := 1; ; n++ {
-		s, begun := &scan{round: r, ctx: ctx, out: r.wire}, time.Now()
+		s := &scan{round: r, ctx: ctx, out: r.wire, only: r.planLive()}
+		begun := time.Now()
 		if err := s.run(); err != nil || n == 1 && s.ops+s.deferred == 0 {
 			return res, false, err
 		}
 		took := time.Since(begun)
-		switch cost := took - s.spared; {
+		cost := took - s.spared + s.postponed
+		if s.only == nil {
+			r.walkCost = took - s.inFiles
+		} else if !r.watch.sure() {
+			cost += r.walkCost
+		}
+		switch {
+		case s.only == nil && r.watch.sure() && n <= maxLivePasses: // a quick pass predicts the pause
 		case again(n, took, cost, limit):
 		case !mayFit(cost, limit, r.overran):
 			return res, false, &PauseError{Limit: limit, Needed: cost}
@@ -214,7 +227,7 @@ func (r *round) lastPass(ctx context.Context, predicted time.Duration) (res outc
 	if res, err = r.pause(ctx, s, predicted); err != nil {
 		return res, err
 	}
-	if r.capture.Relabel != nil {
+	if r.unwatch(); r.capture.Relabel != nil {
 		if res.Label, err = r.capture.Relabel(); err != nil {
 			return res, err
 		}
@@ -244,6 +257,12 @@ func (r *round) pause(ctx context.Context, s *scan, predicted time.Duration) (re
 	s.ctx, cancel = context.WithDeadline(ctx, begun.Add(limit))
 	defer cancel()
 	stop := onCancel(s.ctx, func() { _ = resume() }) // the call below returns the error
+	quick := r.watch.sure()
+	if s.only = r.planPaused(p.Pids); quick && s.only == nil && !mayFit(predicted+r.walkCost, limit, r.overran) {
+		stop()
+		_ = resume() // the round fails in any case
+		return res, &PauseError{Limit: limit, Needed: predicted + r.walkCost}
+	}
 	err = s.run()
 	stop()
 	late, resumed := s.ctx.Err() != nil, resume()

@@ -26,14 +26,19 @@ type scan struct {
 	*round
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
-	last   bool  // nothing writes
-	paused bool  // writers wait for this pass
-	begun  int64 // nanoseconds
+	only   subset // nil: a full pass
+	last   bool   // nothing writes
+	paused bool   // writers wait for this pass
+	begun  int64  // nanoseconds
 
 	ops       int                // emitted
 	deferred  int                // entries that are left to the last pass
 	bytes     int64              // of the tree, on the disk
 	spared    time.Duration      // spent on work that a paused pass does not do
+	inFiles   time.Duration      // spent on files that were not current
+	postponed time.Duration      // that a paused pass needs for the busy files that this one has not read
+	toClone   int                // busy files that are left to be cloned
+	visited   int                // entries
 	names     map[inode]mainName // of files with several names; bNames has the rest
 	namesSize int
 	clones    []source // to be compared after the pause
@@ -57,16 +62,20 @@ type place struct {
 	path string
 	key  []byte
 	old  held
+	only subset // of a directory
 }
 
 func (s *scan) run() error {
 	s.names, s.begun = map[inode]mainName{}, time.Now().UnixNano()
 	s.ledger.drop(bNames)
 	key := entryKey(0, ".")
-	if err := s.directory(place{int(s.top.Fd()), ".", ".", key, s.ledger.entry(key)}); err != nil {
+	if err := s.directory(place{int(s.top.Fd()), ".", ".", key, s.ledger.entry(key), s.only}); err != nil {
 		return err
 	}
-	s.total.Store(s.bytes)
+	if s.only == nil {
+		s.entries = s.visited
+		s.total.Store(s.bytes)
+	}
 	return s.ledger.err
 }
 
@@ -83,7 +92,16 @@ func (s *scan) check() error {
 	if s.ticks.Add(1); s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
 	}
+	if !s.last {
+		s.watch.keepUp()
+	}
 	return s.ledger.err
+}
+
+// leave leaves an entry to the last pass, and makes sure that the round has one.
+func (s *scan) leave(p place) {
+	s.deferred++
+	s.watch.leave(p.path)
 }
 
 // eachName calls f with the names in a directory.
@@ -148,7 +166,7 @@ func (s *scan) undisturbed(p place, before, after attr) error {
 // the error is: a writer may have removed it, replaced it by another type, changed its mode or leased it.
 func (s *scan) failed(p place, err error) error {
 	if !s.last {
-		s.deferred++
+		s.leave(p)
 		return nil
 	}
 	return &fs.PathError{Op: "read", Path: p.path, Err: err}
@@ -171,6 +189,9 @@ func (s *scan) visitEntry(p place) error {
 		return s.failed(p, err)
 	}
 	a := s.tree.attr(&st)
+	if s.visited++; err == nil {
+		s.watch.meet(a)
+	}
 	switch {
 	case err != nil || a.Kind == kindOther:
 		return s.remove(&p)
@@ -213,7 +234,6 @@ func (s *scan) meta(k opKind, a attr, x []xattr, target []byte) (op, held) {
 	return o, held{Kind: a.Kind, Meta: sum[:], UID: a.UID, GID: a.GID}
 }
 
-// directory visits the entries that the holder has, and lists the directory only if it has changed.
 func (s *scan) directory(p place) error {
 	now := fileClock()
 	dir, err := openAt(p.dir, p.name, unix.O_DIRECTORY)
@@ -225,6 +245,7 @@ func (s *scan) directory(p place) error {
 	if err != nil {
 		return s.failed(p, err)
 	}
+	s.watch.meet(a)
 	ops, deferred, fd := s.ops, s.deferred, int(dir.Fd())
 	if p.old.Kind != kindDir {
 		if err := s.remove(&p); err != nil {
@@ -235,17 +256,11 @@ func (s *scan) directory(p place) error {
 		}
 		p.old.ID = s.ledger.next(bHeld)
 	}
-	id, current := p.old.ID, p.old.current(a)
-	err = s.ledger.eachChild(id, func(c heldName) error {
-		return s.visit(place{fd, c.name, path.Join(p.path, c.name), entryKey(id, c.name), c.held})
-	})
-	if err == nil && !current {
-		err = eachName(dir, func(name string) error {
-			if key := entryKey(id, name); s.ledger.get(bHeld, key) == nil {
-				return s.visit(place{fd, name, path.Join(p.path, name), key, held{}})
-			}
-			return s.check()
-		})
+	current, quick := p.old.current(a), p.only != nil && p.old.Ino == a.Ino
+	if quick {
+		err = s.visitSome(fd, p)
+	} else {
+		err = s.visitAll(dir, p, current)
 	}
 	if err == nil && s.last {
 		var after attr
@@ -253,19 +268,43 @@ func (s *scan) directory(p place) error {
 			err = s.undisturbed(p, a, after)
 		}
 	}
-	if err != nil || current && s.ops == ops {
+	if err != nil || current && s.ops == ops && p.old.Ino == a.Ino {
 		return err
 	}
 	o, e := s.meta(opDirMeta, a, readXattrs(fd), nil)
-	if e.ID = id; !s.tree.recent(a, now) && s.deferred == deferred {
+	if e.ID = p.old.ID; (current || !quick) && !s.tree.recent(a, now) && s.deferred == deferred {
 		e.Have = a.stamp()
 	}
-	s.ledger.setEntry(p.key, e)
+	s.ledger.setInode(p, e, a.Ino)
 	if s.ops == ops && bytes.Equal(e.Meta, p.old.Meta) {
 		return nil
 	}
 	o.Path = []byte(p.path)
 	return s.emit(o)
+}
+
+// visitAll visits the entries that the holder has, and lists the directory only if it is not current.
+func (s *scan) visitAll(dir *os.File, p place, current bool) error {
+	fd, id := int(dir.Fd()), p.old.ID
+	err := s.ledger.eachChild(id, func(c heldName) error {
+		return s.visit(place{fd, c.name, path.Join(p.path, c.name), entryKey(id, c.name), c.held, nil})
+	})
+	if err != nil || current {
+		return err
+	}
+	return eachName(dir, func(name string) error {
+		if key := entryKey(id, name); s.ledger.get(bHeld, key) == nil {
+			return s.visit(place{fd, name, path.Join(p.path, name), key, held{}, nil})
+		}
+		return s.check()
+	})
+}
+
+// index records the inode number of an entry that is otherwise unchanged.
+func (s *scan) index(p place, a attr) {
+	if p.old.Ino != a.Ino {
+		s.ledger.setInode(p, p.old, a.Ino)
+	}
 }
 
 func (s *scan) symlink(p place) error {
@@ -278,18 +317,21 @@ func (s *scan) symlink(p place) error {
 	}
 	o, e := s.meta(opSymlink, attr{Kind: kindLink, UID: l.Attr.UID, GID: l.Attr.GID}, nil, l.Target)
 	if p.old.Kind == kindLink && bytes.Equal(e.Meta, p.old.Meta) {
+		s.index(p, l.Attr)
 		return nil
 	}
 	if err := s.remove(&p); err != nil {
 		return err
 	}
-	s.ledger.setEntry(p.key, e)
+	s.ledger.setInode(p, e, l.Attr.Ino)
 	o.Path = []byte(p.path)
 	return s.emit(o)
 }
 
 // linked visits a file with several names. One of them gets the content, and the last pass links the others to it.
+// That needs all names, so each pass visits them.
 func (s *scan) linked(p place, a attr) error {
+	s.watch.leave(p.path)
 	node := inode{a.Dev, a.Ino}
 	main, ok := s.mainName(node)
 	if !ok && s.stillMain(p.old, node) {

@@ -1,0 +1,103 @@
+//go:build linux
+
+package transfer
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// processCost is the cost of looking at a process, in entries of a tree.
+const processCost = 20
+
+var errInUse = errors.New("the files in use are not known")
+
+// inUse calls f with the inode numbers of the files that paused processes have open or share in memory,
+// on any file system. It gives up if that costs more than a look at so many entries of a tree.
+func inUse(pids []int, budget int, f func(ino uint64)) error {
+	if budget -= len(pids) * processCost; pids == nil || budget < 0 {
+		return errInUse
+	}
+	for _, pid := range pids {
+		dir, maps, err := liveThread(pid)
+		if err != nil {
+			return err
+		}
+		if dir == "" {
+			continue
+		}
+		if err := sharedMaps(maps, f); err != nil {
+			return err
+		}
+		if err := openFiles(dir+"/fd", &budget, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// liveThread returns the directory in /proc and the maps of a thread: the first one may have ended.
+// It returns no directory for a process that has ended, and so has closed its files.
+func liveThread(pid int) (dir string, maps []byte, err error) {
+	tasks := "/proc/" + strconv.Itoa(pid) + "/task/"
+	dir = tasks + strconv.Itoa(pid)
+	if maps, err = os.ReadFile(dir + "/maps"); len(maps) > 0 {
+		return dir, maps, err
+	}
+	threads, _ := os.ReadDir(tasks)
+	for _, thread := range threads {
+		if maps, err = os.ReadFile(tasks + thread.Name() + "/maps"); len(maps) > 0 {
+			return tasks + thread.Name(), maps, err
+		}
+	}
+	if st, err := program.ReadStat(pid); err == nil && st.State == 'Z' && len(threads) == 1 || errors.Is(unix.Kill(pid, 0), unix.ESRCH) {
+		return "", nil, nil
+	}
+	return "", nil, errInUse
+}
+
+// sharedMaps includes read-only maps, which may have been writable.
+func sharedMaps(maps []byte, f func(ino uint64)) error {
+	for line := range bytes.Lines(maps) {
+		fields := bytes.Fields(line) // range, rights, offset, device, inode
+		if len(fields) < 5 {
+			return errInUse
+		}
+		if bytes.HasSuffix(fields[1], []byte("s")) {
+			ino, err := strconv.ParseUint(string(fields[4]), 10, 64)
+			if err != nil {
+				return err
+			}
+			f(ino)
+		}
+	}
+	return nil
+}
+
+func openFiles(fds string, budget *int, f func(ino uint64)) error {
+	dir, err := os.Open(fds)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return eachName(dir, func(name string) error {
+		if *budget--; *budget < 0 {
+			return errInUse
+		}
+		var st unix.Statx_t // which waits for no server
+		err := unix.Statx(int(dir.Fd()), name, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO, &st)
+		if err == nil && st.Mode&unix.S_IFMT == unix.S_IFREG {
+			f(st.Ino)
+		}
+		if errors.Is(err, unix.ENOENT) { // closed
+			return nil
+		}
+		return err
+	})
+}
