@@ -22,7 +22,13 @@ type backoff struct {
 
 // rest returns the wait after a round. Rounds begin every apart, and take at most half of the time.
 // The rests after failures that cost the home work grow until they are as long.
-func (b *backoff) rest(err error, took, every time.Duration) time.Duration {
+//
+// first is set if the mirror had no whole state. The first such round brings all the data, so its
+// duration says nothing about the next one, and the copy has no mirror until one succeeds.
+func (b *backoff) rest(err error, first bool, took, every time.Duration) time.Duration {
+	if first = first && b.costly == 0; first {
+		took = min(took, every/2)
+	}
 	usual := max(every-took, took)
 	switch {
 	case err == nil:
@@ -30,6 +36,9 @@ func (b *backoff) rest(err error, took, every time.Duration) time.Duration {
 		return usual
 	case errors.As(err, new(*transfer.EmptiedError)): // the home has read nothing
 		return min(usual, retryLater)
+	case first && errors.As(err, new(*transfer.PauseError)):
+		b.costly = retrySoon
+		return b.costly
 	case lasting(err):
 		b.costly = pause.Doubled(b.costly, max(retryLater, took), usual)
 		return b.costly

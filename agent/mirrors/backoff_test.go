@@ -28,12 +28,25 @@ func TestRestsAfterFailures(t *testing.T) {
 		for range 2 {
 			var rests []time.Duration
 			for range 8 {
-				rests = append(rests, b.rest(c.err, c.took, c.every))
+				rests = append(rests, b.rest(c.err, false, c.took, c.every))
 			}
 			if got := fmt.Sprint(rests); got != c.want {
 				t.Errorf("%T, every %v: %s, want %s", c.err, c.every, got, c.want)
 			}
-			b.rest(nil, c.took, c.every)
+			b.rest(nil, false, c.took, c.every)
+		}
+	}
+}
+
+func TestLongFirstRoundDelaysNoOther(t *testing.T) {
+	const took, every = 100 * time.Second, 10 * time.Second
+	var b backoff
+	if rest := b.rest(nil, true, took, every); rest > every {
+		t.Errorf("the second round comes after %v", rest)
+	}
+	for _, want := range []time.Duration{time.Second, took} {
+		if rest := b.rest(&transfer.PauseError{}, true, took, every); rest != want {
+			t.Errorf("without a mirror, a failure is followed by a rest of %v, want %v", rest, want)
 		}
 	}
 }

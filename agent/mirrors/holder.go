@@ -174,9 +174,9 @@ func (h *holder) report() topology.MirrorObs {
 // keep runs rounds until ctx ends.
 func (h *holder) keep(ctx context.Context) {
 	for b := (backoff{}); ctx.Err() == nil; {
-		begun := time.Now()
+		begun, first := time.Now(), h.report().Taken == 0
 		err := h.round(ctx)
-		wait(ctx, h.rounds, b.rest(err, time.Since(begun), h.current().Mirror.Every.Std()))
+		wait(ctx, h.rounds, b.rest(err, first, time.Since(begun), h.current().Mirror.Every.Std()))
 	}
 }
 

@@ -40,7 +40,8 @@ type pair struct {
 	mu       sync.Mutex
 	lineage  topology.Lineage
 	promised bool
-	aside    []string // the trees that were set aside
+	pause    time.Duration // that a round seems to take
+	aside    []string      // the trees that were set aside
 }
 
 // newPair returns a pair with a whole mirror of two volumes. Only a test begins further rounds.
@@ -61,8 +62,9 @@ func newPair(t *testing.T) *pair {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: p, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 			Home: func(topology.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
-			Pause: func(context.Context, workload.CopyID, time.Duration) (workload.Pause, error) {
-				return workload.Pause{Resume: func() error { return nil }}, nil
+			Pause: func(context.Context, workload.CopyID, time.Duration) (pause workload.Pause, _ error) {
+				p.locked(func() { pause = workload.Pause{Began: time.Now().Add(-p.pause), Resume: func() error { return nil }} })
+				return pause, nil
 			},
 		})
 		k.Set(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}})
@@ -206,6 +208,21 @@ func TestEmptiedVolumeKeepsOnlyItsOwnFiles(t *testing.T) {
 		t.Errorf("all volumes are empty: %v, %+v", err, p.holder.Reports())
 	}
 	p.has(p.tree(), "data/row", "the second")
+}
+
+func TestLongPausesAreReported(t *testing.T) {
+	p := newPair(t)
+	const short, long, tooLong = 0, 31 * time.Second, 2 * time.Minute
+	for i, c := range []struct{ pause, want time.Duration }{{long, 0}, {long, 0}, {short, 0}, {long, 0}, {tooLong, 0}, {long, long}, {tooLong, tooLong}, {short, 0}} {
+		p.locked(func() { p.pause = c.pause })
+		p.write("data/row", fmt.Sprint(i))
+		if err := p.round(); (err != nil) != (c.pause == tooLong) {
+			t.Fatalf("round %d: %v", i, err)
+		}
+		if got := time.Duration(p.holder.Reports()[0].LongPauseMS) * time.Millisecond; got < c.want || got > 2*c.want {
+			t.Errorf("after round %d a pause of %v is reported, want %v", i, got, c.want)
+		}
+	}
 }
 
 func TestLastRoundFollowsEachStop(t *testing.T) {

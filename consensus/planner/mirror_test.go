@@ -96,3 +96,18 @@ func TestMirrorIsLateAfterTwoRoundsAndAMinute(t *testing.T) {
 		}
 	}
 }
+
+// A holder reports a long pause until its next one, so a raised limit must end the warning here.
+func TestLongPauseCountsAgainstTheDeclaredLimit(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
+	w.mirror(w.holders()[0], 1, 0)
+	for reported, want := range map[int64][2]int64{1000: {}, 1001: {1001, 2000}} {
+		mirrors, key := w.obs.Hosts[w.holders()[0]].Mirrors, CopyKey{App: "db"}
+		o := mirrors[key]
+		o.LongPauseMS = reported
+		mirrors[key] = o
+		if m := Status(w.State, w.obs)[0].Data[0].Mirror; [2]int64{m.LongPauseMS, m.MaxPauseMS} != want {
+			t.Errorf("a pause of %d ms gives %+v", reported, m)
+		}
+	}
+}
