@@ -4,6 +4,7 @@ package restic
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"net/url"
@@ -106,9 +107,6 @@ func (r Repository) validate() *Error {
 	if !filepath.IsAbs(dir) {
 		return &Error{Cause: "the location is a relative path", Remedy: "use an absolute path, or a prefix such as s3:, sftp: or rest:"}
 	}
-	if _, err := os.Stat(dir + "/"); err != nil {
-		return &Error{Kind: KindUnreachable, Cause: err.Error(), Remedy: "mount the disk, or create the directory"}
-	}
 	return nil
 }
 
@@ -153,7 +151,10 @@ func sshTarget(location string) (string, *Error) {
 // sshOption returns the option that gives restic its ssh command. The key and the known hosts are in
 // files in memory, so that a crash leaves no key on a disk. The caller passes the files to restic, and
 // closes them also after an error. ssh closes inherited files, so it opens those of its parent.
-func (r Repository) sshOption() (option string, files []*os.File, failure *Error) {
+//
+// With a directory for its socket, one connection serves all runs that follow each other within 30
+// seconds. A chore has many runs, and a firewall such as `ufw limit` refuses the sixth login.
+func (r Repository) sshOption(sockets string) (option string, files []*os.File, failure *Error) {
 	target, failure := sshTarget(r.Location)
 	if failure != nil {
 		return "", nil, failure
@@ -177,6 +178,13 @@ func (r Repository) sshOption() (option string, files []*os.File, failure *Error
 			return "", files, &Error{Cause: "make a file for ssh: " + err.Error(), Remedy: "check this host's free memory"}
 		}
 		option += fmt.Sprintf("%s/proc/$PPID/fd/%d ", file.flags, 2+len(files))
+	}
+	if sockets != "" && os.MkdirAll(sockets, 0o700) == nil {
+		if dir, err := os.Open(sockets); err == nil { // its path may be too long for a socket
+			files = append(files, dir)
+			login := sha256.Sum256(fmt.Appendf(nil, "%q", []string{target, r.SSHKey, r.KnownHosts}))
+			option += fmt.Sprintf("-oControlMaster=auto -oControlPersist=30 -oControlPath=/proc/$PPID/fd/%d/ssh-%.12x ", 2+len(files), login)
+		}
 	}
 	return option + target + "'", files, nil
 }

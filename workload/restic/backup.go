@@ -34,8 +34,8 @@ type Backup struct {
 	Progress func(done, total int64)
 }
 
-// Backup makes a snapshot, and initialises the repository if there is none: see Init. A file that
-// cannot be read fails the backup.
+// Backup makes a snapshot, and initialises a missing repository unless it is Known: see Init. A
+// file that cannot be read fails the backup.
 func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
 	s, err := r.backup(ctx, b)
 	return s, r.failed("back up "+escape(b.Name)+" to", err)
@@ -79,7 +79,7 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 	case err != nil:
 		return Snapshot{}, err
 	case s.ID == "":
-		return Snapshot{}, &Error{Cause: "restic named no snapshot", Remedy: "install restic 0.14 or later"}
+		return Snapshot{}, &Error{Cause: "restic named no snapshot", Remedy: RemedyOld}
 	}
 	return s, nil
 }
@@ -105,7 +105,11 @@ func (b Backup) validate() *Error {
 func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
 	after, err := r.list(ctx)
 	for _, found := range after {
-		if found.Subject == s.Subject && found.Taken.Equal(s.Taken) && !slices.Contains(before, found) {
+		switch {
+		case found.Subject != s.Subject || !found.Taken.Equal(s.Taken) || slices.Contains(before, found):
+		case r.AppendOnly:
+			err = &Error{Cause: "the repository is append-only"}
+		default:
 			err = cmp.Or(r.run(ctx, command{args: []string{"forget", "--quiet", found.ID}}), err)
 		}
 	}
@@ -115,7 +119,7 @@ func (r Repository) dropIncomplete(ctx context.Context, s Snapshot, before []Sna
 	}
 }
 
-// Init initialises the repository unless it exists, and checks that the password opens it.
+// Init initialises the repository unless it exists or is Known, and checks that the password opens it.
 //
 // In a directory, a file lock orders concurrent calls. Other storage has no lock before the
 // repository exists: two hosts that initialise it within a few seconds each leave a key. Init and
@@ -127,7 +131,10 @@ func (r Repository) Init(ctx context.Context) error {
 
 // open initialises the repository if needed, and returns its snapshots.
 func (r Repository) open(ctx context.Context) (list []Snapshot, err *Error) {
-	switch err = r.probe(ctx, firstRetries); {
+	if v := InstalledVersion(ctx); v.below(taggingMinor) {
+		return nil, v.blame(&Error{Cause: "restic is too old to label backups"})
+	}
+	switch err = r.verify(ctx); {
 	case err == nil:
 		list, err = r.list(ctx)
 	case err.absent:

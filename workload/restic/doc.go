@@ -1,8 +1,8 @@
 // Package restic runs the program restic, 0.14 or later. It knows nothing of the mesh.
 //
-// Each operation begins with a probe: a restic without a password, which only looks for the
-// repository's config. The probe derives no key and reads no data, so it can have a deadline, which
-// the real work cannot. It is repeated while the work shows no progress.
+// An operation begins with a probe, which reads only the repository's config and compares its id. So
+// the probe can have a deadline, which the real work cannot. While the work shows no progress, the
+// probe is repeated without the password. Ten minutes without progress end the work.
 //
 // A snapshot has the host MESH/NAME and the tags ganglion, mesh=MESH, subject=NAME and
 // owner=UID:GID. Snapshots without these tags are never listed or forgotten.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 )
 
@@ -24,6 +25,7 @@ const (
 	KindDenied           // the storage refuses the credentials, or is not the expected server
 	KindDamaged          // the repository has lost or changed data
 	KindFull             // a disk or a quota is full
+	KindLost             // a Known repository is missing, or another one is in its place
 )
 
 // Error is a failed operation. Its text is one line and has no secret.
@@ -38,6 +40,8 @@ type Error struct {
 	absent     bool  // the storage answers, and has no repository
 	incomplete bool  // a backup could not read a file
 	lockless   bool  // restic could not take its lock
+	expired    bool  // the lock in its way is older than lockExpiry
+	kept       bool  // the storage refuses to remove a file; restic may report success
 }
 
 func (e *Error) Error() string {
@@ -48,8 +52,9 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.err }
 
 const (
-	remedyReach  = "check the address, the network and that the server runs"
-	remedySource = "check the file and its disk, and back up again"
+	remedyReach   = "check the address, the network and that the server runs"
+	remedySource  = "check the file and its disk, and back up again"
+	remedyUnknown = "try the same with restic itself"
 )
 
 // failed completes an error for the caller. Every error leaves the package through it.
@@ -101,7 +106,7 @@ var signs = []struct {
 }
 
 var (
-	lockHolder = regexp.MustCompile(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+))?`)
+	lockHolder = regexp.MustCompile(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+)(?: \((\S+) ago\))?)?`)
 	noConfig   = regexp.MustCompile(`(?i)repository does not exist|(unable to open config file: |^Stat\(<config/>\)).*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|(blob|object )not ?found|: 404\b)`)
 )
 
@@ -109,11 +114,12 @@ var (
 func classify(lines []string) *Error {
 	all := strings.Join(lines, "\n")
 	if m := lockHolder.FindStringSubmatch(all); m != nil {
-		return &Error{Kind: KindLocked, lockless: true,
+		age, _ := time.ParseDuration(m[3])
+		return &Error{Kind: KindLocked, lockless: true, expired: age > lockExpiry,
 			Cause:  fmt.Sprintf("%s has held a lock since %s UTC", m[1], cmp.Or(m[2], "an unknown time")),
 			Remedy: "try again later: a dead process's lock expires after 30 minutes; if no restic uses the repository, run `restic unlock --remove-all`"}
 	}
-	e := &Error{Cause: "restic gave no reason", Remedy: "try the same with restic itself", lockless: strings.Contains(all, "unable to create lock")}
+	e := &Error{Cause: "restic gave no reason", Remedy: remedyUnknown, lockless: strings.Contains(all, "unable to create lock")}
 	for _, sign := range signs {
 		if i := slices.IndexFunc(lines, sign.words.MatchString); i >= 0 {
 			e.Kind, e.Cause, e.Remedy = sign.kind, cmp.Or(sign.cause, plain(lines[i])), sign.remedy
@@ -121,7 +127,7 @@ func classify(lines []string) *Error {
 		}
 	}
 	if noConfig.MatchString(all) {
-		return &Error{Cause: "there is no repository", Remedy: "check the location, or make a first backup", absent: true}
+		return &Error{Cause: "there is no repository", Remedy: "check the location", absent: true}
 	}
 	if len(lines) > 0 {
 		i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "Fatal: ") })

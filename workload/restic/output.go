@@ -58,6 +58,9 @@ type message struct {
 
 var retryLine = regexp.MustCompile(`returned error, retrying after ([\w.µ]+):`)
 
+// refusedRemoval matches the answer of an append-only storage, which lets restic remove only locks.
+var refusedRemoval = regexp.MustCompile(`(?i)Remove\(<(snapshot|index|data)/.*(forbidden|\(403\)|access ?denied)`)
+
 // complaints collects restic's standard error.
 type complaints struct {
 	longestWait time.Duration
@@ -75,6 +78,9 @@ func (c *complaints) add(line []byte) *Error {
 			return &Error{Cause: "restic cannot read a file: " + cause, Remedy: remedySource, incomplete: true}
 		}
 		text = cmp.Or(m.Message, m.Error.Message, text)
+	}
+	if refusedRemoval.MatchString(text) {
+		return &Error{Kind: KindDenied, Cause: plain(text), Remedy: "allow the removal of files, or declare the target with append_only = true", kept: true}
 	}
 	if found := retryLine.FindStringSubmatch(text); found != nil {
 		if noConfig.MatchString(text) { // restic 0.18 waits for a missing bucket

@@ -35,6 +35,10 @@ type Repository struct {
 	// files of this process's user. It never prompts.
 	SSHKey, KnownHosts string
 	CacheDir           string // empty: no cache. It is not used while its disk is nearly full
+	Known              *Known // nil: the repository may not exist yet
+	AppendOnly         bool   // a failed backup does not try to forget its snapshot
+
+	wait func(context.Context, time.Duration) bool // nil: pause.For
 }
 
 // Subject is the thing that a series of snapshots is of. Parents and retention follow the subject,
@@ -75,10 +79,10 @@ func (s Subject) flags() []string {
 }
 
 // Snapshots returns the snapshots that Backup has made, of all meshes, oldest first. It takes no
-// lock. A repository that is not initialised has none.
+// lock. A repository that is not Known and not initialised has none.
 func (r Repository) Snapshots(ctx context.Context) ([]Snapshot, error) {
 	var list []Snapshot
-	err := r.probe(ctx, firstRetries)
+	err := r.verify(ctx)
 	if err == nil {
 		list, err = r.list(ctx)
 	} else if err.absent {
@@ -127,7 +131,7 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 
 // Prune deletes the data that no snapshot uses.
 func (r Repository) Prune(ctx context.Context) error {
-	return r.failed("prune", r.probeAndRun(ctx, command{args: []string{"prune", "--quiet"}}))
+	return r.failed("prune", r.probeAndRun(ctx, command{args: []string{"prune"}})) // only its output shows that it deletes files
 }
 
 // Check checks the structure of the repository, and reads one part of its data. Parts count from 1,
@@ -162,17 +166,20 @@ func (r Repository) Restore(ctx context.Context, id, dir string, progress func(d
 		c.args = append(c.args, "--no-lock")
 		err = r.run(ctx, c)
 	}
+	if err != nil && err.Kind == KindFull {
+		err.Remedy = "free some space on this host"
+	}
 	return r.failed(op, err)
 }
 
 // Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and
-// takes no lock.
+// takes no lock. It needs no probe, because the id comes from a list.
 func (r Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
 	op := "read " + path + " from"
 	if !snapshotID.MatchString(id) {
 		return r.failed(op, &Error{Cause: fmt.Sprintf("%.70q is not the id of a snapshot", id), Remedy: "take an id from the list of snapshots"})
 	}
-	return r.failed(op, r.probeAndRun(ctx, command{args: []string{"dump", "--quiet", "--no-lock", id, "/" + path}, urgent: true, raw: w}))
+	return r.failed(op, r.run(ctx, command{args: []string{"dump", "--quiet", "--no-lock", id, "/" + path}, urgent: true, raw: w}))
 }
 
 func (r Repository) hasSparse(ctx context.Context) (has bool) {

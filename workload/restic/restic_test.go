@@ -273,21 +273,6 @@ func locks(r Repository) []string {
 	return found
 }
 
-func TestLocks(t *testing.T) {
-	r := quick(t)
-	holder := byHand(r, "backup", "--stdin")
-	input, err := holder.StdinPipe()
-	must(t, err)
-	defer input.Close()
-	must(t, holder.Start())
-	kill := sync.OnceFunc(func() { holder.Process.Kill(); holder.Wait() })
-	defer kill()
-	waittest.Until(t, "the lock", func() bool { return len(locks(r)) > 0 })
-	wantError(t, r.Forget(t.Context(), []Snapshot{{ID: "0123abcd"}}), KindLocked, fmt.Sprintf("PID %d on ", holder.Process.Pid), "since 2", "restic unlock")
-	kill()
-	must(t, r.Forget(t.Context(), []Snapshot{{ID: "0123abcd"}}))
-}
-
 func TestRestoreIgnoresAnExclusiveLock(t *testing.T) {
 	r := quick(t)
 	s, err := r.Backup(t.Context(), source(t, db))

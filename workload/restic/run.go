@@ -12,15 +12,12 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/durable"
-	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -31,7 +28,6 @@ const (
 	laterRetries = 20 * time.Second
 
 	probeLimit = 40 * time.Second // for an answer to a probe
-	quietLimit = 20 * time.Second // without progress, before the next probe
 	unlockTime = 10 * time.Second // between SIGINT and SIGKILL
 )
 
@@ -46,61 +42,42 @@ type command struct {
 	maxLine  int               // 0: the default
 	progress func(done, total int64)
 
-	probe       bool          // run without the password, and within probeLimit
+	probe       bool          // run within probeLimit
+	keyless     bool          // run without the password, which saves the time to derive a key
+	unlocks     bool          // run under presumeAlive
 	longestWait time.Duration // 0: laterRetries
+	meter       *meter        // may be nil
 }
+
+var readConfig = []string{"cat", "config", "--no-lock"}
+
+// noPassword is in the words with which restic ends a keyless run that has found a repository.
+const noPassword = "empty password"
 
 // probe returns nil if the storage answers and has a repository.
 func (r Repository) probe(ctx context.Context, longestWait time.Duration) *Error {
-	err := r.exec(ctx, command{args: []string{"cat", "config", "--no-lock"}, urgent: true, probe: true, longestWait: longestWait})
-	if err != nil && strings.Contains(err.Cause, "empty password") {
+	err := r.exec(ctx, command{args: readConfig, urgent: true, probe: true, keyless: true, longestWait: longestWait})
+	if err != nil && strings.Contains(err.Cause, noPassword) {
 		return nil
 	}
 	return err
 }
 
 func (r Repository) probeAndRun(ctx context.Context, c command) *Error {
-	if err := r.probe(ctx, firstRetries); err != nil {
+	if err := r.verify(ctx); err != nil {
 		return err
 	}
 	return r.run(ctx, c)
 }
 
-// run runs a command. If the repository is locked, it removes stale locks and tries once more.
+// run runs a command. If it meets an expired lock, it removes all of those and tries once more.
 func (r Repository) run(ctx context.Context, c command) *Error {
 	err := r.watched(ctx, c)
-	if err == nil || err.Kind != KindLocked {
+	if err == nil || !err.expired {
 		return err
 	}
-	_ = r.watched(ctx, command{args: []string{"unlock"}, urgent: c.urgent}) // the second try reports a lock that stays
+	_ = r.unlock(ctx, c.urgent) // the second try reports a lock that stays
 	return r.watched(ctx, c)
-}
-
-// watched runs a command, and stops it if the storage no longer answers. restic itself waits for a
-// silent server for many minutes, or for ever.
-func (r Repository) watched(ctx context.Context, c command) *Error {
-	ctx, stop := context.WithCancelCause(ctx)
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	defer stop(nil)
-	var done atomic.Int64
-	report := c.progress
-	c.progress = func(n, total int64) {
-		if done.Store(n); report != nil {
-			report(n, total)
-		}
-	}
-	watcher.Go(func() {
-		for seen := int64(0); pause.For(ctx, quietLimit); seen = done.Load() {
-			if done.Load() != seen {
-				continue
-			}
-			if err := r.probe(ctx, laterRetries); err != nil && err.Kind == KindUnreachable && done.Load() == seen {
-				stop(err)
-			}
-		}
-	})
-	return r.exec(ctx, c)
 }
 
 // exec runs restic once. An *Error as the cause of the context's end becomes the result.
@@ -108,13 +85,13 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	if err := r.validate(); err != nil {
 		return err
 	}
-	flags := []string{"--no-cache"}
+	flags, cache := []string{"--no-cache"}, ""
 	if r.CacheDir != "" && durable.Free(r.CacheDir) >= cacheReserve {
-		flags = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}
+		flags, cache = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}, r.CacheDir
 	}
 	var inherit []*os.File
 	if strings.HasPrefix(r.Location, "sftp:") {
-		option, files, err := r.sshOption()
+		option, files, err := r.sshOption(cache)
 		for _, f := range files {
 			defer f.Close()
 		}
@@ -135,8 +112,11 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		return err
 	}
 	cmd.WaitDelay = unlockTime
+	if c.keyless {
+		cmd.Env = r.environ("")
+	}
 	if c.probe {
-		cmd.Env, cmd.WaitDelay = r.environ(""), time.Second
+		cmd.WaitDelay = time.Second
 		defer time.AfterFunc(probeLimit, func() { stop(errSilent) }).Stop()
 	}
 	said := complaints{longestWait: cmp.Or(c.longestWait, laterRetries)}
@@ -159,7 +139,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	stdout.flush()
 	stderr.flush()
 	switch {
-	case verdict != nil && verdict.incomplete:
+	case verdict != nil && (verdict.incomplete || verdict.kept):
 		return verdict
 	case cmd.ProcessState != nil && (cmd.ProcessState.Success() || skipped && cmd.ProcessState.ExitCode() == exitIncomplete):
 		return nil
@@ -197,11 +177,18 @@ func explain(ctx context.Context, err error, said *complaints) *Error {
 	case !exit.Exited():
 		return &Error{Cause: "restic has ended by " + exit.String(), Remedy: "check whether this host has run out of memory"}
 	}
-	return classify(said.lines)
+	failure := classify(said.lines)
+	if failure.Remedy == remedyUnknown && !strings.Contains(failure.Cause, noPassword) {
+		return InstalledVersion(ctx).blame(failure)
+	}
+	return failure
 }
 
 // output takes a line of restic's standard output.
 func (c command) output(line []byte) {
+	if c.meter != nil {
+		c.meter.saw(line)
+	}
 	if c.line != nil {
 		c.line(line)
 	}
@@ -223,12 +210,18 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 		if c.inUse {
 			followNoLinks(c.dir)
 		}
+		if err == nil && c.unlocks {
+			err = presumeAlive()
+		}
 		if err == nil {
 			err = cmd.Start()
 		}
 		if err == nil {
 			demote(cmd.Process.Pid, c.urgent)
+			m := cmp.Or(c.meter, &meter{})
+			m.pid.Store(int64(cmd.Process.Pid))
 			err = cmd.Wait()
+			m.pid.Store(0)
 		}
 		result <- err
 	})

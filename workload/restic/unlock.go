@@ -1,0 +1,51 @@
+//go:build linux
+
+package restic
+
+import (
+	"context"
+	"fmt"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// lockExpiry is the age at which restic takes a lock for dead. It renews its own every 5 minutes.
+const lockExpiry = 30 * time.Minute
+
+// unlock removes the expired locks.
+func (r Repository) unlock(ctx context.Context, urgent bool) *Error {
+	return r.watched(ctx, command{args: []string{"unlock"}, urgent: urgent, unlocks: true})
+}
+
+// presumeAlive makes every process seem alive to the children of the calling thread, which must end
+// with them. So `restic unlock` removes only expired locks.
+//
+// restic also removes a lock with this host's name if SIGHUP to the lock's pid fails. Cloned machines
+// have equal names, and after a reboot the pid is a stranger's. A UTS namespace would need root, and
+// the agent's unit forbids sethostname.
+func presumeAlive() error {
+	const (
+		load, equal, above, answer = unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, unix.BPF_JMP | unix.BPF_JEQ, unix.BPF_JMP | unix.BPF_JGT, unix.BPF_RET
+		number, secondArgument     = 0, 24 // in struct seccomp_data
+	)
+	filter := []unix.SockFilter{
+		{Code: load, K: number},
+		{Code: equal, K: unix.SYS_PIDFD_OPEN, Jf: 1},
+		{Code: answer, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENOSYS)}, // Go then uses kill
+		{Code: equal, K: unix.SYS_KILL, Jf: 3},
+		{Code: load, K: secondArgument},
+		{Code: above, K: uint32(unix.SIGHUP), Jt: 1},
+		{Code: answer, K: unix.SECCOMP_RET_ERRNO}, // SIGHUP or no signal: succeed, and send nothing
+		{Code: answer, K: unix.SECCOMP_RET_ALLOW},
+	}
+	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+		return fmt.Errorf("set no_new_privs: %w", err)
+	}
+	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+	if _, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(program))); errno != 0 {
+		return fmt.Errorf("load a seccomp filter: %w", errno)
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+//go:build linux
+
+package restic
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"time"
+)
+
+// Version is a release of restic. The zero value is an unknown one.
+type Version struct{ Major, Minor, Patch int }
+
+const (
+	supportedMinor = 14
+	// taggingMinor is the first release that splits tags. No list would show a backup of an earlier one.
+	taggingMinor = 12
+	// RemedyOld is the remedy for a Version that is Old.
+	RemedyOld = "install restic 0.14 or later"
+)
+
+// InstalledVersion asks the restic in PATH for its version.
+func InstalledVersion(ctx context.Context) (v Version) {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "restic", "version")
+	cmd.Dir, cmd.Env, cmd.WaitDelay = "/", Repository{}.environ(""), time.Second
+	out, _ := cmd.Output() // then the version is unknown
+	if _, err := fmt.Sscanf(string(out), "restic %d.%d.%d", &v.Major, &v.Minor, &v.Patch); err != nil {
+		return Version{}
+	}
+	return v
+}
+
+// Old reports whether v is known to be older than the releases that this package supports.
+func (v Version) Old() bool { return v.below(supportedMinor) }
+
+func (v Version) below(minor int) bool { return v != Version{} && v.Major == 0 && v.Minor < minor }
+
+func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v.Major, v.Minor, v.Patch) }
+
+// blame names an old restic in a failure that has no known cause.
+func (v Version) blame(e *Error) *Error {
+	if v.Old() {
+		e.Remedy = fmt.Sprintf("this host has restic %v; %s", v, RemedyOld)
+	}
+	return e
+}
