@@ -130,6 +130,7 @@ var endpoints = []struct {
 	{"GET /v1/backups", "", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/check", "/v1/backup-targets/none/check", nil, anyMember},
 	{"POST /v1/backup-targets/{name}/mesh", "/v1/backup-targets/none/mesh", nil, anyMember},
+	{"POST /v1/backup-targets/{name}/init", "/v1/backup-targets/none/init", nil, anyMember},
 	{"DELETE /v1/ingress", "/v1/ingress", nil, anyMember},
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -105,6 +106,32 @@ func TestCheckOfATargetRemovesOldBackups(t *testing.T) {
 	if chore, err := c.CheckBackupTarget(t.Context(), "nas"); err != nil || !strings.Contains(chore.Why, "there is no repository") {
 		t.Errorf("check without a repository: %+v, %v", chore, err)
 	}
+}
+
+func TestStalledBackupHoldsUpNoOtherTarget(t *testing.T) {
+	t.Parallel()
+	stalled, sound := restictest.Quick(t), restictest.Quick(t)
+	pipe := filepath.Join(stalled, "index", strings.Repeat("0", 64)) // a backup waits for ever to read it
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	h, _ := targetHost(t, restictest.Password)
+	declare := func(name, repository string) {
+		app := sleeper(name, 1)
+		app.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: name, Schedule: rarely(), Files: true}}}
+		h.declareTarget(t, intent.BackupTarget{Name: name, Repository: repository, Password: "pw", Check: rarely()}, app)
+	}
+	declare("stalled", stalled)
+	waittest.For(t, "the backup to open the pipe", func() error {
+		f, err := os.OpenFile(pipe, os.O_WRONLY|syscall.O_NONBLOCK, 0)
+		t.Cleanup(func() { f.Close() })
+		return err
+	})
+	declare("sound", sound)
+	waittest.Until(t, "a backup in the other target", func() bool {
+		made, _ := os.ReadDir(filepath.Join(sound, "snapshots"))
+		return len(made) > 0
+	})
 }
 
 func TestLostMeshReturnsFromItsBackup(t *testing.T) {

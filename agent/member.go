@@ -262,6 +262,7 @@ func (m *member) run(ctx context.Context) error {
 		{"housekeeping", m.housekeeper().run},
 		{"stored data", m.stored.Run},
 		{"host paths", m.paths.Run},
+		{"version of restic", m.watchRestic},
 		{"identity", m.guard.run},
 		{"leave", m.decommission.awaitLeft},
 	}

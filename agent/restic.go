@@ -1,8 +1,14 @@
 package agent
 
 import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
@@ -20,4 +26,29 @@ func (p *resticProbe) installed(now time.Time) bool {
 		p.found, p.looked = restic.Installed(), now
 	}
 	return p.found
+}
+
+// watchRestic keeps a note while this host has a use for restic, and an old one. It asks each
+// installed file only once.
+func (m *member) watchRestic(ctx context.Context) error {
+	var asked os.FileInfo
+	var version restic.Version
+	for pause.For(ctx, pause.Tick(resticEvery)) {
+		var file os.FileInfo
+		if node := m.raft.Node(); len(m.assignments.Current().Targets) > 0 || node != nil && len(node.State().BackupTargets()) > 0 {
+			path, _ := exec.LookPath("restic") // apply and each backup name a missing restic
+			file, _ = os.Stat(path)
+		}
+		if file == nil {
+			version = restic.Version{}
+		} else if !os.SameFile(file, asked) || !file.ModTime().Equal(asked.ModTime()) {
+			version = restic.InstalledVersion(ctx)
+		}
+		note := ""
+		if asked = file; version.Old() {
+			note = fmt.Sprintf("its restic %v is too old for backups; %s", version, restic.RemedyOld)
+		}
+		m.notes.Set(health.HostFault, "restic", note)
+	}
+	return nil
 }

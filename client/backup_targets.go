@@ -27,6 +27,12 @@ func (c *Client) CheckBackupTarget(ctx context.Context, name string) (api.Backup
 	return c.doChore(ctx, "check backup target "+name, name, "check")
 }
 
+// InitBackupTarget has a target accept the repository that the leader finds at its location, or
+// initialise one if there is none. For a target that has its repository, it is CheckBackupTarget.
+func (c *Client) InitBackupTarget(ctx context.Context, name string) (api.BackupChore, error) {
+	return c.doChore(ctx, "initialise backup target "+name, name, "init")
+}
+
 // BackUpMesh has the leader back up the mesh to a target. It waits like CheckBackupTarget.
 func (c *Client) BackUpMesh(ctx context.Context, target string) (api.BackupChore, error) {
 	return c.doChore(ctx, "back up the mesh to "+target, target, "mesh")

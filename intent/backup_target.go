@@ -23,6 +23,8 @@ type BackupTarget struct {
 	// Check is the schedule on which old backups are removed and the repository is checked. Default daily.
 	Check string      `json:"check,omitempty"`
 	Mesh  *MeshBackup `json:"mesh,omitempty"`
+	// AppendOnly says that the storage refuses removals. The check then removes no backup, whatever keep says.
+	AppendOnly bool `json:"append_only,omitempty"`
 }
 
 // MeshBackup has a target take the mesh's own snapshot, with its keys and the packages in use.

@@ -79,21 +79,39 @@ func (k *Keeper) Chores() (list []api.BackupChore) {
 	}
 	for i, c := range list {
 		w := k.workers[c.Target]
-		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target] || c.Kind == topology.ChoreMesh && k.saves[c.Target]
+		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && k.requests[c.Target] != unrequested || c.Kind == topology.ChoreMesh && k.saves[c.Target]
 	}
 	return list
 }
 
+// request is a user's reason for a chore. A later constant includes the earlier ones.
+type request int
+
+const (
+	unrequested request = iota
+	runNow
+	renew // accept the repository that is there, or initialise one
+)
+
 // Check requests a check of a target, and returns the state of that chore before it. The chore is
 // Running until the outcome is recorded, or until this host no longer leads.
 func (k *Keeper) Check(state *topology.State, target string) (api.BackupChore, error) {
+	return k.request(state, "check", target, runNow)
+}
+
+// Init is Check for a target whose repository may be missing, or another one.
+func (k *Keeper) Init(state *topology.State, target string) (api.BackupChore, error) {
+	return k.request(state, "initialise", target, renew)
+}
+
+func (k *Keeper) request(state *topology.State, verb, target string, r request) (api.BackupChore, error) {
 	t, ok := state.BackupTarget(target)
 	if !ok {
-		return api.BackupChore{}, mesh.Rejection(topology.UnknownBackupTarget("check", target))
+		return api.BackupChore{}, mesh.Rejection(topology.UnknownBackupTarget(verb, target))
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.requests[target] = true
+	k.requests[target] = max(k.requests[target], r)
 	if w := k.workers[target]; w != nil {
 		notify.Send(w.wake)
 	}
@@ -126,6 +144,12 @@ func (w *worker) run(ctx context.Context) {
 		now := time.Now()
 		next := w.next(state, t, now)
 		kind, requested := w.begin(next, now)
+		if kind == "" && lacksID(state, t) {
+			if err := w.do(ctx, t, kind, requested); err != nil {
+				w.record(ctx, topology.ChoreCheck, err)
+			}
+			continue
+		}
 		if kind == "" {
 			w.wait(ctx, w.node.Changed(state.Revision()), min(next.Next.Sub(now), clockCheck))
 			continue
@@ -136,7 +160,7 @@ func (w *worker) run(ctx context.Context) {
 		} else if lockedSince.IsZero() {
 			lockedSince = now
 		}
-		if !requested && !lockedSince.IsZero() && time.Since(lockedSince) < lockPatience {
+		if requested == unrequested && !lockedSince.IsZero() && time.Since(lockedSince) < lockPatience {
 			w.wait(ctx, nil, lockRetry)
 			continue
 		}
@@ -146,21 +170,21 @@ func (w *worker) run(ctx context.Context) {
 }
 
 // begin marks the chore that is to run now, and returns its kind; empty if there is none.
-func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested bool) {
+func (w *worker) begin(next api.BackupChore, now time.Time) (_ topology.ChoreKind, requested request) {
 	w.k.mu.Lock()
 	defer w.k.mu.Unlock()
 	requested = w.k.requests[w.target]
 	delete(w.k.requests, w.target)
 	switch {
-	case requested:
+	case requested != unrequested:
 		w.running = topology.ChoreCheck
 	case next.Next.After(now):
 		w.running = ""
 	default:
 		w.running = next.Kind
 	}
-	if w.running == topology.ChoreMesh {
-		requested = w.k.saves[w.target]
+	if w.running == topology.ChoreMesh && w.k.saves[w.target] {
+		requested = runNow
 		delete(w.k.saves, w.target)
 	}
 	return w.running, requested
@@ -177,26 +201,20 @@ func (w *worker) wait(ctx context.Context, changed <-chan struct{}, most time.Du
 	}
 }
 
-func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested bool) error {
-	select {
-	case w.k.chores <- struct{}{}:
-		defer func() { <-w.k.chores }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// do runs a chore. Without a kind, it only records the id of the repository.
+func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.ChoreKind, requested request) error {
 	repo, err := w.k.open(ctx, w.node.State(), t)
-	if err != nil {
+	if err == nil {
+		repo, err = w.identify(ctx, t, repo, requested == renew)
+	}
+	switch {
+	case err != nil || kind == "":
 		return err
-	}
-	if kind == topology.ChoreMesh {
+	case kind == topology.ChoreMesh:
 		return w.saveMesh(ctx, t, repo)
-	}
-	// Only the first check initialises: later, a missing repository is a loss. Unless it was requested,
-	// it takes no lock, because the first backups or restores begin now.
-	if t.Check.Done == 0 {
-		if err := repo.Init(ctx); err != nil || !requested {
-			return err
-		}
+	case requested == unrequested && t.Check.Done == 0, requested == renew && repo.Known.ID != t.RepositoryID:
+		_, err := repo.Snapshots(ctx) // it takes no lock, because the first backups or restores begin now
+		return err
 	}
 	return w.check(ctx, repo, t.Check.Count%checkParts+1)
 }
@@ -204,7 +222,13 @@ func (w *worker) do(ctx context.Context, t topology.BackupTarget, kind topology.
 // check checks the repository, and then removes old backups. In a damaged repository the old ones may
 // be the only good ones.
 func (w *worker) check(ctx context.Context, repo restic.Repository, part int) error {
-	if err := repo.Check(ctx, part, checkParts); err != nil {
+	select {
+	case w.k.checks <- struct{}{}:
+		defer func() { <-w.k.checks }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := repo.Check(ctx, part, checkParts); err != nil || repo.AppendOnly {
 		return err
 	}
 	list, err := repo.Snapshots(ctx)

@@ -17,7 +17,7 @@ import (
 // These bound the memory that restic takes on the leader.
 const (
 	listsAtOnce  = 3
-	choresAtOnce = 2
+	checksAtOnce = 2
 )
 
 // Config configures a Keeper. Every field is required.
@@ -40,11 +40,11 @@ type Config struct {
 type Keeper struct {
 	cfg    Config
 	lists  chan struct{} // one for each list that is being read
-	chores chan struct{} // one for each chore that runs restic
+	checks chan struct{} // one for each check that runs; no backup waits for it
 
 	mu       sync.Mutex
 	workers  map[string]*worker // by target; only while this host leads
-	requests map[string]bool    // the targets whose requested check has not begun
+	requests map[string]request // by target, until the check begins
 	saves    map[string]bool    // likewise for a backup of the mesh
 }
 
@@ -54,8 +54,8 @@ func New(cfg Config) *Keeper {
 		cfg.Logger.Warn("remove an unfinished backup of the mesh", "error", err)
 	}
 	return &Keeper{
-		cfg: cfg, lists: make(chan struct{}, listsAtOnce), chores: make(chan struct{}, choresAtOnce),
-		workers: map[string]*worker{}, requests: map[string]bool{}, saves: map[string]bool{},
+		cfg: cfg, lists: make(chan struct{}, listsAtOnce), checks: make(chan struct{}, checksAtOnce),
+		workers: map[string]*worker{}, requests: map[string]request{}, saves: map[string]bool{},
 	}
 }
 

@@ -22,7 +22,10 @@ func Repository(o topology.TargetOrder, secret func(name string, version int) ([
 	}
 	r := restic.Repository{
 		Location: o.Spec.Repository, Password: values[o.Spec.Password], Env: map[string]string{},
-		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir,
+		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir, AppendOnly: o.Spec.AppendOnly,
+	}
+	if o.Opened {
+		r.Known = known(o.Spec.Name, o.RepositoryID)
 	}
 	maps.Copy(r.Env, o.Spec.Env)
 	for variable, name := range o.Spec.Secrets {

@@ -42,6 +42,8 @@ type backupRecord struct {
 	Began      time.Time `json:"began"`  // by this host's clock
 	Served     uint64    `json:"served"` // topology.BackupOrder.Requested
 
+	RepositoryID string `json:"repository_id,omitempty"` // empty: it was not recorded yet
+
 	// Of a backup of files at the home:
 	Filled   uint64 `json:"filled,omitempty"` // topology.Data.ID, if its volumes had a file
 	Database string `json:"database,omitempty"`
@@ -100,6 +102,9 @@ func (b series) run(ctx context.Context, last backupRecord) {
 		s, _ := b.k.current()
 		target, _ := s.Target(o.Backup.To)
 		attempt, requested := fmt.Sprint(target, o.Requested), o.Requested > served
+		if last.RepositoryID != "" && target.Spec.Repository == last.Repository && target.RepositoryID != last.RepositoryID {
+			last = backupRecord{Served: last.Served} // that backup is in another repository
+		}
 		due := last.dueIn(o, target.Spec.Repository, time.Now())
 		switch {
 		case o.Backup.To == "", target.Opening:
@@ -153,9 +158,10 @@ func (b series) attempt(ctx context.Context, o topology.BackupOrder, target topo
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
 	}
 	b.source.setBackup(func(obs *topology.BackupObs) { obs.Running = true })
+	turn := b.k.turnAt(target.Spec.Name)
 	select {
-	case b.k.restic <- struct{}{}:
-		defer func() { <-b.k.restic }()
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -172,6 +178,7 @@ func (b series) attempt(ctx context.Context, o topology.BackupOrder, target topo
 		return failure
 	}
 	made.Repository, made.Began, made.Served = target.Spec.Repository, began, o.Requested
+	made.RepositoryID = target.RepositoryID
 	*last = made
 	data, err := durable.Marshal(backupFormat, made)
 	if err == nil {

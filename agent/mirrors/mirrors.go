@@ -69,9 +69,8 @@ type Config struct {
 
 // Keeper manages the mirrors of a host. Its methods may be called from any goroutine.
 type Keeper struct {
-	cfg    Config
-	wake   chan struct{} // cap 1: the assignments have changed
-	restic chan struct{} // cap 1: held while a backup runs
+	cfg  Config
+	wake chan struct{} // cap 1: the assignments have changed
 
 	moving sync.Mutex // held while the directory of a mirror is taken or set aside; before mu
 
@@ -82,6 +81,7 @@ type Keeper struct {
 	homes    map[topology.CopyKey]*home
 	senders  map[string]sender // by senderName
 	rests    map[topology.CopyKey]rest
+	turns    map[string]chan struct{} // by target
 }
 
 // name identifies a mirror on its holder.
@@ -113,7 +113,7 @@ const sweepAgain = 20 * time.Second
 
 // New returns a Keeper. It does nothing before Run.
 func New(cfg Config) *Keeper {
-	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), restic: make(chan struct{}, 1), holders: map[name]*holder{}, homes: map[topology.CopyKey]*home{}, senders: map[string]sender{}}
+	return &Keeper{cfg: cfg, wake: make(chan struct{}, 1), turns: map[string]chan struct{}{}, holders: map[name]*holder{}, homes: map[topology.CopyKey]*home{}, senders: map[string]sender{}}
 }
 
 func (k *Keeper) dir(n name) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
@@ -133,6 +133,17 @@ func (k *Keeper) current() (s topology.HostAssignments, heard bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.assigned, k.heard
+}
+
+// turnAt returns the channel of cap 1 that is held while a backup to a target runs. Targets do not
+// share one, because a storage may stall.
+func (k *Keeper) turnAt(target string) chan struct{} {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.turns[target] == nil {
+		k.turns[target] = make(chan struct{}, 1)
+	}
+	return k.turns[target]
 }
 
 // Run keeps the ordered mirrors until ctx ends.

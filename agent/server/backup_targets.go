@@ -76,6 +76,15 @@ func (s *targetsAPI) postMesh(r *http.Request, _ []byte) (any, error) {
 	return s.keeper.SaveMesh(state, r.PathValue("name"))
 }
 
+// postInit has a target accept the repository at its location, or initialise one.
+func (s *targetsAPI) postInit(r *http.Request, _ []byte) (any, error) {
+	state, err := s.raft.Settled(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	return s.keeper.Init(state, r.PathValue("name"))
+}
+
 // checkMeshBackups refuses the holder of a token a new or changed target that takes the keys of the mesh.
 func checkMeshBackups(r *http.Request, state *topology.State, targets []intent.BackupTarget) error {
 	if _, ok := operatorOf(r); !ok {

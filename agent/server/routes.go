@@ -64,6 +64,7 @@ func (s *Server) routeBackupTargets(cfg *Config, to *dispatcher) {
 	s.mux.HandleFunc("GET /v1/backups", readAny, to.atLeader(targets.getBackups))
 	s.mux.HandleFunc("POST /v1/backup-targets/{name}/check", writeMesh, to.atLeader(targets.postCheck))
 	s.mux.HandleFunc("POST /v1/backup-targets/{name}/mesh", writeMesh, to.atLeader(targets.postMesh))
+	s.mux.HandleFunc("POST /v1/backup-targets/{name}/init", writeMesh, to.atLeader(targets.postInit))
 	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, to.atLeader(targets.deleteTarget))
 }
 

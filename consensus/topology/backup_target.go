@@ -19,6 +19,9 @@ type BackupTarget struct {
 	Modified uint64              `json:"modified"` // index of the last change of Spec or Set
 	Check    Chore               `json:"check,omitzero"`
 	Mesh     Chore               `json:"mesh,omitzero"` // zero without Spec.Mesh
+	// RepositoryID is restic's id of the repository. It is empty until the leader has opened the
+	// repository at LineageLevel.
+	RepositoryID string `json:"repository_id,omitempty"`
 }
 
 // ChoreKind names work that the leader does on a target.
@@ -56,9 +59,9 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 }
 
 // opening reports whether the first check has yet to try the present repository and credentials.
-// A directory has a lock for its initialisation.
-func (t BackupTarget) opening() bool {
-	return !t.Spec.Local() && t.Check.Done == 0 && t.Check.Failures == 0
+// Below LineageLevel a directory needs no wait: it has a lock for its initialisation, and no id.
+func (t BackupTarget) opening(level uint) bool {
+	return (!t.Spec.Local() || level >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
 
 // DeleteTarget removes a target that no app uses. The repository stays as it is.
@@ -76,6 +79,13 @@ type RecordChore struct {
 	Saved      string    `json:"saved,omitempty"` // as in Chore
 }
 
+// RecordRepository ties a target to the repository with an id. It is rejected like RecordChore.
+type RecordRepository struct {
+	Target     string `json:"target"`
+	Repository string `json:"repository"`
+	ID         string `json:"id"`
+}
+
 // TargetOrder is what a host needs to use a target.
 type TargetOrder struct {
 	Spec    intent.BackupTarget `json:"spec"`
@@ -83,6 +93,9 @@ type TargetOrder struct {
 	// Opening is set while the leader is to initialise the repository. Backups wait for that, because
 	// two hosts that initialise remote storage at once damage the repository.
 	Opening bool `json:"opening,omitempty"`
+	// Opened is set if the repository has existed, so that nobody may initialise it.
+	Opened       bool   `json:"opened,omitempty"`
+	RepositoryID string `json:"repository_id,omitempty"` // empty: not recorded
 }
 
 // BackupTargetKey is the key of a target in PutIntents.Expect, beside the names of apps.
@@ -104,7 +117,8 @@ func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetO
 
 func (s *State) targetOrder(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
-	o := TargetOrder{Spec: t.Spec, Opening: t.opening()}
+	o := TargetOrder{Spec: t.Spec, Opening: t.opening(s.level), RepositoryID: t.RepositoryID}
+	o.Opened = t.RepositoryID != "" || t.Check.Done != 0 || t.Mesh.Done != 0
 	for _, secret := range t.Spec.SecretNames() {
 		x, _ := s.secrets.Get(secret)
 		v, _ := x.Value(x.Current)
@@ -204,7 +218,7 @@ func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[stri
 	next.Spec, next.Modified = spec, ed.tx.index
 	fresh, moved := Chore{Since: ed.tx.at / 1000}, !had || old.Spec.Repository != spec.Repository
 	if moved {
-		next.Check = fresh
+		next.Check, next.RepositoryID = fresh, ""
 	}
 	if spec.Mesh == nil {
 		next.Mesh = Chore{}
@@ -278,7 +292,7 @@ func (ed *targetEditor) record(c RecordChore) *Rejected {
 	if c.Kind == ChoreMesh {
 		t.Mesh = chore
 	} else {
-		if t.opening() {
+		if t.opening(ed.state.level) {
 			ed.tx.touchAll()
 		}
 		t.Check = chore
@@ -287,12 +301,31 @@ func (ed *targetEditor) record(c RecordChore) *Rejected {
 	return nil
 }
 
-// restore takes the targets back to those of a backup. The outcomes describe the present mesh, and stay.
+func (ed *targetEditor) recordRepository(c RecordRepository) *Rejected {
+	t, ok := ed.state.BackupTarget(c.Target)
+	if !ok || t.Spec.Repository != c.Repository {
+		return reject(RejectConflict, "record the repository of backup target %s: the target has changed meanwhile", Clip(c.Target))
+	}
+	if t.RepositoryID != "" && t.RepositoryID != c.ID && t.Spec.Mesh != nil { // the new one lacks a backup of the mesh
+		t.Mesh = Chore{Since: ed.tx.at / 1000}
+	}
+	t.RepositoryID = c.ID
+	ed.save(t)
+	ed.tx.touchAll()
+	return nil
+}
+
+// restore takes the targets back to those of a backup. The outcomes describe the present mesh, and
+// stay. So does the id of a repository at the same location.
 func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
 	named := map[string]bool{}
 	for _, t := range saved {
 		if r := ed.put(t.Spec, t.Set, named); r != nil {
 			return r
+		}
+		if now, _ := ed.state.BackupTarget(t.Spec.Name); now.RepositoryID == "" && t.RepositoryID != "" {
+			now.RepositoryID = t.RepositoryID
+			ed.save(now)
 		}
 	}
 	for _, t := range ed.state.BackupTargets() {

@@ -150,6 +150,37 @@ func TestBackupTargetsAreKept(t *testing.T) {
 	}
 }
 
+func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {
+	w := withTargetSecrets(t)
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	record := func(id string) Command {
+		return Command{RecordRepository: &RecordRepository{Target: "offsite", Repository: "/a", ID: id}}
+	}
+	after := func(what string, c Command, id string) {
+		t.Helper()
+		before := w.State.AssignmentsOf("h1").Index
+		w.Must(c)
+		if o, _ := TargetOrderOf(w.State, "offsite"); o.RepositoryID != id || o.Opened != (id != "") || o.Opening != (id == "") || w.State.AssignmentsOf("h1").Index == before {
+			t.Errorf("after %s: %+v, want the id %q on all hosts", what, o, id)
+		}
+	}
+	after("the declaration", putTarget("", "/a"), "")
+	after("the first opening", record("one"), "one")
+	saved := w.State.Restoration()
+	after("a new secret", w.nextValue("key"), "one")
+	w.Must(Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreMesh, At: 1}})
+	after("backup init", record("two"), "two")
+	if got, _ := w.State.BackupTarget("offsite"); got.Mesh.Done != 0 {
+		t.Errorf("the new repository counts as having the mesh: %+v", got.Mesh)
+	}
+	after("a restore at the same location", Command{Restore: &saved}, "two")
+	after("a new location", putTarget("", "/b"), "")
+	w.Refuse(RejectConflict, record("late"))
+	after("a restore of the former location", Command{Restore: &saved}, "one")
+	w = withTargetSecrets(t)
+	after("a restore into a new mesh", Command{Restore: new(saved.Into(w.State))}, "one")
+}
+
 func TestBackupsWaitUntilTheLeaderHasOpenedRemoteStorage(t *testing.T) {
 	const repository = "b2:bucket"
 	w := withTargetSecrets(t)

@@ -247,6 +247,8 @@ var features = []Feature{
 		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",
 	}},
 	{Level: LineageLevel, Fields: []string{"topology.Chore.Saved", "topology.RecordChore.Saved"}},
+	{Level: LineageLevel, Name: "append_only of a backup target", Fields: []string{"intent.BackupTarget.AppendOnly"}},
+	{Level: LineageLevel, Name: "the id of a repository", Fields: []string{"topology.Command.RecordRepository", "topology.BackupTarget.RepositoryID"}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{

@@ -28,7 +28,7 @@ var excused = map[string][]string{
 	"they neither stop nor move a copy": {
 		"DELETE /v1/ingress", "POST /v1/certificates/renew", "DELETE /v1/notifies/{name}", "DELETE /v1/tokens/{id}", "DELETE /v1/secrets/{name}",
 		"DELETE /v1/reflexes/{name}", "DELETE /v1/senses/{name}", "POST /v1/local/reflexes/mute", "POST /v1/local/reflexes/reset",
-		"POST /v1/backup-targets/{name}/mesh",
+		"POST /v1/backup-targets/{name}/mesh", "POST /v1/backup-targets/{name}/init",
 	},
 }
 

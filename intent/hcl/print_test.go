@@ -342,6 +342,7 @@ backup_target "nas" {
   ssh_key     = "nas-key"
   known_hosts = "nas ssh-ed25519 AAAA"
   check       = "5 4 * * *"
+  append_only = true
   mesh {
     schedule = "@hourly"
     keep {

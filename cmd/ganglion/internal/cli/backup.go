@@ -19,7 +19,7 @@ const noTargets = `no backup targets; declare backup_target "NAME" {...}`
 
 func backupCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "backup", Short: "Manage the backups of volumes and of the mesh", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
-	cmd.AddCommand(backUpNowCommand(c), backUpMeshCommand(c), restoreBackupCommand(c), listBackupsCommand(c), checkTargetCommand(c))
+	cmd.AddCommand(backUpNowCommand(c), backUpMeshCommand(c), restoreBackupCommand(c), listBackupsCommand(c), checkTargetCommand(c), initTargetCommand(c))
 	return cmd
 }
 
