@@ -21,17 +21,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-// savedMesh is a virtual mesh of one host, with a target that the real restic serves.
+// savedMesh is a virtual mesh with a target that the real restic serves.
 type savedMesh struct {
 	*virtual.Mesh
 	t    *testing.T
 	repo restic.Repository
 }
 
-func withTarget(t *testing.T, mesh *intent.MeshBackup, test func(*testing.T, savedMesh)) {
+func withTarget(t *testing.T, hosts int, mesh *intent.MeshBackup, test func(*testing.T, savedMesh)) {
 	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
 	t.Setenv("PATH", restictest.HurriedPath(t))
-	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+	virtual.Run(t, virtual.Config{Hosts: hosts, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "", repo.Password, "secret set pw")
 		target := intent.BackupTarget{Name: "nas", Repository: repo.Location, Password: "pw", Check: "@yearly", Mesh: mesh}
@@ -82,7 +82,7 @@ func (m savedMesh) snapshots(subject string) []restic.Snapshot {
 }
 
 func TestBackupsOfADeletedAppOutliveItsNamesake(t *testing.T) {
-	withTarget(t, nil, func(t *testing.T, m savedMesh) {
+	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
 		m.deploy("db", intent.Keep{Daily: 7})
 		m.write("shop-db", "orders")
 		expect(t, m.Mesh, 0, "backed up", "", "backup now shop/db")
@@ -110,7 +110,7 @@ func TestBackupsOfADeletedAppOutliveItsNamesake(t *testing.T) {
 }
 
 func TestProjectIsRestoredFromBackupsThatFit(t *testing.T) {
-	withTarget(t, nil, func(t *testing.T, m savedMesh) {
+	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
 		m.deploy("sql", intent.Keep{})
 		m.deploy("app", intent.Keep{}, "shop-sql") // by name it would be first
 		m.write("shop-sql", "row 1")
@@ -130,8 +130,44 @@ func TestProjectIsRestoredFromBackupsThatFit(t *testing.T) {
 	})
 }
 
+// The apps are one group, and have no mirror. So on another host each waits for the data of the other.
+func TestProjectIsRestoredAfterTheLossOfItsHost(t *testing.T) {
+	withTarget(t, 3, nil, func(t *testing.T, m savedMesh) {
+		saved := &intent.Backup{To: "nas", Schedule: "@yearly", Files: true}
+		db, web, worker := virtual.App("db", 1), virtual.App("web", 2), virtual.App("worker", 1)
+		db.Volumes, db.Place = map[string]intent.Volume{"data": {Backup: saved}}, intent.Place{With: []string{"web"}}
+		web.Volumes, web.After = map[string]intent.Volume{"up": {Path: "/srv/up", Shared: true, Backup: saved}}, []string{"db"}
+		worker.Volumes = map[string]intent.Volume{"up": {Path: "/srv/up", From: "web"}}
+		web.Run.User, worker.Run.User = "www", "www"
+		m.Post("/v1/apply", api.ApplyRequest{Set: "shop", Intents: intent.Intents{Apps: []intent.App{db, web, worker}}}, nil)
+		m.AwaitReady(time.Minute, "web", 2)
+		home := m.Host(m.History().Running("db")[0].Host)
+		files := map[string]string{"db/0": "state/row", "web/0": "volumes/up/file"}
+		for id, name := range files {
+			path := filepath.Join(home.CopyDir(id), name)
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expect(t, m.Mesh, 0, "web/0: backed up", "", "backup now shop")
+		home.Crash()
+		virtual.Sleep(time.Minute)
+		expect(t, m.Mesh, 0, "db/0: has its data", "", "backup restore shop --yes")
+		m.AwaitReady(time.Minute, "worker", 1)
+		st, err := m.Status(t.Context(), "db")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for id, name := range files {
+			if _, err := os.Stat(filepath.Join(m.Host(st.Data[0].Host).CopyDir(id), name)); err != nil || st.Data[0].Host == home.Name {
+				t.Errorf("%s on %s: %v", id, st.Data[0].Host, err)
+			}
+		}
+	})
+}
+
 func TestMeshIsSavedAfterAChange(t *testing.T) {
-	withTarget(t, &intent.MeshBackup{Schedule: "@yearly", Keep: intent.Keep{Last: 1}}, func(t *testing.T, m savedMesh) {
+	withTarget(t, 1, &intent.MeshBackup{Schedule: "@yearly", Keep: intent.Keep{Last: 1}}, func(t *testing.T, m savedMesh) {
 		after := func(what string, wait time.Duration, want int) {
 			t.Helper()
 			virtual.Sleep(wait)
