@@ -92,7 +92,7 @@ var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list"
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
 	"volume": {"list", "restore", "clear"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},
-	"backup": {"now", "restore", "list", "check", "init"},
+	"backup": {"mesh", "now", "restore", "list", "check", "init"},
 	"reflex": {"list", "show", "vars", "history", "test", "mute", "unmute", "reset"}}
 
 // commands are those that the help lists, and the sub-commands of groups.
