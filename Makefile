@@ -16,12 +16,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors pairs stream singletons safeguards cuts race release
+TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors pairs singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -148,6 +148,10 @@ pairs: deps
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
 mirrors: deps
 	GANGLION_TEST_MIRRORS=50 $(GO) test -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
+
+# PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test takes 10 MB. It needs 40 GB.
+dumps: deps
+	$(GO) test -count=1 -v -run '^TestDumpOfPostgreSQL$$' -timeout 0 ./integration -dump-mb 10240
 
 # All nine container images, with both drivers; make test runs five of them.
 images: deps

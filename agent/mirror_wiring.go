@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
@@ -24,6 +25,10 @@ func (m *member) openData() (err error) {
 		Mesh: m.self.MeshName(), Home: locator.mirrorHome, Repository: m.repository,
 		Pause: func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error) {
 			return m.copies.Pause(ctx, id, limit)
+		},
+		Ready: func(id workload.CopyID) bool { return m.copies.Ready(id) },
+		Dump: func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
+			return m.copies.Dump(ctx, id, argv, w)
 		},
 	}
 	if m.data, err = data.New(cfg); err == nil {

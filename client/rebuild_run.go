@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -62,7 +63,29 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	for _, line := range misfits(r.saved.Apps(), taken) {
 		r.client.notifyf(NoticeWarning, "%s", line)
 	}
-	return done, nil
+	done.Restored = slices.DeleteFunc(done.Restored, func(d topology.CopyData) bool {
+		err := r.awaitLoad(ctx, d, timeout)
+		if err != nil {
+			done.Waiting = append(done.Waiting, WaitingCopy{d.Copy, err})
+		}
+		return err != nil
+	})
+	return done, ctx.Err()
+}
+
+// awaitLoad waits until a copy whose app declares a dump has loaded it. Its start may need the data
+// of other copies.
+func (r *Rebuild) awaitLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
+	name, _ := splitTarget(d.Copy)
+	app, _ := r.saved.App(name)
+	if b, _ := app.Spec.Backup(); b.Dump == nil {
+		return nil
+	}
+	judge := func(_ context.Context, list []AppStatus) verdict {
+		return judgeRecovery(api.RecoverResponse{Copy: d.Copy, To: d.Host, Backup: &api.Backup{Dump: true}}, list)
+	}
+	_, err := r.client.await(ctx, goal{app: name, judge: judge}, limit{timeout: cmp.Or(timeout, 10*time.Minute), renews: true})
+	return err
 }
 
 // declare restores all but the volumes. Each step can be repeated. The declarations come last,

@@ -54,7 +54,14 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 	st := list[0]
 	for _, cp := range st.Copies {
 		if cp.ID == r.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped {
-			return verdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), wait: statustext.Copy(cp)}
+			v := verdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), wait: statustext.Copy(cp)}
+			if r.Backup == nil || !r.Backup.Dump {
+				return v
+			}
+			if v.mark = cp.Why; cp.State == topology.CopyFailed { // Why has the progress of the load
+				return failed(OutcomeFailed, st, "%s", v.wait)
+			}
+			return v
 		}
 	}
 	return verdict{done: true}
@@ -110,7 +117,8 @@ func judgeBackup(target string, list []AppStatus) verdict {
 }
 
 func pendingBackup(d topology.CopyData) string {
-	if b := d.Backup; b.Total > 0 || d.Mirror == nil {
+	atHome := d.Mirror == nil || d.Backup.Host == d.Host && d.Mirror.Host != "" // a mirror elsewhere would be the source
+	if b := d.Backup; b.Total > 0 || atHome {
 		return statustext.Backup(*b, time.Now())
 	}
 	for _, h := range d.Mirror.Holders {

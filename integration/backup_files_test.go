@@ -15,12 +15,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-// promptRestic runs restic in a new session, at normal priority. At the priority that the agent
-// gives it, a backup would wait for all other tests on the machine.
-const promptRestic = `#!/bin/sh
-exec setsid --wait sh -c '{ renice 0 -p $$; ionice -c 0 -p $$; } >/dev/null 2>&1; exec %s "$@"' restic "$@"
-`
-
 // savingMesh is a mesh with the backup target disk.
 type savingMesh struct {
 	*rig.Rig
@@ -32,21 +26,17 @@ func newSavingMesh(t testing.TB, hosts int) savingMesh {
 	return savingMesh{repository: restictest.Quick(t), Rig: rig.New(t, hosts), t: t}
 }
 
-// hurry gives the agents that start from now on promptRestic.
-func (m savingMesh) hurry() {
-	restic, _ := exec.LookPath("restic")
-	m.Env = []string{"PATH=" + filepath.Dir(m.Hosts[0].File("restic", fmt.Sprintf(promptRestic, restic))) + ":" + os.Getenv("PATH")}
-}
-
-// start starts the first host, and declares the target.
-func (m savingMesh) start() *rig.Host {
+// start starts the first host, and declares the target together with apps.
+func (m savingMesh) start(apps ...string) *rig.Host {
 	h := m.Hosts[0]
+	restic, _ := exec.LookPath("restic")
+	m.Env = []string{"PATH=" + filepath.Dir(h.File("restic", restictest.Prompt(restic))) + ":" + os.Getenv("PATH")}
 	h.StartAgent()
 	h.Must("init", "--name", "test")
 	if out, err := commandOn(m.t.Context(), h, "sh", "-c", `echo "$0" | ganglion secret set restic-password`, restictest.Password).CombinedOutput(); err != nil {
 		m.t.Fatalf("%v\n%s", err, out)
 	}
-	h.Must("apply", h.File("target.hcl", fmt.Sprintf(lostTarget, m.repository)))
+	h.Must("apply", h.File("target.hcl", fmt.Sprintf(lostTarget, m.repository)+strings.Join(apps, "")))
 	return h
 }
 
@@ -109,7 +99,6 @@ func TestBackupOfFiles(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 2)
 	disk := m.Hosts[0].MountDisk(512 << 20)
-	m.hurry()
 	h := m.start()
 	apps := h.File("apps.hcl", photosApps)
 	h.Must("apply", apps)
@@ -136,7 +125,17 @@ func TestBackupOfFiles(t *testing.T) {
 	second := m.join()
 	m.says(h, 0, "has its data on "+second.Name, "backup", "restore", "photos", "--id", first, "--host", second.Name, "--yes")
 	m.inState(h, "photos", "echo more >>row; cat row; wc -c <film", "first\nmore\n104857600")
+
+	m.inState(h, "photos", "rm film", "")
+	h.Must("apply", h.File("apps.hcl", strings.Replace(photosApps, "backup {", "mirror { max_pause = \"30s\" }\nbackup {", 1)))
 	m.says(h, 0, "backed up", "backup", "now", "photos")
+	rig.Await(t, func() error {
+		st, err := status(h, "photos")
+		if err == nil && (st.Data[0].Mirror.Host != h.Name || st.Data[0].Backup.Host != second.Name) {
+			err = fmt.Errorf("the mirror is %+v, and the backup %+v", st.Data[0].Mirror, st.Data[0].Backup)
+		}
+		return err
+	})
 }
 
 // mostOfRestic bounds the time of a backup of files, as a ratio to plain restic.
@@ -146,12 +145,11 @@ const mostOfRestic = 1.2
 // 1 MB. Both run at normal priority.
 func BenchmarkBackupOfFiles(b *testing.B) {
 	m := newSavingMesh(b, 1)
-	m.hurry()
 	h := m.start()
 	h.Must("apply", h.File("apps.hcl", photosApps))
 	state := strings.TrimSpace(m.inState(h, "photos", "pwd", ""))
 	h.Must("backup", "now", "photos")
-	var ours, plain, agent time.Duration
+	var ours, plain time.Duration
 	for _, byAgent := range []bool{true, false, false, true} {
 		dir, photo := filepath.Join(state, "album"), make([]byte, 1<<20)
 		err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755))
@@ -162,9 +160,9 @@ func BenchmarkBackupOfFiles(b *testing.B) {
 		if err = errors.Join(err, exec.Command("sync", "--file-system", dir).Run()); err != nil {
 			b.Fatal(err)
 		}
-		if begun, used := time.Now(), rig.CPUTime(b, h.Pid()); byAgent {
+		if begun := time.Now(); byAgent {
 			h.Must("backup", "now", "photos")
-			ours, agent = ours+time.Since(begun), agent+rig.CPUTime(b, h.Pid())-used
+			ours += time.Since(begun)
 		} else {
 			m.restic(filepath.Dir(state), "backup", "state")
 			plain += time.Since(begun)
@@ -172,7 +170,6 @@ func BenchmarkBackupOfFiles(b *testing.B) {
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(plain.Seconds()/2, "restic-s")
-	b.ReportMetric(agent.Seconds()/2, "agent-cpu-s")
 	if b.ReportMetric(ours.Seconds()/plain.Seconds(), "x-restic"); ours.Seconds() > mostOfRestic*plain.Seconds() {
 		b.Errorf("two backups took %v, and %v with plain restic; the bound is %v times", ours, plain, mostOfRestic)
 	}

@@ -1,6 +1,9 @@
 package intent
 
-import "slices"
+import (
+	"reflect"
+	"slices"
+)
 
 // Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
 // covers all volumes of a copy.
@@ -24,10 +27,20 @@ type Backup struct {
 	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
 	// Files has the home save the files while the copy writes to them. It does not suit a database.
 	Files bool `json:"files,omitempty"`
+	// Dump has the home save the output of a command in place of the files.
+	Dump *Dump `json:"dump,omitempty"`
+}
+
+// Dump holds two commands, which run beside a copy as those of ganglion exec do. Each is an argv
+// without a shell and without placeholders.
+type Dump struct {
+	Command []string `json:"command"` // writes the data to its standard output, and exits with 0
+	// Restore reads that output from its standard input, into a copy that has started on empty volumes.
+	Restore []string `json:"restore"`
 }
 
 // AtHome reports whether the copy's home makes the backup, without a mirror.
-func (b Backup) AtHome() bool { return b.Files }
+func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 
 // Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
 // and years that have one.
@@ -148,7 +161,8 @@ func (a App) checkMirrors(f field) {
 		case saved == "":
 			saved = name
 			v.Backup.check(at.at("backup"))
-		case *v.Backup != *a.Volumes[saved].Backup:
+			a.checkDump(at.at("backup.dump"), *v.Backup)
+		case !reflect.DeepEqual(v.Backup, a.Volumes[saved].Backup):
 			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(saved))
 		}
 		switch {
@@ -188,6 +202,41 @@ func (b Backup) check(f field) {
 	}
 	f.at("schedule").failIf(checkSchedule(b.Schedule))
 	b.Keep.check(f.at("keep"))
+}
+
+// WhyNoDump returns why the app's data cannot come from a dump, or "".
+func (a App) WhyNoDump() string {
+	if a.Once || a.Schedule != "" {
+		return "a job has no copy that keeps running"
+	}
+	for _, name := range sortedKeys(a.Volumes) {
+		if a.Volumes[name].Shared {
+			return "volume " + quote(name) + " is shared, and a restore would empty it under the other copies"
+		}
+	}
+	return ""
+}
+
+func (a App) checkDump(f field, b Backup) {
+	if b.Dump == nil {
+		return
+	}
+	if b.Files {
+		f.fail("a backup has either the files or a dump; remove one")
+	} else if why := a.WhyNoDump(); why != "" {
+		f.fail("%s; remove dump to back up the mirror", why)
+	}
+	check := func(f field, argv []string) {
+		for i, word := range argv {
+			if names, _ := Placeholders(word); len(names) > 0 {
+				f.item(i).fail("${%s}: a dump has no placeholders; use the copy's environment, as in [\"sh\", \"-c\", \"cat $STATE_DIR/db\"]", names[0])
+				return
+			}
+		}
+		checkCommand(f, argv, a.Run.packaged(), nil)
+	}
+	check(f.at("command"), b.Dump.Command)
+	check(f.at("restore"), b.Dump.Restore)
 }
 
 func (k Keep) check(f field) {

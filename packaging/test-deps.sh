@@ -11,7 +11,7 @@ set -eu
 want="ip:iproute2 nft:nftables nsenter:util-linux debootstrap:debootstrap systemd-nspawn:systemd-container cc:gcc minisign:minisign ssh-keygen:openssh-client lintian:lintian
 	musl-gcc:musl-tools dnsmasq:dnsmasq-base iptables-restore:iptables mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs"
 want="$want prometheus:prometheus chromium:chromium tmux:tmux /usr/sbin/sshd:openssh-server docker-registry:docker-registry secilc:secilc"
-want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3 buildah:buildah"
+want="$want redis-server:redis-server /usr/bin/python3:python3 restic:restic sqlite3:sqlite3 pg_ctlcluster:postgresql buildah:buildah"
 want="$want curl:curl certutil:libnss3-tools"
 /usr/bin/python3 -c 'import grpc' 2>/dev/null || want="$want python3-grpcio:python3-grpcio"
 if [ "${1-}" = bench ]; then

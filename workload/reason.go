@@ -40,10 +40,11 @@ func describe(e Exit) string {
 	if e.OOM.Killed { // Ended does not match it, so the program's output does not come first
 		return e.OOM.String() + ", after " + ran.String()
 	}
-	return brief(e) + " after " + ran.String()
+	return Brief(e) + " after " + ran.String()
 }
 
-func brief(e Exit) string {
+// Brief says how a program ended, as in "exit 1".
+func Brief(e Exit) string {
 	switch {
 	case !e.Known:
 		return "ended in an unknown way"

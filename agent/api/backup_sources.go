@@ -19,12 +19,16 @@ var databaseWord = regexp.MustCompile(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|
 // sourceWarnings returns a line for each app whose backup may not bring its data back.
 func sourceWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, a := range in.Apps {
-		if b, _ := a.Backup(); !b.Files {
+		b, _ := a.Backup()
+		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
+			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all", a.Name, strings.Join(own, ", ")))
+		}
+		if !b.Files {
 			continue
 		}
 		if sign := databaseSign(a, state, obs); sign != "" {
 			out = append(out, fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
-				"remove files to back up its mirror", a.Name, sign))
+				"declare a dump, or remove files to back up its mirror", a.Name, sign))
 		}
 	}
 	return out

@@ -32,6 +32,8 @@ type Backup struct {
 	// Backups of earlier releases lack these two.
 	Lineage topology.Lineage `json:"lineage,omitempty"`
 	OnDisk  int64            `json:"on_disk,omitempty"` // bytes without holes
+
+	Dump bool `json:"dump,omitempty"` // it has the output of a command, and no files
 }
 
 // BackupTarget is the state of a backup target.

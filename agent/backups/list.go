@@ -71,7 +71,7 @@ func (k *Keeper) snapshots(ctx context.Context, state *topology.State, target st
 // selected returns the snapshots that a query selects, and the other meshes that have such snapshots.
 func selected(target string, list []restic.Snapshot, q api.BackupQuery) (backups []api.Backup, others []string) {
 	for _, s := range list {
-		b := api.Backup{Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, Lineage: topology.ParseLineage(s.Lineage), OnDisk: s.OnDisk}
+		b := api.Backup{Target: target, ID: s.ID, Copy: s.Name, Taken: s.Taken, Bytes: s.Bytes, UID: s.UID, GID: s.GID, Lineage: topology.ParseLineage(s.Lineage), OnDisk: s.OnDisk, Dump: s.Dump}
 		if s.Name == restic.MeshSubject {
 			b.Copy = ""
 		}

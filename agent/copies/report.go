@@ -176,7 +176,7 @@ func portsOf(spec workload.Spec) map[string]int {
 
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
-	st := r.sup.Status()
+	st := r.load.hide(r.sup.Status())
 	v := view{version: r.order.target.Version, st: st, net: r.net.netClaim, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
@@ -192,7 +192,7 @@ func (r *runner) publish() {
 		v.older = st.Instance != nil || r.order.target.Stopped == ""
 	}
 	was := r.view.st // no lock: only this goroutine writes it
-	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
+	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && !r.load.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.best, v.last = r.checks.smoke, r.history.bestReady(was, st), r.history.lastOutput(st)
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()

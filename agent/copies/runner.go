@@ -33,6 +33,7 @@ type runner struct {
 	secrets secretFiles
 	files   writtenFiles
 	net     copyNet
+	load    loader
 
 	order    order
 	awaited  *awaited // the next order, which cannot start yet; nil: none
@@ -94,6 +95,7 @@ func (r *runner) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	r.checks.life, r.checks.endLife = context.WithCancel(ctx)
 	defer r.checks.wg.Wait()
+	defer r.load.stop()
 	defer r.inbox.refuseActions()
 	defer cancel()
 	if !r.stopDuplicates(ctx) {
@@ -106,6 +108,7 @@ func (r *runner) run(ctx context.Context) {
 	r.replayEnd(ctx)
 	r.end = nil
 	if r.handle != nil {
+		r.findDump()
 		r.exits = r.handle.Exited()
 		r.held = portsOf(r.handle.Instance().Spec)
 		wake = r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
@@ -137,9 +140,14 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.after.expired:
 			wake = r.consider(ctx, r.awaited.order)
 		case p := <-r.checks.results:
+			if r.load.news != nil { // a load may keep the program from answering
+				p.result.Outcome = workload.Passed
+			}
 			if p.life == r.checks.life {
 				wake = r.step(ctx, p.result)
 			}
+		case n := <-r.load.news:
+			wake = r.followLoad(ctx, n)
 		case r.checks.smoke = <-r.checks.smoked:
 			r.publish()
 		case <-timer.C:
@@ -253,6 +261,9 @@ func (r *runner) remember() {
 func (r *runner) do(ctx context.Context, a workload.Action) workload.Input {
 	switch a := a.(type) {
 	case workload.Emit:
+		if a.Note.Kind == workload.NoteReady && r.load.pending {
+			return r.beginLoad(ctx)
+		}
 		r.emit(a.Note)
 	case workload.Start:
 		return r.start(ctx, a)

@@ -25,9 +25,15 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 			return startFailed(err)
 		}
 		r.settled = r.order.data.ID
+		r.findDump()
 		if r.flushed != r.order.spec.Generation && !a.Fast {
 			r.flushed = r.order.spec.Generation
 			r.flushData()
+		}
+	}
+	if r.load.pending {
+		if err := r.prepareLoad(); err != nil {
+			return startFailed(err)
 		}
 	}
 	if fail := r.net.provide(&r.order, a.Fast); fail != nil {

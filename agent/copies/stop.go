@@ -20,6 +20,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.outbox.flush()
 	r.publish()
 	r.checks.endLife()
+	r.load.stop()
 	if r.handle == nil {
 		return workload.StopEnded{}
 	}
@@ -37,6 +38,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.handle, r.exits, r.held, r.endKept = nil, nil, nil, true
 	r.lease.track(nil)
 	r.flushData()
+	r.finishLoad()
 	return workload.StopEnded{Exit: exit}
 }
 

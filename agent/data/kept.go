@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
@@ -154,6 +155,9 @@ func (k *Keeper) findKept(ctx context.Context, kept string) (removed.Entry, erro
 func (k *Keeper) Needs(e removed.Entry) bool {
 	s, _ := k.current()
 	id := k.idOf(e)
+	if of, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil && dump.Pending(k.cfg.Dirs.CopyDir(of)) {
+		return true // the load may fail, even because it fills the disk
+	}
 	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Source.Kept == id }) || k.anyNote(func(n note) bool { return n.Kept == id })
 }
 

@@ -199,7 +199,7 @@ func (k *Keeper) Delete(ctx context.Context, id string) error {
 	case err != nil:
 		return err
 	case k.Needs(e):
-		return errors.New("a copy is about to start on it")
+		return errors.New("a copy is about to start on it, or has yet to load the dump that replaces it")
 	}
 	return k.cfg.Removed.Delete(e)
 }

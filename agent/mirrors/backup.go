@@ -14,11 +14,13 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
+	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
 const (
@@ -256,6 +258,9 @@ func (h *holder) snapshot(ctx context.Context, o topology.BackupOrder, repo rest
 
 // volumePaths returns the paths that a backup takes from a copy's directory, or from its mirror.
 func volumePaths(tree string, volumes []string) ([]string, error) {
+	if dump.Pending(tree) {
+		return nil, errors.New("the copy has yet to load its dump")
+	}
 	paths := slices.DeleteFunc(slices.Clone(volumes), func(dir string) bool { return !isOwnDir(tree, dir) })
 	if len(paths) == 0 {
 		return nil, errors.New("the copy has no volume yet")
@@ -294,6 +299,9 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	if err := repo.Restore(ctx, o.Source.Snapshot, dir, progress); err != nil {
 		return err
 	}
+	if o.Source.Dump != "" {
+		return stageDump(dir, o)
+	}
 	if err := MatchVolumes(dir, o.Spec.VolumeDirs()); err != nil {
 		return err
 	}
@@ -301,6 +309,18 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 		return nil
 	}
 	return os.Chown(dir, o.Source.UID, o.Source.GID) // a driver hands this owner's files over
+}
+
+// stageDump leaves a restored dump for the copy's next start. Loaded data is seldom smaller than its dump.
+func stageDump(dir string, o topology.TransferOrder) error {
+	if len(o.Load) == 0 {
+		return fmt.Errorf("app %s no longer declares backup.dump", o.Source.Dump)
+	}
+	size, err := dump.Stage(dir, restic.DumpName, o.Load)
+	if free := durable.Free(dir); err == nil && free < size {
+		return &transfer.RoomError{Dir: dir, Need: 2 * size, Free: free + size}
+	}
+	return err
 }
 
 // MatchVolumes checks that a copy with the wanted directories would see restored data. If both the

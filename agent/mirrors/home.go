@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -119,10 +120,13 @@ func (h *home) setBackup(change func(*topology.BackupObs)) {
 	h.k.cfg.Changed()
 }
 
-var errNotStarted = errors.New("the copy has yet to start on its data")
+var errNotStarted = errors.New("the copy is not ready")
 
 // source returns the copy's data, or errNotStarted.
 func (h *home) source(o topology.BackupOrder) (Source, error) {
+	if o.Backup.Dump != nil && !h.k.cfg.Ready(h.id) {
+		return Source{}, fmt.Errorf("a dump needs the copy to run: %w", errNotStarted)
+	}
 	from, err := h.k.cfg.Owner.Source(h.id, o.Data, "")
 	switch {
 	case errors.Is(err, transfer.ErrNoSource):
@@ -163,7 +167,12 @@ func (h *home) save(ctx context.Context, o topology.BackupOrder, repo restic.Rep
 			h.obs.Done, h.obs.Total = done, total
 		},
 	}
-	return saveFiles(ctx, o, repo, b, from, last)
+	if o.Backup.Dump == nil {
+		return saveFiles(ctx, o, repo, b, from, last)
+	}
+	b.Dump = func(ctx context.Context, w io.Writer) error { return h.k.cfg.Dump(ctx, h.id, o.Backup.Dump.Command, w) }
+	snapshot, err := repo.Backup(ctx, b)
+	return recordOf(snapshot), err
 }
 
 // saveFiles completes b, and backs up the volumes of a copy that may run.

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -60,6 +61,9 @@ type Config struct {
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
 	// Pause is transfer.Capture.Pause for a local copy.
 	Pause func(ctx context.Context, id workload.CopyID, limit time.Duration) (workload.Pause, error)
+	// Ready reports whether a local copy is ready, and Dump writes the output of a command beside it to w.
+	Ready func(workload.CopyID) bool
+	Dump  func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
 	// Repository returns the repository of a target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
 	// Changed is called after a significant change of Reports. It must not block.

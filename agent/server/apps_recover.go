@@ -72,7 +72,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := checkRestoreHost(r, state, move, req.Host); err != nil {
 		return nil, err
 	}
-	if req.Kept != "" && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
+	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
 	}
 	app, _ := state.App(key.App)
@@ -115,7 +115,11 @@ func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topolog
 		}
 		b := series[len(series)-1]
 		resp.Backup, resp.Doubt = &b, doubt
-		return topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}, nil
+		from := topology.Source{Target: b.Target, Snapshot: b.ID, UID: b.UID, GID: b.GID, Taken: b.Taken.UnixMilli(), Lineage: b.Lineage, Bytes: b.OnDisk}
+		if b.Dump {
+			from.Dump, err = dumpReader(state, key, b)
+		}
+		return from, err
 	case req.Kept == "":
 		return topology.Source{}, nil
 	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an app of that name may have been somebody else's
@@ -124,6 +128,22 @@ func (s *appsAPI) findSource(r *http.Request, state *topology.State, key topolog
 	k, err := s.view.findKept(r.Context(), "restore", req.Kept)
 	resp.Kept = &k
 	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
+}
+
+// dumpReader returns the app whose command reads a dump into a copy: its own, or else that of the backup.
+func dumpReader(state *topology.State, key topology.CopyKey, b api.Backup) (string, error) {
+	into, _ := state.App(key.App)
+	if why := into.Spec.WhyNoDump(); why != "" {
+		return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and %s; restore it into another app with --as", key, b.ID, why)
+	}
+	of, _, _ := strings.Cut(b.Copy, "/")
+	for _, name := range []string{key.App, of} {
+		app, _ := state.App(name)
+		if declared, _ := app.Spec.Backup(); declared.Dump != nil {
+			return name, nil
+		}
+	}
+	return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and the app has no command that reads it; declare backup.dump, or take another backup with --id", key, b.ID)
 }
 
 // homePatience is how long gossip may take to notice that the home of a copy has died.

@@ -61,3 +61,39 @@ func TestBackupAtHomeAvoidsEarlierReleases(t *testing.T) {
 		t.Errorf("on %q, the backup is %+v", w.hostOf("db"), st.Data[0].Backup)
 	}
 }
+
+func TestBackupAtHomeAvoidsWorkers(t *testing.T) {
+	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
+	w.Must(Command{PutToken: &PutToken{ID: "workers", Role: "agent", Hash: []byte("hash"), Terms: &TokenTerms{Worker: true}}})
+	w.Must(Command{EnrolHost: &EnrolHost{Name: "w1", ID: "id-w1", Token: "workers", Worker: true}})
+	w.obs.Hosts["w1"] = HostObs{Alive: true, Reported: true, CPU: 4, Memory: 8 << 30, Boot: "boot"}
+	declare := func(b *intent.Backup) AppStatus {
+		w.Put(NewApp("edge", 1, func(a *intent.App) {
+			a.Place.Host, a.Volumes = "w1", map[string]intent.Volume{"data": {Backup: b}}
+		}))
+		w.settle()
+		_, st := w.why("edge")
+		return st
+	}
+	files := &intent.Backup{To: "vault", Files: true}
+	if st := declare(files); len(st.Data) != 0 {
+		t.Errorf("a new copy has the data %+v", st.Data)
+	}
+	declare(nil)
+	st, s := declare(files), w.State.AssignmentsOf("w1")
+	if st.Ready != 1 || !strings.Contains(st.Data[0].Backup.Why, "is a worker") || len(s.Backups)+len(s.Targets)+len(s.Secrets) != 0 {
+		t.Errorf("a copy that was there has %+v, and the worker gets %+v", st, s)
+	}
+}
+
+func TestDumpOfAStoppedCopyIsNotLate(t *testing.T) {
+	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}})
+	for _, late := range []bool{true, false} {
+		w.settle()
+		w.observe(w.hostOf("db"), func(o *HostObs) { o.Backups = map[CopyKey]BackupObs{db0: {Why: "the copy is not ready"}} })
+		if _, st := w.why("db"); st.Data[0].Backup.Late != late {
+			t.Errorf("the backup is %+v, want late = %t", st.Data[0].Backup, late)
+		}
+		w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
+	}
+}

@@ -152,6 +152,9 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 			}
 		}
 	}
+	if c := a.copy(h.N); b.Dump != nil && (a.Stopped || c == nil || c.Stopped) { // no dump is expected
+		st.Late, st.LateSince = false, time.Time{}
+	}
 	return st
 }
 

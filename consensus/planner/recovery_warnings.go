@@ -17,6 +17,9 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.M
 	if view.mayRunOn(a, h) {
 		out = append(out, fmt.Sprintf("if %s is only cut off, %s runs on there, and there are two writers; switch %[1]s off first", h.Host, key))
 	}
+	if cp := a.copy(h.N); c.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.hasData(h)) {
+		out = append(out, key.String()+" does not run, and loads the dump at its next start")
+	}
 	holder, newest := view.newestMirror(a, h)
 	if c.Source.Holder.ID != 0 {
 		out = append(out, view.mirrorWarnings(a, h, newest)...)

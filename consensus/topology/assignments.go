@@ -162,6 +162,10 @@ func (h hostShare) transfers() (list []TransferOrder) {
 		if home, _ := app.Home(x.N); (h.state.groups[x.App] != nil || x.Unplaced) && x.From == h.host {
 			o.Data, o.Checkpoint = home.Data, home.Checkpoint
 		}
+		reader, _ := h.state.App(x.Source.Dump)
+		if b, _ := reader.Spec.Backup(); b.Dump != nil {
+			o.Load = b.Dump.Restore
+		}
 		list = append(list, o)
 	}
 	return list

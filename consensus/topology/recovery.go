@@ -18,6 +18,8 @@ type Source struct {
 	Snapshot string `json:"snapshot,omitempty"` // restic's id of it
 	UID      int    `json:"uid,omitempty"`      // owner of the copy's directory in it
 	GID      int    `json:"gid,omitempty"`
+	// Dump is set if the backup is a dump. It names the app whose intent.Dump reads it.
+	Dump string `json:"dump,omitempty"`
 
 	Taken   int64   `json:"taken,omitempty"` // the time of the data, in Unix milliseconds
 	Lineage Lineage `json:"lineage,omitempty"`
@@ -46,7 +48,7 @@ func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *Rejec
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "recover copy %s: it has no volume, or was never placed (ganglion status %s)", key, c.App)
-	case c.Empty || c.Restore || (from.Holder.ID == 0 && !ValidKeptID(from.Kept)) == (from.Snapshot == "") || len(from.Snapshot) > MaxID || from.Target != "" && intent.CheckName(from.Target) != nil:
+	case c.Empty || c.Restore || (from.Holder.ID == 0 && !ValidKeptID(from.Kept)) == (from.Snapshot == "") || len(from.Snapshot) > MaxID || len(from.Dump) > MaxID || from.Target != "" && intent.CheckName(from.Target) != nil:
 		return reject(RejectInvalid, "recover copy %s: the data must come from one mirror or one backup", key)
 	case !ed.state.hasSource(h, from):
 		return reject(RejectConflict, "recover copy %s: host %q no longer holds its mirror; try again", key, Clip(from.Holder.Host))

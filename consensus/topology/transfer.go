@@ -41,6 +41,8 @@ type TransferOrder struct {
 	// Data and Checkpoint are set if the copy need not be assigned: in a group, and with Unplaced.
 	Data       Data       `json:"data,omitzero"`
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
+	// Load is the intent.Dump.Restore that Source.Dump names.
+	Load []string `json:"load,omitempty"`
 }
 
 // TransferObs is the progress of a Transfer, as the receiving host reports it.

@@ -27,12 +27,6 @@ const (
 	figuresQuery = "SELECT concat_ws(' ', 'figures', count(*), sum(balance), sum(bookings), '') FROM accounts"
 )
 
-// promptRestic runs restic in a new session, at normal priority. At the priority that the agent
-// gives it, a backup would wait for all other tests on the machine.
-const promptRestic = `#!/bin/sh
-exec setsid --wait sh -c '{ renice 0 -p $$; ionice -c 0 -p $$; } >/dev/null 2>&1; exec /usr/bin/restic "$@"' restic "$@"
-`
-
 // database is an app of testdata/bank, with shell scripts that print its figures.
 type database struct {
 	app      string
@@ -84,7 +78,7 @@ func openBank(t *testing.T) bank {
 	b.CopyIn(t, build(t, oldVersion, "deb"), "/tmp/ganglion.deb", 0o644)
 	b.must("rm", "/usr/sbin/policy-rc.d")
 	b.must("dpkg", "--install", "/tmp/ganglion.deb")
-	b.write("/usr/local/bin/restic", promptRestic, 0o755)
+	b.write("/usr/local/bin/restic", restictest.Prompt("/usr/bin/restic"), 0o755)
 	b.must("ganglion", "init")
 	for to, from := range map[string]string{
 		bankDir: "testdata/bank", bankDir + "/postgresql": repo + "/examples/cookbook/postgresql", "/srv/restic": restictest.Quick(t),

@@ -13,6 +13,7 @@ type recipe struct {
 	answer   string // succeeds if the daemon answers
 	write    string // stores data
 	read     string // succeeds if the data is there
+	dump     string // a word of its dump block in docs/cookbook.md
 	rotate   string // changes the password, and succeeds if the old one is refused
 	reload   string // makes a copy, $COPY with the process $PID, read its configuration
 	reloaded string // succeeds once that is done; $LOG has the copy's output
@@ -40,13 +41,13 @@ var recipes = []recipe{
 		reload: `kill -USR2 $PID`, reloaded: `test $(grep -c 'Loading success' $LOG) = 2`, seamless: true,
 	},
 	{
-		app: "postgresql", packages: "postgresql", setup: `ganglion secret generate postgresql-password`, answer: pgLogin + psql + `'select 1'`,
+		app: "postgresql", packages: "postgresql", dump: "pg_dump", setup: `ganglion secret generate postgresql-password`, answer: pgLogin + psql + `'select 1'`,
 		write: pgLogin + psql + `'create table kept as select 42'`, read: `ganglion exec postgresql -- psql -At -c 'table kept' app | grep -qx 42`,
 		rotate: pgLogin + `ganglion secret generate postgresql-password; ` + psql + `'select 1' 2>&1 | grep -q 'password authentication failed'`,
 		reload: hangUp, reloaded: `grep -q 'reloading configuration files' $LOG`,
 	},
 	{
-		app: "mariadb", packages: "mariadb-server", slow: true, answer: `mariadb-admin -h $HOST ping`,
+		app: "mariadb", packages: "mariadb-server", slow: true, dump: "mariadb-dump", answer: `mariadb-admin -h $HOST ping`,
 		write: mariadb + `'create database d; create table d.kept select 42'`, read: mariadb + `'select * from d.kept' | grep -qx 42`,
 	},
 	{app: "redis", packages: "redis-server", answer: redis + `ping | grep -q PONG`, write: redis + `set kept 42 | grep -q OK`, read: redis + `get kept | grep -qx 42`},

@@ -4,6 +4,7 @@ package nspawn
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
 var daemons = flag.Bool("daemons", false, "run the slow daemons of the cookbook too")
@@ -158,7 +160,37 @@ func (d daemon) test() {
 	d.ganglion("start", d.app)
 	d.until(d.answer)
 	d.until(d.read)
+	if d.dump != "" {
+		d.restoreDump(file)
+	}
 }
+
+// restoreDump gives the daemon its dump of the cookbook, and restores a backup.
+func (d daemon) restoreDump(file string) {
+	repository := "/srv/restic-" + d.app
+	declared, err := os.ReadFile(d.Path(file))
+	if err := errors.Join(err, os.CopyFS(d.Path(repository), os.DirFS(restictest.Quick(d.t)))); err != nil {
+		d.t.Fatal(err)
+	}
+	restic, _ := exec.LookPath("restic")
+	d.CopyIn(d.t, restic, repository+".program", 0o755)
+	d.must("sh", "-ec", `printf %s "$1" >$0.sh; chmod +x $0.sh; mv $0.sh /usr/local/bin/restic`, repository, restictest.Prompt(repository+".program"))
+	d.must("sh", "-c", `printf %s "$0" | ganglion secret set $1`, restictest.Password, "restic-"+d.app)
+	text := strings.Replace(string(declared), `volume "data" {}`, fmt.Sprintf(dumpedVolume, d.app, restictest.CookbookDump(d.t, d.dump)), 1)
+	if err := os.WriteFile(d.Path(file), fmt.Appendf([]byte(text), dumpTarget, d.app, repository), 0o644); err != nil {
+		d.t.Fatal(err)
+	}
+	d.ganglion("apply", file)
+	d.ganglion("backup", "now", d.app)
+	d.ganglion("backup", "restore", d.app, "--yes")
+	d.must(d.shell(d.read)...)
+	d.until(d.answer)
+}
+
+const (
+	dumpedVolume = "volume \"data\" {\nbackup {\nto = %q\n%s\n}\n}"
+	dumpTarget   = "backup_target %q {\nrepository = %q\npassword = \"restic-%[1]s\"\n}\n"
+)
 
 // ganglion runs a command that waits for the daemon, which may be slow to start.
 func (d daemon) ganglion(args ...string) {

@@ -25,7 +25,11 @@ func (h *Host) MountDisk(size int64) *Disk {
 		t.Skip("needs loop devices")
 	}
 	d := &Disk{host: h}
-	dir, err := os.MkdirTemp("/dev/shm", "disk-") // a flush then waits for no other test
+	parent := "/dev/shm" // a flush then waits for no other test
+	if size > 1<<30 {
+		parent = os.TempDir()
+	}
+	dir, err := os.MkdirTemp(parent, "disk-")
 	d.must(errors.Join(err, os.Mkdir(h.DataDir(), 0o711)))
 	t.Cleanup(func() {
 		h.killAll()

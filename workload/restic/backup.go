@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,6 +31,9 @@ type Backup struct {
 	Extra    bool      // it is made apart from a schedule; kept in a tag
 	// InUse is set if a program writes to the files. One that vanishes meanwhile is left out.
 	InUse bool
+	// Dump replaces Dir and Paths. It writes the content of DumpName, and is called for each run of
+	// restic. No snapshot is made unless it returns nil.
+	Dump func(ctx context.Context, w io.Writer) error
 	// Progress may be nil. It is called from another goroutine and must not block.
 	Progress func(done, total int64)
 }
@@ -58,12 +62,16 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 		args = append(args, "--tag=extra")
 	}
 	for _, parent := range slices.Backward(before) { // restic's own choice depends on the absolute paths
-		if parent.Subject == b.Subject {
+		if parent.Subject == b.Subject && !parent.Dump && b.Dump == nil {
 			args = append(args, "--parent="+parent.ID)
 			break
 		}
 	}
+	if s.Dump = b.Dump != nil; s.Dump {
+		args = append(args, "--stdin", "--stdin-filename="+DumpName, "--tag="+dumpTag)
+	}
 	err = r.run(ctx, command{
+		input: b.Dump, urgent: s.Dump, // a slow reader would keep the transaction of a dump open
 		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: b.InUse, progress: b.Progress,
 		line: func(line []byte) {
 			var m message
@@ -86,7 +94,7 @@ func (r Repository) backup(ctx context.Context, b Backup) (Snapshot, *Error) {
 
 // validate also looks for each path, because restic skips a missing one and reports success.
 func (b Backup) validate() *Error {
-	if b.Name == "" || len(b.Paths) == 0 || !filepath.IsAbs(b.Dir) {
+	if b.Name == "" || b.Dump == nil && (len(b.Paths) == 0 || !filepath.IsAbs(b.Dir)) {
 		return &Error{Cause: "the backup is not fully described", Remedy: "give a name, an absolute directory and paths"}
 	}
 	for _, path := range b.Paths {

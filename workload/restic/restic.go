@@ -58,6 +58,7 @@ type Snapshot struct {
 	Lineage  string // these three are as in Backup
 	OnDisk   int64
 	Extra    bool
+	Dump     bool // it has only the file DumpName
 }
 
 const (
@@ -119,6 +120,7 @@ func (r Repository) list(ctx context.Context) ([]Snapshot, *Error) {
 			tags[key], _ = url.PathUnescape(value)
 		}
 		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
+		_, snap.Dump = tags[dumpTag]
 		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag
 		if _, err := fmt.Sscanf(tags["owner"], "%d:%d", &snap.UID, &snap.GID); err == nil && snap.Name != "" && snapshotID.MatchString(s.ID) {
 			snap.ID = s.ID[:idDigits]

@@ -35,11 +35,12 @@ const (
 type command struct {
 	args     []string
 	dir      string
-	inUse    bool              // a program writes to the files in dir
-	urgent   bool              // run at normal priority
-	line     func(line []byte) // gets standard output; may be nil
-	raw      io.Writer         // gets standard output in place of line; may be nil
-	maxLine  int               // 0: the default
+	inUse    bool                                   // a program writes to the files in dir
+	urgent   bool                                   // run at normal priority
+	line     func(line []byte)                      // gets standard output; may be nil
+	raw      io.Writer                              // gets standard output in place of line; may be nil
+	input    func(context.Context, io.Writer) error // writes standard input; may be nil
+	maxLine  int                                    // 0: the default
 	progress func(done, total int64)
 
 	probe       bool          // run within probeLimit
@@ -134,6 +135,13 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	cmd.Stdout, cmd.Stderr = stdout, stderr
 	if c.raw != nil {
 		cmd.Stdout = c.raw
+	}
+	if c.input != nil {
+		end, err := feed(ctx, cmd, c.input, stop)
+		if err != nil {
+			return &Error{Cause: "start restic: " + err.Error(), Remedy: "check the limit of open files"}
+		}
+		defer end()
 	}
 	err := runOnOwnThread(cmd, c)
 	stdout.flush()

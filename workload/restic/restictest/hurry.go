@@ -21,3 +21,12 @@ func HurriedPath(t testing.TB) string {
 	}
 	return dir + ":" + os.Getenv("PATH")
 }
+
+// Prompt returns a script that runs the restic at path in a new session, at normal priority. A dump has
+// that priority already, and stays the agent's child, so that it ends with the agent.
+func Prompt(path string) string {
+	return `#!/bin/sh
+case $* in *--stdin*) exec ` + path + ` "$@" ;; esac
+exec setsid --wait sh -c '{ renice 0 -p $$; ionice -c 0 -p $$; } >/dev/null 2>&1; exec "$0" "$@"' ` + path + ` "$@"
+`
+}

@@ -111,6 +111,7 @@ func recoveredData(r api.RecoverResponse, now time.Time) string {
 const restoreLong = `Replaces the data of a copy with its newest backup. The copy runs on while restic
 writes the backup to the disk; then it restarts on that data. The data that it had
 goes to removed/ on its host. If anything fails before that, the copy keeps its data.
+For a dump it restarts on empty volumes, and is ready once it has loaded the dump.
 
 A project gets backups that fit together: none is newer than that of an app which
 needs it, so that no row of a database names a file that is not there.

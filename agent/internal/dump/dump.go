@@ -1,0 +1,106 @@
+// Package dump keeps a restored dump in the directory of a copy until the copy has loaded it.
+//
+// While the dump is there, the volumes beside it count as incomplete. It goes with them into a move,
+// a mirror and removed/, so no copy of half-loaded data passes for whole.
+package dump
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/workload"
+)
+
+// The files in the directory of a copy. The copy can replace them.
+const (
+	dataFile    = ".ganglion-dump"
+	commandFile = ".ganglion-dump.json" // the argv that reads it
+
+	maxCommand = 1 << 20
+)
+
+// Stage makes the file name in dir the dump of that directory, and returns its size. It flushes nothing.
+func Stage(dir, name string, command []string) (size int64, err error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return 0, err
+	}
+	defer root.Close()
+	info, err := root.Lstat(name)
+	if err != nil {
+		return 0, err
+	}
+	text, _ := json.Marshal(command) // strings always marshal
+	return info.Size(), errors.Join(root.WriteFile(commandFile, text, 0o600), root.Rename(name, dataFile))
+}
+
+// Pending reports whether dir has a dump.
+func Pending(dir string) bool {
+	_, err := os.Lstat(filepath.Join(dir, dataFile))
+	return err == nil
+}
+
+// Open returns the dump of dir, and the command that Stage has stored.
+func Open(dir string) (data *os.File, command []string, err error) {
+	text, err := openPlain(filepath.Join(dir, commandFile))
+	if err != nil {
+		return nil, nil, err
+	}
+	defer text.Close()
+	if err := json.NewDecoder(io.LimitReader(text, maxCommand)).Decode(&command); err != nil {
+		return nil, nil, fmt.Errorf("read %s: %w", text.Name(), err)
+	}
+	data, err = openPlain(filepath.Join(dir, dataFile))
+	return data, command, err
+}
+
+func openPlain(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		f.Close()
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	return f, nil
+}
+
+// EmptyVolumes deletes what an earlier start or load has left in the volumes of dir. Their directories
+// stay, or the data would count as missing.
+func EmptyVolumes(dir string, volumes []string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, volume := range volumes {
+		entries, err := fs.ReadDir(root.FS(), volume)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		for _, e := range entries {
+			err = errors.Join(err, root.RemoveAll(filepath.Join(volume, e.Name())))
+		}
+		if err := errors.Join(err, root.RemoveAll(volume+workload.SourceRecord)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Finish removes the dump of dir for good. The volumes must be flushed.
+func Finish(dir string) error {
+	if err := os.Remove(filepath.Join(dir, dataFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	_ = os.Remove(filepath.Join(dir, commandFile)) // it means nothing alone
+	return durable.SyncDir(dir)
+}

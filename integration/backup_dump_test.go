@@ -1,0 +1,225 @@
+package integration
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+)
+
+var dumpMB = flag.Int64("dump-mb", 10, "the size of the database of TestDumpOfPostgreSQL")
+
+// notesApps has a dump whose commands end with the scripts of the same names in a directory. A load
+// appends, so it shows what an earlier one has left.
+const notesApps = `app "notes" {
+  run { command = ["sleep", "100000"] }
+  update { healthy_for = "100ms" }
+  volume "data" {
+    backup {
+      to       = "disk"
+      schedule = "@yearly"
+      dump {
+        command = ["sh", "-c", "cat $STATE_DIR/rows; . %[1]s/command"]
+        restore = ["sh", "-c", "cat >>$STATE_DIR/rows; . %[1]s/restore"]
+      }
+    }
+  }
+}
+app "other" {
+  run { command = ["sleep", "100000"] }
+  update { healthy_for = "100ms" }
+  volume "scratch" {}
+}
+`
+
+// hang is a script that marks its start in STATE_DIR, and never ends.
+const hang = "touch $STATE_DIR/hangs; sleep 100000"
+
+func (m savingMesh) awaitHang(h *rig.Host) {
+	m.t.Helper()
+	rig.Await(m.t, func() error {
+		if _, errs, code := h.CLI("exec", "notes/0", "--", "sh", "-c", "rm $STATE_DIR/hangs"); code != 0 {
+			return errors.New(errs)
+		}
+		return nil
+	})
+}
+
+// Dumps and loads fail, and are cut short by the death of the agent.
+func TestDumpsThatFail(t *testing.T) {
+	t.Parallel()
+	m := newSavingMesh(t, 1)
+	h := m.start()
+	h.File("command", "exit 1")
+	h.File("restore", "")
+	h.Must("apply", h.File("apps.hcl", fmt.Sprintf(notesApps, h.Dir)))
+	m.inState(h, "notes", "seq 300000 >rows", "")
+	h.File("command", "echo 'error: table is locked' >&2; exit 7")
+	m.says(h, 1, "table is locked (exit 7)", "backup", "now", "notes")
+	awaitOutput(t, h, "backup of notes/0 is late", "status", "notes")
+
+	h.File("command", hang)
+	h.Must("backup", "now", "notes", "--detach")
+	m.awaitHang(h)
+	h.Kill()
+	h.File("command", "exit 1")
+	h.StartAgent()
+	awaitReady(t, h, "notes", 1)
+	m.says(h, 1, "exit 1", "backup", "now", "notes")
+	m.says(h, 1, "there is no such backup", "backup", "restore", "notes", "--yes")
+
+	m.inState(h, "notes", "echo saved >rows", "")
+	h.File("command", "")
+	id := strings.Fields(m.says(h, 0, "notes/0: backed up to disk as ", "backup", "now", "notes"))[6]
+	if got := m.restic("/", "snapshots", "--no-lock", id) + m.restic("/", "dump", "--no-lock", id, "dump"); !strings.Contains(got, "lineage=") || !strings.HasSuffix(got, "saved\n") {
+		t.Errorf("plain restic finds\n%s", got)
+	}
+	m.says(h, 0, "other/0: has its data", "backup", "restore", "notes", "--as", "other", "--yes")
+	m.inState(h, "other", "echo [$(cat rows)]", "[saved]")
+
+	m.inState(h, "notes", "echo later >rows", "")
+	h.File("restore", "echo 'error: no such role' >&2; exit 3")
+	m.says(h, 1, "no such role (exit 3)", "backup", "restore", "notes", "--yes")
+	var kept []topology.KeptData
+	rig.Await(t, func() error {
+		if err := h.Get("/v1/kept", &kept); err != nil || len(kept) == 0 || kept[0].Copy.App != "notes" {
+			return fmt.Errorf("kept data: %+v, %v", kept, err)
+		}
+		return nil
+	})
+	m.says(h, 1, "has yet to load the dump", "volume", "clear", "notes", kept[0].ID, "--yes")
+	h.Must("volume", "restore", "notes", kept[0].ID, "--yes")
+	m.inState(h, "notes", "echo [$(cat rows)]", "[later]")
+
+	h.File("restore", hang)
+	h.Must("backup", "restore", "notes", "--id", id, "--yes", "--detach")
+	m.awaitHang(h)
+	awaitOutput(t, h, "it loads its dump", "status", "notes")
+	if st, err := status(h, "notes"); err != nil || st.Ready != 0 {
+		t.Errorf("during the load: %+v, %v", st, err)
+	}
+	h.Kill()
+	h.File("restore", "")
+	h.StartAgent()
+	awaitReady(t, h, "notes", 1)
+	m.inState(h, "notes", "echo [$(cat rows)]; echo new >>rows", "[saved]")
+	h.Must("restart", "notes")
+	m.inState(h, "notes", "echo [$(cat rows)]", "[saved new]")
+}
+
+// dumpedApp takes the name, more fields and a dump block.
+const dumpedApp = `app %q {
+  %s
+  update { healthy_for = "100ms" }
+  volume "data" {
+    backup {
+      to       = "disk"
+      schedule = "@yearly"
+      %s
+    }
+  }
+}
+`
+
+// postgresFields takes the directory of the programs. The server has only a socket in STATE_DIR.
+const postgresFields = `run {
+    command = ["sh", "-ec", "test -e $PGDATA || { initdb --no-sync; echo 'CREATE DATABASE app' | postgres --single postgres; }; exec postgres -h '' -k $PGHOST -c max_wal_size=%[2]dMB -c min_wal_size=32MB"]
+    env     = { PATH = "%[1]s:/usr/bin:/bin", PGDATA = "${state.dir}/data", PGHOST = "${state.dir}", PGDATABASE = "app" }
+    user    = "postgres"
+  }
+  check "exec" {
+    command = ["pg_isready"]
+    grace   = "10m"
+    live    = false
+  }
+  stop { signal = "SIGINT" }`
+
+// A booking changes the first table of a dump and the last one.
+const (
+	postgresTables = `psql -v ON_ERROR_STOP=1 -c "CREATE TABLE a AS SELECT 0 n" -c "CREATE TABLE z AS SELECT 0 n" \
+		-c "CREATE TABLE m AS SELECT i, repeat(md5(i::text), 30) filler FROM generate_series(1, %d) i"`
+	postgresWriter  = `echo 'BEGIN; UPDATE a SET n = n + 1; UPDATE z SET n = n - 1; END;' | pgbench --no-vacuum --file - --rate 100 --time 100000`
+	postgresFigures = `psql -Atc "SELECT (SELECT n > 0 FROM a), (TABLE a) + (TABLE z), count(*), sum(i) FROM m WHERE filler = repeat(md5(i::text), 30)"`
+)
+
+// PostgreSQL is dumped under writes, on a host with a fifth of its size free, and restored on another.
+func TestDumpOfPostgreSQL(t *testing.T) {
+	t.Parallel()
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if len(found) == 0 {
+		t.Skip("needs PostgreSQL: packaging/test-deps.sh installs it")
+	}
+	m := newSavingMesh(t, 2)
+	rows, freeMB := *dumpMB<<10, max(*dumpMB/5, 128)
+	disk := m.Hosts[0].MountDisk((*dumpMB*5/4 + 2*freeMB + 256) << 20)
+	h := m.start()
+	h.Must("apply", h.File("db.hcl", fmt.Sprintf(dumpedApp, "db", fmt.Sprintf(postgresFields, filepath.Dir(found[0]), freeMB/4), restictest.CookbookDump(t, "pg_dump"))))
+	m.inState(h, "db", fmt.Sprintf(postgresTables, rows), "")
+	disk.LeaveRoom(freeMB << 20)
+	writer := h.Start([]string{"GANGLION_ADDR=unix:" + h.Socket()}, "writer.log", h.Binary, "exec", "db", "--", "sh", "-c", postgresWriter)
+	bookings := func() string { return m.inState(h, "db", `psql -Atc "TABLE a"`, "") }
+	m.inState(h, "db", `timeout 600 sh -c 'until psql -Atc "TABLE a" | grep -qvx 0; do sleep 0.1; done'`, "")
+	m.says(h, 0, "db/0: backed up", "backup", "now", "db")
+	after := bookings()
+	rig.Await(t, func() error {
+		if bookings() == after {
+			return errors.New("the writer has not outlived the dump")
+		}
+		return nil
+	})
+	if err := writer.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	second := m.join()
+	m.says(h, 0, "has its data on "+second.Name, "backup", "restore", "db", "--host", second.Name, "--yes", "--timeout", "1h")
+	m.inState(h, "db", postgresFigures, fmt.Sprintf("t|0|%d|%d\n", rows, rows*(rows+1)/2))
+}
+
+// sqliteFields is an app that makes its table if that is missing, and keeps the database open.
+const sqliteFields = `run {
+    command = ["sh", "-c", "cd $STATE_DIR; { echo 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (n);'; echo '.shell touch open'; sleep 100000; } | sqlite3 app.db"]
+  }
+  check "exec" {
+    command = ["sh", "-c", "test -e $STATE_DIR/open"]
+    live    = false
+  }`
+
+// A lost mesh returns from its repository, with the dump of SQLite and a backup of files.
+func TestRecoverFromDumpAndFiles(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		t.Skip("needs sqlite3: packaging/test-deps.sh installs it")
+	}
+	m := newSavingMesh(t, 2)
+	photos, _, _ := strings.Cut(photosApps, `app "other"`)
+	h := m.start(photos, fmt.Sprintf(dumpedApp, "db", sqliteFields, restictest.CookbookDump(t, "sqlite3")))
+	m.inState(h, "db", "sqlite3 app.db 'PRAGMA user_version = 7; INSERT INTO t VALUES (42)'", "")
+	m.inState(h, "photos", "echo cat >photo", "")
+	h.Must("backup", "now", "db")
+	h.Must("backup", "now", "photos")
+	rig.Await(t, func() error {
+		var mesh api.Mesh
+		if err := h.Get("/v1/mesh", &mesh); err != nil || len(mesh.BackupChores) != 2 || mesh.BackupChores[1].Successes == 0 {
+			return fmt.Errorf("no backup of the mesh: %+v, %v", mesh.BackupChores, err)
+		}
+		return nil
+	})
+	m.inState(h, "db", "mv app.db gone.db", "")
+	m.says(h, 1, "unable to open", "backup", "now", "db")
+	h.Crash()
+
+	h = m.Hosts[1]
+	h.StartAgent()
+	m.says(h, 0, "db/0: has its data", "recover", "--from", m.repository, "--password-file", h.File("password", restictest.Password), "--yes")
+	m.inState(h, "db", "sqlite3 app.db 'SELECT * FROM t, pragma_user_version'", "42|7")
+	awaitReady(t, h, "photos", 1)
+	m.inState(h, "photos", "cat photo", "cat")
+}
