@@ -29,6 +29,7 @@ type CopyReport struct {
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
+	Loading   bool                   // the copy has yet to load its dump, and must get no clients
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
 	Timeouts  int                    // how many of the latest failures were timeouts
@@ -45,6 +46,7 @@ type view struct {
 
 	declared  map[string]intent.Port
 	unchecked bool
+	loading   bool
 
 	awaited *awaited // an order that waits for its package; nil: none
 	older   bool     // an earlier order is in force meanwhile
@@ -118,7 +120,7 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 			BestReady: v.best, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
 			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr,
 		},
-		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, Loading: v.loading, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
 	if rep.Failed || workload.Ended(rep.Why) {
@@ -153,7 +155,7 @@ func (v *view) same(o *view) bool {
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(v.held, o.held) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked
+		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading
 }
 
 // portsOf reads the ports of a running copy out of its environment, for one
@@ -177,7 +179,7 @@ func portsOf(spec workload.Spec) map[string]int {
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
 	st := r.load.hide(r.sup.Status())
-	v := view{version: r.order.target.Version, st: st, net: r.net.netClaim, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
+	v := view{version: r.order.target.Version, st: st, loading: r.load.pending, net: r.net.netClaim, held: r.held, ports: r.order.ports, taken: r.taken.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied

@@ -77,6 +77,7 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 	}
 	for _, c := range running {
 		switch key := topology.CopyKey(c.ID); {
+		case c.Loading:
 		case c.Unchecked && assume(key):
 		case c.Ready && !c.Unchecked:
 			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
