@@ -9,15 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// reading describes the comparisons of a busy file in one round, all from the page cache.
-type reading struct {
-	size      int64
-	took      time.Duration // the last one
-	last, all int           // ops of the last one, and of all
-}
+// readings has, by inode number, how long busy files took to compare, from the page cache and with few changes.
+type readings map[uint64]time.Duration
 
-// few reports whether a pause can set the changes of a file aside without taking much longer.
-func few(ops int, size int64) bool { return int64(ops) <= 8+size/blockSize/32 }
+const maxReadings = 4096
 
 // busy reports whether a large file is being written, so that the last pass has to compare it in any case.
 func (s *scan) busy(p place, a attr) bool {
@@ -26,23 +21,23 @@ func (s *scan) busy(p place, a attr) bool {
 
 // postpone reports whether a live pass leaves a busy file to the last pass. Reading it now would only send
 // its changes early, fill the page cache, and measure the time.
-func (s *scan) postpone(f *os.File, a attr) bool {
-	if room, _, err := freeRoom(f); err != nil || room < a.Size/4 {
+func (s *scan) postpone(f *os.File, id uint64, a attr) bool {
+	if room, _, err := freeRoom(f); err != nil || room < a.Size/2 {
 		return false
 	}
 	if s.canClone {
 		s.toClone++
 		return s.toClone <= maxClones/2
 	}
-	r, ok := s.readings[a.Ino]
+	took, ok := s.readings[a.Ino]
 	if !ok { // a figure of the last round needs a margin
-		r, ok = s.earlier[a.Ino]
-		r.last, ok = r.all, ok && s.postponed+r.took <= s.capture.MaxPause/2
+		took, ok = s.earlier[a.Ino]
+		ok = ok && s.postponed+took <= s.capture.MaxPause/2
 	}
-	if !ok || !few(r.last+int(max(a.Size-r.size, 0)/blockSize), a.Size) || !cached(f, a.Size) {
+	if !ok || !cached(f, a.Size) || !s.mostlyEqual(f, id, a.Size) {
 		return false
 	}
-	s.postponed += r.took
+	s.postponed += took
 	return true
 }
 
@@ -51,13 +46,11 @@ func (s *scan) compareBusy(src *source, ino uint64, force bool) error {
 	warm := s.paused || cached(src.File, src.size)
 	begun, spared, ops := time.Now(), s.spared, s.ops
 	err := s.compare(src, force)
-	if ops = s.ops - ops; warm && len(s.readings) < maxReadings {
-		s.readings[ino] = reading{size: src.size, took: time.Since(begun) - (s.spared - spared), last: ops, all: s.readings[ino].all + ops}
+	if few := int64(s.ops-ops) <= 8+src.size/blockSize/8; warm && few && len(s.readings) < maxReadings {
+		s.readings[ino] = time.Since(begun) - (s.spared - spared)
 	}
 	return err
 }
-
-const maxReadings = 4096
 
 // cached reports whether nearly all of a file is in the page cache, by samples.
 func cached(f *os.File, size int64) bool {
@@ -69,4 +62,19 @@ func cached(f *os.File, size int64) bool {
 		}
 	}
 	return missing <= samples/32
+}
+
+// mostlyEqual reports whether the holder's file id has nearly all blocks of a file, by samples. The
+// pause must not set aside the blocks of a bulk load.
+func (s *scan) mostlyEqual(f *os.File, id uint64, size int64) bool {
+	blocks := size / blockSize
+	samples, differing := min(max(blocks/32, 1), 64), int64(0)
+	for i := range samples {
+		block := (2*i + 1) * blocks / (2 * samples)
+		_, sum, err := s.hasher.block(0, f, block*blockSize, size)
+		if err != nil || sum != sumAt(s.ledger.get(bHeld, sumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
+			differing++
+		}
+	}
+	return differing <= samples/8
 }

@@ -47,7 +47,7 @@ func (s *scan) file(p place, a attr) (uint64, error) {
 		return 0, s.failed(p, err)
 	}
 	busy := s.busy(p, before)
-	if busy && !s.last && s.postpone(f, before) {
+	if busy && !s.last && s.postpone(f, p.old.ID, before) {
 		s.leave(p)
 		return 0, nil
 	}

@@ -340,6 +340,11 @@ func TestBusyFileIsReadOnce(t *testing.T) {
 					t.Errorf("round %d has read %d bytes of a file of %d", i, read, size)
 				}
 			}
+			p.patch(t, "db", 0, noise(size, 2))
+			read := p.sender.read.Load()
+			if p.round(t, func() { read = p.sender.read.Load() - read }); fs == "ext4" && read < size {
+				t.Error("a bulk load was left to the pause")
+			}
 		})
 	}
 }

@@ -33,8 +33,8 @@ type round struct {
 	canClone bool
 	guarded  map[string]*guard // by path
 	watch    *watch
-	walkCost time.Duration      // of the last full pass, without the files that it has read
-	readings map[uint64]reading // by inode number
+	walkCost time.Duration // of the last full pass, without the files that it has read
+	readings readings
 
 	ticks atomic.Int64 // grows while the round does any work
 	done  atomic.Int64 // bytes of the tree that the furthest pass has looked at

@@ -55,11 +55,11 @@ type Sender struct {
 	read      atomic.Int64 // bytes of file content, in all rounds
 	total     atomic.Int64 // bytes of the tree in the last pass
 
-	serving  sync.Mutex         // held during a round; it guards the fields down to mu
-	draining []string           // the volumes that were emptied in the middle of a failed round
-	overran  time.Duration      // the limit that the last pause has exceeded; 0: it has not
-	entries  int                // of the tree, in the last full pass
-	earlier  map[uint64]reading // by inode number, of the last round if that has succeeded
+	serving  sync.Mutex    // held during a round; it guards the fields down to mu
+	draining []string      // the volumes that were emptied in the middle of a failed round
+	overran  time.Duration // the limit that the last pause has exceeded; 0: it has not
+	entries  int           // of the tree, in the last full pass
+	earlier  readings      // of the last round if that has succeeded
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // of the newest request
@@ -125,7 +125,7 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) {
 		c.MaxPause = time.Second
 	}
 	w.Header().Set(HeaderLabel, c.Label)
-	rd := &round{Sender: s, capture: c, readings: map[uint64]reading{}, wire: newOpWriter(w)}
+	rd := &round{Sender: s, capture: c, readings: readings{}, wire: newOpWriter(w)}
 	rd.wire.out.push = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
 	defer rd.close()
 	switch err := rd.open(r.Body); {
