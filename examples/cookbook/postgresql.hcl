@@ -12,7 +12,8 @@ app "postgresql" {
   volume "data" {}
   check "exec" {
     command = ["pg_isready"]
-    grace   = "1m"
+    grace   = "10m" # after a crash it replays its log, and a restart would begin that again
   }
+  update { deadline = "15m" }
   stop { signal = "SIGINT" }
 }
