@@ -152,7 +152,7 @@ func parseRecord(b []byte) (t touch, size int) {
 	if size > len(b) || n < 8 || n > size-header {
 		return t, 0
 	}
-	switch binary.NativeEndian.Uint32(b[16:]) { // see the kernel's exportfs.h
+	switch binary.NativeEndian.Uint32(b[16:]) { // the kernel's enum fid_type
 	case 0x01: // ext4, and XFS with inode32
 		t.ino = uint64(binary.NativeEndian.Uint32(b[header:]))
 	case 0x81, 0x4d: // XFS, Btrfs
