@@ -31,7 +31,7 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 			out = append(out, keepPassword(t), repositoryKeepsPassword(t))
 		}
 		if moved && t.Local() && len(state.Hosts()) > 1 {
-			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, or else each host has a repository of its own", t.Name, t.Repository))
+			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
 		}
 	}
 	if len(in.BackupTargets) == 0 && !slices.ContainsFunc(in.Apps, func(a intent.App) bool { _, ok := a.Backup(); return ok }) {

@@ -22,6 +22,8 @@ type BackupTarget struct {
 	// RepositoryID is restic's id of the repository. It is empty until the leader has opened the
 	// repository at LineageLevel.
 	RepositoryID string `json:"repository_id,omitempty"`
+	// Existed is set if the target comes from a snapshot that has a successful check of it, and no id.
+	Existed bool `json:"existed,omitempty"`
 }
 
 // ChoreKind names work that the leader does on a target.
@@ -118,7 +120,7 @@ func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.targetO
 func (s *State) targetOrder(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
 	o := TargetOrder{Spec: t.Spec, Opening: t.opening(s.level), RepositoryID: t.RepositoryID}
-	o.Opened = t.RepositoryID != "" || t.Check.Done != 0 || t.Mesh.Done != 0
+	o.Opened = t.RepositoryID != "" || t.Existed || t.Check.Done != 0 || t.Mesh.Done != 0
 	for _, secret := range t.Spec.SecretNames() {
 		x, _ := s.secrets.Get(secret)
 		v, _ := x.Value(x.Current)
@@ -218,7 +220,7 @@ func (ed *targetEditor) put(spec intent.BackupTarget, set string, named map[stri
 	next.Spec, next.Modified = spec, ed.tx.index
 	fresh, moved := Chore{Since: ed.tx.at / 1000}, !had || old.Spec.Repository != spec.Repository
 	if moved {
-		next.Check, next.RepositoryID = fresh, ""
+		next.Check, next.RepositoryID, next.Existed = fresh, "", false
 	}
 	if spec.Mesh == nil {
 		next.Mesh = Chore{}
@@ -323,8 +325,9 @@ func (ed *targetEditor) restore(saved []BackupTarget) *Rejected {
 		if r := ed.put(t.Spec, t.Set, named); r != nil {
 			return r
 		}
-		if now, _ := ed.state.BackupTarget(t.Spec.Name); now.RepositoryID == "" && t.RepositoryID != "" {
+		if now, _ := ed.state.BackupTarget(t.Spec.Name); now.RepositoryID == "" && ed.state.level >= LineageLevel {
 			now.RepositoryID = t.RepositoryID
+			now.Existed = t.RepositoryID == "" && (now.Existed || t.Existed || t.Check.Done != 0)
 			ed.save(now)
 		}
 	}

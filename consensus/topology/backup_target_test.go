@@ -178,7 +178,16 @@ func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {
 	w.Refuse(RejectConflict, record("late"))
 	after("a restore of the former location", Command{Restore: &saved}, "one")
 	w = withTargetSecrets(t)
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
 	after("a restore into a new mesh", Command{Restore: new(saved.Into(w.State))}, "one")
+
+	after("another location", putTarget("", "/b"), "")
+	saved.BackupTargets[0].RepositoryID, saved.BackupTargets[0].Check.Done = "", 1
+	w.Must(Command{Restore: new(saved.Into(w.State))})
+	if o, _ := TargetOrderOf(w.State, "offsite"); !o.Opened {
+		t.Error("after a restore from an earlier level, a missing repository would be initialised")
+	}
+	after("a new location", putTarget("", "/b"), "")
 }
 
 func TestBackupsWaitUntilTheLeaderHasOpenedRemoteStorage(t *testing.T) {

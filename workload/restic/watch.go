@@ -32,7 +32,7 @@ func (r Repository) watched(ctx context.Context, c command) *Error {
 	defer stop(nil)
 	c.meter = &meter{}
 	watcher.Go(func() {
-		if err := r.watch(ctx, c.meter, c.urgent); err != nil {
+		if err := r.watch(ctx, c); err != nil {
 			stop(err)
 		}
 	})
@@ -41,15 +41,15 @@ func (r Repository) watched(ctx context.Context, c command) *Error {
 
 // watch returns the reason to stop a run, or nil when ctx ends. A run that makes no progress gets
 // normal priority for the second half of its time, so a busy host does not look like a stall.
-func (r Repository) watch(ctx context.Context, m *meter, urgent bool) *Error {
-	wait := r.wait
+func (r Repository) watch(ctx context.Context, c command) *Error {
+	m, wait := c.meter, r.wait
 	if wait == nil {
 		wait = pause.For
 	}
 	var last work
 	for quiet := 0; wait(ctx, lookEvery); {
 		if now := m.read(); now.exceeds(last) {
-			if quiet >= stallLooks/2 && !urgent {
+			if quiet >= stallLooks/2 && !c.urgent {
 				m.schedule(lowestNice, ioprioIdle)
 			}
 			last, quiet = now, 0
@@ -59,7 +59,11 @@ func (r Repository) watch(ctx context.Context, m *meter, urgent bool) *Error {
 		case stallLooks / 2:
 			m.schedule(0, ioprioDefault)
 		case stallLooks:
-			return &Error{Kind: KindUnreachable, Cause: fmt.Sprintf("restic has made no progress for %.0f minutes", (stallLooks * lookEvery).Minutes()), Remedy: "check the storage, the network and this host's disks"}
+			remedy := "check the storage, the network and this host's disks"
+			if c.input != nil {
+				remedy = "check the storage and the network, and that the dump's command writes its output in that time"
+			}
+			return &Error{Kind: KindUnreachable, Cause: fmt.Sprintf("restic has made no progress for %.0f minutes", (stallLooks * lookEvery).Minutes()), Remedy: remedy}
 		}
 		if err := r.probe(ctx, laterRetries); err != nil && err.Kind == KindUnreachable && !m.read().exceeds(last) {
 			return err

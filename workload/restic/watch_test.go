@@ -70,7 +70,7 @@ func TestSlowRunGoesOn(t *testing.T) {
 		}
 		return looks < 10*stallLooks
 	}
-	if err := r.watch(t.Context(), &m, false); err == nil || looks != 5*(stallLooks-1)+stallLooks {
+	if err := r.watch(t.Context(), command{meter: &m}); err == nil || looks != 5*(stallLooks-1)+stallLooks {
 		t.Errorf("after %d looks: %v", looks, err)
 	}
 	if raised < looks/3 || raised > looks/2 {
