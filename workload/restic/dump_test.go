@@ -24,6 +24,9 @@ func TestOnlyAWholeDumpIsSaved(t *testing.T) {
 	}
 	_, err := dump(rows, errors.New("exit 1"))
 	wantError(t, err, KindOther, "dump: exit 1")
+	if locks := output(t, byHand(r, "list", "locks", "--no-lock", "--quiet")); locks != "" {
+		t.Errorf("restic has left the locks %s", locks)
+	}
 	_, err = dump("", nil)
 	wantError(t, err, KindOther, "written nothing")
 	made, err := dump(rows+"end", nil)
