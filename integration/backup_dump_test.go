@@ -223,3 +223,26 @@ func TestRecoverFromDumpAndFiles(t *testing.T) {
 	awaitReady(t, h, "photos", 1)
 	m.inState(h, "photos", "cat photo", "cat")
 }
+
+// A project with a dump and a backup of files is backed up in order, and restored by one command.
+func TestProjectOfDumpAndFiles(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("sqlite3"); err != nil {
+		t.Skip("needs sqlite3: packaging/test-deps.sh installs it")
+	}
+	m := newSavingMesh(t, 1)
+	h := m.start()
+	photos, _, _ := strings.Cut(photosApps, `app "other"`)
+	h.Must("apply", "--set", "album", h.File("album.hcl", photos+fmt.Sprintf(dumpedApp, "tags", sqliteFields, restictest.CookbookDump(t, "sqlite3"))))
+	m.inState(h, "photos", "echo cat >1", "")
+	m.inState(h, "tags", "sqlite3 app.db 'INSERT INTO t VALUES (1)'", "")
+	if out := m.says(h, 0, "tags/0: backed up", "backup", "now", "album"); strings.Index(out, "photos/0: backed up") < strings.Index(out, "tags/0: backed up") {
+		t.Errorf("the database does not come first:\n%s", out)
+	}
+	m.inState(h, "photos", "mv 1 2", "")
+	m.inState(h, "tags", "sqlite3 app.db 'UPDATE t SET n = 2'", "")
+
+	m.says(h, 0, "tags/0: has its data", "backup", "restore", "album", "--yes")
+	m.inState(h, "tags", `sqlite3 app.db "SELECT 'rows: ' || group_concat(n) || '.' FROM t"`, "rows: 1.")
+	m.inState(h, "photos", "test ! -e 2; cat 1", "cat")
+}
