@@ -154,8 +154,12 @@ func TestDurableConsumersGetEveryEvent(t *testing.T) {
 	check("the replacement of a voter", &stays)
 	answersFor(local.Run, "ganglion events --since 1h 'app.web.*.exited'")
 
-	// The voter with the newest disk survives.
+	// The voter with the newest disk survives, once its replica has caught up.
 	slices.Reverse(live)
+	waittest.For(t, "the replica of the survivor", func() error {
+		_, err := os.Stat(filepath.Join(live[slices.IndexFunc(live, isVoter)].DataDir(), "stream", "now", "whole"))
+		return err
+	})
 	var lost []string
 	for _, h := range slices.DeleteFunc(slices.Clone(live), func(h *rig.Host) bool { return !isVoter(h) })[1:] {
 		lose(h)
