@@ -259,6 +259,25 @@ func TestMirrorsOfAGroupHaveTheSameHolders(t *testing.T) {
 	}
 }
 
+// A copy with missing data keeps its holders. If the group followed them, each decision could choose
+// another successor, and each change would set a mirror aside.
+func TestMissingDataDoesNotChooseTheHoldersOfItsGroup(t *testing.T) {
+	mirrored := ownVolume(intent.Volume{Mirror: &intent.Mirror{}})
+	w := newHomeWorld(t, NewApp("a", 1, mirrored), NewApp("z", 1, with("a"), mirrored))
+	gone, _ := w.App("a").Home(0)
+	w.Must(Command{RecordData: &RecordData{Checkpoints: []CopyCheckpoint{
+		{Copy: CopyKey{App: "a"}, Data: gone.Data.ID, Checkpoint: Checkpoint{Serial: gone.Checkpoint.Serial + 1, Filled: "volumes/own", Missing: "volumes/own"}},
+	}}})
+	first := gone.Holders[0].Host
+	w.lose(first)
+	w.settle()
+	w.revive(first)
+	w.settle()
+	if h, _ := w.App("z").Home(0); h.Holders[0].Host == first {
+		t.Errorf("z has gone back to %s: %+v", first, h.Holders)
+	}
+}
+
 func TestJoiningAGroup(t *testing.T) {
 	own := ownVolume(intent.Volume{})
 	w := newHomeWorld(t, NewApp("files", 1, lends, onHost("box1")), NewApp("web", 3), NewApp("db", 1, own, onHost("box2")))

@@ -118,7 +118,8 @@ func (p *mirrorPlanner) groupHolders(g *groupPlan) []string {
 		return g.holders
 	}
 	since := func(h topology.AppHome) uint64 {
-		if _, ok := g.member(h.App).Spec.Mirror(); !ok {
+		// The holders of missing data do not change, so they would undo each change of the others.
+		if _, ok := g.member(h.App).Spec.Mirror(); !ok || h.Checkpoint.Missing != "" {
 			return math.MaxUint64
 		}
 		if len(h.Holders) == 0 {
