@@ -54,7 +54,7 @@ func checkDeclaration(r *http.Request, state *topology.State, req api.ApplyReque
 	switch {
 	case !op.Scoped():
 		return nil
-	case req.Prune && !mayPrune(op, state, req.Set):
+	case req.Prune && !mayPrune(op, state, req.Set, repeated(op, state, req.Set, in)):
 		return denied(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
 		return denied(op, "plan the loss or drain of hosts")
@@ -73,7 +73,11 @@ func permit(op api.Operator, state *topology.State, req api.ApplyRequest, in int
 	if !op.Scoped() {
 		return nil
 	}
-	for kind := range in.Names() {
+	same := repeated(op, state, req.Set, in)
+	for kind, name := range in.Names() {
+		if slices.Contains(same, topology.KeyOf(kind, name)) {
+			continue
+		}
 		switch kind {
 		case intent.ChangeApp:
 		case intent.ChangeReflex, intent.ChangeSense:
@@ -81,7 +85,7 @@ func permit(op api.Operator, state *topology.State, req api.ApplyRequest, in int
 		case intent.ChangeIngress:
 			return denied(op, "declare the ingress")
 		default:
-			return denied(op, "declare a "+strings.ReplaceAll(kind, "_", " "))
+			return denied(op, "declare a "+strings.ReplaceAll(kind, "_", " ")+" or change one ("+clip.Text(name)+")")
 		}
 	}
 	for _, app := range in.Apps {

@@ -171,3 +171,40 @@ func TestImageNamesOfOperators(t *testing.T) {
 		t.Errorf("the operator of the mesh gets the names for %v", limits)
 	}
 }
+
+func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
+	w := latestWorld(t)
+	putSet(w, "shop", imageApp("shop-web"))
+	putSet(w, "vault", imageApp("vault", withSecret("pw")))
+	file := func(change func(*intent.Intents)) intent.Intents {
+		in := intent.Intents{
+			Apps:          []intent.App{imageApp("shop-web")},
+			BackupTargets: []intent.BackupTarget{{Name: "shop-nas", Repository: "/backups", Password: "pw"}},
+			Notifies:      []intent.Notify{{Name: "shop-phone", URL: "https://ntfy.example.com/a"}},
+		}
+		change(&in)
+		return in.Normalize()
+	}
+	same := func(*intent.Intents) {}
+	shop := asOperator(w, "shop", topology.Rights{Set: "shop", Confined: true})
+	wantRefusal(t, "the first apply", checkDeclaration(shop, w.State, api.ApplyRequest{Set: "shop"}, file(same)), "declare a backup target")
+	w.Must(topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: file(same)}})
+	for name, c := range map[string]struct {
+		prune   bool
+		change  func(*intent.Intents)
+		refusal string
+	}{
+		"the same file":      {true, same, ""},
+		"another repository": {false, func(in *intent.Intents) { in.BackupTargets[0].Repository = "/tmp" }, "shop-nas"},
+		"another address":    {false, func(in *intent.Intents) { in.Notifies[0].URL += "b" }, "shop-phone"},
+		"left out":           {false, func(in *intent.Intents) { in.Notifies = nil }, ""},
+		"pruned":             {true, func(in *intent.Intents) { in.Notifies = nil }, "prune a set"},
+	} {
+		wantRefusal(t, name, checkDeclaration(shop, w.State, api.ApplyRequest{Set: "shop", Prune: c.prune}, file(c.change)), c.refusal)
+	}
+	other := asOperator(w, "vault", topology.Rights{Set: "vault"})
+	for _, set := range []string{"", "shop", "vault"} {
+		in := file(func(in *intent.Intents) { in.Apps = nil })
+		wantRefusal(t, "another token in the set "+set, checkDeclaration(other, w.State, api.ApplyRequest{Set: set, Take: true}, in), "declare a backup target")
+	}
+}

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"encoding/json"
 	"maps"
 	"net/http"
 	"slices"
@@ -69,10 +71,35 @@ func permitSet(op api.Operator, state *topology.State, set string, apps []intent
 	return nil
 }
 
-// mayPrune reports whether an operator of some apps may remove all that a set has. A token for apps
-// may not, because another app may enter the set before the commit.
-func mayPrune(op api.Operator, state *topology.State, set string) bool {
-	return op.Set != "" && set == op.Set && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), func(key string) bool { return !op.Covers(key) })
+// mayPrune reports whether an operator of some apps may remove all that a set has, but for the keys
+// that stay. A token for apps may not, because another app may enter the set before the commit.
+func mayPrune(op api.Operator, state *topology.State, set string, stay []string) bool {
+	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(stay, key) }
+	return op.Set != "" && set == op.Set && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), foreign)
+}
+
+// repeated returns the keys of the backup targets and notifications that the operator's set has
+// exactly as in declares them. So a pipeline can apply the file that an administrator has applied first.
+func repeated(op api.Operator, state *topology.State, set string, in intent.Intents) (keys []string) {
+	if len(in.BackupTargets)+len(in.Notifies) == 0 || set != op.Set && !ownsSet(op, state, set) {
+		return nil
+	}
+	add := func(one intent.Intents) {
+		key := topology.KeysOf(one)[0]
+		stored, _ := state.DeclaredAs(key)
+		is, _ := json.Marshal(one) // strings and numbers only
+		was, _ := json.Marshal(stored)
+		if owner, _ := state.SetOf(key); set != "" && owner == set && bytes.Equal(is, was) {
+			keys = append(keys, key)
+		}
+	}
+	for i := range in.BackupTargets {
+		add(intent.Intents{BackupTargets: in.BackupTargets[i : i+1]})
+	}
+	for i := range in.Notifies {
+		add(intent.Intents{Notifies: in.Notifies[i : i+1]})
+	}
+	return keys
 }
 
 // ownsSecret reports whether the operator of a set may give a secret to its apps, and set its value.

@@ -75,7 +75,8 @@ type project struct {
 	passwords map[model.Part]bool
 	secrets   map[string][]byte
 	data      []Data
-	searched  int // bytes of commands and variables that were searched for names
+	declared  intent.Intents // all but the apps
+	searched  int            // bytes of commands and variables that were searched for names
 }
 
 // service is a Compose service on its way to an app.
@@ -117,6 +118,9 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.each(readImage, readNetworkMode, readService, readDependencies, readRun, finishLife, readVolumesFrom)
 	p.declareMounts()
 	p.each(finishNetwork, readRoutes)
+	p.readDeclarations()
+	p.declareProtection()
+	p.each(readUpdate, readPlace)
 	if p.searched > intent.MaxSpec {
 		return Result{}, tooLarge()
 	}
@@ -143,10 +147,14 @@ func (p *project) readTop() {
 		if s := p.named[u.Service]; s != nil {
 			f.App = s.app.Name
 		}
+		of := "Compose"
+		if strings.Contains(u.Path+u.Near, model.Extension) {
+			of = "ganglion in this place"
+		}
 		if u.Near != "" {
-			p.add(f, "%s is no key of Compose; did you mean %s?", clip.Quoted(u.Path), u.Near)
+			p.add(f, "%s is no key of %s; did you mean %s?", clip.Quoted(u.Path), of, u.Near)
 		} else {
-			p.add(f, "%s is no key of Compose", clip.Quoted(u.Path))
+			p.add(f, "%s is no key of %s", clip.Quoted(u.Path), of)
 		}
 	}
 	if n := p.model.Inactive; len(n) > 0 {
@@ -170,7 +178,7 @@ func (p *project) finish() (Result, error) {
 	if err := p.refusal(); err != nil {
 		return Result{}, err
 	}
-	result := Result{Secrets: p.secrets, Data: p.data, Notes: p.notes()}
+	result := Result{Intents: p.declared, Secrets: p.secrets, Data: p.data, Notes: p.notes()}
 	for _, s := range p.services {
 		result.Intents.Apps = append(result.Intents.Apps, s.app)
 	}

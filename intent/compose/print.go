@@ -37,6 +37,13 @@ func (p *project) print(notes []Note) ([]byte, error) {
 			return nil, tooLarge()
 		}
 	}
+	if !p.declared.Empty() {
+		text, err := hcl.Print(p.declared)
+		if err != nil {
+			return nil, refuse(p.model.Root.Get(model.Extension).Pos, "%s: %v", model.Extension, err)
+		}
+		out.WriteString("\n" + string(text))
+	}
 	return out.Bytes(), nil
 }
 

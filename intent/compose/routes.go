@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// routeKey declares the routes of a service: one, or a list.
+// routeKey declares the routes of a service: one, or a list. So does route below x-ganglion.
 const routeKey = "x-ganglion-route"
 
 // route is a route as a Compose file has it.
@@ -21,8 +21,11 @@ type route struct {
 
 // readRoutes declares the routes of a service. Without any, it offers those of its labels.
 func readRoutes(s *service) {
-	n := s.source.Get(routeKey)
-	switch {
+	n, own := s.source.Get(routeKey), s.source.Get(model.Extension, "route")
+	if n != nil && own != nil {
+		s.lack(n.Pos, "%s and %s.route declare the same; keep one", routeKey, model.Extension)
+	}
+	switch n = cmp.Or(n, own); {
 	case n.Empty():
 		offerRoutes(s)
 	case len(n.Items) > intent.MaxRoutes:

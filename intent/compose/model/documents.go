@@ -138,7 +138,7 @@ func (d *document) include(item *Node) *Node {
 		docs = append(docs, d.documents(file.Pos, file.Text)...)
 	}
 	root := d.project(docs, s)
-	root.Entries = slices.DeleteFunc(root.Entries, func(e *Node) bool { return e.Key == "name" || strings.HasPrefix(e.Key, "x-") })
+	root.Entries = slices.DeleteFunc(root.Entries, func(e *Node) bool { return e.Key == "name" || strings.HasPrefix(e.Key, "x-") && !meansExtension(e.Key) })
 	return root
 }
 

@@ -64,7 +64,7 @@ func (s *shape) child(key string) *shape {
 		return s
 	case s.kind != record:
 		return s.each
-	case strings.HasPrefix(key, "x-"):
+	case strings.HasPrefix(key, "x-") && !meansExtension(key):
 		return &shape{kind: anything}
 	}
 	return s.fields[key]
@@ -82,6 +82,7 @@ func under(key string) func(*document, *Node) {
 // schema returns the shape of a file. It is built on first use.
 var schema = sync.OnceValue(func() *shape {
 	var (
+		own      = newExtensions()
 		text     = &shape{}
 		free     = &shape{kind: anything}
 		boolean  = text.then((*document).boolean)
@@ -116,11 +117,11 @@ var schema = sync.OnceValue(func() *shape {
 		"placement":      recordOf("", fields{"constraints": texts, "preferences": listOf(recordOf("spread", nil)), "max_replicas_per_node": integer}),
 	})
 	volume := recordOf("type source target consistency", fields{
-		"read_only": boolean,
-		"bind":      recordOf("propagation recursive selinux", fields{"create_host_path": boolean}),
-		"volume":    recordOf("subpath", fields{"labels": pairs, "nocopy": boolean}),
-		"tmpfs":     recordOf("size mode", nil),
-		"image":     recordOf("subpath", nil),
+		"read_only": boolean, Extension: own.mount,
+		"bind":   recordOf("propagation recursive selinux", fields{"create_host_path": boolean}),
+		"volume": recordOf("subpath", fields{"labels": pairs, "nocopy": boolean}),
+		"tmpfs":  recordOf("size mode", nil),
+		"image":  recordOf("subpath", nil),
 	}).short((*document).shortVolume).then((*document).volume)
 	port := recordOf("name mode host_ip published protocol app_protocol", fields{"target": integer}).then((*document).port)
 	attachment := recordOf("interface_name ipv4_address ipv6_address mac_address priority gw_priority",
@@ -129,6 +130,7 @@ var schema = sync.OnceValue(func() *shape {
 		isolation mac_address mem_limit mem_reservation mem_swappiness memswap_limit network_mode pid platform pull_policy pull_refresh_after
 		restart runtime shm_size stop_grace_period stop_signal umask user userns_mode uts working_dir`, fields{
 		"build": build, "deploy": deploy, "command": words, "entrypoint": words, "extra_hosts": hosts, "ulimits": ulimits,
+		Extension: own.service, Extension + "-route": free,
 		"configs":    listOf(fileRef).by(func(n *Node) string { return target(n, "configs") }),
 		"secrets":    listOf(fileRef).by(func(n *Node) string { return target(n, "secrets") }),
 		"depends_on": namedOf(recordOf("condition", fields{"restart": boolean, "required": boolean})).short((*document).dependencies),
@@ -158,10 +160,10 @@ var schema = sync.OnceValue(func() *shape {
 			"driver_opts": pairs,
 			"ipam":        recordOf("driver", fields{"config": listOf(subnet).by(valueOf("subnet")), "options": pairs}),
 		}.all(boolean, "internal enable_ipv4 enable_ipv6 attachable")),
-		"volumes": namedOf(resource("driver", fields{"driver_opts": pairs}).each.then((*document).boundVolume)),
+		"volumes": namedOf(resource("driver", fields{"driver_opts": pairs, Extension: own.volume}).each.then((*document).boundVolume)),
 		"secrets": resource("environment driver template_driver", fields{"file": local, "driver_opts": pairs, "content": text}),
 		"configs": resource("environment content template_driver", fields{"file": local}),
-		"models":  free, "jobs": free,
+		"models":  free, "jobs": free, Extension: own.project,
 	})
 })
 
@@ -249,7 +251,7 @@ func (p *Project) prune(n *Node, s *shape, service string, path []string) {
 		inner, below := s.child(e.Key), append(slices.Clip(path), e.name())
 		switch {
 		case inner == nil && len(p.Unknown) < maxWarnings:
-			near := intent.Nearest(e.Key, slices.Sorted(maps.Keys(s.fields)))
+			near := cmp.Or(s.nearExtension(e.Key), intent.Nearest(e.Key, slices.Sorted(maps.Keys(s.fields))))
 			p.Unknown = append(p.Unknown, Unknown{Pos: e.Pos, Service: service, Path: strings.Join(below, "."), Near: near})
 		case inner == nil:
 		case s == schema().fields["services"]:

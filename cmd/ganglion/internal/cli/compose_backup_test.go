@@ -1,0 +1,52 @@
+//go:build linux
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
+)
+
+func TestComposeFileDeclaresItsBackup(t *testing.T) {
+	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
+	t.Setenv("PATH", restictest.HurriedPath(t))
+	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
+		file := func(backup string) string {
+			return composeDir(t, "shop", dbOf("a")+dataVolume+"x-ganglion:\n  backup_target:\n    nas: {repository: '"+repo.Location+"', password: pw, check: '@yearly'}\n"+backup)
+		}
+		saved := file("  backup: {to: nas, schedule: '@yearly', files: true}\n")
+		expect(t, m, exitFailed, "ganglion secret set pw", "", "apply "+saved)
+		expect(t, m, 0, "", repo.Password, "secret set pw")
+		expect(t, m, 0, "+ backup_target shop-nas", "", "apply "+saved)
+		m.Await(5*time.Minute, "the first backup", func(ctx context.Context) error {
+			if st, err := m.Status(ctx, "shop-db"); err != nil || st.Data[0].Backup.Snapshot == "" {
+				return fmt.Errorf("%+v, %w", st.Data, err)
+			}
+			return nil
+		})
+		expect(t, m, 0, "nothing to change", "", "apply --prune "+saved)
+		expect(t, m, 0, "nothing to change", "", "apply --prune "+file(""))
+
+		order := filepath.Join(m.Hosts[0].CopyDir("shop-db/0"), "volumes/data/order")
+		if err := os.WriteFile(order, []byte("17"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, m, 0, "backed up", "", "backup now shop")
+		if err := os.Remove(order); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, m, 0, "", "", "backup restore shop --yes")
+		if got, err := os.ReadFile(order); string(got) != "17" {
+			t.Errorf("the restored file has %q, %v", got, err)
+		}
+		expect(t, m, 0, "loses its backup", "", "apply "+file("  backup: false\n"))
+	})
+}
