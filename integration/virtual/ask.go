@@ -175,7 +175,7 @@ func (m *Mesh) members(ctx context.Context, n int) error {
 	return nil
 }
 
-// AwaitVoters waits until there are n voters, and returns them.
+// AwaitVoters waits until there are n voters who know it, and returns them.
 func (m *Mesh) AwaitVoters(within time.Duration, n int) []string {
 	m.t.Helper()
 	var voters []string
@@ -186,6 +186,8 @@ func (m *Mesh) AwaitVoters(within time.Duration, n int) []string {
 		}
 		return err
 	})
+	// A leader names new voters before their entries have reached them. If it died then, none would campaign.
+	Sleep(10 * m.cfg.Latency)
 	return voters
 }
 
