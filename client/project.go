@@ -54,6 +54,7 @@ func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 		return nil, err
 	}
 	mesh := &load.Mesh{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
+	mesh.Dev, mesh.NoLocalPorts = sets.Dev, sets.Level < topology.LineageLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
 		setOf[a.App] = a.Set

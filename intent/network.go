@@ -75,7 +75,7 @@ func (a App) EffectivePorts() map[string]Port {
 	if !Internal(a.Networks) {
 		return a.Ports
 	}
-	return mapPorts(a.Ports, func(_ string, p *Port) { p.Publish, p.Count = "", 0 })
+	return mapPorts(a.Ports, func(_ string, p *Port) { p.unpublish() })
 }
 
 // HostPort is a port of the hosts: "8080" on all their IPv4 addresses, or "127.0.0.1:8080" on one.
@@ -130,6 +130,8 @@ func (a App) checkNetwork(f field) {
 			f.key(name).needsOwnNetwork(a.Run, "the port")
 		case p.Publish == "" && p.Count != 0:
 			f.key(name).at("count").fail("count is for a published range; add publish, or remove count")
+		case p.Publish == "" && p.Local:
+			f.key(name).at("local").fail("local is for a published port; add publish, or remove local")
 		case p.Publish == "":
 		case a.Run.Image == "":
 			at.fail("publish is for an image with network = %q; this program listens on the host's network, so write static", NetworkOwn)

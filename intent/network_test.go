@@ -57,6 +57,7 @@ func TestContainerFields(t *testing.T) {
 		{"32768 ports in all", ports(own, Port{Static: 1, Publish: "1", Count: 20000}, Port{Static: 1, Publish: "30000", Count: 20000})},
 		{"a range needs static", ports(own, Port{Publish: "1", Count: 2}, Port{})},
 		{"add publish", ports(own, Port{Static: 1, Count: 2}, Port{})},
+		{"or remove local", ports(own, Port{Local: true}, Port{})},
 		{`network of app "vpn"; declare the port there`, ports(Run{Network: "app:vpn"}, Port{}, Port{})},
 		{"", joined(own, "Back_end.1", "db.example.org", "A_b")},
 		{"is not a name", joined(own, "a b")},

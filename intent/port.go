@@ -16,6 +16,7 @@ type Port struct {
 	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics; empty: none
 	Publish  HostPort `json:"publish,omitempty"`                // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
 	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; 0: one
+	Local    bool     `json:"local,omitempty"`                  // with Publish, only hosts with a copy answer, so copies see the client's address
 }
 
 // The protocols of a port.
@@ -33,6 +34,9 @@ func (p Port) UDP() bool { return p.Protocol == ProtocolUDP || p.Protocol == Pro
 
 // SharesProtocol reports whether two ports would collide at the same number.
 func (p Port) SharesProtocol(o Port) bool { return p.TCP() && o.TCP() || p.UDP() && o.UDP() }
+
+// unpublish clears Publish, and the fields that need it.
+func (p *Port) unpublish() { p.Publish, p.Count, p.Local = "", 0, false }
 
 // mapPorts returns a copy of ports in which change was applied to each port.
 func mapPorts(ports map[string]Port, change func(name string, p *Port)) map[string]Port {
@@ -62,7 +66,7 @@ func (a App) WithPortsOf(made App) App {
 		if now, ok := a.Ports[name]; ok {
 			p.Service, p.Scrape = now.Service, now.Scrape
 			if a.Run.OwnNetwork() && made.Run.OwnNetwork() {
-				if p.Publish, p.Count = now.Publish, now.Count; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
+				if p.Publish, p.Count, p.Local = now.Publish, now.Count, now.Local; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
 					p.Count = 0
 				}
 			}
@@ -86,7 +90,7 @@ func publishOnce(ports map[string]Port) {
 	names := sortedKeys(ports)
 	for i, name := range names {
 		if p := ports[name]; slices.ContainsFunc(names[:i], func(other string) bool { return p.PublishedWith(ports[other]) }) {
-			p.Publish, p.Count = "", 0
+			p.unpublish()
 			ports[name] = p
 		}
 	}

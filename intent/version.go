@@ -17,7 +17,7 @@ import (
 func (a App) Version() string {
 	a = a.WithDefaults()
 	a.Run.Timeout = 0
-	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape, p.Publish, p.Count = 0, "", "", 0 })
+	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, ""; p.unpublish() })
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.
 	data, _ := json.Marshal(struct {

@@ -27,7 +27,7 @@ type ServicesReport struct {
 // LinkReport describes a host's part of the network of copies. It is zero for a host that does not
 // use the kernel.
 type LinkReport struct {
-	// Idle is set until the names table has a network. The other fields are unknown so long.
+	// Idle is set until the names table has a network. So long, only some causes in Why are known.
 	Idle      bool   `json:"idle,omitempty"`
 	Kernel    bool   `json:"kernel,omitempty"`    // the host has set up its part, or has tried to
 	WireGuard bool   `json:"wireguard,omitempty"` // its kernel has WireGuard

@@ -2,6 +2,9 @@ package api
 
 import "github.com/ganglion-mesh/ganglion/consensus/topology"
 
+// DevMesh is the name of the mesh of ganglion dev.
+const DevMesh = "dev"
+
 // Sets is the answer of GET /v1/sets.
 type Sets struct {
 	Apps []SetApp `json:"apps"` // by name
@@ -9,6 +12,7 @@ type Sets struct {
 	// These say how a Compose project can run. Only a leader sets them, and only for ?able=true.
 	Level       uint `json:"level,omitempty"`        // the highest level that all voters understand
 	OwnNetworks bool `json:"own_networks,omitempty"` // false: no host can give a copy its own network
+	Dev         bool `json:"dev,omitempty"`          // the mesh is that of ganglion dev
 }
 
 // SetApp is an app with its names within its set.

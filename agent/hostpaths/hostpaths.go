@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -85,8 +86,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		if again = nil; len(asked) > 0 {
 			rules := g.resolveRules()
 			for _, path := range asked {
-				p, _ := rules.look(path)
-				found = append(found, p)
+				found = append(found, rules.describe(path))
 			}
 			again = time.After(lookEvery)
 		}
@@ -158,6 +158,30 @@ func (g *Guard) resolveRules() rules {
 		}
 	}
 	return r
+}
+
+// describe is look with the facts that only placement needs.
+func (r rules) describe(path string) topology.HostPath {
+	p, real := r.look(path)
+	switch {
+	case real == "" && topology.IsDevice(path):
+		target, _, err := resolve(path)
+		p.Missing = errors.Is(err, fs.ErrNotExist) && topology.IsDevice(target) // a link must not reveal other paths
+	case p.Readable && !p.Missing && !p.Agents:
+		p.Empty = isEmpty(real)
+	}
+	return p
+}
+
+// isEmpty reports whether a path is a directory with no more than a new file system has.
+func isEmpty(path string) bool {
+	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(2)
+	return errors.Is(err, io.EOF) || slices.Equal(names, []string{"lost+found"})
 }
 
 // look describes a path, and returns it without links.

@@ -73,6 +73,19 @@ func TestBind(t *testing.T) {
 	}
 }
 
+func TestDescribe(t *testing.T) {
+	top := tree(t, "srv/empty", "srv/disk/lost+found", "srv/photos/2020", "private")
+	rules := New(Config{Allowed: topology.HostPaths{top + "/srv"}}).resolveRules()
+	for path, want := range map[string]topology.HostPath{
+		top + "/srv/empty": {Empty: true}, top + "/srv/disk": {Empty: true}, top + "/srv/photos": {}, top + "/srv/absent": {Missing: true},
+		top + "/private": {}, top + "/absent": {}, "/dev/null": {}, "/dev/no-such-device": {Missing: true},
+	} {
+		if got := rules.describe(path); got.Empty != want.Empty || got.Missing != want.Missing {
+			t.Errorf("%s: %+v", path, got)
+		}
+	}
+}
+
 func TestTimeZoneNeedsNoEntry(t *testing.T) {
 	g := New(Config{Host: "h1"})
 	if _, _, err := g.Bind(intent.Mount{Host: "/etc/localtime", ReadOnly: true, Optional: true}); err != nil {

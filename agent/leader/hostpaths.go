@@ -53,7 +53,7 @@ func (w *wantedPaths) of(state *topology.State, rep api.Report, now time.Time) *
 		return nil
 	}
 	allowed := rep.HostPaths.WithDefaults()
-	paths = slices.DeleteFunc(paths, func(p string) bool { return !allowed.Allows(p, true) })
+	paths = slices.DeleteFunc(paths, func(p string) bool { return !allowed.Allows(p, true) && !topology.IsDevice(p) })
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
 	if slices.EqualFunc(paths, rep.Paths, func(want string, has topology.HostPath) bool { return want == has.Path }) {

@@ -220,12 +220,12 @@ func (v View) Service(app string) (Service, bool) {
 }
 
 // Published returns the copies that get new connections to a published port: those of this host,
-// if it has any. Only they see the client's address.
+// if it has any or the port is Local. Only they see the client's address.
 func (v View) Published(p Port) []Backend {
 	within := func(prefix netip.Prefix) []Backend {
 		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })
 	}
-	if local := within(v.Self.Block); len(local) > 0 {
+	if local := within(v.Self.Block); len(local) > 0 || p.Local {
 		return local
 	}
 	return within(v.Network.Range)

@@ -16,20 +16,17 @@ import (
 // pathsPatience is how long a plan or an apply waits for the hosts' reports on new paths.
 const pathsPatience = 4 * time.Second
 
-// checkMounts has the hosts look for the paths that apps newly mount, and refuses an app whose mounts
-// no host allows. It reports whether it has waited for reports.
+// checkMounts has the hosts look for the paths and devices that apps newly use, and refuses apps whose
+// mounts no host allows. It reports whether it has waited for reports.
 func (s *leaderView) checkMounts(ctx context.Context, state *topology.State, in intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
 	for _, app := range in.Apps {
-		if len(app.Mounts) == 0 {
+		if len(app.Mounts)+len(app.Run.Devices) == 0 {
 			continue
 		}
-		if stored, _ := state.App(app.Name); !maps.Equal(stored.Spec.Mounts, app.Mounts) {
-			apps = append(apps, app)
-			for _, m := range app.Mounts {
-				paths = append(paths, m.Host)
-			}
+		if stored, _ := state.App(app.Name); !maps.Equal(stored.Spec.Mounts, app.Mounts) || !slices.Equal(stored.Spec.Run.Devices, app.Run.Devices) {
+			apps, paths = append(apps, app), append(paths, topology.PathsOf(app)...)
 		}
 	}
 	if len(apps) == 0 {
@@ -40,44 +37,64 @@ func (s *leaderView) checkMounts(ctx context.Context, state *topology.State, in 
 	defer cancel()
 	for ; ; waited = true {
 		news := s.reports.News()
-		obs, pending := s.leader.Observations(state), false
-		for _, app := range apps {
-			waits, err := refuseMounts(obs, app)
-			if err != nil {
-				return waited, err
-			}
-			pending = pending || waits
-		}
-		if !pending {
-			return waited, nil
+		if obs := s.leader.Observations(state); !awaitsPaths(obs, paths) {
+			return waited, refuseMounts(obs, apps)
 		}
 		select {
 		case <-news:
-		case <-ctx.Done():
-			return true, nil // the copies wait for a host that answers
+		case <-ctx.Done(): // the other copies wait for a host that answers
+			return true, refuseMounts(s.leader.Observations(state), apps)
 		}
 	}
 }
 
-// refuseMounts returns an error if every host forbids a mount of an app. pending reports whether a
-// live host has yet to answer.
-func refuseMounts(obs topology.Observations, app intent.App) (pending bool, err error) {
-	const most = 5 // hosts that the error names
-	var causes []string
-	for _, name := range slices.Sorted(maps.Keys(obs.Hosts)) {
-		h := obs.Hosts[name]
-		why := h.Paths.Refuses(name, app.Mounts)
-		if pending = pending || why.Pending && h.Alive && h.LevelsBehind == 0; why.Forbidden {
-			causes = append(causes, name+" is "+why.Text)
+// awaitsPaths reports whether a live host has yet to report on one of the paths.
+func awaitsPaths(obs topology.Observations, paths []string) bool {
+	for _, h := range obs.Hosts {
+		if h.Paths == nil || !h.Alive || h.LevelsBehind > 0 {
+			continue
+		}
+		allowed := h.Paths.Allowed.WithDefaults()
+		for _, path := range paths {
+			if _, known := h.Paths.Find(path); !known && (allowed.Allows(path, true) || topology.IsDevice(path)) {
+				return true
+			}
 		}
 	}
-	if len(causes) == 0 || len(causes) < len(obs.Hosts) {
-		return pending, nil
+	return false
+}
+
+// refuseMounts returns an error if every host forbids a mount of an app. Its line for each host's
+// agent.hcl covers all such apps.
+func refuseMounts(obs topology.Observations, apps []intent.App) error {
+	const most = 5 // hosts that the error names
+	hosts := slices.Sorted(maps.Keys(obs.Hosts))
+	var refused, causes []string
+	mounts := map[string]intent.Mount{}
+	for _, app := range apps {
+		allows := func(host string) bool { return !obs.Hosts[host].Paths.Refuses(host, app.Mounts).Forbidden }
+		if len(hosts) == 0 || slices.ContainsFunc(hosts, allows) {
+			continue
+		}
+		refused = append(refused, app.Name)
+		for at, m := range app.Mounts {
+			mounts[app.Name+at] = m
+		}
 	}
-	if len(causes) > most {
-		causes = append(causes[:most], "and "+strconv.Itoa(len(causes)-most)+" more hosts")
+	if len(refused) == 0 {
+		return nil
 	}
-	return false, api.Errorf(api.CodeRejected, "app %s: no host allows its mounts: %s", app.Name, strings.Join(causes, "; "))
+	for _, host := range hosts[:min(len(hosts), most)] {
+		causes = append(causes, host+" is "+obs.Hosts[host].Paths.Refuses(host, mounts).Text)
+	}
+	if len(hosts) > most {
+		causes = append(causes, "and "+strconv.Itoa(len(hosts)-most)+" more hosts")
+	}
+	what := "app " + refused[0] + ": no host allows its mounts"
+	if len(refused) > 1 {
+		what = "apps " + strings.Join(refused, ", ") + ": no host allows their mounts"
+	}
+	return api.Errorf(api.CodeRejected, "%s: %s; also create the paths that are missing, because the mesh makes none", what, strings.Join(causes, "; "))
 }
 
 // newMount returns a path of the hosts that a version mounts, and that the declared version of the

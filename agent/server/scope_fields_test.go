@@ -39,7 +39,7 @@ var allowedFields = map[string]string{
 		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",
 	"Apps.Run.Build":      "Context Dockerfile Inline Target Args Options", // the client builds
-	"Apps.Ports":          "Service Protocol Scrape Count",
+	"Apps.Ports":          "Service Protocol Scrape Count Local",
 	"Apps.Volumes":        "OnLoss Shared Subdir ReadOnly Source",
 	"Apps.Volumes.Mirror": "Every Hosts MaxPause LostAfter MaxAge",
 	"Apps.Resources":      "CPU Memory CPULimit MemoryLimit",

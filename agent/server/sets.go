@@ -1,12 +1,15 @@
 package server
 
 import (
+	"net"
 	"net/http"
+	"slices"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
 // getSets lists the apps with their sets. With ?able=true it adds the capabilities of the mesh.
@@ -24,6 +27,7 @@ func (s *appsAPI) getSets(r *http.Request, _ []byte) (any, error) {
 	}
 	sets := visibleSets(r, state)
 	sets.Level, sets.OwnNetworks = state.Level(), mayRunOwnNetworks(obs)
+	sets.Dev = state.MeshName() == api.DevMesh && !slices.ContainsFunc(s.view.pool.Members(), func(m gossip.Member) bool { return !net.ParseIP(m.Addr).IsLoopback() })
 	if node := s.raft.Node(); node != nil {
 		if sets.Level = node.UsableLevel(r.Context()); !node.Status().Leader {
 			return nil, &consensus.NotLeaderError{}

@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 const (
@@ -43,8 +44,19 @@ type meshLink struct {
 func newMeshLink(cfg Config) *meshLink {
 	_, err := os.Lstat(filepath.Join(cfg.Host.Dir, linkFile))
 	l := &meshLink{cfg: cfg, installed: err == nil}
-	l.status.Store(&api.LinkReport{Idle: true})
+	idle := l.idle()
+	l.status.Store(&idle)
 	return l
+}
+
+// idle returns the status while no app has its own network. It has the cause of a certain failure,
+// so that the first Compose project learns of that as later ones do.
+func (l *meshLink) idle() api.LinkReport {
+	status, last := api.LinkReport{Idle: true}, l.status.Load()
+	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
+		status.Why = "its /proc/sys/net is read-only"
+	}
+	return status
 }
 
 // report returns the status for a host that provides service addresses in that mode.
@@ -81,7 +93,7 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	if n == nil {
 		l.uninstall()
 		l.cfg.Notes.Set(health.HostNetwork, "link", "")
-		return api.LinkReport{Idle: true}
+		return l.idle()
 	}
 	status := api.LinkReport{Kernel: c.Local.Is4(), WireGuard: l.status.Load().WireGuard || !actual}
 	// Each question to a kernel without WireGuard starts modprobe.

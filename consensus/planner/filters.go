@@ -158,6 +158,9 @@ var capacityFilters = []filter{
 		check:   func(n *need, h *hostPlan) bool { return h.refusesMounts(n) == "" },
 		explain: func(n *need, h *hostPlan) string { return h.refusesMounts(n) },
 	}, {
+		check:   func(n *need, h *hostPlan) bool { return h.lacksDevice(n) == "" },
+		explain: func(n *need, h *hostPlan) string { return h.lacksDevice(n) },
+	}, {
 		check: func(n *need, h *hostPlan) bool { return h.givesNetwork(n) },
 		explain: func(_ *need, h *hostPlan) string {
 			return "unable to give a copy its own network (" + string(h.noNetwork()) + ")"
@@ -192,6 +195,24 @@ func (h *hostPlan) refusesMounts(n *need) string {
 		return "unable to mount paths (its agent is not root)"
 	}
 	return h.obs.Paths.Refuses(h.Name, n.spec.Mounts).Text
+}
+
+// lacksDevice returns why a host cannot give a copy its devices, or "". An agent of an earlier release
+// may have any device. A late report does not rule out a host on which the app runs.
+func (h *hostPlan) lacksDevice(n *need) string {
+	if h.obs.Paths == nil || h.obs.LevelsBehind > 0 {
+		return ""
+	}
+	for _, device := range n.spec.Run.Devices {
+		path, _ := intent.SplitDevice(device)
+		switch p, known := h.obs.Paths.Find(path); {
+		case p.Missing:
+			return "without the device " + path + " (connect it, or load its module)"
+		case !known && !slices.ContainsFunc(n.app.copies, func(c *copyPlan) bool { return c.host == h }):
+			return "yet to report on " + path
+		}
+	}
+	return ""
 }
 
 func (h *hostPlan) noNetwork() topology.NoNetwork {

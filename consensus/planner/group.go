@@ -215,12 +215,17 @@ func (a *appPlan) looseNeed(number int, version string, keep map[string]int) *ne
 	return n
 }
 
-// prefer returns the share of the members' preferences that a host satisfies.
-func (g *groupPlan) prefer(h *hostPlan) (sum float64) {
+// score returns the score of a host for the whole group.
+func (g *groupPlan) score(h *hostPlan) score {
+	s := score{load: h.load(), name: h.Name}
 	for _, a := range g.apps {
-		sum += a.fit(h).prefer
+		s.bare, s.here = s.bare+a.emptyMounts(h), s.here-a.fit(h).prefer
 	}
-	return sum / float64(len(g.apps))
+	s.here /= float64(len(g.apps))
+	if i := slices.IndexFunc(g.apps, func(a *appPlan) bool { return a.neighbours != nil }); i >= 0 {
+		s.apart = g.apps[i].apart(h)
+	}
+	return s
 }
 
 // otherHost returns the best host for a group apart from its site, or nil. A member that fits
@@ -229,7 +234,7 @@ func (sc *scheduler) otherHost(g *groupPlan) (best *hostPlan) {
 	for _, whole := range []bool{true, false} {
 		var least score
 		for _, h := range sc.view.hosts {
-			s := score{here: -g.prefer(h), load: h.load(), name: h.Name}
+			s := g.score(h)
 			if h != g.site && (best == nil || s.compare(least) < 0) && g.tryHost(h, whole) == "" {
 				best, least = h, s
 			}

@@ -149,6 +149,9 @@ func (sc *scheduler) evacuate(own *hostPlan) (moves []topology.MoveCopy, stay []
 		for _, c := range g.copies() {
 			to.take(c.app, c.app.looseNeed(c.N, c.Version, c.Ports).placeOn(to, c.Version))
 		}
+		for _, a := range g.apps {
+			a.bound = to
+		}
 		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
 	}
 	for _, a := range view.apps {
@@ -168,7 +171,7 @@ func (sc *scheduler) evacuate(own *hostPlan) (moves []topology.MoveCopy, stay []
 			}
 			next := n.placeOn(to, c.Version)
 			to.take(a, next)
-			a.spreads = nil
+			a.spreads, a.bound = nil, to
 			moves = append(moves, topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
 		}
 	}

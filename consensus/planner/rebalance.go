@@ -202,7 +202,7 @@ func (a *appPlan) uneven() bool {
 // shift returns the move of a copy to a host that accepts it, or nil if the move improves
 // nothing.
 func (a *appPlan) shift(c *copyPlan, n *need, to *hostPlan, across bool) *shift {
-	if c.host == to {
+	if c.host == to || a.emptyMounts(to) > a.emptyMounts(c.host) {
 		return nil
 	}
 	s := &shift{app: a, copy: c, need: n, to: to, ahead: c.host.load() - to.load()}

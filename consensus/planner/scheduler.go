@@ -11,16 +11,18 @@ import (
 type score struct {
 	lapsed  int     // 1 if it is the host that let the copy's lease lapse
 	spread  int     // copies of the app under the same value of its spread label
+	bare    int     // see appPlan.emptyMounts
 	here    float64 // copies of the app on this host; a preferred host counts as having one fewer
 	newHere int     // 0 if the copy ran here before and its files are present
+	apart   int     // see appPlan.apart
 	load    float64
 	name    string
 }
 
 func (x score) compare(y score) int {
 	return cmp.Or(
-		cmp.Compare(x.lapsed, y.lapsed), cmp.Compare(x.spread, y.spread), cmp.Compare(x.here, y.here), cmp.Compare(x.newHere, y.newHere),
-		cmp.Compare(x.load, y.load), cmp.Compare(x.name, y.name),
+		cmp.Compare(x.lapsed, y.lapsed), cmp.Compare(x.spread, y.spread), cmp.Compare(x.bare, y.bare), cmp.Compare(x.here, y.here),
+		cmp.Compare(x.newHere, y.newHere), cmp.Compare(x.apart, y.apart), cmp.Compare(x.load, y.load), cmp.Compare(x.name, y.name),
 	)
 }
 
@@ -64,8 +66,13 @@ func (a *appPlan) ownScore(n *need, h *hostPlan) score {
 		here: float64(h.perApp[a.Spec.Name]) - a.fit(h).prefer,
 		load: h.load(), name: h.Name, newHere: 1,
 	}
-	if n.group != nil && !n.group.pinned() {
-		s.here = -n.group.prefer(h)
+	switch {
+	case n.group.pinned(), n.home != nil: // there is no choice
+	case n.group != nil:
+		g := n.group.score(h)
+		s.bare, s.here, s.apart = g.bare, g.here, g.apart
+	default:
+		s.bare, s.apart = a.emptyMounts(h), a.apart(h)
 	}
 	if a.lease.lapsed && a.lease.Host == h.Name {
 		s.lapsed = 1

@@ -91,6 +91,9 @@ type appPlan struct {
 
 	group         *groupPlan // nil: it has none
 	ownsNamespace bool       // another app runs in its network namespace
+
+	neighbours []*appPlan // see findNeighbours
+	bound      *hostPlan  // to which its data is about to move
 }
 
 // fit is the result of an app's placement expressions for a host's labels.
@@ -178,6 +181,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.findRecordedOrphans()
 	v.markMaintained()
 	v.findGroups()
+	v.findNeighbours()
 	return v
 }
 

@@ -66,7 +66,11 @@ func (h HostPaths) Allows(p string, readOnly bool) bool {
 	})
 }
 
-// HostPath is a path that an app mounts, as a host has found it.
+// IsDevice reports whether a clean path may name a device. A host reports whether it has such a path,
+// whatever host_paths says.
+func IsDevice(p string) bool { return strings.HasPrefix(p, "/dev/") }
+
+// HostPath is a path that an app mounts, or a device, as a host has found it.
 type HostPath struct {
 	Path    string `json:"path"`
 	Real    string `json:"real,omitempty"` // without links, if it has any
@@ -78,12 +82,26 @@ type HostPath struct {
 	// Agents reports whether the path belongs to the agent, and AboveAgents whether one below it does.
 	Agents      bool `json:"agents,omitempty"`
 	AboveAgents bool `json:"above_agents,omitempty"`
+	// Empty reports whether the path is a directory without files.
+	Empty bool `json:"empty,omitempty"`
 }
 
 // HostPathsObs holds what a host has reported about its paths.
 type HostPathsObs struct {
 	Allowed HostPaths
 	Found   []HostPath // sorted by Path
+}
+
+// Find returns the report on a path. known is false if the host has yet to give one, or o is nil.
+func (o *HostPathsObs) Find(path string) (p HostPath, known bool) {
+	if o == nil {
+		return p, false
+	}
+	i, known := slices.BinarySearchFunc(o.Found, path, func(p HostPath, want string) int { return strings.Compare(p.Path, want) })
+	if known {
+		p = o.Found[i]
+	}
+	return p, known
 }
 
 // MountRefusal is why a host cannot give a copy its mounts. The zero value is none.
@@ -104,6 +122,7 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	}
 	var add HostPaths
 	var denied string // the first such mount
+	var missing []string
 	allowed := o.Allowed.WithDefaults()
 	deny := func(what, dir string, readOnly bool) {
 		if denied = cmp.Or(denied, what); !add.Allows(dir, readOnly) {
@@ -112,12 +131,7 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	}
 	for _, at := range slices.Sorted(maps.Keys(mounts)) {
 		m := mounts[at]
-		i, known := slices.BinarySearchFunc(o.Found, m.Host, func(p HostPath, want string) int { return strings.Compare(p.Path, want) })
-		var p HostPath
-		if known {
-			p = o.Found[i]
-		}
-		switch {
+		switch p, known := o.Find(m.Host); {
 		case p.Agents:
 			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s (it has files of the agent of %s; mount another path)", m.Host, host), Forbidden: true}
 		case p.AboveAgents && !m.ReadOnly:
@@ -133,14 +147,19 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 			deny(m.Host+", which leads to "+real, real, m.ReadOnly)
 		case p.Fault != "":
 			why = cmp.Or(why, MountRefusal{Text: fmt.Sprintf("unable to read %s (on %s: %s)", m.Host, host, p.Fault)})
-		case p.Missing && !m.Optional:
-			why = cmp.Or(why, MountRefusal{Text: fmt.Sprintf("without %s (it does not exist on %s; create it)", m.Host, host)})
+		case p.Missing && !m.Optional && !slices.Contains(missing, m.Host):
+			missing = append(missing, m.Host)
 		}
 	}
-	if len(add) == 0 {
+	switch {
+	case len(add) > 0:
+		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (write this into agent.hcl of %s, and restart its agent: %s)", denied, host, slices.Concat(o.Allowed, add).line())}
+	case why.Text != "", len(missing) == 0:
 		return why
+	case len(missing) == 1:
+		return MountRefusal{Text: fmt.Sprintf("without %s (it does not exist on %s; create it)", missing[0], host)}
 	}
-	return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (write this into agent.hcl of %s, and restart its agent: %s)", denied, host, slices.Concat(o.Allowed, add).line())}
+	return MountRefusal{Text: fmt.Sprintf("without %s (they do not exist on %s; create them)", strings.Join(missing, ", "), host)}
 }
 
 // line returns h as a line of agent.hcl.
@@ -152,13 +171,24 @@ func (h HostPaths) line() string {
 	return "host_paths = [" + strings.Join(quoted, ", ") + "]"
 }
 
-// MountedPaths returns the paths of hosts that the kept versions of all apps mount, sorted.
+// PathsOf returns the paths of hosts that an app mounts, and those of its devices, sorted.
+func PathsOf(app intent.App) (paths []string) {
+	for _, m := range app.Mounts {
+		paths = append(paths, m.Host)
+	}
+	for _, device := range app.Run.Devices {
+		path, _ := intent.SplitDevice(device)
+		paths = append(paths, path)
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+// MountedPaths returns PathsOf for the kept versions of all apps, sorted.
 func MountedPaths(s *State) (paths []string) {
 	for app := range values(s.apps) {
 		for version := range app.Versions { // order does not matter
-			for _, m := range app.Versions[version].Mounts {
-				paths = append(paths, m.Host)
-			}
+			paths = append(paths, PathsOf(app.Versions[version])...)
 		}
 	}
 	slices.Sort(paths)

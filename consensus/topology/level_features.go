@@ -246,6 +246,7 @@ var features = []Feature{
 		Level: LineageLevel, Name: "backup.dump", Fields: []string{"intent.Backup.Dump", "topology.Source.Dump"},
 		usedBy: func(a intent.App) bool { b, _ := a.Backup(); return b.Dump != nil },
 	},
+	{Level: LineageLevel, Name: "local of a port", Fields: []string{"intent.Port.Local", "topology.ServicePort.Local"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{
 		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",

@@ -37,11 +37,12 @@ type ServicePort struct {
 
 	Publish netip.AddrPort `json:"publish,omitzero"` // see intent.Port.Published
 	Count   int            `json:"count,omitempty"`  // with Publish; as in intent.Port
+	Local   bool           `json:"local,omitempty"`  // likewise
 }
 
 // Port returns the declaration that p stands for.
 func (p ServicePort) Port() intent.Port {
-	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish), Count: p.Count}
+	return intent.Port{Service: p.Number, Protocol: p.Protocol, Publish: intent.HostPortOf(p.Publish), Count: p.Count, Local: p.Local}
 }
 
 func (p ServicePort) collides(o ServicePort) bool {
@@ -103,7 +104,7 @@ func (ed *serviceEditor) unpublish(app string) {
 	}
 	x.Ports = slices.Clone(x.Ports)
 	for i := range x.Ports {
-		x.Ports[i].Publish, x.Ports[i].Count = netip.AddrPort{}, 0
+		x.Ports[i].Publish, x.Ports[i].Count, x.Ports[i].Local = netip.AddrPort{}, 0, false
 	}
 	ed.state.services = insert(ed.state.services, app, &x)
 }
@@ -207,7 +208,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	placed, declared := map[string]bool{}, spec.EffectivePorts()
 	try := func(name string, number int) {
 		d := declared[name]
-		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count}
+		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count, Local: d.Local}
 		taken := func(o ServicePort) bool { // two ports with one static number lead to the same socket
 			return p.collides(o) && (number != d.Static || number != declared[o.Name].Static)
 		}
@@ -234,7 +235,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	}
 	slices.SortFunc(out, func(a, b ServicePort) int { return cmp.Compare(a.Name, b.Name) })
 	for _, p := range previous {
-		if p.Former, p.Publish, p.Count = true, (netip.AddrPort{}), 0; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
+		if p.Former, p.Publish, p.Count, p.Local = true, (netip.AddrPort{}), 0, false; len(out) < 2*intent.MaxPorts && !slices.ContainsFunc(out, p.collides) {
 			out = append(out, p)
 		}
 	}

@@ -42,6 +42,15 @@ func TestMountNeedsAHostThatAllowsAndHasIt(t *testing.T) {
 			}
 		}
 
+		viewer := App("viewer", 1)
+		viewer.Mounts = map[string]intent.Mount{"/music": {Host: top + "/photos"}}
+		err = m.TryApply(t.Context(), []intent.App{player, viewer})
+		for _, want := range []string{"apps player, viewer: ", `host_paths = ["@/srv/music", "@/photos"]`, "create the paths that are missing"} {
+			if want = strings.ReplaceAll(want, "@", top); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("apply two apps: %v, want %q", err, want)
+			}
+		}
+
 		mount(intent.Mount{Host: top + "/srv/music", ReadOnly: true})
 		var plan topology.Preview
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

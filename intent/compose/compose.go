@@ -26,6 +26,10 @@ type Options struct {
 	Earlier bool
 	// HostNetwork is for a mesh without own networks. References replace the names of services.
 	HostNetwork bool
+	// Dev is for a mesh to play with, where HostNetwork needs no consent.
+	Dev bool
+	// NoLocalPorts is for a mesh with a voter that does not know intent.Port.Local.
+	NoLocalPorts bool
 	// Direct means that the apps are applied, and nobody edits them. Apps then refuses a project with
 	// a key that it cannot honour, and Result has no HCL.
 	Direct bool
@@ -121,6 +125,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.readDeclarations()
 	p.declareProtection()
 	p.each(readUpdate, readPlace)
+	p.joinOnHostNetwork()
 	if p.searched > intent.MaxSpec {
 		return Result{}, tooLarge()
 	}
@@ -173,7 +178,7 @@ func (p *project) finish() (Result, error) {
 	}
 	p.noteOpenSecrets()
 	if p.HostNetwork {
-		p.add(finding{}, "copies use the network of their hosts, so ports that the file does not publish are open there too")
+		p.noteOpenPorts()
 	}
 	if err := p.refusal(); err != nil {
 		return Result{}, err

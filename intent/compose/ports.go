@@ -20,6 +20,7 @@ type mapping struct {
 	hostIP, published, label string
 	protocol                 string // empty for TCP
 	target, count            int
+	local                    bool // mode: host
 }
 
 // continuedBy reports whether next is the following port of the same entry.
@@ -43,6 +44,7 @@ func readPorts(s *service, list *model.Node) {
 		m := mapping{
 			at: n.Pos, hostIP: n.Get("host_ip").String(), published: n.Get("published").String(), label: n.Get("name").String(),
 			protocol: protocolOf(n.Get("protocol").String()), target: portNumber(n.Get("target").String()), count: 1,
+			local: n.Get("mode").String() == "host",
 		}
 		if last := len(all) - 1; last >= 0 && all[last].continuedBy(m) {
 			all[last].count++
@@ -111,12 +113,19 @@ func publish(s *service, m mapping) {
 		number = anyHostPort(s, name, port)
 	}
 	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
+	if port.Local = m.local && !s.project.NoLocalPorts; m.local && !port.Local {
+		s.note(m.at, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
+	}
 	for other, had := range s.app.Ports {
 		if shared := had.SharesProtocol(port); had.Static == port.Static && had.Publish == port.Publish && had.Count == port.Count {
+			port.Local = port.Local || had.Local
 			if name, port.Protocol = other, had.Protocol; !shared {
 				port.Protocol = intent.ProtocolBoth
 			}
 		}
+	}
+	if had := s.present.Ports[name]; port.Local && had.Publish != "" && !had.Local {
+		s.note(m.at, "with mode: host, port %d now answers only on the hosts that run a copy", number)
 	}
 	s.try(m.at, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
 }

@@ -27,7 +27,7 @@ func TestRoutes(t *testing.T) {
 		"ports: ['81:80', '82:80', '53:53/udp']\nx-ganglion-route: a.main.internal":                            "a.main.internal:80 mesh",
 		"expose: [80]\nx-ganglion-route: [a.example.com, {name: b.example.com, path: /b, port: 90, tls: off}]": "a.example.com:80 auto, b.example.com/b:90 off",
 	} {
-		for _, o := range []Options{{}, {HostNetwork: true}} {
+		for _, o := range []Options{{}, {HostNetwork: true, Dev: true}} {
 			if got, _, err := routesOf(t, keys, o); got != want || err != nil {
 				t.Errorf("%s: %q, %v; want %q", keys, got, err, want)
 			}

@@ -267,6 +267,7 @@ app "proxy" {
   port "http" {
     static  = 80
     publish = "127.0.0.1:8080"
+    local   = true
   }
   stop {
     signal = "SIGQUIT"

@@ -15,12 +15,7 @@ var sysctlDirs = []string{"/proc/sys/net/", "/proc/1/root/proc/sys/net/"}
 // SetSysctl writes a setting of the caller's network namespace. path is relative to /proc/sys/net,
 // such as "ipv4/conf/eth0/forwarding". The error wraps fs.ErrNotExist if there is no such setting.
 func SetSysctl(path, value string) error {
-	f, err := os.OpenFile(sysctlDirs[0]+path, os.O_WRONLY, 0)
-	if errors.Is(err, syscall.EROFS) {
-		if other, failed := os.OpenFile(sysctlDirs[1]+path, os.O_WRONLY, 0); failed == nil {
-			f, err = other, nil
-		}
-	}
+	f, err := openSysctl(path)
 	if err == nil {
 		_, err = f.WriteString(value)
 		err = errors.Join(err, f.Close())
@@ -29,6 +24,25 @@ func SetSysctl(path, value string) error {
 		return fmt.Errorf("set net/%s to %s: %w", path, value, err)
 	}
 	return nil
+}
+
+func openSysctl(path string) (*os.File, error) {
+	f, err := os.OpenFile(sysctlDirs[0]+path, os.O_WRONLY, 0)
+	if errors.Is(err, syscall.EROFS) {
+		if other, failed := os.OpenFile(sysctlDirs[1]+path, os.O_WRONLY, 0); failed == nil {
+			return other, nil
+		}
+	}
+	return f, err
+}
+
+// SysctlsReadOnly reports whether SetSysctl would meet a read-only file system. It changes nothing.
+func SysctlsReadOnly() bool {
+	f, err := openSysctl("ipv4/conf/lo/forwarding")
+	if err == nil {
+		f.Close()
+	}
+	return errors.Is(err, syscall.EROFS)
 }
 
 // SetLinkSysctls gives a link of the host the settings that the veths of copies and MeshLink share.

@@ -22,6 +22,9 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
 		for _, p := range published(service) {
+			if p.Local {
+				p.Backends = view.Published(p)
+			}
 			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
 		}
 	}

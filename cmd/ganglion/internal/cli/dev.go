@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/dashboard/webui"
 )
@@ -39,7 +40,7 @@ every copy and agent and removes every file.`,
 }
 
 func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
-	m, err := demo.NewMesh("dev", n)
+	m, err := demo.NewMesh(api.DevMesh, n)
 	if err != nil {
 		return fmt.Errorf("dev: %w", err)
 	}

@@ -217,13 +217,17 @@ func publishedNotes(changes []intent.Change) (notes []string) {
 				continue
 			}
 			const open = "over IPv4 only. It passes the default deny of ufw and firewalld"
+			hosts, local := "every host", strings.TrimSuffix(f.Path, "publish")+"local"
+			if slices.ContainsFunc(ch.Fields, func(f intent.FieldChange) bool { return f.Path == local && f.To == true }) {
+				hosts = "each host that runs it"
+			}
 			switch {
 			case at.Addr().IsLoopback():
-				notes = append(notes, fmt.Sprintf("%s answers at %s on every host, for programs of that host and over IPv4 only.", ch.Name, at))
+				notes = append(notes, fmt.Sprintf("%s answers at %s on %s, for programs of that host and over IPv4 only.", ch.Name, at, hosts))
 			case at.Addr().IsUnspecified():
-				notes = append(notes, fmt.Sprintf("%s answers at port %d of every host, %s; publish = \"127.0.0.1:%d\" keeps it to the hosts.", ch.Name, at.Port(), open, at.Port()))
+				notes = append(notes, fmt.Sprintf("%s answers at port %d of %s, %s; publish = \"127.0.0.1:%d\" keeps it to the hosts.", ch.Name, at.Port(), hosts, open, at.Port()))
 			default:
-				notes = append(notes, fmt.Sprintf("%s answers at %s on every host with that address, %s.", ch.Name, at, open))
+				notes = append(notes, fmt.Sprintf("%s answers at %s on %s with that address, %s.", ch.Name, at, hosts, open))
 			}
 		}
 	}
