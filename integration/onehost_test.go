@@ -21,7 +21,7 @@ func withMounts(script string) []string {
 // projectOn writes a Compose file, pushes the image site, and returns the file.
 func projectOn(t *testing.T, h *rig.Host, text string) string {
 	t.Helper()
-	if out, err := commandOn(t.Context(), h, "sh", "-ec", `ganglion image push site <"$0"`, images.Archive(t, "static")).CombinedOutput(); err != nil {
+	if out, err := commandOn(t.Context(), h, "sh", "-ec", `"$0" image push site <"$1"`, h.Binary, images.Archive(t, "static")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return h.File("compose.yaml", "x-quick: &quick {image: site, deploy: {update_config: {monitor: 100ms}}}\n"+text)

@@ -45,6 +45,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestBuildReleases", noHistory},
 	{"integration", "TestHostsOfTwoReleasesMix", noHistory},
+	{"integration", "TestApplyRestartsNothingOfTheLastRelease", noHistory},
 	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", noHistory},
 	{"integration/subscribers", "TestBuildReleases", noHistory},
 	{"integration/pairs", "TestBuildReleases", noHistory},
