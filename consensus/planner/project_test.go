@@ -86,6 +86,17 @@ func TestPlaceByDevices(t *testing.T) {
 	}
 }
 
+func TestAllMissingPathsAreNamed(t *testing.T) {
+	w := newHomeWorld(t)
+	for _, host := range []string{"box1", "box2", "box3"} {
+		w.reportPaths(host, HostPath{Path: "/srv/a", Missing: true}, HostPath{Path: "/srv/b", Missing: true})
+	}
+	w.putProject("shop", NewApp("web", 1, func(a *intent.App) {
+		a.Mounts = map[string]intent.Mount{"/a": {Host: "/srv/a"}, "/b": {Host: "/srv/b"}}
+	}))
+	w.wantWhy("web", "without /srv/a, /srv/b (they do not exist on box1; create them)")
+}
+
 func TestServicePrefersAPathWithFiles(t *testing.T) {
 	const photos = "/srv/photos"
 	mounts := func(a *intent.App) { a.Mounts = map[string]intent.Mount{"/photos": {Host: photos, ReadOnly: true}} }
