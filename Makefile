@@ -16,12 +16,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects firewalls address docker mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
+TRIALS   ?= ingress projects movein firewalls address docker mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects movein compose docker address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -160,6 +160,11 @@ images: deps
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
 	$(GO) test -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
+
+# WordPress moves in from dockerd, lives on three hosts and moves back; and volumes come from each engine.
+movein: deps
+	@packaging/test-deps.sh compose
+	$(GO) test -count=1 -v -run '^(TestWordPressMovesInAndBack|TestEachEngineGivesItsVolumes)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
 
 # Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
 # real mesh with stand-in images. TESTFLAGS may have -only PATTERN and -hosts N.

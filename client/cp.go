@@ -21,11 +21,33 @@ import (
 // cp -r. Target is a copy such as "db/0", or an app with one copy. Path begins with the name of a
 // volume, or is the absolute path at which the copy sees the file.
 func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error {
+	return c.CopyFromWith(ctx, target, path, dest, CopyOptions{})
+}
+
+// CopyOptions are the options of CopyFromWith and CopyToWith.
+type CopyOptions struct {
+	// Owners keeps the numeric owners, and the setgid and sticky bits of directories. On this machine
+	// that needs root, and in a volume an app with an image.
+	Owners bool
+}
+
+// CopyFromWith is CopyFrom with options.
+func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o CopyOptions) error {
+	if o.Owners && os.Geteuid() != 0 {
+		return api.Invalidf("only root can give files their owners; run the command as root")
+	}
 	root, name, err := openLocal(dest)
 	if err != nil {
 		return escapedError{err}
 	}
 	defer root.Close()
+	return c.download(ctx, target, path, "copied", func(r io.Reader) error {
+		return filecopy.Unpack(r, root, name, filecopy.Options{Name: filecopy.NameOf(path), Owners: o.Owners})
+	})
+}
+
+// download passes the stream of a path in a copy to read. what begins the lines of progress.
+func (c *Client) download(ctx context.Context, target, path, what string, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answer, err := c.cp(ctx, target, api.CpStart{Path: path}, io.NopCloser(strings.NewReader("")))
@@ -35,7 +57,7 @@ func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error 
 	defer answer.Close()
 	defer c.progress("")
 	files := &api.CpReader{R: answer}
-	if err = filecopy.Unpack(&meter{r: files, show: c.showCopied}, root, name, filecopy.Options{Name: filecopy.NameOf(path)}); err == nil {
+	if err = read(&meter{r: files, show: c.showBytes(what)}); err == nil {
 		_, err = io.Copy(io.Discard, files)
 	}
 	return c.copied(ctx, files.End.Skipped, err)
@@ -44,20 +66,34 @@ func (c *Client) CopyFrom(ctx context.Context, target, path, dest string) error 
 // CopyTo is the reverse of CopyFrom. When it returns nil, the files are on the disk of the copy's
 // host, and belong to the owner of the directory that they were put into.
 func (c *Client) CopyTo(ctx context.Context, source, target, path string) error {
-	_, err := c.upload(ctx, source, target, api.CpStart{Path: path, Into: true})
-	return err
+	return c.CopyToWith(ctx, source, target, path, CopyOptions{})
 }
 
-// upload sends local files to a copy. end is the last frame of the answer, if there is one.
-func (c *Client) upload(ctx context.Context, source, target string, start api.CpStart) (end api.CpEnd, _ error) {
+// CopyToWith is CopyTo with options.
+func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o CopyOptions) error {
 	if _, err := os.Stat(source); err != nil {
-		return end, escapedError{err}
+		return escapedError{err}
 	}
 	root, name, err := openLocal(source)
 	if err != nil {
-		return end, escapedError{err}
+		return escapedError{err}
 	}
 	defer root.Close()
+	end, err := c.upload(ctx, target, api.CpStart{Path: path, Into: true, Owners: o.Owners}, "copied", func(_ context.Context, w io.Writer) (int, error) {
+		return filecopy.Pack(w, root, name, filecopy.NameOf(source))
+	})
+	if err == nil && o.Owners && !end.Owners {
+		return errors.New("the files were copied without their owners: the agent of the copy's host is of an earlier release; upgrade it, and copy them again")
+	}
+	return err
+}
+
+// packer writes a stream as filecopy.Pack does.
+type packer func(context.Context, io.Writer) (skipped int, err error)
+
+// upload sends a stream to a copy. what begins the lines of progress. end is the last frame of the
+// answer, if there is one.
+func (c *Client) upload(ctx context.Context, target string, start api.CpStart, what string, pack packer) (end api.CpEnd, _ error) {
 	call, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, w := io.Pipe()
@@ -73,9 +109,9 @@ func (c *Client) upload(ctx context.Context, source, target string, start api.Cp
 		ended <- err
 		cancel() // stop the upload: the agent stops reading after an error
 	}()
-	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.showCopied}
+	sent := &writeMeter{w: api.FrameWriter{W: w, Kind: api.FrameStdin}, show: c.showBytes(what)}
 	out := bufio.NewWriterSize(sent, 128<<10)
-	skipped, err := filecopy.Pack(out, root, name, filecopy.NameOf(source))
+	skipped, err := pack(ctx, out)
 	if err != nil && !sent.failed {
 		cancel()
 		<-ended
@@ -107,7 +143,9 @@ func (c *Client) cp(ctx context.Context, target string, start api.CpStart, rest 
 	return answer, err
 }
 
-func (c *Client) showCopied(n int64) { c.progress("copied " + artifact.Bytes(n).String()) }
+func (c *Client) showBytes(what string) func(int64) {
+	return func(n int64) { c.progress(what + " " + artifact.Bytes(n).String()) }
+}
 
 // copied reports how the copying of files has ended.
 func (c *Client) copied(ctx context.Context, skipped int, err error) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/engine"
 	"github.com/ganglion-mesh/ganglion/internal/front/load"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
@@ -34,7 +35,8 @@ type Declaration struct {
 	Take bool
 	// Keep lists apps of the set that Prune leaves: the services of a project's inactive profiles.
 	Keep []string
-	// With CopyData, Apply copies Data into the volumes that are new, before their apps start.
+	// With CopyData, Apply copies Data into the volumes that are new, before their apps start. A
+	// Compose project also takes its volumes and images from Docker or podman.
 	CopyData bool
 	Data     []LocalData
 
@@ -47,6 +49,7 @@ type Project struct {
 	Dropped []string // the apps of its set that its files no longer have
 
 	unchecked error // why it was not compared with the mesh
+	engine    engine.Project
 }
 
 // LoadOptions are the options of LoadWith.
@@ -92,7 +95,8 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	in, project, err := l.Read(ctx, path)
 	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, CopyData: o.Project.CopyData}
 	if project != nil {
-		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{project.Dropped, unchecked}
+		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, unchecked: unchecked}
+		d.Project.engine = engine.Project{Name: project.Name, Volumes: project.Named}
 		for _, data := range project.Data {
 			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
 		}

@@ -31,6 +31,9 @@ type Deployment struct {
 	packages *packageSet
 	images   *imageSet
 	pushed   bool
+
+	engines    engines
+	leavesData bool
 }
 
 // Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
@@ -44,7 +47,7 @@ func (c *Client) Prepare(ctx context.Context, d Declaration) (*Deployment, error
 		return nil, err
 	}
 	if err = dep.packages.keepLegacy(ctx, &dep.decl.Intents); err == nil {
-		err = dep.images.resolveOnline(ctx, &dep.decl.Intents)
+		err = dep.resolveProject(ctx)
 	}
 	if err != nil {
 		dep.Close()
@@ -83,6 +86,9 @@ func (dep *Deployment) Push(ctx context.Context) error {
 	if err := dep.decl.checkDeclares("apply"); err != nil || dep.pushed {
 		return err
 	}
+	if _, err := dep.planData(ctx); err != nil {
+		return err
+	}
 	if err := dep.checkPublished(ctx); err != nil {
 		return err
 	}
@@ -104,15 +110,19 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 		return nil, err
 	}
 	req := dep.request(WhatIf{})
-	var err error
-	if req.AwaitData, err = dep.holdForData(ctx); err != nil {
+	data, err := dep.planData(ctx)
+	if err != nil {
 		return nil, err
 	}
+	req.AwaitData = data.held
 	agreed := req
 	agreed.PartVolumes = true
 	resp, err := postParting[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
 	if err == nil {
-		err = dep.copyData(ctx, req.AwaitData)
+		err = dep.images.nameTaken(ctx)
+	}
+	if err == nil {
+		err = dep.copyData(ctx, data)
 	}
 	resp.KeptImages = dep.images.kept()
 	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))

@@ -209,8 +209,11 @@ type builtImage struct {
 }
 
 // builtFor returns the result of an app's build, or else that of the first build of the image that
-// the app names. It returns nil if there is none.
+// the app names. An image that is taken from an engine counts as built. It returns nil if there is none.
 func (s *imageSet) builtFor(app intent.App) *resolvedImage {
+	if im, ok := s.taken[app.Name]; ok {
+		return im.resolvedImage
+	}
 	i := slices.IndexFunc(s.built, func(b builtImage) bool { return b.app == app.Name })
 	if want, err := source.Name(app.Run.Image); i < 0 && err == nil && app.Run.Digest == "" {
 		i = slices.IndexFunc(s.built, func(b builtImage) bool {

@@ -57,6 +57,7 @@ type imageSet struct {
 	online bool // an agent can be asked for the images that the mesh has
 	images []*resolvedImage
 	built  []builtImage
+	taken  map[string]takenImage // by app
 
 	requireRegistry bool
 }
@@ -210,6 +211,9 @@ func (s *imageSet) load(ctx context.Context, app intent.App) (*resolvedImage, er
 		}
 	}
 	im, err := s.fromSource(ctx, run.Image, s.pushed(run.Image, app.Name), s.used(app))
+	if err == nil && run.Digest == "" {
+		im = s.preferPresent(ctx, app, im)
+	}
 	if err == nil && run.Digest != "" && run.Digest != im.digest {
 		im.close()
 		return nil, api.Invalidf("it is %s now, and the mesh does not have %s; remove run.digest to take it", im.digest, run.Digest)

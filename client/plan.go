@@ -28,6 +28,7 @@ func (c *Client) Plan(ctx context.Context, d Declaration, what WhatIf) (Preview,
 	p, err := dep.Plan(ctx, what)
 	if err == nil {
 		p.Packages = dep.packages.compare(ctx, p.Changes)
+		err = dep.notePlannedData(ctx)
 	}
 	return p, err
 }

@@ -3,7 +3,7 @@
 # a bootable host for the systemd tests, resolvers, a browser, a terminal, an image
 # registry, what users sign packages with, restic, an S3 server, an ACME authority and the nats tool; with the argument
 # "bench" also the supervisors, the container runtime, rsync and the proxies, which benchmarks are
-# set beside; with "qemu" also the emulator; with "docker" also dockerd.
+# set beside; with "qemu" also the emulator; with "docker" also dockerd; with "compose" dockerd and Compose.
 # Does nothing where it may not, or where everything is there; the tests
 # that need more than there is skip by name.
 set -eu
@@ -16,7 +16,7 @@ want="$want curl:curl certutil:libnss3-tools"
 /usr/bin/python3 -c 'import grpc' 2>/dev/null || want="$want python3-grpcio:python3-grpcio"
 if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
-elif [ "${1-}" = docker ]; then
+elif [ "${1-}" = docker ] || [ "${1-}" = compose ]; then
 	want="$want dockerd:docker.io"
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
@@ -45,6 +45,8 @@ if [ $# = 0 ]; then
 	tool pebble v2.10.3 from_go github.com/letsencrypt/pebble/v2/cmd/pebble
 	# The stock client of integration/subscribers.
 	tool nats v0.5.0 from_go github.com/nats-io/natscli/nats
+elif [ "$1" = compose ]; then # Debian 12 has only the Compose of Python
+	tool docker-compose any from_conda docker-compose
 fi
 missing=
 for pair in $want; do

@@ -41,6 +41,8 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
 	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
+	{"integration/projects", "TestWordPressMovesInAndBack", "takes minutes: make movein runs it"},
+	{"integration/projects", "TestEachEngineGivesItsVolumes", "takes minutes: make movein runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestBuildReleases", noHistory},

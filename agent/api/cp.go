@@ -16,6 +16,8 @@ type CpStart struct {
 	// Fill, with Into and in place of Path, names a volume that gets the files as its first content,
 	// with their owners. The volume appears in one step, and only if it does not exist yet.
 	Fill string `json:"fill,omitempty"`
+	// Owners, with Into and Path, keeps the numeric owners of the files. The copy must have an image.
+	Owners bool `json:"owners,omitempty"`
 }
 
 // CpEnd is the last frame of the answer. Without Error, all files were sent, or are on disk.
@@ -23,6 +25,7 @@ type CpEnd struct {
 	Error   string `json:"error,omitempty"`
 	Skipped int    `json:"skipped,omitempty"` // sockets, pipes and devices that were not sent
 	Exists  bool   `json:"exists,omitempty"`  // Error says that the volume of Fill exists
+	Owners  bool   `json:"owners,omitempty"`  // repeats CpStart.Owners, which earlier releases ignore
 }
 
 // Cp is like Exec for files of copy n, or of the only copy if n is "". The first frame of in is a

@@ -122,7 +122,12 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 
 // WriteFiles puts the stream r at the path p of a copy, as filecopy.Unpack does.
 func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
-	return k.write(ctx, id, p, r, false)
+	return k.write(ctx, id, p, r, filecopy.Options{Inherit: true})
+}
+
+// WriteOwnedFiles is WriteFiles with the owners of the stream. Only the copy of an image takes them.
+func (k *Keeper) WriteOwnedFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
+	return k.write(ctx, id, p, r, filecopy.Options{Owners: true})
 }
 
 // assignmentWait bounds how long FillVolume waits for the assignment of its copy.
@@ -141,12 +146,12 @@ func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume stri
 	defer cancel()
 	for { // the leader has just placed the copy
 		if _, _, err := k.assignedHere(id); err == nil || !pause.For(arrival, 50*time.Millisecond) {
-			return k.write(ctx, id, volume, r, true)
+			return k.write(ctx, id, volume, r, filecopy.Options{Whole: true})
 		}
 	}
 }
 
-func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, first bool) error {
+func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.Reader, opt filecopy.Options) error {
 	a, moving, err := k.assignedHere(id)
 	if err != nil {
 		return err
@@ -158,9 +163,14 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 	if err != nil {
 		return err
 	}
+	if a.Spec.Run.Image == "" {
+		if opt.Inherit = true; opt.Owners {
+			return fmt.Errorf("app %s has no image, so its files must belong to its user; leave out --archive", id.App)
+		}
+	}
 	unpack := func(volume *os.Root) error {
 		defer volume.Close()
-		return filecopy.Unpack(r, volume, inside, filecopy.Options{Inherit: !first || a.Spec.Run.Image == "", Whole: first})
+		return filecopy.Unpack(r, volume, inside, opt)
 	}
 	if b, ok := borrowedAt(a, dir); ok {
 		return k.withBorrowed(ctx, a, b, true, unpack)
@@ -169,7 +179,7 @@ func (k *Keeper) write(ctx context.Context, id workload.CopyID, p string, r io.R
 		return err
 	}
 	volume, err := k.openVolume(id, dir)
-	if err == nil && first {
+	if err == nil && opt.Whole {
 		volume.Close()
 		err = ErrVolumeExists
 	} else if err == nil {

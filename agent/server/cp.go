@@ -64,10 +64,12 @@ func (s *filesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // seen at the next write
-	var end api.CpEnd
+	end := api.CpEnd{Owners: start.Owners}
 	if start.Into && start.Fill != "" {
 		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
 		end.Exists = errors.Is(err, data.ErrVolumeExists)
+	} else if start.Into && start.Owners {
+		err = s.data.WriteOwnedFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else if start.Into {
 		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else {

@@ -47,6 +47,8 @@ type Options struct {
 	FileSystem string
 	// Shared maps directories of the host to directories of this machine, which other hosts can have too.
 	Shared map[string]string
+	// Engine lets docker and podman run containers on the host.
+	Engine bool
 }
 
 // Host is a booted host. Its methods may be called from any goroutine.
@@ -61,6 +63,7 @@ type Host struct {
 	shared   map[string]string // Options.Shared
 	group    string            // its control group
 	v1       []string          // the version 1 hierarchies in which it also has a group
+	engine   bool              // Options.Engine
 	ownNetns bool
 	nspawn   *exec.Cmd
 	console  *os.File
@@ -110,7 +113,7 @@ func Boot(t testing.TB, opt Options) *Host {
 		skip(t, "needs mkfs."+opt.FileSystem)
 	}
 	sweep(t)
-	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk, fs: opt.FileSystem, shared: opt.Shared}
+	h := &Host{Name: opt.Name, Netns: opt.Netns, disk: opt.Disk, fs: opt.FileSystem, shared: opt.Shared, engine: opt.Engine}
 	if opt.Quotas {
 		h.v1 = v1Groups()
 	}
@@ -209,6 +212,9 @@ func (h *Host) start() (err error) {
 		"--network-namespace-path=/run/netns/"+h.Netns, "--capability=CAP_NET_ADMIN", "--resolv-conf=off", "--console=pipe", "-b")
 	if h.disk != "" {
 		argv = append(argv, "--bind="+filepath.Join(h.dir, "disk")+":"+h.disk)
+	}
+	if h.engine { // runc makes a keyring, and limits devices by a BPF program
+		argv = append(argv, "--system-call-filter=@keyring bpf")
 	}
 	for inside, dir := range h.shared {
 		argv = append(argv, "--bind="+dir+":"+inside)

@@ -85,7 +85,7 @@ func systemdMesh(t *testing.T) *mesh {
 // command prepares a ganglion command.
 func (m *mesh) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + m.netns, "--", rig.Binary(m.t)}, args...)...)
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + m.t.TempDir(), "GANGLION_ADDR=unix:" + m.socket, "GANGLION_BUILDER=buildah"}, m.env...)
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + m.t.TempDir(), "GANGLION_ADDR=unix:" + m.socket, "GANGLION_BUILDER=buildah", "GANGLION_ENGINE=none"}, m.env...)
 	return cmd
 }
 

@@ -109,6 +109,7 @@ func New(t testing.TB, n int) *Rig {
 		t.Fatal(err)
 	}
 	os.Chmod(dir, 0o755)
+	os.Setenv("GANGLION_ENGINE", "none") // no command of a test asks the Docker of this machine
 	r := &Rig{t: t, bin: Binary(t), dir: dir, sw: "gsw" + filepath.Base(dir)[4:]}
 	t.Cleanup(r.close)
 	r.ip("netns", "add", r.sw)

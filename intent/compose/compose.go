@@ -62,6 +62,7 @@ type Result struct {
 	Intents intent.Intents
 	Secrets map[string][]byte // the values of the project's own secrets, by name
 	Data    []Data
+	Named   []NamedVolume
 	Notes   []Note // those of the project, then those of each app; by line
 }
 
@@ -184,6 +185,7 @@ func (p *project) finish() (Result, error) {
 		return Result{}, err
 	}
 	result := Result{Intents: p.declared, Secrets: p.secrets, Data: p.data, Notes: p.notes()}
+	result.Named = p.namedVolumes()
 	for _, s := range p.services {
 		result.Intents.Apps = append(result.Intents.Apps, s.app)
 	}

@@ -103,8 +103,8 @@ func readVolumeDriver(m *mount) []string {
 		m.kind = kindTmpfs
 	case !options.Empty():
 		s.differ(options.Pos, "volumes.driver_opts", "the options of volume %s cannot be honoured: mount the file system on the hosts, and name its path in volumes", quote(m.source))
-	case declared.Get("external").True() && len(s.present.Volumes) == 0:
-		s.note(declared.Pos, "the external volume %s belongs to this project, and starts empty; ganglion cp brings files into it", quote(m.source))
+	case declared.Get("external").True() && len(s.present.Volumes) == 0 && !s.project.CopyData:
+		s.note(declared.Pos, "the external volume %s belongs to this project, and starts empty; apply --copy-data brings its files along", quote(m.source))
 	}
 	return flags
 }

@@ -28,8 +28,11 @@ type Options struct {
 	Inherit bool
 	// Whole makes the destination a replica of the directory "." of the stream. The destination gets
 	// its mode, and directories keep their setgid and sticky bits. Without Inherit, a process of root
-	// keeps the numeric owners too.
+	// keeps the numeric owners too. The stream may have hard links.
 	Whole bool
+	// Owners makes a process of root keep the numeric owners. Directories keep their setgid and sticky
+	// bits, and those that exist get the owner and the mode that the stream has.
+	Owners bool
 }
 
 // Unpack puts the file or directory of a stream into dest if that is a directory of root, and
@@ -38,6 +41,7 @@ type Options struct {
 // Each file and each new directory gets its name only when it is complete and flushed.
 func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 	u := &unpacker{in: tar.NewReader(r), buf: make([]byte, bufferSize), inherit: opt.Inherit && os.Geteuid() == 0}
+	u.renew, u.owners = opt.Owners, opt.Owners && os.Geteuid() == 0
 	if u.whole = opt.Whole; u.whole {
 		opt.Name, u.owners = ".", !opt.Inherit && os.Geteuid() == 0
 	}
@@ -74,6 +78,7 @@ type unpacker struct {
 	buf     []byte
 	inherit bool
 	whole   bool
+	renew   bool         // Options.Owners
 	owners  bool         // entries keep their owners
 	open    []*directory // the one that takes the first entry, then those down to the last entry
 }
@@ -84,6 +89,7 @@ type directory struct {
 	uid, gid int
 	entry    string      // its name in the stream
 	made     *tar.Header // nil: it was there before
+	renewed  *tar.Header // the owner and the mode for one that was there before
 	name     string      // its name in its parent
 	temp     string      // the name that it has until it is complete, if that is another
 }
@@ -144,12 +150,17 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 		return err
 	case isDir && err != nil:
 		return u.mkdir(name, h)
+	case isDir && old.IsDir() && u.renew:
+		return u.enter(in.Root, name, &directory{entry: h.Name, renewed: h, name: name})
 	case isDir && old.IsDir():
 		return u.enter(in.Root, name, &directory{entry: h.Name})
 	case isDir:
 		return errors.New("a directory cannot replace the file of that name")
 	case err == nil && !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
 		return errors.New("a file cannot replace the directory, socket, pipe or device of that name")
+	}
+	if h.Typeflag == tar.TypeLink && u.whole { // no directory has a temporary name then
+		return u.open[0].Link(h.Linkname, h.Name)
 	}
 	temp := TempName()
 	switch h.Typeflag {
@@ -200,7 +211,7 @@ func (u *unpacker) describe(f *os.File, in *directory, name string, h *tar.Heade
 		}
 	}
 	kept := fs.ModePerm
-	if u.whole && h.Typeflag == tar.TypeDir {
+	if (u.whole || u.renew) && h.Typeflag == tar.TypeDir {
 		kept |= fs.ModeSetgid | fs.ModeSticky
 	}
 	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
@@ -209,7 +220,7 @@ func (u *unpacker) describe(f *os.File, in *directory, name string, h *tar.Heade
 // mkdir makes a directory. One inside a new directory needs no temporary name of its own.
 func (u *unpacker) mkdir(name string, h *tar.Header) error {
 	in, dir := u.last(), &directory{entry: h.Name, made: h, name: name}
-	if in.made == nil {
+	if in.made == nil && !u.whole {
 		dir.temp = TempName()
 		name = dir.temp
 	}
@@ -259,11 +270,12 @@ func (u *unpacker) complete(dir *directory) error {
 		return err
 	}
 	defer f.Close()
-	if dir.made == nil {
+	h := cmp.Or(dir.made, dir.renewed)
+	if h == nil {
 		return f.Sync()
 	}
 	in := u.open[len(u.open)-2]
-	if err := u.describe(f, in, cmp.Or(dir.temp, dir.name), dir.made); err != nil || dir.temp == "" {
+	if err := u.describe(f, in, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
 		return err
 	}
 	return in.Rename(dir.temp, dir.name)

@@ -24,7 +24,7 @@ type ProjectOptions struct {
 	Profiles []string
 	EnvFiles []string
 	Accept   []string // keys that may be left out, or "all"
-	CopyData bool     // the files of local data directories go into new volumes
+	CopyData bool     // new volumes get the files of local data directories, and of an engine's volumes
 	Form     Form
 }
 
@@ -78,6 +78,9 @@ type Project struct {
 	Set     string
 	Secrets map[string][]byte
 	Data    []compose.Data // Source is relative to the working directory
+	// Name and Named are what Docker calls the project and its volumes. The form of an earlier release has neither.
+	Name  string
+	Named []compose.NamedVolume
 	// The apps of Set that the intents lack are Inactive if only a profile is off, and else Dropped.
 	Inactive, Dropped []string
 }
@@ -139,6 +142,9 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 // project compares a converted project with the apps of the mesh.
 func (l Loader) project(src *source, o compose.Options, result compose.Result) (*Project, error) {
 	p := &Project{Set: src.set, Secrets: result.Secrets}
+	if !o.Earlier {
+		p.Name, p.Named = src.model.Name, result.Named
+	}
 	for _, d := range result.Data {
 		d.Source = src.dir.path(d.Source)
 		p.Data = append(p.Data, d)

@@ -95,6 +95,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 	defer dep.Close()
+	if err := a.cli.confirm(a.yes || !a.cli.asks || !dep.LeavesData(), "apply", "Start without that data?"); err != nil {
+		return err
+	}
 	if err := dep.Push(ctx); err != nil { // first, so that no plan is refused for a signature that apply brings
 		return err
 	}

@@ -7,11 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func cpCommand(c *cli) *cobra.Command {
-	return &cobra.Command{
+	var o client.CopyOptions
+	cmd := &cobra.Command{
 		Use: "cp SOURCE DEST", Short: "Copy files into or out of a volume, wherever its copy is",
 		Long: `Copies a file or a directory between this machine and a volume of a copy, which may be
 running, stopped or finished. One of SOURCE and DEST is APP[/COPY]:VOLUME[/PATH]. The
@@ -19,13 +21,16 @@ absolute path at which the copy sees the file works too, and the name state is S
 
 If DEST is a directory, SOURCE is put into it. A SOURCE that ends in /. stands for its
 content. A file gets its name only when it is complete and on disk. In a volume it belongs
-to the owner of its directory. Only those who may use exec may use cp.`,
+to the owner of its directory, unless you say --archive. Only those who may use exec may
+use cp.`,
 		Example: "  ganglion cp db:data/dump.sql .\n  ganglion cp ./seed db/0:data/\n  ganglion cp ./backup/. db:/var/lib/redis",
 		Args:    args(cobra.ExactArgs(2)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return copyFiles(cmd.Context(), c, args[0], args[1])
+			return copyFiles(cmd.Context(), c, args[0], args[1], o)
 		},
 	}
+	cmd.Flags().BoolVarP(&o.Owners, "archive", "a", false, "keep the numeric owners; on this machine that needs root")
+	return cmd
 }
 
 // inCopy splits an argument of the form APP[/COPY]:PATH. A local path with a colon begins with a
@@ -35,7 +40,7 @@ func inCopy(arg string) (target, path string, ok bool) {
 	return target, path, ok && !strings.HasPrefix(arg, "/") && !strings.HasPrefix(arg, ".")
 }
 
-func copyFiles(ctx context.Context, c *cli, source, dest string) error {
+func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOptions) error {
 	what := "cp " + textfile.AsTyped(source) + " " + textfile.AsTyped(dest)
 	name, path, out := inCopy(source)
 	local := dest
@@ -55,9 +60,9 @@ func copyFiles(ctx context.Context, c *cli, source, dest string) error {
 		return err
 	}
 	if out {
-		err = c.mesh().CopyFrom(ctx, t.String(), path, local)
+		err = c.mesh().CopyFromWith(ctx, t.String(), path, local, o)
 	} else {
-		err = c.mesh().CopyTo(ctx, local, t.String(), path)
+		err = c.mesh().CopyToWith(ctx, local, t.String(), path, o)
 	}
 	switch {
 	case err == nil:

@@ -282,7 +282,7 @@ func TestCopyData(t *testing.T) {
 
 		ctx, interrupt := context.WithCancel(t.Context())
 		defer interrupt()
-		mesh := client.New(client.Config{Agent: h1.Client, Notify: func(n client.Notice) {
+		mesh := client.New(client.Config{Agent: h1.Client, LookupEnv: func(string) (string, bool) { return "", false }, Notify: func(n client.Notice) {
 			if strings.Contains(n.Text, ": copied ") {
 				interrupt()
 			}

@@ -42,7 +42,7 @@ func (s *sourceFlags) addForApply(cmd *cobra.Command) {
 }
 
 func (s *sourceFlags) addCopyData(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "copy the data directories of a Compose project into its new volumes")
+	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "move a Compose project in: copy its data directories, and its volumes and images from Docker or podman")
 }
 
 // arguments returns a check for a command that needs a PATH or -f.

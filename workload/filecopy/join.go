@@ -1,0 +1,122 @@
+package filecopy
+
+import (
+	"archive/tar"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/pathtree"
+)
+
+// Joiner makes one stream for Options.Whole from archives of directories, as tar and docker cp write them.
+type Joiner struct {
+	Skipped int // the pipes and devices that were left out
+
+	out   *tar.Writer
+	buf   []byte
+	begun bool
+}
+
+// NewJoiner returns a Joiner that writes to w.
+func NewJoiner(w io.Writer) *Joiner {
+	return &Joiner{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
+}
+
+// Close ends the stream.
+func (j *Joiner) Close() error { return j.out.Close() }
+
+// Add puts the directory of an archive at a path, without the paths of it that hidden lists. Only the
+// first directory may have the empty path.
+func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
+	in := tar.NewReader(r)
+	h, err := in.Next()
+	if errors.Is(err, io.EOF) || err == nil && h.Typeflag != tar.TypeDir {
+		return errors.New("the archive does not begin with a directory")
+	} else if err != nil {
+		return err
+	}
+	if err := j.parents(at); err != nil {
+		return err
+	}
+	top := path.Join("/", h.Name)
+	inside := func(name string) string {
+		return strings.TrimPrefix(strings.TrimPrefix(path.Join("/", name), top), "/")
+	}
+	for ; err == nil; h, err = in.Next() {
+		name := inside(h.Name)
+		if slices.ContainsFunc(hidden, func(dir string) bool { return pathtree.Within(name, dir) }) {
+			continue
+		}
+		switch h.Typeflag {
+		case tar.TypeLink:
+			h.Linkname = path.Join(at, inside(h.Linkname))
+		case tar.TypeDir, tar.TypeReg, tar.TypeSymlink:
+		default:
+			j.Skipped++
+			continue
+		}
+		if err := j.write(path.Join(".", at, name), h, in); err != nil {
+			return err
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// parents writes the directories above a path. Unpack enters those that exist, and leaves them as they are.
+func (j *Joiner) parents(at string) error {
+	if at == "" {
+		return nil
+	}
+	dir := path.Dir(at)
+	if dir != "." {
+		if err := j.parents(dir); err != nil {
+			return err
+		}
+	} else if j.begun {
+		return nil
+	}
+	return j.write(dir, &tar.Header{Typeflag: tar.TypeDir, Mode: 0o755, ModTime: time.Now()}, strings.NewReader(""))
+}
+
+func (j *Joiner) write(name string, h *tar.Header, content io.Reader) error {
+	j.begun = true
+	err := j.out.WriteHeader(&tar.Header{
+		Typeflag: h.Typeflag, Name: name, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode, Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime, Format: tar.FormatPAX,
+	})
+	if err == nil {
+		_, err = io.CopyBuffer(j.out, content, j.buf)
+	}
+	return err
+}
+
+// Sums reads a stream to its end, and returns the digest of each file by its name.
+func Sums(r io.Reader) (map[string]string, error) {
+	sums, in, buf := map[string]string{}, tar.NewReader(r), make([]byte, bufferSize)
+	for {
+		h, err := in.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			_, err = io.Copy(io.Discard, r)
+			return sums, err
+		case err != nil:
+			return nil, err
+		case h.Typeflag == tar.TypeLink:
+			sums[path.Clean(h.Name)] = sums[path.Clean(h.Linkname)]
+		case h.Typeflag == tar.TypeReg:
+			sum := sha256.New()
+			if _, err := io.CopyBuffer(sum, in, buf); err != nil {
+				return nil, fmt.Errorf("read %q: %w", h.Name, err)
+			}
+			sums[path.Clean(h.Name)] = string(sum.Sum(nil))
+		}
+	}
+}
