@@ -109,6 +109,19 @@ func (e standIn) containers(running string) string {
 	})
 }
 
+// atTerminal runs a command for a user who says no.
+func (e standIn) atTerminal(code int, line string, texts ...string) {
+	e.t.Helper()
+	var out bytes.Buffer
+	c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, asks: true, errTerm: true, agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" }}
+	got := c.run(e.t.Context(), append(strings.Fields(line), e.dir))
+	for _, text := range texts {
+		if got != code || !strings.Contains(out.String(), text) {
+			e.t.Fatalf("%s: exit %d, want %d and %q:\n%s", line, got, code, text, &out)
+		}
+	}
+}
+
 func (e standIn) inVolume(app, name string) string {
 	return filepath.Join(e.m.Host("h1").CopyDir(app+"/0"), "volumes", name)
 }
@@ -171,7 +184,8 @@ func TestMoveIn(t *testing.T) {
 				wantApps(t, e.m, "")
 
 				e.put("containers", e.containers(""))
-				e.expect(0, "apply --copy-data", "copied docker's volume photos into volume media", "devices were left out: 1", "all 2 apps run and are ready")
+				e.put("volumes/photos/film", strings.Repeat("x", 5<<20))
+				e.atTerminal(0, "apply --copy-data", "copying docker's volume photos: 4", "copied docker's volume photos into volume media", "devices were left out: 1", "all 2 apps run and are ready")
 				e.wantMovedIn()
 				want(t, "a hard link", e.holds("shop-db", "data/rows/twin"), "1,000 rows")
 				for _, name := range []string{"", "/table"} {
@@ -250,13 +264,11 @@ func TestFirstApplyNamesTheVolumesOfAnEngine(t *testing.T) {
 		e.write("compose.yaml", "name: shop\nservices:\n"+dbOf("ann")+dataVolume)
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
 
-		var out bytes.Buffer
-		c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, asks: true, agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" }}
-		if code := c.run(e.t.Context(), []string{"apply", e.dir}); code != exitFailed || !strings.Contains(out.String(), left) || !strings.Contains(out.String(), "[y/N]") {
-			e.t.Errorf("at a terminal: exit %d:\n%s", code, &out)
-		}
+		e.atTerminal(exitFailed, "apply", left, "[y/N]")
 		e.expect(exitChanges, "plan", left)
-		e.expect(exitChanges, "plan --copy-data -p blog", "no engine of this machine has project blog, so these volumes start empty: blog-db:data")
+		e.atTerminal(exitFailed, "apply --copy-data -p blog", "no engine of this machine has project blog, so these volumes start empty: blog-db:data", "[y/N]")
+		e.put("containers", "[]") // as after down, on another machine
+		e.expect(exitUsage, "apply --copy-data", "no container mounts it; run docker compose create first")
 
 		e.put("denied", "")
 		e.expect(exitChanges, "plan", "is not known: docker info: permission denied")
