@@ -16,12 +16,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects movein firewalls address docker mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
+TRIALS   ?= ingress projects movein firewalls address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects movein compose docker address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects movein compose docker life address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -176,6 +176,11 @@ compose: deps
 docker:
 	@packaging/test-deps.sh docker
 	$(GO) test -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
+
+# The life of one project under docker compose and under ganglion. The engine has namespaces of its own.
+life: deps
+	@packaging/test-deps.sh compose
+	$(GO) test -count=1 -v -run '^TestLifeBesideCompose$$' -timeout 0 ./integration/projects -compose $(abspath bin/docker-compose/bin/docker-compose)
 
 # Limits under cgroup version 2, on a Debian kernel in an emulator.
 qemu:

@@ -98,7 +98,7 @@ func appliedApp(version string, st AppStatus) verdict {
 	case st.AwaitsData:
 		return failed(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
 	case st.State == topology.AppStopped:
-		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s", st.App, st.App)
+		return failed(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s, or apply --start", st.App, st.App)
 	case st.AwaitedJob != "":
 		return verdict{wait: st.App + ": " + textfile.OneLine(st.Why)}
 	}

@@ -45,6 +45,10 @@ const (
 	FrameStdout byte = 'o'
 	FrameStderr byte = 'e'
 	FrameEnd    byte = 'x' // ExecEnd as JSON; last of all, once
+
+	// FrameStartAs replaces FrameStart for an exec with Env or User. It is a RunStart as JSON. A host
+	// of an earlier release refuses it, and would ignore those fields in FrameStart.
+	FrameStartAs byte = 'a'
 )
 
 // MaxFrame bounds the payload of a frame.

@@ -4,7 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -12,9 +17,15 @@ import (
 // errCopyEnded ends a command whose copy has exited or restarted.
 var errCopyEnded = errors.New("the copy has ended, and the command with it")
 
+// Override says how a command differs from the copy beside which it runs.
+type Override struct {
+	Env  map[string]string // adds to that of the copy
+	User string            // of an image
+}
+
 // Attach runs a user's command beside a running copy, until the command, ctx or the copy
 // ends.
-func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Command) (workload.Exit, error) {
+func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Command, o Override) (workload.Exit, error) {
 	driver, ok := m.cfg.Driver.(workload.Attacher)
 	if !ok {
 		return workload.Exit{}, errors.New("the driver of this host runs no commands beside copies")
@@ -43,7 +54,69 @@ func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Com
 	})
 	spec := inst.Spec
 	spec.Secrets = m.secretsOf(spec)
+	spec, err := o.change(spec, m.rootOff(id))
+	if err != nil {
+		return workload.Exit{}, err
+	}
+	openPipes(c)
 	return driver.Attach(ctx, spec, c)
+}
+
+// rootOff reports whether the mesh forbids root now; the copy may have started before that. It is
+// true for a copy without an order.
+func (m *Manager) rootOff(id workload.CopyID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.orders[id].spec.Container
+	return c == nil || c.NoRoot
+}
+
+// change returns the spec of the command. The driver refuses root if rootOff is set.
+func (o Override) change(spec workload.Spec, rootOff bool) (workload.Spec, error) {
+	if o.User != "" {
+		if spec.Container == nil {
+			return spec, errors.New("--user is for an app with an image")
+		}
+		c := *spec.Container
+		c.NoRoot = rootOff
+		spec.User, spec.Container = o.User, &c
+	}
+	if len(o.Env) == 0 {
+		return spec, nil
+	}
+	env := map[string]string{}
+	maps.Copy(env, spec.Env)
+	spec.Env, spec.Secrets = env, slices.Clone(spec.Secrets)
+	for name, value := range o.Env {
+		if err := checkVariable(name, value); err != nil {
+			return spec, err
+		}
+		env[name] = value
+		for i, s := range spec.Secrets {
+			if s.Env == name {
+				spec.Secrets[i].Env = ""
+			}
+		}
+	}
+	return spec, nil
+}
+
+// checkVariable refuses a variable that a user's command cannot get.
+func checkVariable(name, value string) error {
+	if name == "" || strings.ContainsAny(name, "=\x00") || strings.HasPrefix(name, "GANGLION_") || strings.Contains(value, "\x00") {
+		return fmt.Errorf("%.80q cannot be set in the environment", name)
+	}
+	return nil
+}
+
+// openPipes lets a command open its pipes by name, such as /dev/stdin, whichever user it is or
+// becomes. Their only names are in /proc, where other users cannot follow them.
+func openPipes(c workload.Command) {
+	for _, stream := range []workload.Descriptor{c.Stdin, c.Stdout, c.Stderr} {
+		if fd, st := int(stream.Fd()), new(unix.Stat_t); unix.Fstat(fd, st) == nil && st.Mode&unix.S_IFMT == unix.S_IFIFO {
+			_ = unix.Fchmod(fd, 0o666) // the descriptor works without it
+		}
+	}
 }
 
 // instance returns the running instance of a copy, or the reason why there is none. The

@@ -46,7 +46,7 @@ func (m *Manager) runDeclared(ctx context.Context, id workload.CopyID, argv []st
 	err := collect(stdout, func(out *os.File) error {
 		return collect(&said, func(errs *os.File) (err error) {
 			c.Stdout, c.Stderr = out, errs
-			exit, err = m.Attach(ctx, id, c)
+			exit, err = m.Attach(ctx, id, c, Override{})
 			return err
 		})
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -123,6 +122,7 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 	if r.order.spec.Streams = &c; r.order.spec.Container != nil {
 		r.order.spec.Container.NoRoot = o.noRoot
 	}
+	openPipes(c)
 	req.Begins(r.id.Owner())
 	r.checks.life, r.checks.endLife = context.WithCancel(ctx)
 	defer r.clearOneOff(ctx)
@@ -223,8 +223,8 @@ func (req OneOff) change(app intent.App, c workload.Command) (intent.App, error)
 	}
 	app.Secrets = maps.Clone(app.Secrets)
 	for name, value := range req.Env {
-		if name == "" || strings.ContainsAny(name, "=\x00") || strings.HasPrefix(name, "GANGLION_") {
-			return app, fmt.Errorf("%.80q cannot be set in the environment", name)
+		if err := checkVariable(name, value); err != nil {
+			return app, err
 		}
 		env[name] = intent.Literal(value)
 		for key, s := range app.Secrets {

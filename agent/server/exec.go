@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -146,9 +147,9 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
-	var start api.ExecStart
+	var start api.RunStart
 	kind, data, err := api.ReadFrame(r.Body)
-	if err != nil || kind != api.FrameStart || json.Unmarshal(data, &start) != nil || len(start.Command) == 0 {
+	if err != nil || kind != api.FrameStart && kind != api.FrameStartAs || json.Unmarshal(data, &start) != nil || len(start.Command) == 0 {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in %s: the request does not say what to run", id))
 		return
 	}
@@ -161,8 +162,8 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 	out := &frames{w: flushing{w}}
 	_ = http.NewResponseController(w).Flush() // seen at the next write
-	out.json(api.FrameEnd, attach(r.Context(), start, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-		return s.copies.Attach(ctx, id, c)
+	out.json(api.FrameEnd, attach(r.Context(), start.ExecStart, r.Body, func() { endInput(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+		return s.copies.Attach(ctx, id, c, copies.Override{Env: start.Env, User: start.User})
 	}))
 }
 

@@ -171,7 +171,7 @@ type Copies interface {
 	StopLocal(workload.CopyID) error
 	StartLocal(workload.CopyID) error
 	RestartLocal(workload.CopyID) error
-	Attach(context.Context, workload.CopyID, workload.Command) (workload.Exit, error)
+	Attach(context.Context, workload.CopyID, workload.Command, copies.Override) (workload.Exit, error)
 	RunOneOff(context.Context, copies.OneOff, workload.Command) (workload.Exit, error)
 }
 

@@ -38,6 +38,12 @@ app "tool" {
   file "/etc/tool.conf" { content = "copy ${copy.n}" }
 }
 
+app "idle" {
+  run { command = ["/bin/sleep", "1000"] }
+  secret "token" { env = "TOKEN" }
+  update { healthy_for = "100ms" }
+}
+
 app "plain" {
   count = 0
   run { command = ["/bin/sh", "-c", "cat /mnt/note; exit 3"] }
@@ -56,9 +62,12 @@ func TestOneOffs(t *testing.T) {
 			m.feed(strings.NewReader("sesame"), "", "secret", "set", "token")
 			m.feed(strings.NewReader(oneOffApps), "", "apply", "-", "--set", "demo")
 			checkSetting(m)
+			checkExec(m)
+			checkUndeclared(m)
 			checkStates(m)
 			checkTerminal(m)
 			checkEnds(m)
+			checkRootOff(m)
 		})
 	}
 }
@@ -79,6 +88,49 @@ func checkSetting(m *mesh) {
 	}
 	m.must("", "scale", "tool", "1")
 	m.must("input", "exec", "tool", "cat", "/data/kept")
+}
+
+// checkExec changes the user and the environment of a command beside a copy.
+func checkExec(m *mesh) {
+	const byName = `echo $(id -u) $A $B $TOKEN $(cat /dev/stdin) >/dev/stdout`
+	m.feed(strings.NewReader("input"), "999 declared b own input", "exec", "-T", "-u", "redis", "-e", "B=b", "-e", "TOKEN=own", "tool", "sh", "-c", byName)
+	m.feed(strings.NewReader("input"), " $a own input", "exec", "-T", "-e", "A=$a", "-e", "TOKEN=own", "idle", "sh", "-c", byName)
+	m.feed(strings.NewReader("input"), " sesame input", "run", "idle", "sh", "-c", byName)
+	m.must("0 declared declared sesame", "exec", "tool", "sh", "-c", byName)
+	for line, want := range map[string]string{
+		"-u root idle": "--user is for an app with an image", "-u nobody-here tool": "nobody-here", "-e GANGLION_APP=x tool": "cannot be set",
+	} {
+		if out, code := m.try(nil, strings.Fields("exec "+line+" true")...); code != 125 || !strings.Contains(out, want) {
+			m.t.Errorf("exec %s: exit %d, want 125 and %q: %s", line, code, want, out)
+		}
+	}
+}
+
+// checkUndeclared runs a service of an inactive profile, in a project that was never applied.
+func checkUndeclared(m *mesh) {
+	dir := m.t.TempDir()
+	write(m.t, dir, "compose.yaml", "name: shop\nservices:\n  web: {image: absent}\n  seed: {image: redis, profiles: [tools], environment: {A: seeded}}\n")
+	m.feed(strings.NewReader("input"), "seeded input", "run", "-f", dir, "shop/seed", "sh", "-c", "echo $A $(cat)")
+	m.must("", "delete", "shop/", "--yes")
+}
+
+// checkRootOff: exec gives no root once the mesh forbids it, also beside a copy that started earlier.
+func checkRootOff(m *mesh) {
+	m.feed(strings.NewReader(`app "user" {
+  run {
+    image   = "redis"
+    user    = "redis"
+    command = ["sleep", "1000"]
+  }
+  check "process" {}
+  stop { grace = "1ms" }
+  update { healthy_for = "100ms" }
+}`), "", "apply", "-")
+	m.must("uid=0", "exec", "-u", "root", "user", "id")
+	m.must("", "delete", "tool", "--yes")
+	m.must("", "mesh", "set", "image_root=off")
+	m.await("this mesh has image_root=off", "exec", "-u", "root", "user", "id")
+	m.must("uid=33", "exec", "-u", "33", "user", "id")
 }
 
 // checkStates runs commands of an app that is stopped, and of one that keeps failing.

@@ -79,6 +79,7 @@ type project struct {
 	hosts     map[string][]*service // by each name that other containers can resolve
 	passwords map[model.Part]bool
 	secrets   map[string][]byte
+	numbered  map[string]bool // the words of the files that end with -1; nil: not searched yet
 	data      []Data
 	declared  intent.Intents // all but the apps
 	searched  int            // bytes of commands and variables that were searched for names
@@ -178,6 +179,7 @@ func (p *project) finish() (Result, error) {
 		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxNotes)
 	}
 	p.noteOpenSecrets()
+	p.noteDifferences()
 	if p.HostNetwork {
 		p.noteOpenPorts()
 	}

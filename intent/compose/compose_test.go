@@ -233,7 +233,7 @@ func TestRefusalNamesEveryCause(t *testing.T) {
     image: x
     environmentt: {A: b}
     volumes: [/var/run/docker.sock:/var/run/docker.sock]
-    tty: true
+    attach: true
     logging: {driver: none}
 `
 	_, err := convert(t, src, Options{Direct: true})
@@ -248,7 +248,7 @@ to run the project with these differences, add --accept docker.sock,environmentt
 	}
 	for _, o := range []Options{{Accept: []string{"docker.sock", "environmentt"}}, {Accept: []string{AcceptAll}}} {
 		o.Direct = true
-		if notes := must(t, src, o).Notes; len(notes) != 3 || notes[0].String() != "these keys have no effect: logging, tty" {
+		if notes := must(t, src, o).Notes; len(notes) != 3 || notes[0].String() != "these keys have no effect: attach, logging" {
 			t.Errorf("%v: %v", o.Accept, notes)
 		}
 	}

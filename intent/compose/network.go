@@ -111,7 +111,7 @@ func readNetwork(s *service, n *model.Node) (name string, network intent.Network
 		}
 	}
 	s.read(n, "networks.", readers{"aliases": nil, "ipv4_address": readFixedAddress, "ipv6_address": readFixedAddress})
-	aliases := append(texts(n.Get("aliases")), s.source.Get("container_name").String(), s.app.Run.Hostname)
+	aliases := append(texts(n.Get("aliases")), s.source.Get("container_name").String(), s.containerName(), s.app.Run.Hostname)
 	for _, other := range p.services {
 		for _, link := range texts(other.source.Get("links")) {
 			if target, alias, _ := strings.Cut(link, ":"); target == s.source.Key {

@@ -25,6 +25,7 @@ func (l *loader) finish(p *Project, vars lookup) {
 	if len(profiles) == 0 {
 		profiles = textfile.SplitList(vars.text("COMPOSE_PROFILES"))
 	}
+	p.Profiles = profiles
 	on := map[string]bool{}
 	for _, name := range profiles {
 		on[name] = true

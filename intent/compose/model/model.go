@@ -37,6 +37,7 @@ type Project struct {
 	Files []string // that were merged, without those of include and extends
 	// Inactive holds the services that no active profile turns on. Root does not have them.
 	Inactive []*Node
+	Profiles []string // that are on
 	// Unknown holds the keys that the Compose specification does not have. Root does not have them.
 	Unknown  []Unknown
 	Warnings []Problem // such as a variable that is not set

@@ -28,6 +28,7 @@ type applyCmd struct {
 	prune   bool
 	live    bool
 	yes     bool
+	start   bool
 	detach  bool
 	timeout time.Duration
 	format  *format
@@ -67,6 +68,7 @@ mesh stores it, and the leader applies its output whenever what it reads changes
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the intents that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
+	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	cmd.Flags().BoolVar(&a.requireRegistry, "require-registry", false, "fail if a registry cannot be reached, instead of keeping the present image")
 	durationFlag(cmd, &a.timeout, "timeout", 0, "how long to wait (default: the longest update.deadline without progress, and until its outcome is known)")
@@ -108,7 +110,10 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err != nil {
 		return err
 	}
-	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil || a.detach || len(change.Response.Versions) == 0 {
+	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil {
+		return err
+	}
+	if err := a.startStopped(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
 	defer a.warnOfChosenLink(ctx, change.Response)

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 )
 
-const composeText = "services:\n  web:\n    image: shop\n    entrypoint: shop --port ${PORT} --mode ${MODE}\n    env_file: web.env\n    tty: true\n"
+const composeText = "services:\n  web:\n    image: shop\n    entrypoint: shop --port ${PORT} --mode ${MODE}\n    env_file: web.env\n    attach: true\n"
 
 // inComposeProject makes a directory with a Compose file the current one.
 func inComposeProject(t *testing.T) {
@@ -39,7 +39,7 @@ func TestCompose(t *testing.T) {
 	shell := invocation{env: map[string]string{"MODE": "prod"}}
 	got := shell.run(t, "compose", "shop/docker-compose.yml")
 	if got.code != 0 || !strings.Contains(got.out, `["shop", "--port", "8000", "--mode", "prod"]`) || strings.Contains(got.out+got.errs, "hunter2") ||
-		!strings.Contains(got.errs, "no effect: tty") {
+		!strings.Contains(got.errs, "no effect: attach") {
 		t.Errorf("%+v", got)
 	}
 	if back := readSource(t, "-", got.out); back.out != "1 app" {
@@ -65,7 +65,7 @@ func TestComposeAsItIs(t *testing.T) {
 	inComposeProject(t)
 	check := func(got result, name string) {
 		t.Helper()
-		if got.out != "1 app" || got.errs != "these keys have no effect: tty\n" {
+		if got.out != "1 app" || got.errs != "these keys have no effect: attach\n" {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

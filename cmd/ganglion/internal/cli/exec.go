@@ -8,13 +8,16 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // exitNotRun is the exit code of exec if the command did not run or its exit code is
@@ -23,17 +26,27 @@ const exitNotRun = 125
 
 // execCmd is one exec or run command.
 type execCmd struct {
-	cli      *cli
-	verb     string
-	oneOff   *api.RunStart // nil for exec
-	stdin    bool
-	terminal bool
+	cli        *cli
+	verb       string
+	start      api.RunStart
+	env        []string
+	stdin      bool
+	terminal   bool
+	noTerminal bool
+}
+
+// addFlags adds the flags that mean the same for exec and run.
+func (e *execCmd) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.SetInterspersed(false) // arguments after the app belong to the command
+	flags.StringArrayVarP(&e.env, "env", "e", nil, "set `NAME=VALUE` in the environment, or pass NAME on; may be repeated")
+	flags.StringVarP(&e.start.User, "user", "u", "", "run as this `USER` or USER:GROUP of the image")
 }
 
 func execCommand(c *cli) *cobra.Command {
 	e := &execCmd{cli: c, verb: "exec"}
 	cmd := &cobra.Command{
-		Use: "exec [-it] APP[/COPY] -- COMMAND…", Short: "Run a command beside a copy, wherever that runs",
+		Use: "exec [flags] APP[/COPY] -- COMMAND…", Short: "Run a command beside a copy, wherever that runs",
 		Long: `Runs a command as the copy runs: as its user, with its environment, directory and
 STATE_DIR, and limits as large as its own. COMMAND is a program and its arguments;
 sh -c 'LINE' is a shell. Without COPY it is the first copy that runs.
@@ -41,12 +54,13 @@ sh -c 'LINE' is a shell. Without COPY it is the first copy that runs.
 The command ends when ganglion exec or the copy ends. The exit code is the command's,
 128 plus the signal number after a signal, or 125 if it did not run. Only local root
 and operators may use exec. The event app.exec records the user and the command.`,
-		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n  ganglion exec -i db -- restore <dump",
+		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n  ganglion exec -T db -- restore <dump\n  ganglion exec -u www-data shop/web -- php occ status",
 		Args:    args(cobra.MinimumNArgs(2)),
 	}
-	cmd.Flags().SetInterspersed(false) // arguments after the copy belong to the command
+	e.addFlags(cmd)
 	cmd.Flags().BoolVarP(&e.stdin, "stdin", "i", false, "pass standard input on")
 	cmd.Flags().BoolVarP(&e.terminal, "tty", "t", false, "give the command a terminal")
+	cmd.Flags().BoolVarP(&e.noTerminal, "no-tty", "T", false, "give the command no terminal, and pass standard input on")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		t, err := c.findTarget(cmd.Context(), "exec", args[0])
 		if err != nil {
@@ -59,9 +73,57 @@ and operators may use exec. The event app.exec records the user and the command.
 		if len(command) == 0 || strings.HasPrefix(command[0], "-") {
 			return usagef("exec %s: name the command behind the copy, and flags before it: %s", t, cmd.UseLine())
 		}
-		return e.run(cmd.Context(), t, command)
+		if err := e.readEnv(); err != nil {
+			return err
+		}
+		chosen := cmd.Flags().Changed("stdin")
+		e.stdin, e.terminal = e.stdin || e.noTerminal && !chosen, e.terminal && !e.noTerminal
+		err = e.run(cmd.Context(), t, command)
+		if !e.stdin && !chosen && hasInput(c.in) {
+			printWarnings(c, "the command did not get the standard input; -T passes it on, and -i=false ends this warning")
+		}
+		return err
 	}
 	return cmd
+}
+
+// hasInput reports whether in is a file with content, or a pipe in which some waits.
+func hasInput(in io.Reader) bool {
+	f, ok := in.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil || info.Mode().Type() != os.ModeNamedPipe || info.Size() > 0 { // on macOS, a pipe has a size too
+		return err == nil && info.Size() > 0
+	}
+	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}
+	_, _ = unix.Poll(fds, 0) // no event, no warning
+	return runtime.GOOS == "linux" && fds[0].Revents&unix.POLLIN != 0
+}
+
+// readEnv reads the values of --env. A name alone takes its value from the user's environment.
+func (e *execCmd) readEnv() error {
+	e.start.Env = map[string]string{}
+	for _, word := range e.env {
+		name, value, ok := strings.Cut(word, "=")
+		if !ok {
+			value, ok = e.cli.env(name)
+		}
+		if !ok || name == "" {
+			return usagef("%s: --env %s: write NAME=VALUE, or the name of a variable that is set", e.verb, textfile.AsTyped(word))
+		}
+		e.start.Env[name] = value
+	}
+	return nil
+}
+
+// firstFrame returns the kind of the frame that has the command.
+func (e *execCmd) firstFrame() byte {
+	if e.verb == "exec" && (e.start.User != "" || len(e.start.Env) > 0) {
+		return api.FrameStartAs
+	}
+	return api.FrameStart
 }
 
 func (e *execCmd) run(ctx context.Context, t target, command []string) error {
@@ -82,10 +144,13 @@ func (e *execCmd) run(ctx context.Context, t target, command []string) error {
 	}
 	go e.send(ctx, w, start) // ends with the pipe or the process: a terminal read cannot be cancelled
 	begin := e.cli.mesh().Exec
-	if e.oneOff != nil {
+	if e.verb == "run" {
 		begin = e.cli.mesh().Run
 	}
 	out, err := begin(ctx, t.String(), r)
+	if e.firstFrame() == api.FrameStartAs && isCode(err, api.CodeInvalid) && strings.Contains(err.Error(), "does not say what to run") {
+		err = errors.New("the host of the copy runs an earlier release, which knows neither --user nor --env; upgrade it, or use ganglion run")
+	}
 	if err != nil {
 		return &exitError{exitNotRun, fmt.Errorf("%s %s: %w", e.verb, t, err)}
 	}
@@ -131,11 +196,9 @@ func terminalSize() api.ExecSize {
 
 // send sends the command, the input, and each new size of the terminal.
 func (e *execCmd) send(ctx context.Context, w *io.PipeWriter, start api.ExecStart) {
-	first := any(start)
-	if e.oneOff != nil {
-		e.oneOff.ExecStart, first = start, e.oneOff
-	}
-	if api.WriteJSONFrame(w, api.FrameStart, first) != nil {
+	first := e.start
+	first.ExecStart = start
+	if api.WriteJSONFrame(w, e.firstFrame(), first) != nil {
 		return
 	}
 	if start.Terminal {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,9 +26,14 @@ func execAgent(t *testing.T, end api.ExecEnd) (addr string) {
 			return
 		}
 		_ = http.NewResponseController(w).EnableFullDuplex()
-		_, start, err := api.ReadFrame(r.Body)
+		kind, start, err := api.ReadFrame(r.Body)
 		if err != nil {
 			t.Error(err)
+		}
+		if kind != api.FrameStart { // as release 0715f4f
+			w.Header().Set("Connection", "close")
+			api.WriteError(w, api.Errorf(api.CodeInvalid, "run a command in web/0: the request does not say what to run"))
+			return
 		}
 		var in []byte
 		for {
@@ -63,6 +69,8 @@ func TestExec(t *testing.T) {
 		{"exec web/1 -- ls -l", api.ExecEnd{}, result{0, "copy=1 " + command("ls", "-l"), ""}},
 		{"exec web ls -l", api.ExecEnd{Code: 7}, result{7, " " + command("ls", "-l"), ""}},
 		{"exec -i web cat", api.ExecEnd{}, result{0, " " + command("cat"), "input"}},
+		{"exec -T web cat", api.ExecEnd{}, result{0, " " + command("cat"), "input"}},
+		{"exec -T -i=false web cat", api.ExecEnd{}, result{0, " " + command("cat"), ""}},
 		{"exec web x", api.ExecEnd{Code: 137, Signal: "SIGKILL"}, result{137, " " + command("x"), "exec web: the command was ended by SIGKILL\n"}},
 		{"exec web x", api.ExecEnd{Error: "no such program"}, result{exitNotRun, " " + command("x"), "exec web: no such program\n"}},
 		{"exec api x", api.ExecEnd{}, result{exitNotRun, "", "exec api: the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)\n"}},
@@ -82,5 +90,42 @@ func TestExec(t *testing.T) {
 		if got := (invocation{}).run(t, strings.Fields(args)...); got.code != exitUsage || !strings.Contains(got.firstLine(), line) {
 			t.Errorf("%s: %+v, want %s", args, got, line)
 		}
+	}
+}
+
+// A host of an earlier release must not run the command as the wrong user.
+func TestExecAsAnotherUserOnAnEarlierRelease(t *testing.T) {
+	for _, flag := range []string{"-uroot", "-eA=b"} {
+		got := (invocation{env: map[string]string{"GANGLION_ADDR": execAgent(t, api.ExecEnd{})}}).run(t, "exec", flag, "web", "id")
+		if got.code != exitNotRun || !strings.Contains(got.errs, "knows neither --user nor --env") {
+			t.Errorf("%s: %+v", flag, got)
+		}
+	}
+}
+
+func TestExecSaysThatItIgnoresInput(t *testing.T) {
+	pipe := func(text string) *os.File {
+		r, w, _ := os.Pipe()
+		w.WriteString(text)
+		w.Close()
+		return r
+	}
+	open := func(path string) *os.File { f, _ := os.Open(path); return f }
+	addr := execAgent(t, api.ExecEnd{})
+	for i, tc := range []struct {
+		in    *os.File
+		flags string
+		warns bool
+	}{
+		{open("exec.go"), "", true}, {pipe("rows"), "", true},
+		{open("exec.go"), "-T", false}, {open("exec.go"), "-i=false", false}, {pipe(""), "", false}, {open(os.DevNull), "", false},
+	} {
+		var out, errs strings.Builder
+		c := &cli{in: tc.in, out: &out, errs: &errs}
+		c.env = func(k string) (string, bool) { v, ok := map[string]string{"GANGLION_ADDR": addr}[k]; return v, ok }
+		if code := c.run(t.Context(), strings.Fields("exec "+tc.flags+" web cat")); code != 0 || strings.HasPrefix(errs.String(), "warning: the command did not get") != tc.warns {
+			t.Errorf("case %d: exit %d: %.200s", i, code, errs.String())
+		}
+		tc.in.Close()
 	}
 }

@@ -18,11 +18,11 @@ import (
 // otherWords maps commands of other tools to their equivalents here. A read-only command
 // with the same meaning is an alias of our command instead.
 var otherWords = map[string]func(words []string) string{
-	"up":     applyHint,
+	"up":     func(w []string) string { return applyHint(w) + " --start" },
 	"deploy": applyHint,
 	"create": applyHint,
 	"down": func(w []string) string {
-		return use("stop", "PROJECT", w) + ", or to remove it " + use("delete", "PROJECT", w)
+		return use("stop", "PROJECT", w) + ", or to remove it with its volumes " + use("delete", "PROJECT", w)
 	},
 	"kill":      func(w []string) string { return use("stop", "APP", w) },
 	"rm":        removeHint,

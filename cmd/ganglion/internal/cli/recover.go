@@ -143,7 +143,8 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		var to selection
 		if as == "" {
 			to, err = c.selectSaved(cmd.Context(), "backup restore", args[0])
-		} else if want.Of, err = savedName(cmd.Context(), c, args[0]); err == nil {
+		} else if to.target, err = c.findAsTyped(cmd.Context(), "backup restore", args[0]); err == nil {
+			want.Of = to.String()
 			to.target, err = c.findTarget(cmd.Context(), "backup restore", as)
 		}
 		switch {
@@ -157,16 +158,6 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		return restoreProject(cmd.Context(), c, client.SetRestoreRequest{Set: to.project, Target: want.Target, Mesh: want.Mesh, At: want.At, Host: host}, yes, w)
 	}
 	return cmd
-}
-
-// savedName resolves the app or copy whose backup goes to another app. A plain name stays as it is,
-// because it may be that of a deleted app.
-func savedName(ctx context.Context, c *cli, typed string) (string, error) {
-	t, err := parseTarget("backup restore", typed)
-	if err != nil {
-		t, err = c.findTarget(ctx, "backup restore", typed)
-	}
-	return t.String(), err
 }
 
 // parseInstant reads a time or an age. A time without a zone is in that of now, and a day alone

@@ -105,7 +105,11 @@ or APP/NAME. No leader is needed.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		list, err := c.mesh().Local().Reflexes(cmd.Context(), args[0])
+		name, err := c.expandRule(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		list, err := c.mesh().Local().Reflexes(cmd.Context(), name)
 		if err != nil {
 			return err
 		}
@@ -247,8 +251,11 @@ suppressed actions with their reasons, and incidents that have ended.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		filter, app := "reflex.>", ""
 		if len(args) == 1 {
-			var name string
-			name, app = api.SplitRule(args[0])
+			name, err := c.expandRule(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			name, app = api.SplitRule(name)
 			if err := checkName("reflex history", name); err != nil {
 				return err
 			}

@@ -56,7 +56,7 @@ host, for all its targets or for one. Its limit still applies.`,
 	}
 	on := targetFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		about, err := aboutReflex(args, *on)
+		about, err := aboutReflex(cmd.Context(), c, args, *on)
 		if err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func targetFlag(cmd *cobra.Command) *string {
 }
 
 func muteReflexes(ctx context.Context, c *cli, args []string, on string, d time.Duration) error {
-	about, err := aboutReflex(args, on)
+	about, err := aboutReflex(ctx, c, args, on)
 	if err != nil {
 		return err
 	}
@@ -80,15 +80,20 @@ func muteReflexes(ctx context.Context, c *cli, args []string, on string, d time.
 	return c.mesh().Local().MuteReflex(ctx, api.ReflexMute{ReflexAbout: about, ForMS: d.Milliseconds()})
 }
 
-func aboutReflex(args []string, on string) (api.ReflexAbout, error) {
-	about := api.ReflexAbout{On: on}
+func aboutReflex(ctx context.Context, c *cli, args []string, on string) (about api.ReflexAbout, err error) {
 	if len(args) == 1 {
-		about.Name = args[0]
+		about.Name, err = c.expandRule(ctx, args[0])
 	}
-	if on != "" {
-		if _, err := reflexes.ParseTarget(on); err != nil {
-			return about, usagef("reflex: --on: %w", err)
-		}
+	if err != nil || on == "" {
+		return about, err
 	}
-	return about, nil
+	t, err := reflexes.ParseTarget(on)
+	if err != nil {
+		return about, usagef("reflex: --on: %w", err)
+	}
+	if t.Scope == reflexes.ScopeApp || t.Scope == reflexes.ScopeCopy {
+		t.Name, err = c.expand(ctx, "reflex", t.Name)
+	}
+	about.On = t.String()
+	return about, err
 }

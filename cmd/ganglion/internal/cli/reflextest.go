@@ -109,6 +109,8 @@ func (r *reflexTestCmd) rules(ctx context.Context, what string) (out []*reflexes
 		if len(list) == 0 {
 			return nil, usagef("reflex test %s: it declares no reflex", what)
 		}
+	} else if what, err = r.cli.expandRule(ctx, what); err != nil {
+		return nil, err
 	} else if list, err = r.declared(ctx, what); err != nil {
 		return nil, err
 	}

@@ -113,10 +113,51 @@ func (c *cli) resolve(ctx context.Context, what, typed string, projects bool) (s
 		s.target, err = parseTarget(what, s.String())
 	case whole && projects && resolvable().MatchString(typed) && c.knowsSets(ctx):
 		err = api.Errorf(api.CodeNotFound, "%s: there is no project %s (ganglion status)", what, project)
+	case namesService(typed) && c.lacksName(ctx, typed):
+		project, _, _ = strings.Cut(typed, "/")
+		err = api.Errorf(api.CodeNotFound, "%s: there is no project %s (ganglion status); the apps of a deleted one go by their own names", what, project)
 	default:
 		s.target, err = parseTarget(what, typed)
 	}
 	return s, err
+}
+
+// namesService reports whether an argument has the form PROJECT/SERVICE[/COPY].
+func namesService(typed string) bool {
+	_, rest, _ := strings.Cut(typed, "/")
+	return rest != "" && !isNumber(rest) && resolvable().MatchString(typed)
+}
+
+// lacksName reports whether the mesh is known to have nothing with the name before the first slash.
+func (c *cli) lacksName(ctx context.Context, typed string) bool {
+	name, _, _ := strings.Cut(typed, "/")
+	sets, err := c.mesh().Local().Sets(ctx)
+	return err == nil && !slices.ContainsFunc(sets.Apps, func(a api.SetApp) bool { return a.App == name || a.Set == name || a.Service == name })
+}
+
+// expand replaces PROJECT/SERVICE by the name of its app. Any other argument stays as it is,
+// because it may name an app that is deleted or not declared yet.
+func (c *cli) expand(ctx context.Context, what, typed string) (string, error) {
+	if !namesService(typed) {
+		return typed, nil
+	}
+	t, err := c.findTarget(ctx, what, typed)
+	return t.String(), err
+}
+
+// expandRule is expand for the name of a reflex, PROJECT/SERVICE/NAME.
+func (c *cli) expandRule(ctx context.Context, typed string) (string, error) {
+	i := max(strings.LastIndex(typed, "/"), 0)
+	app, err := c.expand(ctx, "reflex", typed[:i])
+	return app + typed[i:], err
+}
+
+// findAsTyped is findTarget, but leaves a plain name as it is.
+func (c *cli) findAsTyped(ctx context.Context, what, typed string) (target, error) {
+	if t, err := parseTarget(what, typed); err == nil {
+		return t, nil
+	}
+	return c.findTarget(ctx, what, typed)
 }
 
 func (c *cli) knowsSets(ctx context.Context) bool {
@@ -131,13 +172,13 @@ func (c *cli) selectApps(ctx context.Context, what, typed string) (selection, er
 	return s, err
 }
 
-// selectHere is selectApps for a command with --local. That asks no other host, so it takes only an
-// app or a copy.
+// selectHere is selectApps for a command with --local. That takes no project, and asks no other host
+// for the name of an app.
 func (c *cli) selectHere(ctx context.Context, what, typed string, local bool) (s selection, err error) {
 	if !local {
 		return c.selectApps(ctx, what, typed)
 	}
-	s.target, err = parseTarget(what, typed)
+	s.target, err = c.findAsTyped(ctx, what, typed)
 	return s, err
 }
 

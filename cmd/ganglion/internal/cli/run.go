@@ -8,21 +8,23 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 func runCommand(c *cli) *cobra.Command {
-	e := &execCmd{cli: c, verb: "run", oneOff: &api.RunStart{}}
-	var env []string
+	e := &execCmd{cli: c, verb: "run"}
+	service := &runService{cli: c}
 	var entrypoint string
-	var noTerminal bool
 	cmd := &cobra.Command{
 		Use: "run [flags] APP[/COPY] [-- COMMAND…]", Short: "Run a one-off command in the setting of an app",
 		Long: `Runs a command with the image or package, environment, secrets, files, volumes, user
 and network of an app, as docker compose run does. The app need not be running. The
 command works on the real data, and gets no traffic. It follows the entrypoint of an
 image. Without COMMAND, the app's own command runs.
+
+A service that the mesh lacks is read from the Compose file of this directory, or of
+--file, whatever its profiles. It is declared without copies, and the missing services
+that it depends on are started.
 
 The command gets standard input, and a terminal if you use one. It ends when
 ganglion run ends, and leaves only what it has written to volumes. Exit codes, rights
@@ -31,12 +33,11 @@ and the event app.exec are those of exec.`,
 		Args:    args(cobra.MinimumNArgs(1)),
 	}
 	flags := cmd.Flags()
-	flags.SetInterspersed(false) // arguments after the app belong to the command
+	e.addFlags(cmd)
+	service.addFlags(cmd)
 	flags.BoolVarP(&e.stdin, "stdin", "i", true, "pass standard input on")
 	flags.BoolVarP(&e.terminal, "tty", "t", false, "give the command a terminal (default: if input and output are one)")
-	flags.BoolVarP(&noTerminal, "no-tty", "T", false, "give the command no terminal")
-	flags.StringArrayVarP(&env, "env", "e", nil, "set `NAME=VALUE` in the environment, or pass NAME on; may be repeated")
-	flags.StringVarP(&e.oneOff.User, "user", "u", "", "run as this `USER` or USER:GROUP of the image")
+	flags.BoolVarP(&e.noTerminal, "no-tty", "T", false, "give the command no terminal")
 	flags.StringVar(&entrypoint, "entrypoint", "", "run this `PROGRAM` in place of the image's entrypoint; \"\" for none")
 	flags.Bool("rm", true, "")
 	_ = flags.MarkHidden("rm") // people type it for Docker; the flag exists
@@ -44,43 +45,27 @@ and the event app.exec are those of exec.`,
 		if strings.ContainsAny(args[0], ".:") {
 			return usagef("run takes a declared app; to start one, use %s", applyHint(args[:1]))
 		}
-		t, err := c.findTarget(cmd.Context(), "run", args[0])
-		if err != nil {
-			return err
-		}
 		command := args[1:]
 		if len(command) > 0 && command[0] == "--" {
 			command = command[1:]
 		} else if len(command) > 0 && strings.HasPrefix(command[0], "-") {
-			return usagef("run %s: put flags before the app, and -- before the command: %s", t, cmd.UseLine())
+			return usagef("run %s: put flags before the app, and -- before the command: %s", textfile.AsTyped(args[0]), cmd.UseLine())
 		}
-		if e.oneOff.Env, err = c.environOf(env); err != nil {
+		if err := e.readEnv(); err != nil {
+			return err
+		}
+		t, err := service.find(cmd.Context(), args[0])
+		if err != nil {
 			return err
 		}
 		if flags.Changed("entrypoint") {
-			e.oneOff.Entrypoint = &entrypoint
+			e.start.Entrypoint = &entrypoint
 		}
 		if !flags.Changed("tty") {
 			e.terminal = e.stdin && c.in == io.Reader(os.Stdin) && term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
 		}
-		e.terminal = e.terminal && !noTerminal
+		e.terminal = e.terminal && !e.noTerminal
 		return e.run(cmd.Context(), t, command)
 	}
 	return cmd
-}
-
-// environOf reads the values of --env. A name alone takes its value from the user's environment.
-func (c *cli) environOf(words []string) (map[string]string, error) {
-	env := map[string]string{}
-	for _, word := range words {
-		name, value, ok := strings.Cut(word, "=")
-		if !ok {
-			value, ok = c.env(name)
-		}
-		if !ok || name == "" {
-			return nil, usagef("run: --env %s: write NAME=VALUE, or the name of a variable that is set", textfile.AsTyped(word))
-		}
-		env[name] = value
-	}
-	return env, nil
 }

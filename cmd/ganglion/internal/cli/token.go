@@ -59,6 +59,12 @@ func tokenCreateCommand(c *cli) *cobra.Command {
 		if err := checkTokenFlags(cmd, req); err != nil {
 			return err
 		}
+		for i, typed := range req.Apps {
+			var err error
+			if req.Apps[i], err = c.expand(cmd.Context(), "create token", typed); err != nil {
+				return err
+			}
+		}
 		t, err := c.mesh().CreateToken(cmd.Context(), req)
 		if err != nil {
 			return err

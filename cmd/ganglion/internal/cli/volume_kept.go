@@ -72,7 +72,7 @@ func clearKeptCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it", Args: args(cobra.RangeArgs(1, 2))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		t, err := parseTarget("volume clear", args[0])
+		t, err := c.findAsTyped(cmd.Context(), "volume clear", args[0])
 		if err != nil {
 			return err
 		}

@@ -11,10 +11,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
@@ -180,5 +184,38 @@ func TestDemoFailsLoudly(t *testing.T) {
 	}
 	if _, err := os.Stat(m.dir); err == nil || len(ProcessesBelow(m.dir)) > 0 {
 		t.Errorf("%s or one of its processes is left", m.dir)
+	}
+}
+
+// nginx overwrites its environment, and so do its workers.
+func TestCloseEndsCopiesWithoutAnEnvironment(t *testing.T) {
+	tiertest.Slow(t, "copies and runs its own binary")
+	m, err := NewMesh("test", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	closeOnce := sync.OnceValue(m.Close)
+	defer closeOnce()
+	mark := "100000." + strconv.Itoa(os.Getpid())
+	app := intent.App{Name: "web", Run: intent.Run{Command: []string{"/usr/bin/env", "-i", "/bin/sh", "-c", "/bin/sleep " + mark + " & exec /bin/sleep " + mark}}}
+	if err = m.Start(t.Context()); err == nil {
+		_, err = m.hosts[0].client.Apply(t.Context(), client.Declaration{Intents: intent.Intents{Apps: []intent.App{app}}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	sleepers := func() []int {
+		return processesWhere(func(pid int) bool {
+			argv, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
+			return string(argv) == "/bin/sleep\x00"+mark+"\x00"
+		})
+	}
+	waittest.Until(t, "the copy and its child run", func() bool { return len(sleepers()) == 2 })
+	if err := closeOnce(); err != nil {
+		t.Error(err)
+	}
+	for _, pid := range sleepers() {
+		t.Errorf("process %d is left", pid)
+		syscall.Kill(pid, syscall.SIGKILL)
 	}
 }

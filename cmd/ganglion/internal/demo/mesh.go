@@ -319,7 +319,12 @@ func (m *Mesh) Close() error {
 	}
 	ending.Wait()
 	errs = append(errs, failed...)
-	errs = append(errs, killProcesses(m.dir))
+	var sessions []int
+	for _, h := range m.hosts {
+		found, err := copySessions(h.dataDir())
+		sessions, errs = append(sessions, found...), append(errs, err)
+	}
+	errs = append(errs, killProcesses(m.dir, sessions...))
 	for _, h := range m.hosts {
 		h.client.Close()
 		h.reaped.Wait()

@@ -4,6 +4,7 @@ package demo
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/services/forward"
 	"github.com/ganglion-mesh/ganglion/workload/output"
+	driver "github.com/ganglion-mesh/ganglion/workload/process"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
@@ -23,6 +25,10 @@ import (
 // copies and their children by STATE_DIR, and agents, forwarders and collectors by their data
 // directory. It skips processes that it cannot inspect.
 func ProcessesBelow(dir string) []int {
+	return processesWhere(func(pid int) bool { return belongsTo(pid, dir) })
+}
+
+func processesWhere(picks func(pid int) bool) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
@@ -30,7 +36,7 @@ func ProcessesBelow(dir string) []int {
 	var out []int
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err == nil && pid != os.Getpid() && belongsTo(pid, dir) {
+		if err == nil && pid != os.Getpid() && picks(pid) {
 			out = append(out, pid)
 		}
 	}
@@ -55,13 +61,39 @@ func belongsTo(pid int, dir string) bool {
 	return len(argv) > 1 && argv[1] == "agent" && i > 0 && i+1 < len(argv) && strings.HasPrefix(argv[i+1], dir+"/")
 }
 
-// killProcesses kills everything that belongs to dir until nothing is left, and removes
-// the cgroups that it ran in, because no agent is there to remove them.
-func killProcesses(dir string) error {
+// copySessions returns the sessions of the copies that a stopped agent has recorded. A program such
+// as nginx overwrites its environment, so ProcessesBelow misses it.
+func copySessions(dataDir string) (sessions []int, err error) {
+	if info, _ := os.Stat(dataDir); info == nil || !info.IsDir() { // the agent has not started
+		return nil, nil
+	}
+	d, err := driver.New(driver.Config{Dir: dataDir, Host: "closed", NoCgroups: true})
+	if err != nil {
+		return nil, err
+	}
+	handles, err := d.Adopt(context.Background())
+	for _, h := range handles {
+		sessions = append(sessions, h.Instance().Pid) // it leads its session
+	}
+	return sessions, errors.Join(err, d.Close())
+}
+
+// inSessions reports whether a process runs in one of the sessions. Each copy has its own.
+func inSessions(pid int, sessions []int) bool {
+	if len(sessions) == 0 {
+		return false
+	}
+	st, err := program.ReadStat(pid)
+	return err == nil && st.Running() && slices.Contains(sessions, st.Session)
+}
+
+// killProcesses kills everything that belongs to dir or to the sessions until nothing is left, and
+// removes the cgroups that it ran in, because no agent is there to remove them.
+func killProcesses(dir string, sessions ...int) error {
 	groups := map[string]bool{}
 	deadline := time.Now().Add(5 * time.Second)
 	for {
-		pids := ProcessesBelow(dir)
+		pids := processesWhere(func(pid int) bool { return belongsTo(pid, dir) || inSessions(pid, sessions) })
 		for _, pid := range pids {
 			if g := ownCgroup(pid); g != "" {
 				groups[g] = true

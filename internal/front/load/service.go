@@ -1,0 +1,38 @@
+package load
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent/compose/model"
+)
+
+// Service is a service of a Compose project.
+type Service struct {
+	Set, Name string
+	// Profiles are those of the loader, and those that turn the service on. Empty: it has none.
+	Profiles []string
+}
+
+// Service returns the service of the project in path that SERVICE or PROJECT/SERVICE names. Its Name
+// is empty if there is none. It asks no mesh.
+func (l Loader) Service(path, typed string) (Service, error) {
+	src, err := l.open(path, nil)
+	if err != nil {
+		return Service{}, err
+	}
+	s := Service{Set: src.set}
+	all := slices.Concat(src.model.Root.Get("services").All(), src.model.Inactive)
+	i := slices.IndexFunc(all, func(n *model.Node) bool { return n.Key == strings.TrimPrefix(typed, s.Set+"/") })
+	if i < 0 {
+		return s, nil
+	}
+	s.Name = all[i].Key
+	for _, n := range all[i].Get("profiles").All() {
+		s.Profiles = append(s.Profiles, n.Text)
+	}
+	if len(s.Profiles) > 0 {
+		s.Profiles = slices.Concat(src.model.Profiles, s.Profiles)
+	}
+	return s, nil
+}
