@@ -159,6 +159,7 @@ PATH=/usr/bin:/bin
 for last; do :; done
 case $1 in
 build) case $last in *://*) ;; *) ls -d "$last/." ;; esac ;;
+info) echo {} ;;
 save) cp "$0.tar" "${2#--output=}" ;;
 esac
 `
