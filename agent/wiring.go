@@ -119,6 +119,7 @@ func (m *member) openWork() error {
 	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
 		return err
 	}
+	m.stored.Changed = m.copies.ChangedFiles
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.upstream(), Emit: m.monitor.counting(m.events.record), Guard: m.panics, Logger: m.log,

@@ -27,7 +27,7 @@ func (b *packageSet) packSource(ctx context.Context, file string, directory bool
 		return "", err
 	}
 	if directory && !info.IsDir() {
-		return "", errors.New(file + " is not a directory; a single file takes a file block with writable = true")
+		return "", errors.New(file + " is not a directory; for a single file, give the volume a file, as in file = \"settings.json\"")
 	}
 	if digest, ok := b.sources[file]; ok {
 		return digest, nil

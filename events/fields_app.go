@@ -88,7 +88,7 @@ type AppAfterTimeout struct {
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
-// AppFilesKept: the source of a volume has changed in files that the app had changed too. The app's files stay.
+// AppFilesKept: the source of a volume has changed in files that the app had changed too, or no longer has files that may be data. These files stay.
 type AppFilesKept struct {
 	Volume string   `json:"volume"`         // its name
 	Files  []string `json:"files"`          // the first of them, as paths in the volume

@@ -95,7 +95,7 @@ func (a App) eachSource(found func(field, source string)) {
 }
 
 // WithSources returns a with each local source replaced by the result of pack. directory is set
-// for the source of a volume. An error begins with the path of the field. It does not change a.
+// for the source of a volume without File. An error begins with the path of the field. It does not change a.
 func (a App) WithSources(pack func(source string, directory bool) (string, error)) (_ App, err error) {
 	a.Files, a.Volumes = maps.Clone(a.Files), maps.Clone(a.Volumes)
 	for _, key := range sortedKeys(a.Files) {
@@ -108,7 +108,7 @@ func (a App) WithSources(pack func(source string, directory bool) (string, error
 	}
 	for _, name := range sortedKeys(a.Volumes) {
 		if v := a.Volumes[name]; LocalSource(v.Source) {
-			if v.Source, err = pack(v.Source, true); err != nil {
+			if v.Source, err = pack(v.Source, v.File == ""); err != nil {
 				return a, fmt.Errorf("volumes.%s.source: %w", FieldKey(name), err)
 			}
 			a.Volumes[name] = v
@@ -121,13 +121,18 @@ func (a App) WithSources(pack func(source string, directory bool) (string, error
 func normalFiles(files map[string]File) map[string]File {
 	files = maps.Clone(files)
 	for key, f := range files {
-		if mode, ok := f.Permissions(); ok {
-			f.Mode = fmt.Sprintf("%04o", mode)
-		}
+		f.Mode = normalMode(f.Mode)
 		unless(&f.OnChange, OnChangeRestart)
 		files[key] = f
 	}
 	return files
+}
+
+func normalMode(mode string) string {
+	if n, ok := (File{Mode: mode}).Permissions(); ok {
+		return fmt.Sprintf("%04o", n)
+	}
+	return mode
 }
 
 func (a App) checkFiles(f field) {
@@ -195,17 +200,21 @@ func (file File) check(f field, a App) {
 	default:
 		content.filledUpTo(file.Content, MaxContent, a.Ports)
 	}
-	if _, ok := file.Permissions(); !ok && file.Mode != "" {
-		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, quote(file.Mode))
-	}
-	if _, _, ok := file.IDs(); !ok && file.Owner != "" {
-		f.at("owner").fail(`%s is not UID or UID:GID in numbers, as in "999:999"`, quote(file.Owner))
-	}
+	file.checkRights(f)
 	if onChange := f.at("on_change"); file.OnChange != "" {
 		onChange.word(file.OnChange, OnChangeRestart, OnChangeSignal, OnChangeNone)
 		if a.Once || a.Schedule != "" {
 			onChange.fail("a job reads its files when a run starts; leave on_change out")
 		}
+	}
+}
+
+func (file File) checkRights(f field) {
+	if _, ok := file.Permissions(); !ok && file.Mode != "" {
+		f.at("mode").fail(`%s is not an octal mode up to 0777, as in "0640"`, quote(file.Mode))
+	}
+	if _, _, ok := file.IDs(); !ok && file.Owner != "" {
+		f.at("owner").fail(`%s is not UID or UID:GID in numbers, as in "999:999"`, quote(file.Owner))
 	}
 }
 

@@ -3,6 +3,7 @@ package intent
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/internal/pathtree"
@@ -29,6 +30,14 @@ type Volume struct {
 	// Source is a local directory with the first files of the volume. A later change of a file there
 	// reaches the volume, unless the app has changed that file. apply replaces Source by sha256:….
 	Source string `json:"source,omitempty"`
+	// KeepFirst lets no later Source remove the files of the first one, because they may be data.
+	KeepFirst bool `json:"keep_first,omitempty"`
+	// File is the name of the volume's only file. Source is then a file, and the copy sees it at Path.
+	File string `json:"file,omitempty"`
+	// Owner and Mode are those of a new volume, or of its File. With either, the volume does not begin
+	// with the files of the image. Owner counts only if the copy starts as root.
+	Owner string `json:"owner,omitempty"` // UID or UID:GID
+	Mode  string `json:"mode,omitempty"`  // octal
 }
 
 // What a copy does when the host that has its data is lost: it waits for the host, or it
@@ -88,7 +97,7 @@ func mounts(volumes map[string]Volume) map[string]string {
 func views(volumes map[string]Volume) map[string]Volume {
 	out := map[string]Volume{}
 	for name, v := range volumes {
-		if view := (Volume{Shared: v.Shared, From: v.From, Subdir: v.Subdir, ReadOnly: v.ReadOnly, Source: v.Source}); view != (Volume{}) {
+		if view := (Volume{Shared: v.Shared, From: v.From, Subdir: v.Subdir, ReadOnly: v.ReadOnly, Source: v.Source, File: v.File}); view != (Volume{}) {
 			out[name] = view
 		}
 	}
@@ -96,7 +105,7 @@ func views(volumes map[string]Volume) map[string]Volume {
 }
 
 // WithVolumesOf returns a with the volumes that a version embodies, those with a path, as
-// made has them. The others stay as a has them, and so do mirrors and backups.
+// made has them. The others stay as a has them, and so do mirrors, backups, KeepFirst, Owner and Mode.
 func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
@@ -116,6 +125,12 @@ func (a App) WithVolumesOf(made App) App {
 		if now, kept := a.Volumes[name]; (kept || mirrored || saved) && v.From == "" {
 			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
 				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
+			}
+			if now.Source != "" {
+				v.KeepFirst = now.KeepFirst
+			}
+			if kept && made.Run.Image != "" {
+				v.Owner, v.Mode = now.Owner, now.Mode
 			}
 		}
 		volumes[name] = v
@@ -141,6 +156,7 @@ func normalVolumes(volumes map[string]Volume) map[string]Volume {
 		if v.Subdir = path.Clean(v.Subdir); v.Subdir == "." {
 			v.Subdir = ""
 		}
+		v.Mode = normalMode(v.Mode)
 		out[name] = v
 	}
 	return out
@@ -162,6 +178,7 @@ func (a App) checkVolumes(f field) {
 			continue
 		}
 		at.at("on_loss").word(v.OnLoss, OnLossWait, OnLossEmpty, OnLossMirror)
+		v.checkContent(at, a)
 		if !v.checkPath(at.at("path")) {
 			continue
 		}
@@ -178,6 +195,27 @@ func (a App) checkVolumes(f field) {
 	}
 	a.checkMirrors(f)
 }
+
+// checkContent validates the fields that describe the first files of a volume.
+func (v Volume) checkContent(f field, a App) {
+	File{Owner: v.Owner, Mode: v.Mode}.checkRights(f)
+	for _, own := range [][2]string{{"file", v.File}, {"owner", v.Owner}, {"mode", v.Mode}} {
+		if own[1] != "" && (a.Run.Image == "" || v.Path == "" || v.From != "") {
+			f.at(own[0]).fail("%s is for a volume of an image, with a path and without from; remove it", own[0])
+		}
+	}
+	switch file := f.at("file"); {
+	case v.File == "":
+	case !plainFileName.MatchString(v.File):
+		file.fail("%s is not the name of a file; write one like settings.json", quote(v.File))
+	case v.Source == "":
+		file.fail("the file needs its first content; name a local file as source")
+	case v.Shared:
+		file.fail("a single file cannot be shared; share its directory")
+	}
+}
+
+var plainFileName = regexp.MustCompile(`^\w[\w.-]{0,99}$`)
 
 // checkPath reports whether the path of a volume can be used.
 func (v Volume) checkPath(f field) bool {

@@ -33,6 +33,7 @@ func TestVolumesRefuse(t *testing.T) {
 		{map[string]Volume{"a": {}, "b": {}}, "volumes.b", "only one volume can be STATE_DIR"},
 		{map[string]Volume{"a": {Path: "/srv"}, "b": {Path: "/srv/b"}}, "volumes.b.path", "lie in one another"},
 		{map[string]Volume{"a": {Path: "/srv/a"}, "b": {Path: "/srv/a/"}}, "volumes.b.path", "lie in one another"},
+		{map[string]Volume{"a": {Path: "/a", Owner: "1000"}}, "volumes.a.owner", "a volume of an image"},
 		{many, "volumes", "17 volumes"},
 	} {
 		problems := problemsOf(t, withVolumes(c.volumes).Validate())

@@ -483,6 +483,7 @@ type Stored struct {
 	// Scratch is the size of an image's scratch files, if that is large. ScratchDir has most of them.
 	Scratch    int64  `json:"scratch,omitempty"`
 	ScratchDir string `json:"scratch_dir,omitempty"`
+	File       string `json:"file,omitempty"` // a writable file of the app that a copy has changed
 }
 
 // TransferReport is the progress of moving a copy's data to the host of a Report.

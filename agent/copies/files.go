@@ -42,7 +42,9 @@ func (c *Config) source(digest string) packages.State {
 func (c *Config) packagesOf(o *order) packages.State {
 	st, sources := c.Packages.Get(o.app.Run), o.app.Sources()
 	for _, s := range o.seeds {
-		sources = append(sources, s.digest)
+		if s.digest != "" {
+			sources = append(sources, s.digest)
+		}
 	}
 	for _, digest := range sources {
 		if source := c.source(digest); !source.Ready && (st.Ready || source.Failed && !st.Failed) {
@@ -177,7 +179,7 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 	o := &r.order
 	file := o.app.Files[key]
 	it := appfiles.Item{
-		Key: key, Open: !path.IsAbs(key) && o.spec.Container == nil, Content: o.contents[key].Value,
+		Key: key, Open: o.isOpen(key), Content: o.contents[key].Value,
 		Owner: user, Writable: file.Writable, Epoch: strconv.FormatUint(o.created, 10),
 	}
 	if file.Source != "" {
@@ -192,14 +194,7 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 		boot, _ := r.m.cfg.BootClock()
 		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // root may become any user
 	}
-	if mode, ok := file.Permissions(); ok {
-		it.Mode = new(fs.FileMode(mode))
-	}
-	if uid, gid, ok := file.IDs(); ok && gid < 0 {
-		it.Owner.UID = uid
-	} else if ok {
-		it.Owner = appfiles.Owner{UID: uid, GID: gid}
-	}
+	it.Owner, it.Mode = rightsOf(file, it.Owner)
 	inside := append(slices.Collect(maps.Keys(o.app.Files)), o.app.Run.Dir)
 	for _, v := range o.app.Volumes {
 		inside = append(inside, v.Path)
@@ -213,6 +208,45 @@ func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error
 		}
 	}
 	return it, nil
+}
+
+// isOpen returns appfiles.Item.Open for a file of the order.
+func (o order) isOpen(key string) bool { return !path.IsAbs(key) && o.spec.Container == nil }
+
+// rightsOf returns owner as far as the file declares no other, and the declared mode or nil.
+func rightsOf(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mode *fs.FileMode) {
+	if n, ok := file.Permissions(); ok {
+		mode = new(fs.FileMode(n))
+	}
+	if uid, gid, ok := file.IDs(); ok && gid < 0 {
+		owner.UID = uid
+	} else if ok {
+		owner = appfiles.Owner{UID: uid, GID: gid}
+	}
+	return owner, mode
+}
+
+// ChangedFiles returns, by app, the first writable file that a copy on this host has changed.
+func (m *Manager) ChangedFiles() map[string]string {
+	writable := map[workload.CopyID][]appfiles.Item{}
+	m.mu.Lock()
+	for id, o := range m.orders {
+		for key, file := range o.app.Files {
+			if file.Writable {
+				writable[id] = append(writable[id], appfiles.Item{Key: key, Open: o.isOpen(key)})
+			}
+		}
+	}
+	m.mu.Unlock()
+	changed := map[string]string{}
+	for id, items := range writable {
+		for _, it := range items {
+			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.filesPlace(id).Changed(it) {
+				changed[id.App] = it.Key
+			}
+		}
+	}
+	return changed
 }
 
 // writerOf returns the user who is to write at a path of the copy. An image that starts as root

@@ -9,26 +9,30 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/appfiles"
 )
 
-// seed is a volume of an order that has a source.
+// seed is a volume of an order that has a source, an owner or a mode.
 type seed struct {
-	volume string
-	digest string          // of the source
-	keeper workload.CopyID // the copy whose directory has the volume
-	dir    string          // in that directory
+	volume      string
+	digest      string // of the source; it may be empty
+	owner, mode string
+	keeper      workload.CopyID // the copy whose directory has the volume
+	dir         string          // in that directory
 }
 
-// seedsOf returns the volumes of an assignment that have a source, the borrowed ones included.
+// seedsOf returns the volumes of an assignment that are seeds, the borrowed ones included.
 func seedsOf(a topology.Assignment) (list []seed) {
 	for _, name := range slices.Sorted(maps.Keys(a.Spec.Volumes)) {
-		s := seed{name, a.Spec.Volumes[name].Source, workload.CopyID(a.Placement.Key()), a.Spec.VolumeDir(name)}
+		v := a.Spec.Volumes[name]
+		s := seed{name, v.Source, v.Owner, v.Mode, workload.CopyID(a.Placement.Key()), a.Spec.VolumeDir(name)}
 		if i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
-			s = seed{name, a.Borrowed[i].Source, workload.CopyID(a.Borrowed[i].Lender), a.Borrowed[i].Dir}
+			b := a.Borrowed[i]
+			s = seed{name, b.Source, b.Owner, b.Mode, workload.CopyID(b.Lender), b.Dir}
 		}
-		if s.digest != "" {
+		if s.digest+s.owner+s.mode != "" {
 			list = append(list, s)
 		}
 	}
@@ -58,9 +62,16 @@ func (r *runner) seedVolumes(ctx context.Context, fast bool) error {
 }
 
 func (r *runner) seedVolume(ctx context.Context, s seed) (kept []string, err error) {
-	st, declared := r.m.cfg.source(s.digest), r.order.app.Volumes[s.volume]
-	if !st.Ready {
-		return nil, errors.New(st.Why)
+	declared := r.order.app.Volumes[s.volume]
+	v := appfiles.Volume{
+		Own: r.m.cfg.Volumes.CopyDir(s.keeper), Dir: s.dir, Digest: s.digest,
+		File: declared.File, KeepFirst: declared.KeepFirst, Borrowed: s.keeper != r.id,
+	}
+	if s.digest != "" {
+		st := r.m.cfg.source(s.digest)
+		if v.Source = st.Dir; !st.Ready {
+			return nil, errors.New(st.Why)
+		}
 	}
 	shared := declared.Shared || s.keeper != r.id
 	if shared {
@@ -70,13 +81,15 @@ func (r *runner) seedVolume(ctx context.Context, s seed) (kept []string, err err
 		r.m.seeding.Lock()
 		defer r.m.seeding.Unlock()
 	}
-	v := appfiles.Volume{Own: r.m.cfg.Volumes.CopyDir(s.keeper), Dir: s.dir, Digest: s.digest, Source: st.Dir, Borrowed: s.keeper != r.id}
 	if r.order.spec.Container == nil {
 		v.ForAll = shared // each app has a user of its own
 	} else if _, user, err := r.reserveFiles(ctx); err != nil {
 		return nil, err
 	} else {
-		v.Owner = new(r.writerOf(declared.Path, user))
+		owner, mode := rightsOf(intent.File{Owner: s.owner, Mode: s.mode}, r.writerOf(declared.Path, user))
+		if v.Owner, v.Mode = &owner, mode; user.UID != 0 {
+			v.Owner = &user
+		}
 	}
 	return v.Update(ctx)
 }

@@ -31,7 +31,9 @@ func (noVolumes) Share(context.Context, workload.CopyID, string, string, bool) e
 }
 
 // isBind reports whether a volume reaches the driver as a bind.
-func isBind(v intent.Volume) bool { return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly) }
+func isBind(v intent.Volume) bool {
+	return v.Path != "" && (v.Shared || v.From != "" || v.ReadOnly || v.File != "")
+}
 
 // awaitedData returns why the copy has to wait for the data of a borrowed volume, or "".
 func (o order) awaitedData() string {
@@ -43,7 +45,7 @@ func (o order) awaitedData() string {
 	return ""
 }
 
-// volumeBinds returns the binds of the volumes that are shared, borrowed or read-only.
+// volumeBinds returns the binds of the volumes that are shared, borrowed, read-only or one file.
 func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.Bind, err error) {
 	o, volumes := &r.order, r.m.cfg.Volumes
 	if why := o.awaitedData(); why != "" {
@@ -68,7 +70,8 @@ func (r *runner) volumeBinds(ctx context.Context, fast bool) (binds []workload.B
 			return nil, fmt.Errorf("%w: %w", failed, err)
 		}
 		binds = append(binds, workload.Bind{
-			Source: volumes.CopyDir(owner), Below: path.Join(dir, v.Subdir), Path: v.Path, ReadOnly: v.ReadOnly, Fill: v.Subdir == "" || !v.ReadOnly,
+			Source: volumes.CopyDir(owner), Below: path.Join(dir, v.Subdir, v.File), Path: v.Path, ReadOnly: v.ReadOnly,
+			Fill: v.File == "" && (v.Subdir == "" || !v.ReadOnly),
 		})
 	}
 	return binds, nil

@@ -36,7 +36,7 @@ func locate(app intent.App, p string) (dir, inside string, err error) {
 	if path.IsAbs(p) {
 		for n, v := range app.Volumes { // the volumes of an image may be nested
 			if rest, ok := strings.CutPrefix(p+"/", v.Path+"/"); ok && len(v.Path) > len(app.Volumes[name].Path) {
-				name, inside = n, strings.TrimSuffix(rest, "/")
+				name, inside = n, cmp.Or(strings.TrimSuffix(rest, "/"), v.File)
 			}
 		}
 	}

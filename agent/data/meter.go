@@ -34,6 +34,9 @@ const (
 // Meter measures the data of each app on this host. Run owns it; List and Copy may be called
 // from any goroutine.
 type Meter struct {
+	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.
+	Changed func() map[string]string
+
 	dirs    []string // of copies, as <app>/<n>
 	apps    map[string]*storedApp
 	keeps   func(app string) bool     // whether an app has volumes; nil: none has
@@ -129,11 +132,15 @@ func (m *Meter) update(clock func() time.Time) {
 			break
 		}
 	}
+	var changed map[string]string
+	if m.Changed != nil {
+		changed = m.Changed()
+	}
 	var out []api.Stored
 	copies := map[workload.CopyID]Usage{}
 	for _, app := range slices.Sorted(maps.Keys(m.apps)) {
 		a := m.apps[app]
-		if a.files > 0 || a.Scratch > 0 {
+		if a.File = topology.Clip(changed[app]); a.files > 0 || a.Scratch > 0 || a.File != "" {
 			out = append(out, a.Stored)
 		}
 		for n, c := range a.parts {

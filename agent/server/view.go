@@ -137,7 +137,7 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 		return out
 	}
 	for _, st := range r.Stored {
-		if st.Bytes == 0 && st.Scratch > 0 {
+		if st.Bytes == 0 && (st.Scratch > 0 || st.File != "") {
 			continue
 		}
 		out = append(out, topology.AppData{
@@ -148,12 +148,12 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 	return out
 }
 
-// undeclared lists large amounts of data that a move would leave behind: scratch files, and the
-// STATE_DIR of an app without volumes.
+// undeclared lists the data that a move would leave behind: a changed file of the app, and large
+// amounts of scratch files or in the STATE_DIR of an app without volumes.
 func (s *leaderView) undeclared(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
 	stays := a.KeepsData() || a.Spec.PerHost
-	if !ok || stays && a.Spec.Run.Image == "" {
+	if !ok || stays && a.Spec.Run.Image == "" && len(a.Spec.Files) == 0 {
 		return nil
 	}
 	now, seen := time.Now(), map[string]bool{}
@@ -166,6 +166,9 @@ func (s *leaderView) undeclared(state *topology.State, app string) (out []topolo
 		for _, st := range r.Stored {
 			if st.App == app && st.Scratch > 0 {
 				out = append(out, topology.AppData{App: app, Host: p.Host, Bytes: st.Scratch, Scratch: st.ScratchDir})
+			}
+			if st.App == app && st.File != "" {
+				out = append(out, topology.AppData{App: app, Host: p.Host, File: st.File})
 			}
 			if st.App == app && !stays && st.Bytes >= topology.MuchData {
 				out = append(out, topology.AppData{App: app, Host: p.Host, Bytes: st.Bytes, More: st.More})
@@ -189,7 +192,7 @@ func (s *leaderView) leftBy(state *topology.State, p topology.Preview) (out []to
 			continue
 		}
 		for _, d := range s.undeclared(state, c.Name) {
-			if !addsVolume || d.Scratch != "" {
+			if !addsVolume || d.Scratch+d.File != "" {
 				seen[d] = true
 				out = append(out, d)
 			}

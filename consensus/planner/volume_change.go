@@ -65,7 +65,7 @@ func coveredParts(v topology.PartedVolume, before, next intent.App) (list []topo
 	outer := next.Volumes[v.Volume].Path
 	for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
 		inner, was := next.Volumes[other].Path, before.Volumes[other].Path
-		inside := outer != "" && strings.HasPrefix(inner, outer+"/") && was != v.Path+inner[len(outer):]
+		inside := outer != "" && next.Volumes[other].File == "" && strings.HasPrefix(inner, outer+"/") && was != v.Path+inner[len(outer):]
 		if inside || v.Path != "" && inner == v.Path && was == "" {
 			list = append(list, topology.PartedVolume{App: v.App, Volume: v.Volume, Path: inner, CoveredBy: other})
 		}

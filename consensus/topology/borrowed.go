@@ -11,7 +11,9 @@ type Borrowed struct {
 	Volume string  `json:"volume"`           // its name in Assignment.Spec, which has Path, Subdir and ReadOnly
 	Lender CopyKey `json:"lender"`           // it need not be assigned: its app may be a job, or have no copies
 	Dir    string  `json:"dir"`              // relative to the lender's directory, as intent.App.VolumeDir
-	Source string  `json:"source,omitempty"` // of the lender's volume
+	Source string  `json:"source,omitempty"` // of the lender's volume, like Owner and Mode
+	Owner  string  `json:"owner,omitempty"`
+	Mode   string  `json:"mode,omitempty"`
 	// Created, Data and Checkpoint are those of an Assignment of the lender. Data.ID is 0 if this host
 	// does not have the lender's data. The copy must not start then.
 	Created    uint64     `json:"created,omitempty"`
@@ -44,7 +46,8 @@ func (s *State) borrowed(as Assignment) (list []Borrowed) {
 		b := Borrowed{Volume: name, Lender: CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
 		if h, ok := lender.Home(0); ok && h.IsOn(host) && lender.Set == own.Set && spec.Volumes[volume].Shared {
 			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
-			b.Source = spec.Volumes[volume].Source
+			lent := spec.Volumes[volume]
+			b.Source, b.Owner, b.Mode = lent.Source, lent.Owner, lent.Mode
 		}
 		list = append(list, b)
 	}

@@ -187,7 +187,8 @@ func (ed *homeEditor) set(e *AppEntry, homes []Home) {
 }
 
 // checkSpec rejects a specification that replaces a used volume by an empty one. A volume's
-// directory depends on its name and on whether it has a path.
+// directory depends on its name and on whether it has a path. From LineageLevel on, a volume with a
+// path may give way to one of another name: that needs the same consent as its removal.
 func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok || len(e.Homes) == 0 {
@@ -199,8 +200,9 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 		// A volume that has never worked, such as one with a path that hosts refuse, may be corrected.
 		used := e.Stable != "" && slices.Contains(e.assigned(e.Stable).VolumeDirs(), dir) ||
 			slices.ContainsFunc(e.Homes, func(h Home) bool { return h.Checkpoint.Filled.Has(dir) })
+		removable := ed.state.level >= LineageLevel && e.Spec.Volumes[old].Path != ""
 		for _, name := range spec.OwnVolumes() {
-			replaces := name == old || !slices.Contains(after, dir) && spec.Volumes[old].From == ""
+			replaces := name == old || !removable && !slices.Contains(after, dir) && spec.Volumes[old].From == ""
 			if used && replaces && !slices.Contains(before, spec.VolumeDir(name)) {
 				return reject(RejectInvalid, "apply app %s: volume %q would start empty, because data does not follow a new name or an added or removed path; "+
 					"keep volume %q as it is, or add a second volume, copy the files with ganglion exec, and then remove the first", spec.Name, name, old)

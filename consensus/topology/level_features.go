@@ -247,6 +247,11 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { b, _ := a.Backup(); return b.Dump != nil },
 	},
 	{Level: LineageLevel, Name: "local of a port", Fields: []string{"intent.Port.Local", "topology.ServicePort.Local"}},
+	{
+		Level: LineageLevel, Name: "keep_first, file, owner or mode of a volume",
+		Fields: []string{"intent.Volume.KeepFirst", "intent.Volume.File", "intent.Volume.Owner", "intent.Volume.Mode"},
+		usedBy: anyVolume(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
+	},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{
 		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",

@@ -121,6 +121,8 @@ type AppData struct {
 	Volume bool `json:"volume,omitempty"`
 	// Scratch is set for the scratch files of an image. It is the directory with most of them.
 	Scratch string `json:"scratch,omitempty"`
+	// File is set for a writable file of the app that a copy has changed. It is the key in intent.App.Files.
+	File string `json:"file,omitempty"`
 }
 
 // Rest is the final state of a simulation, compared with the current state.

@@ -38,6 +38,10 @@ type Options struct {
 	// CopyData lists the local data directories in Result.Data. Otherwise their files refuse the project.
 	CopyData bool
 	Accept   []string // keys that may be left out, as Error.Keys names them
+	// PlainVolumes is for a mesh whose volumes have no keep_first, file, owner or mode.
+	PlainVolumes bool
+	// AllMounts lets Result.Mounts describe also the mounts that the mesh has in the same form.
+	AllMounts bool
 
 	Apps       []Declared        // the apps of the mesh
 	SecretSets map[string]string // the set of each secret of the mesh; nil: not known
@@ -64,6 +68,7 @@ type Result struct {
 	Data    []Data
 	Named   []NamedVolume
 	Notes   []Note // those of the project, then those of each app; by line
+	Mounts  []Note // what the new mounts have become, and what follows from that
 }
 
 // Data is a local directory whose files belong into a volume.
@@ -186,7 +191,7 @@ func (p *project) finish() (Result, error) {
 	if err := p.refusal(); err != nil {
 		return Result{}, err
 	}
-	result := Result{Intents: p.declared, Secrets: p.secrets, Data: p.data, Notes: p.notes()}
+	result := Result{Intents: p.declared, Secrets: p.secrets, Data: p.data, Notes: p.notes(), Mounts: p.describeMounts()}
 	result.Named = p.namedVolumes()
 	for _, s := range p.services {
 		result.Intents.Apps = append(result.Intents.Apps, s.app)

@@ -12,6 +12,16 @@ type Entry struct {
 	Files int  // not counting markers such as .gitkeep; a lower bound if Large or Data is set
 	Large bool // it is too large to be sent with each version of an app
 	Data  bool // it is or has a file of a database, or a directory that the user cannot read
+
+	Mode  fs.FileMode // its permissions
+	Owner string      // UID:GID; empty if that is root, or not known
+	Mixed bool        // it has entries of another owner, or that everybody may write
+}
+
+// OwnerFS is a file system that knows the owners of its files.
+type OwnerFS interface {
+	fs.FS
+	Owner(fs.FileInfo) string // as Entry.Owner
 }
 
 // The most that travels with an app.
@@ -28,25 +38,35 @@ var (
 // Examine describes a file or directory of a file system, for Options.Examine.
 func Examine(files fs.FS, name string) (e Entry, err error) {
 	info, err := fs.Stat(files, name)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Entry{}, err
+	}
+	owner := func(fs.FileInfo) string { return "" }
+	if f, ok := files.(OwnerFS); ok {
+		owner = f.Owner
+	}
+	switch e.Mode, e.Owner = info.Mode().Perm(), owner(info); {
 	case info.Mode().IsRegular():
-		return Entry{Files: 1, Large: info.Size() > maxTravelBytes, Data: dataFile().MatchString(path.Base(name))}, nil
+		e.Files, e.Large, e.Data = 1, info.Size() > maxTravelBytes, dataFile().MatchString(path.Base(name))
+		return e, nil
 	case !info.IsDir():
 		return Entry{}, errors.New("it is neither a regular file nor a directory")
 	}
 	var size int64
 	e.Dir = true
-	err = fs.WalkDir(files, name, func(_ string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
+	err = fs.WalkDir(files, name, func(at string, d fs.DirEntry, err error) error {
+		if err != nil {
 			e.Files, e.Data = e.Files+1, true
 			return nil
-		case d.IsDir() || markerFile().MatchString(d.Name()):
+		}
+		info, err := d.Info()
+		if err == nil && at != name && d.Type() != fs.ModeSymlink {
+			e.Mixed = e.Mixed || owner(info) != e.Owner || info.Mode()&0o002 != 0
+		}
+		if d.IsDir() || markerFile().MatchString(d.Name()) {
 			return nil
 		}
-		if info, err := d.Info(); err == nil {
+		if err == nil {
 			size += info.Size()
 		}
 		e.Files, e.Data = e.Files+1, e.Data || dataFile().MatchString(d.Name()) && d.Name() != "Thumbs.db"

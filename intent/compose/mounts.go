@@ -32,6 +32,11 @@ type mount struct {
 	// of its directory.
 	store string
 	local Entry // of a local path
+
+	as     string // the form that the user has chosen, or ""
+	noCopy bool
+	single bool // it is a file that becomes a volume
+	named  bool // other projects can name its volume
 }
 
 func cleanPath(p string) string {
@@ -58,6 +63,7 @@ func readVolumes(s *service, list *model.Node) {
 		m := &mount{
 			service: s, at: n.Pos, kind: n.Get("type").String(), source: n.Get("source").String(),
 			target: cleanPath(n.Get("target").String()), readOnly: n.Get("read_only").True(),
+			as: n.Get(model.Extension, "as").String(), noCopy: n.Get("volume", "nocopy").True(),
 		}
 		options := []string{"size=" + n.Get("tmpfs", "size").String(), "mode=" + n.Get("tmpfs", "mode").String()}
 		if m.kind == kindVolume && m.source != "" && !s.project.Earlier {
@@ -92,6 +98,7 @@ func readVolumeDriver(m *mount) []string {
 	s, declared := m.service, m.service.project.model.Root.Get("volumes", m.source)
 	driver, options := declared.Get("driver"), declared.Get("driver_opts")
 	flags := strings.Split(options.Get("o").String(), ",")
+	m.named = declared.Get("external").True() || !slices.Contains([]string{"", s.project.model.Name + "_" + m.source}, declared.Get("name").String())
 	switch {
 	case driver != nil && driver.Text != "local" && driver.Text != "":
 		s.differ(driver.Pos, "volumes.driver", "volume driver %s needs Docker: a volume is a directory on the host of its copy", quote(driver.Text))
@@ -148,20 +155,25 @@ func (p *project) declareMounts() {
 		all[0].service.lack(all[0].at, "the project has %d mounts; at most %d are allowed", len(all), maxMounts)
 		return
 	}
+	spreadChoices(all)
 	for _, m := range all {
 		switch {
 		case p.Earlier:
 			declareEarlier(m)
 		case m.kind == kindVolume:
 			volumes = append(volumes, m)
-		case isLocal(m.source):
+		case m.as == asBind:
+			if declareHostPath(m, strings.TrimPrefix(m.store, "bind:")) {
+				hosts = append(hosts, m)
+			}
+		case isLocal(m.source), m.as != "":
 			if declareLocal(m, all) {
 				volumes = append(volumes, m)
 			}
 		case !m.readOnly && m.service.present.Volumes[m.presentVolume()].Path == m.target:
 			m.service.note(m.at, "%s stays a volume, because the app has its data there; to mount the host's directory, give it another name", quote(m.source))
 			volumes = append(volumes, m)
-		case declareHostPath(m):
+		case declareHostPath(m, path.Clean(m.source)):
 			hosts = append(hosts, m)
 		}
 	}
@@ -184,7 +196,7 @@ func (m *mount) namedAsFile() bool {
 func (m *mount) writes() bool { return !m.readOnly && !scriptsDir().MatchString(m.target) }
 
 // declareLocal converts the bind mount of a local path to a file of the app. It returns true for a
-// directory that has to be a volume, because a service writes to it.
+// path that has to be a volume, because a service writes to it or the user says so.
 func declareLocal(m *mount, all []*mount) (volume bool) {
 	s, source := m.service, m.service.project.localPath(m.source)
 	var err error
@@ -192,24 +204,45 @@ func declareLocal(m *mount, all []*mount) (volume bool) {
 	missing := errors.Is(err, fs.ErrNotExist)
 	written := slices.ContainsFunc(all, func(o *mount) bool { return o.writes() && o.store == m.store }) ||
 		m.local.Files == 0 && slices.ContainsFunc(all, func(o *mount) bool { return o.writes() && pathtree.Within(m.store, o.store) })
+	chosen := m.as == asData || m.as == asSource
+	written = written && m.as != asFile || chosen
 	switch key := m.source; {
+	case (m.as == asSource || m.as == asFile) && (missing || m.local.Large):
+		s.lack(m.at, "%s cannot be a %s, because it is missing or too large to travel with the app; choose as: data or as: bind", quote(m.source), m.as)
 	case written && m.presentVolume() != "":
+		m.single = m.present().File != "" && !m.local.Dir
 		return true
 	case missing && m.namedAsFile():
 		s.differ(m.at, key, "the file %s does not exist", quote(m.source))
-	case missing, m.local.Dir && (written || m.local.Files == 0):
+	case missing, m.local.Dir && (written || m.local.Files == 0 && m.as != asFile):
 		return true
 	case err != nil:
 		s.differ(m.at, key, "%s cannot travel with the app: %v", quote(m.source), err)
 	case m.local.Large:
 		s.differ(m.at, key, "%s is too large to travel with the app; put it on a host, and mount it by its absolute path", quote(m.source))
-	case written && m.local.Data:
-		s.differ(m.at, key, "the file %s holds data, which would be lost at the next update; mount its directory", quote(m.source))
+	case written && m.local.Data && !chosen:
+		s.differ(m.at, key, "the file %s holds data, which would travel with the app, where all its readers see it; mount its directory", quote(m.source))
 		fallthrough
 	default:
-		s.try(m.at, "volumes", func(a *intent.App) { put(&a.Files, m.target, intent.File{Source: source, Writable: m.writes()}) })
+		if m.single = m.becomesSingle(all); !m.single {
+			declareFile(m, source)
+		}
 	}
-	return false
+	return m.single
+}
+
+// declareFile lets a local path travel with the app. A writable file keeps the owner and the mode
+// that it had at its first apply, so that another checkout is no new version.
+func declareFile(m *mount, source string) {
+	s, f := m.service, intent.File{Source: source, Writable: m.writes()}
+	if was, ok := s.present.Files[m.target]; ok && f.Writable {
+		f.Owner, f.Mode = was.Owner, was.Mode
+	} else if f.Writable && !m.local.Dir {
+		if f.Mode = m.widerMode(); s.app.Run.User == "" {
+			f.Owner = m.local.Owner
+		}
+	}
+	s.try(m.at, "volumes", func(a *intent.App) { put(&a.Files, m.target, f) })
 }
 
 const noEngine = "no Docker engine runs the copies, so the program would not find them there"
@@ -223,8 +256,8 @@ var (
 )
 
 // declareHostPath converts the bind mount of an absolute path. It reports whether that path may hold data.
-func declareHostPath(m *mount) bool {
-	s, source := m.service, path.Clean(m.source)
+func declareHostPath(m *mount, source string) bool {
+	s := m.service
 	if enginePath().MatchString(source) {
 		key := "docker.sock"
 		if !strings.HasSuffix(source, ".sock") {
@@ -245,7 +278,7 @@ func declareHostPath(m *mount) bool {
 func keepWithHostPaths(mounts []*mount) {
 	for _, w := range mounts {
 		writer := w.service
-		if w.readOnly {
+		if w.readOnly && w.as != asBind {
 			continue
 		}
 		if len(writer.app.VolumeDirs()) == 0 {

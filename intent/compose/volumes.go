@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -29,7 +30,7 @@ func volumeName(s *service, base string) string {
 func (m *mount) presentVolume() string {
 	base, volumes := freeName(m.baseName(), "data", func(string) bool { return false }), m.service.present.Volumes
 	for name, v := range volumes {
-		if rest, named := strings.CutPrefix(name, base); named && v.Path == m.target && numbered().MatchString(rest) {
+		if rest, named := strings.CutPrefix(name, base); v.Path == m.target && (named && numbered().MatchString(rest) || v.File != "" && m.kind == kindBind) {
 			return name
 		}
 	}
@@ -41,6 +42,23 @@ func (m *mount) presentVolume() string {
 }
 
 var numbered = pattern(`^(-[0-9]+)?$`)
+
+// present returns the volume of presentVolume, or the zero volume.
+func (m *mount) present() intent.Volume { return m.service.present.Volumes[m.presentVolume()] }
+
+// presentSource returns the source of the files that the mount shows in the mesh, or "".
+func (m *mount) presentSource() string {
+	app, volume, borrows := m.present().Lender(m.presentVolume())
+	if i := slices.IndexFunc(m.service.project.Apps, func(d Declared) bool { return d.Spec.Name == app }); borrows && i >= 0 {
+		return m.service.project.Apps[i].Spec.Volumes[volume].Source
+	}
+	return m.present().Source
+}
+
+// keepsSource reports whether the volume keeps the source that it has, because this checkout lacks the files.
+func (m *mount) keepsSource() bool {
+	return m.kind == kindBind && m.local.Files == 0 && m.presentSource() != "" && (m.as == "" || m.single)
+}
 
 // hasData reports whether the app has files of its own for this mount in the mesh.
 func (m *mount) hasData() bool {
@@ -54,6 +72,14 @@ var dataName = pattern(`(?i)(data|(^|[-_.])(db|database|storage|uploads?|media|b
 // travels reports whether the source is a local directory with files of the project, such as a site
 // or a configuration, and not with data.
 func (m *mount) travels() bool {
+	switch {
+	case m.kind != kindBind:
+		return false
+	case m.single, m.as == asSource, m.keepsSource():
+		return true
+	case m.as == asData:
+		return false
+	}
 	data := m.local.Data || m.local.Large || dataName().MatchString(path.Base(m.source)) ||
 		dataName().MatchString(path.Base(m.target)) || strings.HasPrefix(m.target, "/var/lib/")
 	return m.local.Dir && m.local.Files > 0 && !data
@@ -70,9 +96,13 @@ func (p *project) declareVolumes(mounts []*mount) {
 	}
 	users := map[string][]*mount{}
 	for _, m := range mounts {
+		if m.single {
+			p.declareStore(m.store, []*mount{m}, true, names)
+			continue
+		}
 		root := m.store
 		for _, outer := range mounts {
-			if !apart[m.store] && pathtree.Within(root, outer.store) && travels[outer.store] == travels[m.store] {
+			if !apart[m.store] && !outer.single && pathtree.Within(root, outer.store) && travels[outer.store] == travels[m.store] {
 				root = outer.store
 			}
 		}
@@ -130,12 +160,9 @@ func (p *project) declareStore(root string, users []*mount, travels bool, names 
 	for _, m := range users {
 		v := intent.Volume{Path: m.target, ReadOnly: m.readOnly}
 		if m == lender {
-			v.Shared = present.Shared || len(users) > 1 || m.source != "" && m.service.app.Copies() > 1
-			if source := p.localPath(m.source); travels {
-				v.Source = source
-			} else if m.local.Files > 0 {
-				p.bringData(m, Data{m.service.app.Name, names[m], source})
-			}
+			v.Shared = present.Shared || len(users) > 1 || m.source != "" && m.service.app.Copies() > 1 && !m.single
+			p.fill(&v, m, names[m], travels)
+			p.keepRights(&v, m, users)
 		} else {
 			v.From, v.Subdir = strings.TrimSuffix(from, ":"+names[m]), strings.TrimPrefix(m.store[len(root):], "/")
 		}
@@ -145,12 +172,55 @@ func (p *project) declareStore(root string, users []*mount, travels bool, names 
 	}
 }
 
-// bringData handles the files of a local data directory that becomes a volume.
-func (p *project) bringData(m *mount, d Data) {
-	switch {
-	case p.CopyData:
-		p.data = append(p.data, d)
-	case !m.hasData():
-		m.service.differ(m.at, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
+// fill says where the files of a lender's volume come from. With CopyData they are copied also if the
+// volume has a source: they then keep their owners, and the source never removes them.
+func (p *project) fill(v *intent.Volume, m *mount, name string, travels bool) {
+	source := p.localPath(m.source)
+	if travels {
+		v.Source, v.KeepFirst = source, m.as != asSource && !m.single && !p.PlainVolumes
 	}
+	if travels && m.keepsSource() {
+		v.Source = m.presentSource()
+		m.service.note(m.at, "%s is missing or empty here; the volume keeps its files", quote(m.source))
+	}
+	switch {
+	case m.single:
+		v.File = cmp.Or(m.present().File, singleName(m.target))
+	case m.local.Files == 0, travels && (m.as == asSource || m.service.idle()):
+	case p.CopyData:
+		p.data = append(p.data, Data{m.service.app.Name, name, source})
+	case m.hasData():
+	case !travels:
+		m.service.differ(m.at, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
+	case m.local.Mixed:
+		m.service.note(m.at, "the files in %s get the owner of that directory, and only the owner may write them; a first apply with --copy-data keeps all owners and modes", quote(m.source))
+	}
+}
+
+// keepRights gives a new volume the owner and the mode of its local path. A volume of the mesh keeps
+// what it has declared, so that another checkout changes nothing.
+func (p *project) keepRights(v *intent.Volume, m *mount, users []*mount) {
+	noCopy := func(o *mount) bool { return o.noCopy }
+	switch {
+	case m.hasData():
+		v.Owner, v.Mode = m.present().Owner, m.present().Mode
+	case slices.ContainsFunc(users, noCopy) && (p.PlainVolumes || slices.ContainsFunc(users, func(o *mount) bool { return !o.noCopy })):
+		m.service.note(m.at, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: the volume begins with the files of an image", quote(m.target))
+	case p.PlainVolumes:
+	case m.noCopy:
+		v.Mode = "0755"
+	case !slices.ContainsFunc(users, (*mount).writes):
+	case v.Source != "":
+		v.Owner, v.Mode = m.local.Owner, m.widerMode()
+	case m.local.Dir:
+		v.Owner, v.Mode = m.local.Owner, fmt.Sprintf("%04o", m.local.Mode|0o700)
+	}
+}
+
+// widerMode returns the mode of the local path if a package would lose some of it, or "".
+func (m *mount) widerMode() string {
+	if m.local.Mode&0o022 == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%04o", m.local.Mode)
 }

@@ -87,6 +87,14 @@ app "shop-worker" {
       inline  = "FROM scratch"
     }
   }
+  volume "settings" {
+    path       = "/settings.json"
+    source     = "./settings.json"
+    keep_first = true
+    file       = "settings.json"
+    owner      = "1000:1000"
+    mode       = "0600"
+  }
   volume "uploads" {
     path      = "/uploads"
     from      = "shop-front:site"

@@ -90,6 +90,7 @@ func outcome(lines, known []string) string {
 	}
 	if problems, ok := errors.AsType[*hcl.Error](err); ok {
 		return takesList.ReplaceAllStringFunc(fmt.Sprintln(problems.Problems), func(list string) string {
+			list = strings.Replace(list, ", keep_first, file, owner, mode", "", 1) // later fields of a volume, whose names other blocks have too
 			return fmt.Sprint(slices.DeleteFunc(strings.Fields(strings.ReplaceAll(list, ",", "")), func(name string) bool { return !slices.Contains(known, name) }))
 		})
 	}

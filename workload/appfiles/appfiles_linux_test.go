@@ -322,3 +322,59 @@ func FuzzParseList(f *testing.F) {
 		}
 	})
 }
+
+func TestKeepSparesTheFilesOfTheFirstSource(t *testing.T) {
+	v, dir := newVolume(t)
+	update(t, v, files{"theme": "1", "uploads/1.jpg": "1"}.source(t))
+	v.KeepFirst = true
+	update(t, v, files{"theme": "2", "plugin/a": "2"}.source(t), "uploads", "uploads/1.jpg")
+	update(t, v, files{"theme/a": "3"}.source(t), "theme", "theme/a")
+	want(t, dir, files{"theme": "2", "uploads/1.jpg": "1"})
+
+	v.KeepFirst = false
+	update(t, v, files{"uploads/1.jpg": "4"}.source(t), "theme")
+	update(t, v, files{}.source(t))
+	want(t, dir, files{"theme": "2", "uploads/1.jpg": "4"})
+}
+
+func TestASourceRemovesNoFileThatItHasNotMade(t *testing.T) {
+	v, dir := newVolume(t)
+	files{"theme": "1", "uploads/1.jpg": "1"}.writeTo(t, dir) // as --copy-data does
+	must(t, os.Chmod(filepath.Join(dir, "uploads"), 0o777), os.Chmod(filepath.Join(dir, "theme"), 0o666))
+	update(t, v, files{"theme": "1", "uploads/1.jpg": "1", "conf": "1"}.source(t))
+	files{"2.jpg": "mine", "conf": "mine"}.writeTo(t, dir)
+	update(t, v, files{"theme": "2", "uploads/1.jpg": "1", "2.jpg": "mine", "conf": "mine"}.source(t)) // the user has fetched them
+	update(t, v, files{"theme": "2"}.source(t), "2.jpg", "conf", "uploads", "uploads/1.jpg")
+	want(t, dir, files{"theme": "2", "uploads/1.jpg": "1", "2.jpg": "mine", "conf": "mine"})
+	if a, b := stat(t, dir, "uploads").Mode().Perm(), stat(t, dir, "theme").Mode(); a != 0o777 || b != 0o666 {
+		t.Errorf("the modes are %v and %v", a, b)
+	}
+}
+
+func TestAVolumeOfOneFile(t *testing.T) {
+	v, dir := newVolume(t)
+	v.File, v.Mode = "s.json", new(fs.FileMode(0o666))
+	source := func(text string) string {
+		return unpacked(t, filepath.Join(files{"a": text}.writeTo(t, t.TempDir()), "a"))
+	}
+	update(t, v, source("1"))
+	update(t, v, source("2"))
+	want(t, dir, files{"s.json": "2"})
+	if mode := stat(t, dir, "s.json").Mode(); mode != 0o666 {
+		t.Errorf("the mode is %v", mode)
+	}
+	files{"s.json": "mine"}.writeTo(t, dir)
+	update(t, v, source("3"), "s.json")
+	want(t, dir, files{"s.json": "mine"})
+}
+
+func TestOnlyANewVolumeGetsItsMode(t *testing.T) {
+	v, dir := newVolume(t)
+	for _, mode := range []fs.FileMode{0o777, 0o700} {
+		v.Mode = &mode
+		_, err := v.Update(t.Context())
+		if must(t, err); stat(t, dir).Mode().Perm() != 0o777 {
+			t.Errorf("the mode is %v", stat(t, dir).Mode())
+		}
+	}
+}

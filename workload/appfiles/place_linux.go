@@ -54,6 +54,13 @@ func (p Place) Path(it Item) string {
 	return filepath.Join(string(p), dir, name)
 }
 
+// Changed reports whether an item that is one file was written to after Write.
+func (p Place) Changed(it Item) bool {
+	file, errFile := os.Lstat(p.Path(it))
+	stamp, errStamp := os.Lstat(filepath.Join(string(p), stampsDir, it.stampName()))
+	return errFile == nil && errStamp == nil && kindOf(file) == File && file.ModTime().After(stamp.ModTime())
+}
+
 func (it Item) at() (dir, name string) {
 	if it.Open {
 		return openDir, it.Key

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -23,25 +24,43 @@ type record struct {
 	Files  List   `json:"files"`
 	// Begun has the entries that unfinished updates may have written or removed since.
 	Begun List `json:"begun,omitempty"`
+	// Origins is by path. It lacks the files of the first source.
+	Origins map[string]origin `json:"origins,omitempty"`
 }
 
-// Volume is a volume with a source.
-type Volume struct {
-	Own    string // the directory of the copy
-	Dir    string // of the volume, in Own
-	Digest string // of the source
-	Source string // the directory of its unpacked package
+// origin says how a file came into a volume.
+type origin string
 
-	Owner  *Owner // of a volume that is new or empty; nil: that of Own
-	ForAll bool   // every user may write to the top of such a volume
+const (
+	first origin = ""      // with the first source
+	added origin = "added" // with a later source
+	found origin = "found" // the app or a user has written it
+	left  origin = "left"  // the source no longer has it, and it has stayed
+)
+
+// noSource is the record.Digest of a volume that began without a source.
+const noSource = "none"
+
+// Volume is a volume with a source, an owner or a mode.
+type Volume struct {
+	Own       string // the directory of the copy
+	Dir       string // of the volume, in Own
+	Digest    string // of the source; empty: it has none
+	Source    string // the directory of its unpacked package
+	File      string // the name for a source that is one file
+	KeepFirst bool   // the files of the first source are never removed
+
+	Owner  *Owner       // of a volume that is new or empty; nil: that of Own
+	Mode   *fs.FileMode // of such a volume, or of its File; nil: as in the source
+	ForAll bool         // every user may write to the top of such a volume
 	// Borrowed lets Update give the volume only its first files. Later ones are its lender's work.
 	Borrowed bool
 }
 
 // Update applies the difference between the source that the volume last got and its present one.
-// It leaves each file that the app has changed or removed meanwhile, and returns their paths. A
-// file keeps its owner, and a new one gets the owner of its directory. After a crash, the next call
-// finishes or reverts the work.
+// It leaves each file that the app has changed or removed meanwhile, removes only files that a source
+// has made, and returns the paths that it leaves. A file keeps its owner, and a new one gets the owner
+// of its directory. After a crash, the next call finishes or reverts the work.
 func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(v.Own), 0o711), os.MkdirAll(v.Own, 0o700)); err != nil {
 		return nil, err
@@ -52,6 +71,9 @@ func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 	}
 	defer own.Close()
 	rec := v.readRecord(own)
+	if v.Digest == "" {
+		return nil, v.begin(own, rec)
+	}
 	if rec.Digest == v.Digest && rec.Begun == nil || v.Borrowed && rec.Digest != "" {
 		return nil, nil
 	}
@@ -60,35 +82,107 @@ func (v Volume) Update(ctx context.Context) (kept []string, err error) {
 		return nil, err
 	}
 	defer src.root.Close()
-	if src.list[0].Kind != Dir {
-		return nil, fmt.Errorf("a volume needs a directory: %w", ErrNoSource)
+	list, t := slices.Clone(src.list), &tree{write: src.copyTo, flush: true}
+	if list[0].Kind == File && v.File != "" {
+		list = List{{Path: ".", Kind: Dir, Mode: 0o755}, list[0]}
+		list[1].Path, t.write = v.File, func(to *os.File, _ Entry) error { return src.copyTo(to, src.list[0]) }
+	} else if list[0].Kind != Dir || v.File != "" {
+		return nil, fmt.Errorf("a volume needs a directory, and one with file a file: %w", ErrNoSource)
 	}
-	root, err := v.open(own, &rec, ownerMayWrite(src.list[0]))
-	if err != nil {
+	for i, e := range list {
+		list[i].Mode = ownerMayWrite(e)
+	}
+	if t.root, err = v.open(own, &rec, list[0].Mode); err != nil {
 		return nil, err
 	}
-	defer root.Close()
-	next := slices.Clone(src.list[1:])
-	for i, e := range next {
-		next[i].Mode = ownerMayWrite(e)
+	defer t.root.Close()
+	return v.update(ctx, own, t, rec, list[1:])
+}
+
+// begin gives a volume without a source its owner and mode. The record keeps the files of an image out.
+func (v Volume) begin(own *os.Root, rec record) error {
+	root, err := v.open(own, &rec, 0o755)
+	if err != nil {
+		return err
 	}
+	defer root.Close()
+	if rec.Digest != "" || rec.Begun != nil {
+		return nil
+	}
+	return v.writeRecord(own, record{Digest: noSource})
+}
+
+// update leads the files in t from the record to next.
+func (v Volume) update(ctx context.Context, own *os.Root, t *tree, rec record, next List) (kept []string, err error) {
 	todo, untouched := rec.difference(next)
+	if todo, next, kept, err = v.spare(t, &rec, todo, next, untouched); err != nil {
+		return nil, err
+	}
 	rec.Begun = append(rec.Begun, slices.DeleteFunc(slices.Clone(todo), func(e Entry) bool { return slices.Contains(untouched[e.Path], e) })...)
 	if err := v.writeRecord(own, rec); err != nil {
 		return nil, err
 	}
-	t := &tree{root: root, write: src.copyTo, flush: true}
-	kept, err = t.change(ctx, todo, func(e Entry, now fs.FileInfo) (Owner, bool) {
+	for i, e := range todo {
+		if now, _ := t.look(e.Path); now != nil && kindOf(now) == e.Kind && e.Kind != Link {
+			todo[i].Mode |= now.Mode() & 0o022 // no source has these bits
+		} else if e.Path == v.File && v.Mode != nil {
+			todo[i].Mode = *v.Mode
+		}
+	}
+	refused, err := t.change(ctx, todo, func(e Entry, now fs.FileInfo) (Owner, bool) {
 		owner, _ := t.parent(e.Path)
 		if now != nil {
 			owner = ownerOf(now)
 		}
-		return owner, t.holds(now, e) || slices.ContainsFunc(untouched[e.Path], func(was Entry) bool { return t.holds(now, was) })
+		return owner, t.holds(now, e) || t.holdsAny(now, untouched[e.Path])
 	})
 	if err != nil {
 		return nil, err
 	}
-	return kept, v.writeRecord(own, record{Digest: v.Digest, Files: next})
+	listed := next.ByPath()
+	maps.DeleteFunc(rec.Origins, func(name string, _ origin) bool { return listed[name].Kind == "" })
+	kept = append(kept, refused...)
+	slices.Sort(kept)
+	return kept, v.writeRecord(own, record{Digest: v.Digest, Files: next, Origins: rec.Origins})
+}
+
+// spare records the origins of the files in todo, and returns the rest of the work without those that
+// must stay. listed is next with the files that stay unchanged, so that a later source can replace them.
+func (v Volume) spare(t *tree, rec *record, todo, next List, untouched map[string]List) (rest, listed List, kept []string, _ error) {
+	if rec.Origins == nil {
+		rec.Origins = map[string]origin{}
+	}
+	for _, e := range todo {
+		now, err := t.look(e.Path)
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		was, from := untouched[e.Path][0], rec.Origins[e.Path]
+		switch {
+		case now == nil:
+			if was.Kind == "" && rec.Digest != "" {
+				rec.Origins[e.Path] = added
+			}
+		case !t.holdsAny(now, untouched[e.Path]):
+			if rec.Origins[e.Path] = found; t.holds(now, e) {
+				continue
+			}
+		case kindOf(now) != e.Kind && from != added && (from != first || v.KeepFirst):
+			if rec.Origins[e.Path] = left; from != left {
+				kept = append(kept, e.Path)
+			}
+			if e.Kind == "" && was.Kind != "" {
+				next = append(next, was)
+			}
+			continue
+		}
+		rest = append(rest, e)
+	}
+	return rest, next, kept, nil
+}
+
+func (t *tree) holdsAny(info fs.FileInfo, states List) bool {
+	return slices.ContainsFunc(states, func(e Entry) bool { return t.holds(info, e) })
 }
 
 // open opens the volume, and makes it if it is missing. A new volume has no record, and an empty one
@@ -118,6 +212,8 @@ func (v Volume) open(own *os.Root, rec *record, mode fs.FileMode) (*os.Root, err
 		}
 		if v.ForAll {
 			mode = 0o777
+		} else if v.Mode != nil && v.File == "" {
+			mode = *v.Mode
 		}
 		if err := errors.Join(owner.give(dir.Chown), dir.Chmod(mode)); err != nil {
 			return nil, err

@@ -169,8 +169,8 @@ func (p *Plan) handOver(own *os.Root) error {
 			}
 		}
 	}
-	for _, b := range p.AppBinds { // its shared volumes; the files of other apps' users stay theirs
-		if !b.Fill || b.Source != p.Own || b.ReadOnly {
+	for _, b := range p.AppBinds { // its shared volumes and single files; the files of other apps' users stay theirs
+		if b.Source != p.Own || b.ReadOnly {
 			continue
 		}
 		user := former

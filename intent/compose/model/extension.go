@@ -39,7 +39,9 @@ func newExtensions() extensions {
 	project["backup_target"] = namedOf(blockOf(reflect.TypeFor[intent.BackupTarget]()))
 	project["notify"] = namedOf(blockOf(reflect.TypeFor[intent.Notify]()))
 	service["route"] = &shape{kind: anything}
-	return extensions{project: blocks(project), service: blocks(service), volume: blocks(data()), mount: blocks(data())}
+	mount := data()
+	mount["as"] = &shape{}
+	return extensions{project: blocks(project), service: blocks(service), volume: blocks(data()), mount: blocks(mount)}
 }
 
 // blockOf returns the shape of a block of HCL.

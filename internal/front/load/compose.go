@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -204,8 +207,19 @@ func (d projectDir) examine(name string) (compose.Entry, error) {
 	if err != nil {
 		return compose.Entry{}, err
 	}
-	entry, err := compose.Examine(os.DirFS(filepath.Dir(abs)), filepath.Base(abs))
+	entry, err := compose.Examine(ownerFS{os.DirFS(filepath.Dir(abs)).(fs.StatFS)}, filepath.Base(abs))
 	return entry, withoutPath(err)
+}
+
+// ownerFS implements compose.OwnerFS.
+type ownerFS struct{ fs.StatFS }
+
+// Owner knows the owners only on Linux. Elsewhere Docker does not pass them on either.
+func (ownerFS) Owner(info fs.FileInfo) string {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && runtime.GOOS == "linux" && st.Uid+st.Gid != 0 && max(st.Uid, st.Gid) <= math.MaxInt32 {
+		return fmt.Sprintf("%d:%d", st.Uid, st.Gid)
+	}
+	return ""
 }
 
 // withoutPath strips the operation and the path from the error of a file that the message names.

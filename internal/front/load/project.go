@@ -26,6 +26,8 @@ type ProjectOptions struct {
 	Accept   []string // keys that may be left out, or "all"
 	CopyData bool     // new volumes get the files of local data directories, and of an engine's volumes
 	Form     Form
+	// AllMounts notes what each mount becomes. By default only new and changed ones have a note.
+	AllMounts bool
 }
 
 // Form says what becomes of apps that an earlier release has deployed under the names of a
@@ -65,7 +67,7 @@ type Mesh struct {
 	Earlier    bool              // a voter is of a release that knows no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	Dev, NoLocalPorts bool // see compose.Options
+	Dev, NoLocalPorts, PlainVolumes bool // see compose.Options
 }
 
 // Add records an app of the mesh.
@@ -109,6 +111,7 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 			return intent.Intents{}, nil, api.Errorf(api.CodeRejected, "project %s: %v", src.set, err)
 		}
 		o.Apps, o.SecretSets = slices.Clone(mesh.Apps), mesh.SecretSets
+		o.PlainVolumes, o.AllMounts = mesh.PlainVolumes, l.Project.AllMounts
 		for i, d := range o.Apps {
 			if slices.Contains(p.adopted, d.Spec.Name) {
 				o.Apps[i].Set = src.set
@@ -135,6 +138,9 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 	project, err := l.project(src, o, result)
 	if err == nil {
 		src.note(l.Note, result.Notes)
+	}
+	if err == nil && mesh != nil {
+		src.note(l.Note, result.Mounts)
 	}
 	return result.Intents, project, err
 }

@@ -97,7 +97,7 @@ func TestComposeLooksAtItsDirectory(t *testing.T) {
 	os.WriteFile("shop/conf", nil, 0o600)
 	os.WriteFile("shop/compose.yaml", []byte("services:\n  web: {build: ., volumes: [./a.org:/a.org, ./conf:/conf]}\n"), 0o600)
 	got := invocation{}.run(t, "compose", "shop")
-	if !strings.Contains(got.out, `= "shop-web"`) || !strings.Contains(got.out, `volume "a-org"`) || strings.Contains(got.out, `volume "conf"`) {
+	if !strings.Contains(got.out, `= "shop-web"`) || !strings.Contains(got.out, `volume "a-org"`) || !strings.Contains(got.out, `file   = "conf"`) {
 		t.Errorf("%+v", got)
 	}
 }

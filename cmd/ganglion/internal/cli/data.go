@@ -53,6 +53,9 @@ func printLeft(c *cli, list []topology.AppData) {
 }
 
 func leftLine(d topology.AppData) string {
+	if d.File != "" {
+		return fmt.Sprintf("%s has changed its file %q on %s: a move or a new version of that file discards the changes. Save them with ganglion exec, and make the file a volume; in a Compose file, add x-ganglion: {as: data} to its mount.", d.App, d.File, d.Host)
+	}
 	if d.Scratch != "" {
 		return fmt.Sprintf("%s has written %s of scratch files on %s, most of them in %q: a restart, an update or a move deletes them. Declare a volume with that path for what must last.", d.App, dataSize(d), d.Host, d.Scratch)
 	}

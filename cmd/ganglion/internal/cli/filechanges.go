@@ -30,6 +30,20 @@ func fileChange(app string, f intent.FieldChange, packages []topology.PackageCha
 	return "", p, false
 }
 
+// markKept marks the files that the source of a volume with keep_first no longer has. It returns packages.
+func markKept(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
+	for _, p := range packages {
+		name := strings.TrimSuffix(strings.TrimPrefix(p.Field, "volumes."), ".source")
+		keeps := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == p.App && a.Volumes[name].KeepFirst })
+		for i, f := range p.Files {
+			if keeps && f.Op == intent.OpRemove {
+				p.Files[i].Note = "stays in the volume, unless a later apply had added it"
+			}
+		}
+	}
+	return packages
+}
+
 // contentText returns a value of a file's content as HCL has it.
 func contentText(v any) string {
 	text, _ := v.(string)

@@ -143,6 +143,7 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	}
 	d := client.Declaration{Set: o.Set}
 	if len(args) == 1 {
+		o.Project.AllMounts = true
 		d, err = c.mesh().LoadWith(ctx, args[0], o)
 	}
 	d.Prune = req.Prune
@@ -153,7 +154,9 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	c.pushed = c.outUnlessJSON(f)
 	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
 	if from == "" {
-		return c.mesh().Plan(ctx, d, what)
+		preview, err = c.mesh().Plan(ctx, d, what)
+		markKept(d.Intents, preview.Packages)
+		return preview, err
 	}
 	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {
 		return preview, fmt.Errorf("plan from %s: %w", from, err)

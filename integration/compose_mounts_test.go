@@ -1,0 +1,128 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/integration/images"
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+)
+
+// dropsRoot is a service that starts as root and goes on as user 1000.
+const dropsRoot = `image: site, network_mode: none, entrypoint: [gosu, "1000", sleep, "3600"], stop_grace_period: 10ms, restart: always`
+
+// mountsProject is the project shop on a host.
+type mountsProject struct {
+	t *testing.T
+	*rig.Host
+}
+
+// sh runs a script in the project's directory, and returns its output.
+func (p mountsProject) sh(script string) string {
+	p.t.Helper()
+	out, err := commandOn(p.t.Context(), p.Host, "sh", "-ec", `umask 022; mkdir -p "$0"; cd "$0"; `+script, filepath.Join(p.Dir, "shop"), images.Archive(p.t, "nginx")).CombinedOutput()
+	if err != nil {
+		p.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// says runs a script as user 1000 beside the copy of an app.
+func (p mountsProject) says(app, script, want string) {
+	p.t.Helper()
+	if got := strings.Join(strings.Fields(p.Must("exec", app, "--", "gosu", "1000", "sh", "-ec", script)), " "); got != want {
+		p.t.Errorf("%s in %s:\n got %s\nwant %s", script, app, got, want)
+	}
+}
+
+func TestWritableMountsOfAComposeFile(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, 2)
+	p := mountsProject{t, r.Hosts[0]}
+	r.Start("--host-paths", p.Dir+"/shop/dumps")
+	p.sh(`ganglion image push site <"$1"
+		mkdir -p site/uploads movies both dumps; mkdir -m 777 open
+		echo 1 | tee site/theme site/uploads/1.jpg settings.json app.conf
+		chown -R 1000:1001 site movies both dumps settings.json app.conf; chmod 750 movies; chmod 600 settings.json`)
+	p.File("shop/compose.yaml", `x-ganglion: {update: {healthy_for: 100ms}}
+volumes: {bare: }
+services:
+  web: {`+dropsRoot+`, depends_on: [early], volumes: [./both:/both,
+    ./site:/site, ./movies:/data, ./open:/open, ./settings.json:/app/settings.json, "bare:/usr/share/nginx/html:nocopy"]}
+  early: {`+dropsRoot+`, volumes: [./both:/usr/share/nginx/html]}
+  plain: {`+dropsRoot+`, volumes: [./app.conf:/etc/app.conf]}
+  dump: {`+dropsRoot+`, volumes: [{type: bind, source: ./dumps, target: /dumps, x-ganglion: {as: bind}}]}
+`)
+	p.sh("ganglion apply compose.yaml")
+	const rights = "stat -c %u:%g:%a /site /site/theme /data /both /app/settings.json; stat -c %a /open; ls /usr/share/nginx/html /both"
+	const wantRights = "1000:1001:755 1000:1001:644 1000:1001:750 1000:1001:755 1000:1001:600 777 /both: /usr/share/nginx/html:"
+	p.says("shop-web", rights+"; echo mine | tee /site/uploads/2.jpg /data/a /open/a /app/settings.json", wantRights+" mine")
+	p.says("shop-dump", "echo rows >/dumps/a.sql", "")
+	if text, err := os.ReadFile(p.Dir + "/shop/dumps/a.sql"); string(text) != "rows\n" {
+		t.Errorf("the bound directory has %q: %v", text, err)
+	}
+
+	const changed = `has changed its file "/etc/app.conf"`
+	if out := p.sh("ganglion status shop-plain"); strings.Contains(out, changed) {
+		t.Errorf("before a write:\n%s", out)
+	}
+	p.says("shop-plain", "echo mine >/etc/app.conf", "")
+	rig.Await(t, func() error {
+		if out := p.sh("ganglion status shop-plain"); !strings.Contains(out, changed) {
+			return fmt.Errorf("after a write:\n%s", out)
+		}
+		return nil
+	})
+
+	// Root's fresh checkout is applied, and the app moves.
+	p.sh(`rm -r site movies open both settings.json; mkdir site; echo 2 | tee site/theme settings.json; ganglion apply compose.yaml`)
+	to := r.Hosts[0]
+	if st, _ := awaitReady(t, p.Host, "shop-web", 1); st.Copies[0].Host == to.Name {
+		to = r.Hosts[1]
+	}
+	p.Must("move", "--yes", "shop-web", to.Name)
+	awaitReady(t, p.Host, "shop-web", 1)
+	p.says("shop-web", rights+"; cat /site/theme /site/uploads/* /app/settings.json", wantRights+" 2 1 mine mine")
+	if out := p.sh("ganglion cp shop-web:/app/settings.json saved; cat saved"); out != "mine\n" {
+		t.Errorf("cp: %q", out)
+	}
+}
+
+// A project of the last release restarts nothing, before and after the upgrade, and then keeps its uploads.
+func TestMountsOfTheLastRelease(t *testing.T) {
+	t.Parallel()
+	r := rig.New(t, 1)
+	p := mountsProject{t, r.Hosts[0]}
+	present := p.Binary
+	p.Binary = rig.Released(t, rig.LastRelease)
+	r.Start()
+	p.sh(`ganglion image push site <"$1"; mkdir -p site/uploads movies; echo 1 | tee site/theme site/uploads/1.jpg settings.json app.conf; chown -R 1000 .`)
+	p.File("shop/compose.yaml", `{volumes: {bare: }, services: {web: {`+dropsRoot+`, deploy: {update_config: {monitor: 100ms}},
+  volumes: [./site:/site, ./movies:/movies, ./settings.json:/settings.json, ./app.conf:/etc/app.conf, "bare:/bare:nocopy"]}}}`)
+	p.sh("ganglion apply compose.yaml --copy-data")
+	before, _ := awaitReady(t, p.Host, "shop-web", 1)
+	applies := func() string {
+		out := p.sh("ganglion apply compose.yaml")
+		if now, _ := awaitReady(t, p.Host, "shop-web", 1); now.Copies[0].Pid != before.Copies[0].Pid || now.Version != before.Version {
+			t.Fatalf("the copy was restarted:\n%s", out)
+		}
+		return out
+	}
+	p.Binary = present
+	applies()
+	p.StopAgent()
+	p.StartAgent()
+	awaitReady(t, p.Host, "shop-web", 1)
+	rig.Await(t, func() error { // until the leader knows its own level
+		if out := p.sh("ganglion plan compose.yaml || true"); !strings.Contains(out, "volumes.site.keep") {
+			return fmt.Errorf("plan:\n%s", out)
+		}
+		return nil
+	})
+	applies()
+	p.sh("rm -r site/uploads; echo 2 >site/theme; ganglion apply compose.yaml")
+	p.says("shop-web", "cat /site/theme /site/uploads/1.jpg", "2 1")
+}
