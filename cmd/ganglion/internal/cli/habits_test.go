@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
 // Each command whose help names an app does the same for PROJECT/SERVICE as for the app's name.
@@ -150,5 +151,17 @@ func TestRunDeclaresAService(t *testing.T) {
 		virtual.Sleep(time.Minute)
 		want(t, "db after an edit", fmt.Sprint(m.History().Running("shop-db")), db)
 		want(t, "copies", running(), "1 1 0")
+	})
+}
+
+// An empty volume of run would keep apply --copy-data from bringing the real one.
+func TestRunMakesNoVolumeThatDockerHas(t *testing.T) {
+	movingShop(t, func(e standIn) {
+		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "db:15", "")
+		got := invocation{agent: e.m.Up()[0].Client, env: e.env}.run(e.t, "run", "-t", "--accept", "all", "-f", e.dir, "db")
+		if got.code != exitUsage || !strings.Contains(got.errs, "apply --copy-data would not fill") {
+			e.t.Errorf("%+v", got)
+		}
+		wantApps(e.t, e.m, "")
 	})
 }
