@@ -75,10 +75,12 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 	reading.Go(func() {
 		_, err := io.Copy(input, r.Body)
 		input.CloseWithError(err)
+		_, _ = io.Copy(io.Discard, r.Body) // see lingerFor
 	})
+	var linger time.Duration
 	defer func() {
 		body.Close()
-		endInput(w)
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(linger))
 		reading.Wait()
 	}()
 	defer endInputWith(r.Context(), w)() // likewise for a client that goes
@@ -91,8 +93,15 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 	w.Header().Set(api.HeaderHost, host)
 	w.WriteHeader(resp.StatusCode)
 	_ = http.NewResponseController(w).Flush() // a command may be silent for long
-	io.Copy(flushing{w}, resp.Body)           //nolint:errcheck // the client has gone, or misses the end of the stream
+	_, err = io.Copy(flushing{w}, resp.Body)
+	if err == nil && resp.StatusCode == http.StatusOK && r.ProtoMajor == 1 && r.Context().Err() == nil {
+		linger = lingerFor
+	}
 }
+
+// lingerFor is how long a relay waits for an HTTP/1 client to close after the whole answer. A client
+// whose write fails would drop the part of the answer that it has yet to read.
+const lingerFor = 2 * time.Second
 
 // endInput aborts reads of a request's body, which may be waiting for an idle client.
 func endInput(w http.ResponseWriter) {

@@ -4,6 +4,7 @@ package projects
 
 import (
 	"bufio"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
@@ -97,10 +98,13 @@ func checkExec(m *mesh) {
 	m.feed(strings.NewReader("input"), " $a own input", "exec", "-T", "-e", "A=$a", "-e", "TOKEN=own", "idle", "sh", "-c", byName)
 	m.feed(strings.NewReader("input"), " sesame input", "run", "idle", "sh", "-c", byName)
 	m.must("0 declared declared sesame", "exec", "tool", "sh", "-c", byName)
+	for range 5 { // the end of a command arrives, also while the client still sends
+		m.feed(rand.Reader, "early", "exec", "-T", "idle", "echo", "early")
+	}
 	for line, want := range map[string]string{
 		"-u root idle": "--user is for an app with an image", "-u nobody-here tool": "nobody-here", "-e GANGLION_APP=x tool": "cannot be set",
 	} {
-		if out, code := m.try(nil, strings.Fields("exec "+line+" true")...); code != 125 || !strings.Contains(out, want) {
+		if out, code := m.try(rand.Reader, strings.Fields("exec -T "+line+" true")...); code != 125 || !strings.Contains(out, want) {
 			m.t.Errorf("exec %s: exit %d, want 125 and %q: %s", line, code, want, out)
 		}
 	}
