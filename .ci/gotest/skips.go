@@ -49,6 +49,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration", "TestBuildReleases", noHistory},
 	{"integration", "TestHostsOfTwoReleasesMix", noHistory},
 	{"integration", "TestApplyRestartsNothingOfTheLastRelease", noHistory},
+	{"integration", "TestMountsOfTheLastRelease", noHistory},
 	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", noHistory},
 	{"integration/subscribers", "TestBuildReleases", noHistory},
 	{"integration/pairs", "TestBuildReleases", noHistory},
