@@ -28,6 +28,12 @@ type Declaration struct {
 	// RequireRegistry makes it an error that a registry cannot be reached. Otherwise an app keeps
 	// its image, and KeptImages of the response lists it.
 	RequireRegistry bool
+	// Pull overrides Run.Pull. It is one value of that field for all apps, or it lists the services or
+	// apps whose registries are asked. The others then keep the images that they have.
+	Pull []string
+	// ConfirmUpgrade decides whether a moved tag may upgrade apps that write data and have no Run.Pull.
+	// If it returns false, they keep their image. Nil: they are upgraded, with a warning.
+	ConfirmUpgrade func(MovedTag) bool
 	// Secrets holds values by name, which Apply stores together with the apps. They belong to Set. A
 	// value is not empty. It is sent only if an app of Intents declares its secret.
 	Secrets map[string][]byte
@@ -57,6 +63,7 @@ type LoadOptions struct {
 	Set     string // becomes Declaration.Set, and names a Compose project
 	Take    bool   // becomes Declaration.Take
 	Project ProjectOptions
+	Pull    []string // becomes Declaration.Pull
 	// Offline reads a Compose project as a new one, and asks no agent. The result is for Validate.
 	Offline bool
 	// From reads a Compose project for the mesh of a snapshot. The result is for PlanFromBackup.
@@ -93,7 +100,7 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 		return mesh, unchecked
 	}
 	in, project, err := l.Read(ctx, path)
-	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, CopyData: o.Project.CopyData}
+	d := Declaration{Intents: in, Path: path, Set: o.Set, Take: o.Take, Pull: o.Pull, CopyData: o.Project.CopyData}
 	if project != nil {
 		d.Set, d.Secrets, d.Keep, d.Project = project.Set, project.Secrets, project.Inactive, &Project{Dropped: project.Dropped, unchecked: unchecked}
 		d.Project.engine = engine.Project{Name: project.Name, Volumes: project.Named}

@@ -67,11 +67,14 @@ func (c *Client) prepareOffline(ctx context.Context, d Declaration) (*Deployment
 	}
 	d.Secrets = secrets
 	d.Intents.Apps = slices.Clone(d.Intents.Apps) // digests must not reach the caller's apps
+	if err := choosePulls(d.Intents.Apps, d.Pull); err != nil {
+		return nil, err
+	}
 	packages, err := c.pack(ctx, &d.Intents, d.Path)
 	if err != nil {
 		return nil, err
 	}
-	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}, nil
+	return &Deployment{client: c, decl: d, packages: packages, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry, confirm: d.ConfirmUpgrade}}, nil
 }
 
 // Close removes the temporary files.

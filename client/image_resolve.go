@@ -60,6 +60,7 @@ type imageSet struct {
 	taken  map[string]takenImage // by app
 
 	requireRegistry bool
+	confirm         func(MovedTag) bool
 }
 
 // hasImages reports whether any app runs an image.
@@ -81,6 +82,9 @@ func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) error 
 // resolveAll runs the builds of in, and resolves all its images.
 func (s *imageSet) resolveAll(ctx context.Context, in *intent.Intents) error {
 	if err := s.build(ctx, in); err != nil {
+		return err
+	}
+	if err := s.confirmMoved(ctx, in.Apps); err != nil {
 		return err
 	}
 	return s.resolve(ctx, in, func(intent.Run) bool { return true })
@@ -111,7 +115,7 @@ func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(i
 		}
 		im, err := s.find(ctx, app)
 		if err != nil {
-			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
+			return imageError(app, err)
 		}
 		if in.Apps[i], err = s.complete(app, im); err != nil {
 			return api.Invalidf("app.%s.%w", app.Name, err)
@@ -127,6 +131,10 @@ func (s *imageSet) resolve(ctx context.Context, in *intent.Intents, which func(i
 	return nil
 }
 
+func imageError(app intent.App, err error) error {
+	return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
+}
+
 // complete fills an app from its image.
 func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, error) {
 	ownPorts := len(app.Ports) > 0
@@ -137,7 +145,7 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 	for _, note := range notes {
 		s.client.notifyf(NoticeWarning, "app.%s: %s", app.Name, note)
 	}
-	app.Run.Digest, app.Run.Layers = im.digest, im.image.Layers()
+	app.Run.Digest, app.Run.Layers, app.Run.Pull = im.digest, im.image.Layers(), ""
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		if port := app.Ports[name].Static; !ownPorts && app.Run.HostNetwork() && s.mesh.Hosts > 0 && app.Copies() > s.mesh.Hosts {
 			return app, fmt.Errorf("count: the image listens on the fixed port %d, so a host runs one copy, and the mesh has %d; write network = \"own\" in run, lower count, or declare a port and pass ${port.NAME} to the program", port, s.mesh.Hosts)
@@ -149,6 +157,9 @@ func (s *imageSet) complete(app intent.App, im *resolvedImage) (intent.App, erro
 // find returns the image of an app. Apps with one name get one image, even if its tag moves
 // meanwhile. Without the registry, each keeps its own.
 func (s *imageSet) find(ctx context.Context, app intent.App) (im *resolvedImage, err error) {
+	if app.Run.Digest, err = s.pinnedDigest(app); err != nil {
+		return nil, err
+	}
 	run, before, pushed := app.Run, s.used(app), s.pushed(app.Run.Image, app.Name)
 	i := slices.IndexFunc(s.images, func(im *resolvedImage) bool {
 		return im.name == run.Image && im.pinned == run.Digest && im.pushed == pushed && (im.kept == nil || im.digest == before.Digest)

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -95,6 +96,8 @@ func appliedApp(version string, st AppStatus) verdict {
 		return jobFailed(st, textfile.OneLine(st.Why))
 	case st.State == topology.AppHeld:
 		return failed(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
+	case st.Migrated:
+		return migrated(st)
 	case st.AwaitsData:
 		return failed(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
 	case st.State == topology.AppStopped:
@@ -116,7 +119,12 @@ func appliedApp(version string, st AppStatus) verdict {
 			return failed(OutcomeFailed, st, "%s cannot run: %s", st.App, statustext.Copy(cp))
 		}
 	}
-	return verdict{wait: statustext.NotSteady(st), mark: progressOf(version, st)}
+	v := verdict{wait: statustext.NotSteady(st), mark: progressOf(version, st)}
+	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
+		v.mark += " slow" // the wait begins anew, once
+		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass", st.Copies[i].ID)
+	}
+	return v
 }
 
 func jobFailed(st AppStatus, why string) verdict {
@@ -130,6 +138,8 @@ func notApplied(version string, st AppStatus) verdict {
 	switch {
 	case r.Failed != version:
 		return failed(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
+	case st.Migrated:
+		return migrated(st)
 	case r.Outcome == "":
 		back := fmt.Sprintf("%s is rolled back to version %s: %s", st.App, st.Version, textfile.OneLine(r.Reason))
 		return verdict{note: back, wait: back + "; " + statustext.NotSteady(st), mark: progressOf(st.Version, st)}
@@ -138,9 +148,22 @@ func notApplied(version string, st AppStatus) verdict {
 		if st.Ready < st.Want {
 			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
 		}
-		return failed(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s", st.App, st.Version, runs, textfile.OneLine(r.Reason))
+		return failed(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), aheadOf(st))
 	}
 	return failed(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
+}
+
+// migrated is the verdict on an app that fails after a rollback. Its reason names the ways out.
+func migrated(st AppStatus) verdict {
+	return failed(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), aheadOf(st))
+}
+
+// aheadOf returns a suffix that names the apps which an automatic rollback has not taken back, or "".
+func aheadOf(st AppStatus) string {
+	if len(st.Ahead) == 0 {
+		return ""
+	}
+	return "; " + textfile.OneLine(topology.AheadReason(st.Ahead)+"; "+phrase.Command("rollback", st.Set+"/")+" takes them back")
 }
 
 // progressOf returns a string that changes whenever the rollout makes progress.

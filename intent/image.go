@@ -105,6 +105,9 @@ func (r Run) checkImage(f field, ports map[string]Port) {
 		return
 	}
 	r.checkImageSource(f)
+	if r.Pull != "" {
+		f.at("pull").word(r.Pull, PullAlways, PullMissing, PullNever)
+	}
 	if len(r.Args) > MaxArgv {
 		f.at("args").fail("%d words; at most %d are allowed", len(r.Args), MaxArgv)
 		return

@@ -100,7 +100,18 @@ type Run struct {
 
 	// Layers lists the packages of Image by architecture. apply sets it, and Digest.
 	Layers map[string][]string `json:"layers,omitempty" hcl:",derived,image"`
+
+	// Pull says when apply asks the registry for Image: PullAlways, PullMissing or PullNever. The default
+	// is PullAlways, with a warning if a moved tag upgrades an app that writes data. apply removes Pull.
+	Pull string `json:"pull,omitempty" hcl:",image"`
 }
+
+// The values of Run.Pull.
+const (
+	PullAlways  = "always"  // at each apply
+	PullMissing = "missing" // only if the mesh has no image of that name
+	PullNever   = "never"   // the mesh must have an image of that name
+)
 
 // Resources are the needs of a copy. Zero means unstated.
 type Resources struct {
@@ -184,6 +195,12 @@ const (
 	OnFailureForward  = "forward"
 )
 
+// The values of Update.Order. By default only an app without volumes of its own starts first.
+const (
+	OrderStartFirst = "start-first" // also an app whose volumes are all shared gets surge copies
+	OrderStopFirst  = "stop-first"  // no copy starts beside the one that it replaces
+)
+
 // Update says how a new version replaces an old one.
 type Update struct {
 	Strategy   string   `json:"strategy,omitempty"`                   // default rolling
@@ -195,6 +212,7 @@ type Update struct {
 	// MaxErrorRate fails a version whose copies answer a higher share of the requests through the
 	// ingress with 5xx: 0.05. Zero: no limit.
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
+	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst
 }
 
 // The disconnect policies.

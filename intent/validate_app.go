@@ -199,6 +199,12 @@ func (a App) checkLife(f field) {
 	if a.Update.Strategy == StrategyBlueGreen && a.KeepsData() {
 		f.at("update.strategy").fail("blue-green begins a second set of copies, which would not have the data of the volumes; use rolling")
 	}
+	if a.Update.Order != "" {
+		f.at("update.order").word(a.Update.Order, OrderStartFirst, OrderStopFirst)
+	}
+	if a.Update.Strategy == StrategyBlueGreen && a.Update.Order == OrderStopFirst {
+		f.at("update.order").fail("blue-green starts a second set before it stops the first; remove order, or use rolling")
+	}
 	f.at("update.parallel").count(a.Update.Parallel, 1, MaxCopies)
 	f.at("update.canary").count(a.Update.Canary, 0, MaxCopies)
 	f.at("update.healthy_for").span(a.Update.HealthyFor)

@@ -16,7 +16,7 @@ import (
 // The app must be valid.
 func (a App) Version() string {
 	a = a.WithDefaults()
-	a.Run.Timeout = 0
+	a.Run.Timeout, a.Run.Pull = 0, ""
 	a.Ports = mapPorts(a.Ports, func(_ string, p *Port) { p.Service, p.Scrape = 0, ""; p.unpublish() })
 	// JSON orders the keys of maps and the fields of structs, so that equal apps
 	// have equal bytes. A valid app always marshals.

@@ -8,6 +8,7 @@ func (in Intents) Warnings() []Problem {
 		warnOfGrace(s.root(), a.WithDefaults())
 		warnOfNetwork(s.root(), a)
 		warnOfErrorRate(s.root(), a)
+		warnOfOrder(s.root(), a)
 		out = append(out, prefixed(appPath(i, a), s.problems)...)
 	}
 	return out

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -100,7 +101,7 @@ func (h *health) result(now time.Time, in Probed) {
 		}
 		c.bad = c.bad || c.fails >= p.Failures
 		if c.bad && !c.passed && !h.adopted {
-			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise check.grace (%v)", intent.Duration(p.Grace))
+			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	case Unknown:
 		if !c.passed && !h.adopted { // an adopted copy keeps serving while it has no reason

@@ -34,6 +34,8 @@ type Policy struct {
 	Settle     time.Duration // a copy without checks is ready after so long
 	Stop       StopRule
 	Checks     []CheckPolicy
+	// Patient lets failing checks neither stop nor fail a generation that has never been ready.
+	Patient bool
 }
 
 // StopRule is how a copy is stopped: Signal, Grace, then the kill of the whole
@@ -51,6 +53,7 @@ type CheckPolicy struct {
 	Grace    time.Duration // after a start, failures count only when it has passed
 	Failures int           // consecutive failures that make it unhealthy
 	Live     bool          // whether unhealthy also restarts
+	GraceKey string        // the key by which users set Grace; empty: check.grace
 }
 
 // PolicyOf returns the policy of an app. Its Checks line up with Probes(app). Unset values
@@ -83,6 +86,9 @@ func PolicyOf(app intent.App) (Policy, error) {
 			Failures: cmp.Or(max(c.Failures, 0), 3),
 			Live:     c.Live == nil || *c.Live,
 		})
+	}
+	if app.HasHealthcheck() {
+		p.Checks[0].GraceKey = intent.StartPeriodKey
 	}
 	return p, nil
 }

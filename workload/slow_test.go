@@ -44,3 +44,42 @@ func TestTimeoutOnABusyHostIsAReasonToWait(t *testing.T) {
 		}
 	}
 }
+
+func TestPatientStart(t *testing.T) {
+	start := func(probe func(age time.Duration) bool) *world {
+		w := newWorld(t, half)
+		w.probe = func(_ int, age time.Duration) Outcome {
+			if probe(age) {
+				return Passed
+			}
+			return Failed
+		}
+		p := testPolicy()
+		p.Checks, p.Patient = oneCheck(3, 10*time.Second).Checks, true
+		w.target = &Target{Version: "v2", Generation: 2, Policy: p}
+		return w
+	}
+
+	w := start(func(age time.Duration) bool { return age > time.Hour && age < 2*time.Hour })
+	w.step(Want{Target: w.target})
+	w.run(59 * time.Minute)
+	if st := w.s.Status(); w.stops != 0 || st.Failed || !st.SlowStart {
+		t.Errorf("before the first pass: %d stops, %+v", w.stops, st)
+	}
+	w.run(2 * time.Minute)
+	if st := w.s.Status(); w.stops != 0 || st.Failed || st.SlowStart || !st.Ready {
+		t.Errorf("after the first pass: %d stops, %+v", w.stops, st)
+	}
+	if w.run(time.Hour); w.stops < 2 {
+		t.Errorf("%d stops after the check has failed again", w.stops)
+	}
+
+	for after, fails := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
+		w = start(func(time.Duration) bool { return false })
+		w.program = exitsAfter(after, 1)
+		w.step(Want{Target: w.target})
+		if w.run(after + time.Second/2); w.s.Status().Failed != fails {
+			t.Errorf("one exit after %s: %+v", after, w.s.Status())
+		}
+	}
+}

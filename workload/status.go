@@ -12,6 +12,7 @@ type Status struct {
 	Ready      bool
 	ReadySince time.Time // zero if not ready
 	Failed     bool      // this generation cannot work as it is
+	SlowStart  bool      // it would have failed its checks, but for Policy.Patient
 	Completed  uint64    // the last generation that ran to completion; 0: none
 	PortTaken  bool      // a dynamic port is held by something else
 	Failures   int       // consecutive failures of the check that has failed longest
@@ -46,6 +47,7 @@ func (s *Supervisor) Status() Status {
 		Ready:      !s.readySince.IsZero() && s.inFlight != StateStopping,
 		ReadySince: s.readySince,
 		Failed:     s.failure.bad,
+		SlowStart:  s.startsSlowly(),
 		Completed:  s.completed,
 		PortTaken:  s.failure.port,
 		Lapse:      s.lapse,

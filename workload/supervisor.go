@@ -44,6 +44,7 @@ type Supervisor struct {
 	retryAt    time.Time // no start, or second try of a stop, before it
 	fast       bool      // the next start follows an end at once
 	proved     bool      // it has been stable once
+	wasReady   bool      // it has been ready once
 	exitAt     time.Time // of the last exit, to measure the restart
 	restart    NoteKind  // the event that causes the next start; empty: it is a first start
 	failure    failure
@@ -175,6 +176,7 @@ func (s *Supervisor) begin(now time.Time, generation uint64) {
 	s.restart, s.failure, s.why, s.oom = "", failure{}, "", OOM{}
 	s.held, s.asked, s.fast, s.proved, s.emittedNeedsHuman = false, false, false, false, time.Time{}
 	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, runTimer{}, ""
+	s.wasReady = false
 }
 
 // onAdopted keeps the instance; its health is judged once its policy is known.
@@ -274,7 +276,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		kind = NoteFenced
 	}
 	out.emit(Note{Kind: kind, Cause: s.restart, Instance: gone, Exit: exit})
-	wasReady := s.readySince
+	wasReady, slow := s.readySince, s.startsSlowly()
 	s.inst, s.readySince, s.restart = nil, time.Time{}, kind
 	if s.want == nil || gone.Spec.Generation != s.want.Generation {
 		s.restart = ""
@@ -293,6 +295,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 	if !exit.Fenced {
 		s.lapse.record(s.exitAt, wasReady, s.why)
+		s.failure.bad = s.failure.bad || slow // the failure of its checks counts now
 		s.countFailure(now, out)
 	}
 	if exit.Successor == nil {
@@ -405,13 +408,13 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 		return
 	}
 	if s.readySince.IsZero() && s.health.ready(now) {
-		s.readySince, s.emittedUnhealthy = now, false
+		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
 		s.why = ""
 		out.emit(Note{Kind: NoteReady, Cause: s.restart, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
 	if failing, bad := s.health.unhealthy(); bad {
 		s.onUnhealthy(now, failing, out)
-		if failing.live && !s.freeze.Frozen {
+		if failing.live && !s.freeze.Frozen && !s.patient() {
 			s.stop(now, "unhealthy: "+failing.why, NoteUnhealthy, out)
 			return
 		}
@@ -425,8 +428,20 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	}
 }
 
+// patient reports whether the generation may take any time to pass its checks.
+func (s *Supervisor) patient() bool { return s.want != nil && s.want.Policy.Patient && !s.wasReady }
+
+// startsSlowly reports whether only patience keeps the running instance from having failed.
+func (s *Supervisor) startsSlowly() bool {
+	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.patient() {
+		return false
+	}
+	_, bad := s.health.unhealthy()
+	return bad
+}
+
 // onUnhealthy handles a failing check. A generation that was never stable counts as
-// failed.
+// failed, unless it is patient.
 func (s *Supervisor) onUnhealthy(now time.Time, a checkFailure, out *Output) {
 	s.lapse.record(now, s.readySince, a.why)
 	s.readySince, s.why = time.Time{}, a.why
@@ -434,7 +449,7 @@ func (s *Supervisor) onUnhealthy(now time.Time, a checkFailure, out *Output) {
 		return
 	}
 	s.emittedUnhealthy = true
-	s.failure.bad = s.failure.bad || !s.proved
+	s.failure.bad = s.failure.bad || !s.proved && !s.patient()
 	out.emit(Note{
 		Kind: NoteUnhealthy, Cause: s.restart, Instance: *s.inst, Why: a.why, Check: a.check, Count: a.failures,
 	})

@@ -29,6 +29,8 @@ type CopyReport struct {
 	LapsedMS  int64  `json:"lapsed_ms,omitempty"` // the longest time of being ready that ended in an exit or a failed check
 	LapsedWhy string `json:"lapsed_why,omitempty"`
 
+	SlowStart bool `json:"slow_start,omitempty"` // it runs on although its first checks fail
+
 	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
 	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the limit that it reached
 
@@ -45,7 +47,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 	c := CopyReport{
 		ID: id, Version: o.Version, Generation: o.Generation, State: o.State, Ready: o.Ready,
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
-		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why,
+		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart,
 		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes,
@@ -65,7 +67,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
-		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why,
+		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart,
 		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes,

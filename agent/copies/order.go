@@ -57,7 +57,7 @@ func newOrder(cfg *Config, a topology.Assignment) order {
 		app.Stop = intent.Stop{} // only the stop rule can make a policy invalid
 		policy, _ = workload.PolicyOf(app)
 	}
-	policy.Stable = cfg.Stable
+	policy.Stable, policy.Patient = cfg.Stable, a.MayMigrate
 	o.target = workload.Target{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.Continues(p.Reload)}
 	if p.Stopped {
 		o.target.Stopped = "stopped; start it with: ganglion start " + o.id.String()

@@ -52,6 +52,7 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 			in.Apps[i].Run.Artifact = pins[at].Digest
 			continue
 		}
+		app.Run.Pull = "" // the image is pinned
 		im, err := read(pins[at].Digest)
 		if err == nil {
 			app, _, err = image.Defaults(app, im.Platforms[0].Config)

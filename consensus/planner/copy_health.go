@@ -54,14 +54,14 @@ func (c *copyPlan) fails() bool {
 	if !c.seen || !c.host.fresh || c.Stopped {
 		return false
 	}
-	return c.obs.Failed || !c.ready && c.unready() >= c.app.timeout || c.flaps()
+	return c.obs.Failed || !c.ready && c.unready() >= c.app.timeout && !c.inFirstStart() || c.flaps()
 }
 
 // flaps reports whether a copy became ready but never stayed ready for healthy_for in the time
 // allowed. A short outage of a copy that once stayed ready does not count.
 func (c *copyPlan) flaps() bool {
 	best := max(c.obs.BestReady, c.obs.ReadyFor)
-	return !c.settled && best > 0 && best < c.app.healthy && c.obs.Age >= c.app.timeout+c.app.healthy
+	return !c.settled && best > 0 && best < c.app.healthy && c.obs.Age >= c.app.timeout+c.app.healthy && !c.inFirstStart()
 }
 
 func (c *copyPlan) unready() time.Duration {

@@ -19,7 +19,7 @@ import (
 func TestGroupHistories(t *testing.T) {
 	moved, joined := 0, 0
 	for _, seed := range seeds(t, histories) {
-		w := groupHistory(t, seed)
+		w := groupHistory(t, seed, false)
 		moved, joined = moved+w.moved, joined+w.joined
 	}
 	t.Logf("%d shared volumes moved, %d copies went to their group", moved, joined)
@@ -28,10 +28,13 @@ func TestGroupHistories(t *testing.T) {
 	}
 }
 
-func groupHistory(t *testing.T, seed int) *groupWatch {
-	w := &groupWatch{stateless: seed%3 == 0, written: map[uint64]int{}, dirs: map[string]*simDir{}}
+func groupHistory(t *testing.T, seed int, updates bool) *groupWatch {
+	w := &groupWatch{updates: updates, stateless: seed%3 == 0 && !updates, written: map[uint64]int{}, dirs: map[string]*simDir{}}
 	s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 3)), hosts: map[string]*simHost{}, excused: map[string]bool{}, groups: w}
 	s.Apply(Command{Rebalance: &SetRebalance{Rebalance: []Rebalance{{}, tenIn10m}[seed%2]}})
+	if updates {
+		s.Apply(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	}
 	for i, zone := range []string{"a", "b", "c", "a", "b"}[:3+s.rnd.IntN(3)] {
 		s.addHost("h"+string(rune('1'+i)), zone)
 		s.hosts[s.names[i]].cpu, s.hosts[s.names[i]].incoming = 12, map[uint64]*simIncoming{}
@@ -63,6 +66,9 @@ type groupWatch struct {
 	written       map[uint64]int     // how much all copies have written, by App.Created
 	dirs          map[string]*simDir // by host
 	moved, joined int
+
+	updates          bool // versions migrate, and choose their order
+	surged, migrated int  // seconds for which a surge copy of db ran, and a copy was past its deadline
 }
 
 // shape lets api and web join db or each other, in most of their versions.
@@ -87,6 +93,9 @@ func (w *groupWatch) shape(a *intent.App, rnd *rand.Rand) {
 	default:
 		a.Volumes = map[string]intent.Volume{"data": {Path: "/data", From: "db"}}
 	}
+	if w.updates {
+		shapeUpdate(a, rnd)
+	}
 }
 
 // work lets each copy that mounts the volume write to it, and copies it as the transfers order.
@@ -109,6 +118,12 @@ func (w *groupWatch) work(s *sim) {
 			dir := w.open(s, h, data)
 			if dir.written != w.written[created] {
 				s.mistake("%s sees %d of %d writes on %s", a.Placement.Key(), dir.written, w.written[created], name)
+			}
+			if p, _ := s.State.Placement(a.Placement.Key()); p.Surge && p.App == "db" {
+				w.surged++
+			}
+			if x.migrates && s.now < x.readyAt && seconds(s.now-x.began) > a.Spec.Update.Deadline.Std() {
+				w.migrated++
 			}
 			dir.written++
 			w.written[created] = dir.written

@@ -68,10 +68,10 @@ func (a *appPlan) replaced(c *copyPlan) *copyPlan {
 }
 
 // atRest reports whether a replicated app without volumes or a group runs as declared, with no
-// change under way.
+// change under way, and may have a replacement beside a copy.
 func (a *appPlan) atRest() bool {
 	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && a.group == nil && !a.Stopped && !a.changing() && !a.halted &&
-		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0
+		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0 && a.Spec.Update.Order != intent.OrderStopFirst
 }
 
 // dropIfLost drops a replacement once its host is lost. The app does not need it.

@@ -133,13 +133,21 @@ func (a *appPlan) failure(c *copyPlan) string {
 	default:
 		why = fmt.Sprintf("it was not ready within %s", a.Spec.Update.Deadline)
 		if c.obs.State != topology.CopyBackoff {
-			why += "; if it needs longer, raise update.deadline"
+			why += "; if it needs longer, raise " + deadlineKey(a.Spec)
 		}
 		if c.obs.Why != "" {
 			why = c.obs.Why + "; " + why
 		}
 	}
 	return topology.CopyReason(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
+}
+
+// deadlineKey returns the key by which the user of an app raises its deadline.
+func deadlineKey(spec intent.App) string {
+	if spec.HasHealthcheck() {
+		return intent.StartPeriodKey
+	}
+	return "update.deadline"
 }
 
 // fail applies on_failure: it rolls back, waits for a user, or waits for the copy.

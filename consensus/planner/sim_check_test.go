@@ -55,6 +55,7 @@ func (s *sim) checkDecision(d Decision, obs Observations) {
 		if c.SetRollout != nil && c.SetRollout.Flip {
 			s.checkFlip(s.App(c.SetRollout.App), obs)
 		}
+		s.checkOrderAndPatience(c)
 	}
 }
 

@@ -69,7 +69,7 @@ func (tr *trial) bringOut() {
 	u.Parallel, u.Canary = 1+tr.rnd.IntN(3), tr.rnd.IntN(3)
 	u.OnFailure = []string{"rollback", "rollback", "hold", "forward"}[tr.rnd.IntN(4)]
 	u.Strategy = intent.StrategyRolling
-	if tr.rnd.IntN(3) == 0 && tr.roomy {
+	if tr.rnd.IntN(3) == 0 && tr.roomy && !a.KeepsData() && u.Order == "" {
 		u.Strategy = intent.StrategyBlueGreen
 	}
 	first := tr.version == 0
@@ -85,6 +85,9 @@ func (tr *trial) bringOut() {
 		}
 	}
 	a.Run.Env = map[string]string{"GOES": goes, "SMOKE": smoke, "V": fmt.Sprint(tr.version)}
+	if a.KeepsData() && goes == "slow" {
+		a.Run.Env["MIGRATES"] = "yes"
+	}
 	a = a.WithDefaults()
 	tr.say("apply %s %s smoke %v %s parallel %d canary %d %s count %d per_host %v", a.Version()[:4], goes, smoke, u.Strategy, u.Parallel, u.Canary, u.OnFailure, a.Copies(), a.PerHost)
 	tr.Put(a)

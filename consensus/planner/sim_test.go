@@ -73,6 +73,7 @@ type proc struct {
 	gone     bool // stopped
 	tainted  bool // the host was cut off since it began: it may be one too many
 	unlucky  bool // it cannot run on this host
+	migrates bool // it runs for longer than any deadline before it is ready
 	smoke    uint64
 	smokeAt  int // when the smoke checks were begun
 	data     Data
@@ -150,6 +151,9 @@ func (s *sim) start(a Assignment) *proc {
 	case "bad", "hang":
 		x.readyAt = -1
 	}
+	if x.migrates = a.MayMigrate && a.Spec.Run.Env["MIGRATES"] != "" && x.readyAt >= 0; x.migrates {
+		x.readyAt = s.now + migratesFor
+	}
 	if x.unlucky = a.Spec.Run.Env["NOT_ON"] == a.Placement.Host; x.unlucky {
 		x.readyAt = -1
 	}
@@ -201,6 +205,9 @@ func (x *proc) observe(now int) CopyObs {
 		}
 	default:
 		o.UnreadyFor = o.Age
+		if x.migrates && now < x.readyAt {
+			o.State = CopyRunning
+		}
 		if (goes == "flap" || goes == "dies") && now > x.readyAt {
 			o.UnreadyFor = seconds(1)
 		}
@@ -209,7 +216,9 @@ func (x *proc) observe(now int) CopyObs {
 		}
 	}
 	if o.BestReady = o.ReadyFor; goes == "flap" && now >= x.readyAt {
-		o.BestReady = seconds(min(2, now-x.readyAt))
+		if o.BestReady = seconds(min(2, now-x.readyAt)); now > x.readyAt+2 {
+			o.LapsedAfter = o.BestReady
+		}
 	}
 	if (goes == "late" || goes == "dies") && x.readyAt >= 0 && now >= x.readyAt+lateAfter {
 		o.BestReady, o.LapsedAfter, o.LapsedWhy = seconds(lateAfter), seconds(lateAfter), "exited with code 1"

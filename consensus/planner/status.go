@@ -45,6 +45,8 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		}
 		a.markAwaited(st)
 		sb.addData(a, st)
+		a.markMigrated(st)
+		view.markAhead(a, st)
 		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
 		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
@@ -166,6 +168,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		o := c.obs
 		cs.State, cs.Pid, cs.Restarts, cs.Since = o.State, o.Pid, o.Restarts, o.Since
 		cs.OutOfMemory, cs.MemoryLimit = o.OutOfMemory, o.MemoryLimit
+		cs.SlowStart = c.startsSlowly()
 		if o.Version != "" {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
@@ -222,7 +225,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	case a.rollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failsVersion):
 		return topology.AppDegraded, a.rollingWhy(outdated, short) + "; copies of version " + a.Version + " fail too"
 	case a.changing() && (outdated > 0 || len(a.surge) > 0 || a.Stable != a.Version):
-		return topology.AppRolling, strings.TrimPrefix(a.rollingWhy(outdated, short)+a.countsWhy(), "; ")
+		return topology.AppRolling, strings.TrimPrefix(a.rollingWhy(outdated, short)+a.countsWhy()+a.slowWhy(), "; ")
 	case unready > 0 || len(a.copies) < a.want || len(st.Copies) > len(a.all()) || outdated > 0:
 		return topology.AppDegraded, short
 	case a.changing():

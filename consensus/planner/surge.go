@@ -182,11 +182,11 @@ func (p *surgePlanner) freeNumber(a *appPlan) (int, bool) {
 		n = a.copies[k-1].N + 1
 	}
 	if !a.BlueGreen() {
-		n = max(n, a.want)
+		n = max(n, a.want, one(a.KeepsData())) // copy 0 has the shared files
 	}
 	for ; n < intent.MaxCopies; n++ {
 		_, stopped := slices.BinarySearch(a.StoppedCopies, n)
-		if !stopped && !a.has(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if !stopped && !a.has(n) && !a.homed(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
 		}
 	}
@@ -238,7 +238,7 @@ func (p *surgePlanner) growPerHost(a *appPlan) {
 
 // promotable returns the index of a surge copy that can become a regular copy, or -1.
 func (a *appPlan) promotable() int {
-	if a.halted || a.BlueGreen() {
+	if a.halted || a.BlueGreen() || a.KeepsData() {
 		return -1
 	}
 	return slices.IndexFunc(a.surge, func(c *copyPlan) bool { return c.ready && c.host.Drain == topology.DrainNone })

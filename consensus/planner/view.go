@@ -66,6 +66,7 @@ type appPlan struct {
 	frozen       bool        // no automatic change begins
 	lacks        string      // why the rollout waits for room
 	neverFits    bool        // no host will ever have that room
+	patient      bool        // hosts know topology.Assignment.MayMigrate
 	noRoom       bool        // no host takes a needed surge copy
 	want         int         // copies there should be, without surge copies
 
@@ -193,6 +194,7 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		timeout:  or(e.Spec.Update.Deadline.Std(), 2*time.Minute),
 		grace:    or(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
 		replace:  e.Spec.Disconnect.Policy != intent.DisconnectKeep,
+		patient:  v.state.Level() >= topology.LineageLevel,
 	}
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trafficOf(a)
 	if rule := e.Spec.Place.HostRule(); rule != "" {

@@ -25,6 +25,8 @@ type Assignment struct {
 	Smoke uint64 `json:"smoke,omitempty"`
 	// Standby marks a copy that is not placed here, and that the host knows only for a one-off.
 	Standby bool `json:"standby,omitempty"`
+	// MayMigrate is App.MayMigrate, from LineageLevel on.
+	MayMigrate bool `json:"may_migrate,omitempty"`
 }
 
 // HostAssignments is everything one host needs to know. Index is the host's own modified
@@ -93,7 +95,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		as := app.assignment(*p)
-		as.Borrowed = s.borrowed(as)
+		as.Borrowed, as.MayMigrate = s.borrowed(as), s.level >= LineageLevel && app.MayMigrate(*p)
 		out.Assignments = append(out.Assignments, as)
 	}
 	out.Packages, out.Transfers, out.Secrets = share.packages(), share.transfers(), AssignedSecrets(s, host)

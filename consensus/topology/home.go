@@ -105,7 +105,7 @@ func (ed *homeEditor) checkPlacement(p Placement, r *Rehomed) *Rejected {
 	if !app.KeepsData() {
 		return nil
 	}
-	if p.Surge {
+	if p.Surge && (!app.Surges() || p.N == 0) {
 		return reject(RejectConflict, "place copy %s: an app with volumes cannot have surge copies", p.Key())
 	}
 	h, ok := app.Home(p.N)

@@ -252,6 +252,8 @@ var features = []Feature{
 		Fields: []string{"intent.Volume.KeepFirst", "intent.Volume.File", "intent.Volume.Owner", "intent.Volume.Mode"},
 		usedBy: anyVolume(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
 	},
+	{Level: LineageLevel, Name: "update.order", Fields: []string{"intent.Update.Order"}},
+	{Level: LineageLevel, Name: "run.pull", Fields: []string{"intent.Run.Pull"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{
 		"intent.Notify.Level", "intent.Notify.Heartbeat", "intent.Notify.Body", "intent.Notify.AllowHTTP",

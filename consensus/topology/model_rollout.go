@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
@@ -84,13 +86,38 @@ func (r Rollout) RunsSmoke(n int) bool {
 // BlueGreen reports whether the app proves new versions in a second set of copies. A singleton
 // never does.
 func (a App) BlueGreen() bool {
-	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && a.Surges()
+	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && !a.KeepsData() && a.Surges()
 }
 
-// Surges reports whether the app may have surge copies. An app with volumes may not, because a
-// surge copy would lack the data. Nor may an app whose copies would share a runtime directory.
+// Surges reports whether the app may have surge copies. An app may not if a surge copy would lack
+// its data, or if its copies would share a runtime directory.
 func (a App) Surges() bool {
-	return !a.Spec.Singleton && !a.IsJob() && !a.KeepsData() && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports)
+	return !a.Spec.Singleton && !a.IsJob() && a.Spec.Update.Order != intent.OrderStopFirst &&
+		(!a.KeepsData() || a.lendsToSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports)
+}
+
+// lendsToSurge reports whether a surge copy may use the volumes of copy 0. The app must ask for it,
+// because a database may share its files only with a reader. A new source would change the files
+// under the old version, and a rollback would leave them changed.
+func (a App) lendsToSurge() bool {
+	if a.Spec.Update.Order != intent.OrderStartFirst || a.Spec.PrivateVolume() != "" {
+		return false
+	}
+	stable := a.Versions[a.Stable].Volumes
+	return !slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool {
+		return !stable[name].Shared || stable[name].Source != a.Spec.Volumes[name].Source
+	})
+}
+
+// MayMigrate reports whether a copy runs a version that is not proved on the data of one that is. Its
+// first start must not be cut short. A change of secrets alone migrates nothing, and nor does a reload.
+func (a App) MayMigrate(p Placement) bool {
+	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !a.Spec.WritesData() {
+		return false
+	}
+	stable, next := a.specAt(a.Stable), a.specAt(p.Version)
+	next.Secrets = stable.Secrets
+	return stable.WritesData() && next.WritesData() && !sameStored(stable, next)
 }
 
 // Waits returns the indexes at which rollouts began to wait for room.

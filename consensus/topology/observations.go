@@ -156,6 +156,8 @@ type CopyObs struct {
 	SmokeWhy string     // why they failed
 
 	Restarts int // within the generation
+	// SlowStart is set while a copy with Assignment.MayMigrate runs on, although a check has failed too often.
+	SlowStart bool `json:"-"`
 
 	// For Status alone.
 	Pid   int

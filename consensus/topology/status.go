@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -51,6 +52,11 @@ type AppStatus struct {
 
 	// AwaitedJob is the job that must succeed before any copy gets Version.
 	AwaitedJob string `json:"awaited_job,omitempty"`
+	// Migrated is set while the version that a rollback has brought back fails too, on data that
+	// Rollout.Failed may have migrated.
+	Migrated bool `json:"migrated,omitempty"`
+	// Ahead lists the apps of its set that keep their versions of the apply from which this app was rolled back.
+	Ahead []string `json:"ahead,omitempty"`
 	// Needs lists the apps that this one refers to or starts after.
 	Needs []string `json:"needs,omitempty"`
 	// OneHost is the host that runs all of several copies, although rebalancing would spread them.
@@ -196,6 +202,8 @@ type CopyStatus struct {
 	// if the host had no memory left.
 	OutOfMemory bool  `json:"out_of_memory,omitempty"`
 	MemoryLimit int64 `json:"memory_limit,omitempty"`
+	// SlowStart is true if the copy is late for its first check, and runs on because it may be migrating data.
+	SlowStart bool `json:"slow_start,omitempty"`
 }
 
 // SetHostAddr records the address of the copy's host.
@@ -296,4 +304,9 @@ type RunStatus struct {
 	Ended   time.Time  `json:"ended,omitzero"`
 	Why     string     `json:"why,omitempty"`
 	Index   uint64     `json:"index,omitempty"` // of the command that began the run; higher than the index of the request
+}
+
+// AheadReason names the apps of AppStatus.Ahead.
+func AheadReason(apps []string) string {
+	return "these apps of the same apply keep their new versions: " + strings.Join(apps, ", ")
 }

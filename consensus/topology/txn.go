@@ -75,6 +75,14 @@ func (t *txn) setApp(a App) {
 	t.state.apps = insert(t.state.apps, a.Spec.Name, newAppEntry(a, old))
 	t.dirty[a.Spec.Name] = true
 	t.changed = true
+	if old == nil || t.state.level < LineageLevel || !old.Spec.WritesData() && !a.Spec.WritesData() {
+		return
+	}
+	for p := range prefixed(t.state.copies, a.Spec.Name) {
+		if old.MayMigrate(*p) != a.MayMigrate(*p) {
+			t.touched[p.Host] = true
+		}
+	}
 }
 
 func (t *txn) placed(k CopyKey) bool {

@@ -28,8 +28,8 @@ type Options struct {
 	HostNetwork bool
 	// Dev is for a mesh to play with, where HostNetwork needs no consent.
 	Dev bool
-	// NoLocalPorts is for a mesh with a voter that does not know intent.Port.Local.
-	NoLocalPorts bool
+	// BelowLineage is for a mesh with a voter that knows neither intent.Port.Local nor intent.Update.Order.
+	BelowLineage bool
 	// Direct means that the apps are applied, and nobody edits them. Apps then refuses a project with
 	// a key that it cannot honour, and Result has no HCL.
 	Direct bool
@@ -131,7 +131,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.each(finishNetwork, readRoutes)
 	p.readDeclarations()
 	p.declareProtection()
-	p.each(readUpdate, readPlace)
+	p.each(readUpdate, readOrder, readPlace)
 	p.joinOnHostNetwork()
 	if p.searched > intent.MaxSpec {
 		return Result{}, tooLarge()

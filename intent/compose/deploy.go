@@ -23,6 +23,7 @@ func readDeploy(s *service, n *model.Node) {
 		"restart_policy": below("deploy.restart_policy.", readers{"condition": nil}), // finishLife
 		"update_config": below("deploy.update_config.", readers{
 			"parallelism": readParallelism, "monitor": readMonitor, "failure_action": readFailureAction,
+			"order": nil, // readOrder
 		}),
 	})
 }
@@ -122,5 +123,22 @@ func readFailureAction(s *service, n *model.Node) {
 		s.app.Update.OnFailure = intent.OnFailureHold
 	default:
 		s.note(n.Pos, "failure_action %s is left out: a failed update is rolled back", quote(n.Text))
+	}
+}
+
+// readOrder sets update.order. Docker never has two containers of one name, so a service with a
+// container_name stops first.
+func readOrder(s *service) {
+	n := s.source.Get("deploy", "update_config", "order")
+	order := n.String()
+	if order == "" && !s.source.Get("container_name").Empty() {
+		order = intent.OrderStopFirst
+	}
+	if order == "" || s.app.Update.Order != "" {
+		return
+	}
+	known := !s.project.Earlier && !s.project.BelowLineage
+	if (!known || s.change(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
+		s.ignore("deploy.update_config.order")
 	}
 }

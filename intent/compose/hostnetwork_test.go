@@ -87,7 +87,7 @@ func TestOpenPortsNeedConsent(t *testing.T) {
 
 func TestModeHost(t *testing.T) {
 	const src = "services: {mail: {image: mail, ports: [{target: 25, published: 2525, mode: host}, '80:80']}}"
-	before := must(t, src, Options{Set: "p", NoLocalPorts: true})
+	before := must(t, src, Options{Set: "p", BelowLineage: true})
 	now := must(t, src, Options{Set: "p", Apps: deployed("p", before)})
 	was, is := before.Intents.Apps[0], now.Intents.Apps[0]
 	if was.Ports["port-25"].Local || !strings.Contains(fmt.Sprint(before.Notes), "mode: host is left out") {

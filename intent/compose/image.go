@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -109,6 +110,18 @@ func buildArg(s *service, n *model.Node) string {
 		return Blank
 	}
 	return n.Text
+}
+
+// readPullPolicy converts the policies that need no record of the last pull. The others ask the
+// registry at each apply, as a service without a policy does.
+func readPullPolicy(s *service, n *model.Node) {
+	switch {
+	case s.app.Run.Build != nil && n.Text == "build":
+	case s.app.Run.Build == nil && slices.Contains([]string{intent.PullAlways, intent.PullMissing, intent.PullNever}, n.Text):
+		s.try(n.Pos, n.Key, func(a *intent.App) { a.Run.Pull = n.Text })
+	default:
+		s.ignore(n.Key)
+	}
 }
 
 func readPlatform(s *service, n *model.Node) {

@@ -113,7 +113,7 @@ func publish(s *service, m mapping) {
 		number = anyHostPort(s, name, port)
 	}
 	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
-	if port.Local = m.local && !s.project.NoLocalPorts; m.local && !port.Local {
+	if port.Local = m.local && !s.project.BelowLineage; m.local && !port.Local {
 		s.note(m.at, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
 	}
 	for other, had := range s.app.Ports {

@@ -89,7 +89,7 @@ func readService(s *service) {
 		"group_add": newer(set(func(a *intent.App, n *model.Node) { a.Run.Groups = texts(n) })),
 		"dns":       newer(set(func(a *intent.App, n *model.Node) { a.Run.DNS = texts(n) })),
 
-		"tty": readTerminal, "stdin_open": readTerminal, "domainname": readDomainName,
+		"tty": readTerminal, "stdin_open": readTerminal, "domainname": readDomainName, "pull_policy": readPullPolicy,
 
 		"platform": readPlatform, "runtime": only("runc", "crun"), "ipc": only("private", "shareable"),
 		"cgroup": only("private"), "userns_mode": only("host"), "isolation": only("default"), "use_api_socket": only("false"),
@@ -97,14 +97,14 @@ func readService(s *service) {
 }
 
 // harmless lists the keys that do not change what a service does, by their path in a service.
-var harmless = strings.Fields(`labels label_file annotations logging pull_policy pull_refresh_after develop attach
+var harmless = strings.Fields(`labels label_file annotations logging pull_refresh_after develop attach
 	mac_address storage_opt cgroup_parent blkio_config pids_limit oom_score_adj oom_kill_disable
 	mem_reservation mem_swappiness memswap_limit cpu_shares cpu_count cpu_percent cpu_period cpu_quota cpuset
 	healthcheck.start_interval
 	deploy.labels deploy.endpoint_mode deploy.rollback_config deploy.placement.max_replicas_per_node
 	deploy.resources.limits.pids deploy.resources.reservations.cpus deploy.resources.reservations.memory
 	deploy.restart_policy.delay deploy.restart_policy.max_attempts deploy.restart_policy.window
-	deploy.update_config.delay deploy.update_config.order deploy.update_config.max_failure_ratio
+	deploy.update_config.delay deploy.update_config.max_failure_ratio
 	build.tags build.cache_to build.cache_from build.provenance build.sbom build.isolation build.platforms
 	networks.priority networks.gw_priority networks.mac_address networks.driver_opts`)
 

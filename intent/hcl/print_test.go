@@ -187,6 +187,7 @@ app "web" {
     deadline       = "5m"
     on_failure     = "hold"
     max_error_rate = 0.05
+    order          = "start-first"
   }
   disconnect {
     policy = "keep"
@@ -291,6 +292,7 @@ app "vpn" {
     privileged   = true
     pid          = "host"
     expose       = false
+    pull         = "missing"
   }
   place {
     hosts = ["h1", "h2"]

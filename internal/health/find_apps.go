@@ -42,7 +42,7 @@ func copiesLevel(st topology.AppStatus) Level {
 	case topology.AppSteady, topology.AppStopped:
 		return Well
 	case topology.AppPending, topology.AppRolling:
-		if st.Rollout.Failed == "" && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, Stuck) {
+		if st.Rollout.Failed == "" && st.Rollout.Waits == 0 && !slices.ContainsFunc(st.Copies, Stuck) && !slices.ContainsFunc(st.Copies, startsSlowly) {
 			return Well
 		}
 	}
@@ -56,6 +56,8 @@ func copiesLevel(st topology.AppStatus) Level {
 func Stuck(c topology.CopyStatus) bool {
 	return c.NoPlace != "" || c.State == topology.CopyBackoff || c.State == topology.CopyFailed || c.State == topology.CopyLost
 }
+
+func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 
 // copies finds the failed version and the missing copies of an app.
 func (f finder) copies(st topology.AppStatus) []finding {
@@ -102,6 +104,9 @@ func (f finder) failedVersion(st topology.AppStatus, failure Failure) finding {
 	case st.Rollout.Outcome != "":
 		t.kind, t.detail = RolledBack, st.Version
 	}
+	if len(st.Ahead) > 0 {
+		t.why = phrase.Sentences(t.why, phrase.Sentence(topology.AheadReason(st.Ahead)))
+	}
 	return t
 }
 
@@ -114,6 +119,11 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyOf(st), why: phrase.Sentence(st.Why)}
 	if st.AwaitedJob != "" {
 		t.suspects = []subject{{app: st.AwaitedJob}}
+	}
+	if i := slices.IndexFunc(st.Copies, startsSlowly); i >= 0 {
+		c := st.Copies[i]
+		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.Sentence(topology.CopyReason(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
+		return t
 	}
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
@@ -143,6 +153,10 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
 	if !IsJob(st) {
 		t.why = topology.CopyReason(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
+	}
+	if st.Migrated {
+		t.why = phrase.Sentences(t.why, phrase.Sentence(st.Why))
+		t.remedy = advise("If it refuses the data of the newer version, go forward to that:", "rollback", st.App, "--to", st.Rollout.Failed)
 	}
 	if c.HostNote != "" && c.State != topology.CopyLost {
 		t.why = phrase.Sentences(t.why, phrase.Sentence("Host "+c.Host+": "+c.HostNote))

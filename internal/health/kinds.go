@@ -37,6 +37,7 @@ const (
 	AppAstray    Kind = "app-not-as-declared"
 	VersionHeld  Kind = "version-held"
 	VersionWaits Kind = "version-waits"
+	SlowStart    Kind = "slow-start"
 	RollingBack  Kind = "rolling-back"
 	RolledBack   Kind = "rolled-back"
 	JobFails     Kind = "job-fails"
@@ -164,6 +165,10 @@ var Table = []Row{
 
 	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
 	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
+	{
+		Kind: SlowStart, Level: Warning, Key: appKey, Text: "Version {version} of {app} has not passed its checks yet, and may be migrating data.",
+		Advice: "The update ends by itself once they pass. If they cannot, mend the app and apply it again, or roll it back. Its output:", Command: "logs {copy}",
+	},
 	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: mendVersion, Command: "logs {app} --version {version}"},
 	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
 	{

@@ -67,7 +67,7 @@ type Mesh struct {
 	Earlier    bool              // a voter is of a release that knows no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	Dev, NoLocalPorts, PlainVolumes bool // see compose.Options
+	Dev, BelowLineage, PlainVolumes bool // see compose.Options
 }
 
 // Add records an app of the mesh.
@@ -120,7 +120,7 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 		// Hosts that are off must not open the private ports of a project, not even with --accept all.
 		isolated := slices.ContainsFunc(o.Apps, func(d compose.Declared) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
 		o.HostNetwork = mesh.NoNetworks && (!isolated || slices.Contains(o.Accept, compose.AcceptHostNetwork))
-		o.Dev, o.NoLocalPorts = mesh.Dev, mesh.NoLocalPorts
+		o.Dev, o.BelowLineage = mesh.Dev, mesh.BelowLineage
 	}
 	if o.Earlier = p.earlier; o.Earlier && o.CopyData {
 		return intent.Intents{}, nil, api.Invalidf("project %s: --copy-data does not work in the form of an earlier release; add --convert, or use ganglion cp", src.set)

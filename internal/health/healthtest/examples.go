@@ -115,6 +115,9 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		web.State, web.Rollout = topology.AppHeld, topology.Rollout{Reason: "exit 1", Outcome: topology.OutcomeHeld}
 	case health.VersionWaits:
 		web.State, web.AwaitedJob = topology.AppHeld, "migrate"
+	case health.SlowStart:
+		Fail(web, 0, topology.CopyRunning)
+		web.State, web.Copies[0].SlowStart, web.Copies[0].Why = topology.AppRolling, true, "connection refused"
 	case health.RollingBack:
 		web.State, web.Rollout = topology.AppRolling, topology.Rollout{Failed: "v2", Reason: "exit 1"}
 	case health.RolledBack:

@@ -55,7 +55,8 @@ beside it (web.tar.gz.minisig, web.tar.gz.sig) go with it.
 
 A run.image is resolved here, with the logins of docker, and its layers are pushed
 like packages. Hosts never ask a registry. An image with run.build is built here
-first, by docker, podman or buildah.
+first, by docker, podman or buildah. At a terminal, apply asks before a moved tag
+upgrades an app with data, unless run.pull, pull_policy or --pull decides.
 
 A Compose project is a set, named as Compose names it, and --prune needs no --set.
 Several Compose files are merged. No apply takes an app of another set without --take.
@@ -92,6 +93,9 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 	noteDropped(a.cli, d)
+	if a.cli.asks && !a.yes {
+		d.ConfirmUpgrade = a.confirmUpgrade
+	}
 	dep, err := a.cli.mesh().Prepare(ctx, d)
 	if err != nil {
 		return err
@@ -166,6 +170,12 @@ func (a *applyCmd) confirmData(ctx context.Context, dep *client.Deployment) erro
 	}
 	printData(a.cli.errs, preview.Data)
 	return a.cli.confirm(false, "apply", "Remove these apps?")
+}
+
+// confirmUpgrade asks whether a moved tag may upgrade apps with data.
+func (a *applyCmd) confirmUpgrade(m client.MovedTag) bool {
+	fmt.Fprintln(a.cli.errs, m)
+	return a.cli.confirm(false, "apply", "Upgrade? If not, the present image stays and the rest is applied.") == nil
 }
 
 // settle waits until every applied app is steady at its committed version.

@@ -35,6 +35,7 @@ func (s *sourceFlags) addForApply(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&s.Set, "set", "", "name of the set that the intents belong to; it also names a Compose project")
 	f.BoolVar(&s.Take, "take", false, "agree to replace intents of another set, and to move them to this one")
+	f.StringSliceVar(&s.Pull, "pull", nil, "ask the registry only for the images of these services or apps: NAME,NAME; or always, missing or never for all")
 	s.addCopyData(cmd)
 	f.BoolVar(&s.earlier, "earlier", false, "apps with the names of the Compose services are this project's, from an earlier release")
 	f.BoolVar(&s.anew, "new", false, "apps with the names of the Compose services are not this project's; run it beside them")
@@ -84,8 +85,8 @@ func (s *sourceFlags) path(what string, words []string) (string, error) {
 // checkLive refuses the flags that a live program does not take.
 func (s *sourceFlags) checkLive(what string) error {
 	p := s.Project
-	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0 {
-		return usagef("%s: --live takes one PATH, and neither --take nor the flags of Compose projects", what)
+	if s.Take || p.CopyData || p.Name != "" || p.Form != "" || len(p.Files)+len(p.Profiles)+len(p.EnvFiles)+len(p.Accept)+len(s.Pull) > 0 {
+		return usagef("%s: --live takes one PATH, and neither --take, --pull nor the flags of Compose projects", what)
 	}
 	return nil
 }

@@ -1,0 +1,34 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// lastApply returns the entry of the last apply that changed the app's version.
+func (a *appPlan) lastApply() topology.Applied {
+	for _, h := range slices.Backward(a.History) {
+		if !h.Back {
+			return h
+		}
+	}
+	return topology.Applied{}
+}
+
+// markAhead names the apps that a rollback of a has left at their versions of the same apply. It
+// leaves out one-shots, which have run, and apps with nothing to go back to.
+func (v *meshView) markAhead(a *appPlan, st *topology.AppStatus) {
+	left := a.lastApply()
+	if a.Set == "" || left.Version == a.Version || left.Index == 0 {
+		return
+	}
+	for _, other := range v.apps {
+		if h := other.lastApply(); other.Set == a.Set && h.Index == left.Index && h.Version == other.Version && !other.Spec.Once && other.Earlier() != "" {
+			st.Ahead = append(st.Ahead, other.Spec.Name)
+		}
+	}
+	if len(st.Ahead) > 0 && a.Rollout.Failed != "" && st.State == topology.AppSteady {
+		st.Why += "; " + topology.AheadReason(st.Ahead)
+	}
+}

@@ -1,0 +1,40 @@
+package integration
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/integration/rig"
+)
+
+// The only copy of an app with a shared volume is updated, and then a version fails. A client of its
+// service address loses no request, and the files that the surge copies write stay.
+func TestSharedVolumeIsUpdatedWithoutAGap(t *testing.T) {
+	up := newWitness(t).dir + "/up"
+	r := rig.New(t, 1)
+	r.Start()
+	h := r.Hosts[0]
+	release := func(version, then string) string {
+		app := echoApp("web", "VERSION = "+version, fmt.Sprintf("volume \"up\" {\npath = %q\nshared = true\n}\nrestart { limit = 1 }", up))
+		// Each start leaves a file, whose name ends in 1 for a surge copy.
+		script := fmt.Sprintf(`["/bin/sh", "-c", "touch %s/v$VERSION-$((GANGLION_COPY > 0)); %s \"$@\"", "sh", `, up, then)
+		return h.File("web.hcl", strings.NewReplacer("command = [", "command = "+script, "update { healthy_for = \"300ms\" }", "update {\nhealthy_for = \"300ms\"\norder = \"start-first\"\n}").Replace(app))
+	}
+	h.Must("apply", release("1", "exec"))
+	client := startClient(t, h, awaitBackends(t, h, "web", 1))
+
+	h.Must("apply", release("2", "exec"))
+	client.judge(t, "update", nil)
+	if _, stderr, code := h.CLI("apply", release("3", "false")); code != 1 || !strings.Contains(stderr, "was rolled back") {
+		t.Errorf("a version that exits: %d, %s", code, stderr)
+	}
+	client.judge(t, "failed update", nil)
+
+	if got := strings.Join(strings.Fields(h.Must("exec", "web/0", "--", "ls", up)), " "); got != "v1-0 v2-0 v2-1 v3-1" {
+		t.Errorf("the volume has %q", got)
+	}
+	if list := h.Must("volume", "list"); strings.Count(list, "web/") != 1 {
+		t.Errorf("a surge copy has left data:\n%s", list)
+	}
+}

@@ -1,0 +1,43 @@
+package compose
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// No key of an update changes the version, so a deployed project restarts nothing.
+func TestOrderAndPullPolicy(t *testing.T) {
+	const startFirst = "deploy: {update_config: {order: start-first}}"
+	for keys, want := range map[string]string{
+		"container_name: cron":                         "stop-first/",
+		"deploy: {update_config: {order: stop-first}}": "stop-first/",
+		"container_name: cron, " + startFirst:          "start-first/",
+		"deploy: {update_config: {order: other}}":      "no effect",
+		"pull_policy: if_not_present":                  "/missing",
+		"pull_policy: never":                           "/never",
+		"pull_policy: daily":                           "no effect",
+	} {
+		file := "services: {a: {image: x, " + keys + "}}"
+		result := must(t, file, Options{})
+		a := result.Intents.Apps[0]
+		got := a.Update.Order + "/" + a.Run.Pull
+		if got == "/" && strings.Contains(fmt.Sprint(result.Notes), "no effect") {
+			got = "no effect"
+		}
+		if plain := must(t, "services: {a: {image: x}}", Options{}).Intents.Apps[0]; got != want || a.Version() != plain.Version() {
+			t.Errorf("%s: %q, want %q; version %s, want %s", keys, got, want, a.Version(), plain.Version())
+		}
+		if a := must(t, file, Options{BelowLineage: true}).Intents.Apps[0]; a.Update != (intent.Update{}) {
+			t.Errorf("%s below the level: %+v", keys, a.Update)
+		}
+	}
+}
+
+func TestAdviceForAHealthcheckNamesComposesKey(t *testing.T) {
+	if a := must(t, "services: {a: {image: x, healthcheck: {test: x}}}", Options{}).Intents.Apps[0]; !a.WithDefaults().HasHealthcheck() {
+		t.Errorf("not recognised: %+v", a)
+	}
+}

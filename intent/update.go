@@ -1,0 +1,42 @@
+package intent
+
+// WritesData reports whether a copy can write to a volume, also a borrowed one, or to a path of its host.
+func (a App) WritesData() bool {
+	for _, v := range a.Volumes {
+		if !v.ReadOnly {
+			return true
+		}
+	}
+	for _, m := range a.Mounts {
+		if !m.ReadOnly {
+			return true
+		}
+	}
+	return false
+}
+
+// PrivateVolume returns the first volume whose files only one copy can see, or "".
+func (a App) PrivateVolume() string {
+	for _, name := range a.OwnVolumes() {
+		if v := a.Volumes[name]; !v.Shared || v.Path == "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// HasHealthcheck reports whether a is a service with the check that a Compose file declares.
+// Advice then names the keys of Compose.
+func (a App) HasHealthcheck() bool {
+	return a.Service != "" && len(a.Checks) == 1 && a.Checks[0].Type == CheckExec && a.Checks[0].Live != nil && !*a.Checks[0].Live
+}
+
+// StartPeriodKey is the key of Compose that raises both Check.Grace and Update.Deadline.
+const StartPeriodKey = "healthcheck.start_period"
+
+// warnOfOrder reports an app that cannot start first. It is no error, because an image may add a volume.
+func warnOfOrder(f field, a App) {
+	if name := a.PrivateVolume(); name != "" && a.Update.Order == OrderStartFirst {
+		f.at("update.order").fail("an update still stops the old copy first, because volume %s is not shared at a path", quote(name))
+	}
+}
