@@ -167,10 +167,10 @@ movein: deps
 	$(GO) test -count=1 -v -run '^(TestWordPressMovesInAndBack|TestEachEngineGivesItsVolumes)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
 
 # Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
-# real mesh with stand-in images. TESTFLAGS may have -only PATTERN and -hosts N.
+# real mesh of three hosts with stand-in images, twice. TESTFLAGS may have -only PATTERN and -hosts N.
 compose: deps
 	$(GO) test -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
-	$(GO) test -count=1 -v -run '^TestProjects$$' -parallel 6 -timeout 0 ./integration/standin -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
+	$(GO) test -count=1 -v -run '^TestProjects$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker:

@@ -15,9 +15,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/integration/standin"
 )
@@ -129,25 +131,34 @@ func takesMark(m mount) bool {
 	return !ofKernel(m.Source) && (err != nil || info.IsDir())
 }
 
-func (r reading) marks(s service) (names []string) {
+// mayWrite reports whether Docker would let a user create a file in a mount.
+func mayWrite(uid int, m mount) bool {
+	if !takesMark(m) || m.Type != types.VolumeTypeBind || uid == 0 {
+		return takesMark(m)
+	}
+	var dir syscall.Stat_t
+	return syscall.Stat(m.Source, &dir) == nil && (int(dir.Uid) == uid || dir.Mode&0o002 != 0)
+}
+
+// marks returns a mark for each mount in which s may write. Root drops its rights where it can.
+func (r reading) marks(s service) (marks []standin.Mark) {
+	uid, _ := ids(s)
 	for _, m := range r.mounts(s) {
-		if takesMark(m) {
-			names = append(names, path.Join(m.Target, m.mark))
+		if mayWrite(uid, m) {
+			marks = append(marks, standin.Mark{Name: path.Join(m.Target, m.mark), Drop: mayWrite(standin.Dropped, m)})
 		}
 	}
-	return names
+	return marks
 }
 
 // created records the marks that a service has created.
 func (d *deployment) created(f *faults, s service, a standin.Answer) {
 	uid, _ := ids(s)
 	for _, m := range d.mounts(s) {
-		switch err := a.Errors[path.Join(m.Target, m.mark)]; {
-		case !takesMark(m):
-		case err == "":
-			d.stores[m.mark] = m.store
-		case uid == 0 || m.Type != types.VolumeTypeBind || !strings.Contains(err, "permission denied"): // as under Docker
+		if err := a.Errors[path.Join(m.Target, m.mark)]; err != "" {
 			f.add("%s", err)
+		} else if mayWrite(uid, m) {
+			d.stores[m.mark] = m.store
 		}
 	}
 }
@@ -287,7 +298,7 @@ func (d *deployment) reach(s service) map[string][]string {
 		at := func(host string) string { return "tcp " + net.JoinHostPort(host, strconv.Itoa(d.privatePort(to))) }
 		switch names := d.names(s, to); {
 		case d.once(to):
-		case d.owner(to).Name == d.owner(s).Name:
+		case d.owner(to).Name == d.owner(s).Name, s.NetworkMode == "host" && to.NetworkMode == "host":
 			want[at("127.0.0.1")] = d.appsAt(to)
 			fallthrough
 		case len(names) > 0:
@@ -331,8 +342,11 @@ func (d *deployment) checkPorts(s service) error {
 			open[fmt.Sprint(p.Protocol, p.Target)] = true
 		case ip == nil || ip.IsUnspecified():
 			open[p.Protocol+first] = true
-			call(d.lan, p.Protocol, host.Addr, first, true)
-		case ip.IsLoopback() && ip.To4() != nil:
+			for _, h := range d.hosts {
+				runs := slices.ContainsFunc(d.apps[s.Name].Copies, func(c topology.CopyStatus) bool { return c.Host == h.Name })
+				call(d.lan, p.Protocol, h.Addr, first, runs || p.Mode != "host")
+			}
+		case ip.IsLoopback() && ip.To4() != nil && p.Mode != "host":
 			call(host, p.Protocol, p.HostIP, first, true)
 		}
 	}

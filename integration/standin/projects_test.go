@@ -34,7 +34,8 @@ var (
 )
 
 // TestProjects deploys each project on a mesh of its own. A project passes if its copies see what
-// they would see under Docker. A refusal must name a line and change nothing. If the project has a
+// they would see under Docker, and a second apply changes nothing. It counts as prepared if it needs
+// a step on the hosts or in the mesh first. A refusal must name a line and change nothing. If the project has a
 // file REFUSED.txt, the refusal must contain that text; the projects in testdata need one to be refused.
 func TestProjects(t *testing.T) {
 	work := os.Getenv(privateRoot)
@@ -62,7 +63,7 @@ func TestProjects(t *testing.T) {
 		}
 		t.Run(dir.Name(), func(t *testing.T) {
 			t.Parallel()
-			d := &deployment{t: t, dir: filepath.Join(work, "projects", dir.Name()), probe: probe, outcome: "failed: see above"}
+			d := &deployment{t: t, dir: filepath.Join(work, "projects", dir.Name()), probe: probe, steps: map[string]bool{}, outcome: "failed: see above"}
 			defer func() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -81,7 +82,7 @@ func printTable(outcomes map[string]string) {
 		fmt.Printf("%-40s %-8s %.170s\n", name, kind, detail)
 		count[kind]++
 	}
-	fmt.Printf("%d passed, %d refused, %d failed, %d skipped\n", count["passed"], count["refused"], count["failed"], count["skipped"])
+	fmt.Printf("%d passed, %d after a step of the user, %d refused, %d failed, %d skipped\n", count["passed"], count["prepared"], count["refused"], count["failed"], count["skipped"])
 }
 
 // deployment is one project on its mesh.
@@ -90,10 +91,13 @@ type deployment struct {
 	t       *testing.T
 	dir     string
 	probe   []byte
+	rig     *rig.Rig
 	hosts   []*rig.Host
 	lan     *rig.Host                     // a machine outside of the mesh
 	apps    map[string]topology.AppStatus // by service
 	stores  map[string]string             // of the marks that were created
+	missing []string                      // paths of the host that Docker would make
+	steps   map[string]bool               // that the user had to take
 	outcome string
 }
 
@@ -114,9 +118,14 @@ func (d *deployment) run() {
 		d.outcome = "skipped: Compose refuses it: " + err.Error()
 		return
 	}
-	d.start(d.makeFiles())
+	if name := d.lackedDevice(); name != "" {
+		d.outcome = "skipped: this machine has no " + name
+		return
+	}
+	d.makeFiles()
+	d.start()
 	d.supply()
-	_, err = d.ganglion(nil, "apply", "--timeout", "5m", ".")
+	err = d.applyAsAdvised()
 	d.readApps()
 	want, _ := os.ReadFile(filepath.Join(d.dir, "REFUSED.txt")) // it is optional
 	cause := cmp.Or(strings.TrimSpace(string(want)), d.needsDocker())
@@ -137,7 +146,10 @@ func (d *deployment) run() {
 	d.each(d.checkStart)
 	d.each(d.checkInside)
 	d.each(d.checkPorts)
-	d.outcome = fmt.Sprintf("passed: %d services", len(d.services()))
+	d.checkHosts()
+	d.applyAgain()
+	d.each(d.checkInside)
+	d.outcome = d.passed()
 }
 
 var (
@@ -163,37 +175,6 @@ func (d *deployment) each(check func(service) error) {
 	d.must(errors.Join(all...))
 }
 
-// start makes a mesh whose hosts allow the paths that the project mounts, and have the labels that it asks for.
-func (d *deployment) start(hostPaths []string) {
-	r := rig.New(d.t, *hostCount+1)
-	d.hosts, d.lan = r.Hosts[:*hostCount], r.Hosts[*hostCount]
-	var flags, labels []string
-	if len(hostPaths) > 0 {
-		flags = []string{"--host-paths", strings.Join(hostPaths, ",")}
-	}
-	for _, s := range d.services() {
-		if s.Deploy == nil {
-			continue
-		}
-		for _, constraint := range s.Deploy.Placement.Constraints {
-			if m := wantedLabel.FindStringSubmatch(constraint); m != nil {
-				labels = append(labels, m[1]+"="+m[2])
-			}
-		}
-	}
-	flags = append(flags, "--labels", strings.Join(labels, ","))
-	for i, h := range d.hosts {
-		if h.StartAgent(flags...); i == 0 {
-			h.Must("init", "--name", "test")
-		} else {
-			h.Must("join", d.hosts[0].Addr, "--token", r.Token())
-		}
-	}
-	r.AwaitHosts(len(d.hosts))
-}
-
-var wantedLabel = regexp.MustCompile(`node\.labels\.(\S+?)\s*==\s*(\S+)`)
-
 // supply gives the mesh the images and the external secrets of the project, and the user a builder.
 func (d *deployment) supply() {
 	pushed := map[string]bool{}
@@ -201,6 +182,7 @@ func (d *deployment) supply() {
 		for _, f := range d.files(s) {
 			if f.External {
 				_, err := d.ganglion([]byte(externalValue(f)), "secret", "set", "--if-missing", secretName(f.Name))
+				d.steps["secret set"] = true
 				d.must(err)
 			}
 		}

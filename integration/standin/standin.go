@@ -28,9 +28,18 @@ func Key(argv []string) string { return strings.Join(argv, "\x00") }
 
 // Question lists the probe's tasks, in this order.
 type Question struct {
-	Create []string // files
+	Create []Mark
 	Read   []string // files and directories
 	Dial   []string // "tcp db:80"
+}
+
+// Dropped is the user to which root changes, as in an image with PUID or gosu.
+const Dropped = 1000
+
+// Mark is a file to create.
+type Mark struct {
+	Name string
+	Drop bool // root creates it as Dropped
 }
 
 // Answer holds the probe's observations.

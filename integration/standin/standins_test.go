@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -44,8 +45,8 @@ func ofKernel(name string) bool {
 	return slices.Contains([]string{"proc", "sys", "dev"}, strings.Split(path.Clean(name)+"/", "/")[1])
 }
 
-// makeFiles creates the files that the project expects, and returns the paths that it mounts from the host.
-func (d *deployment) makeFiles() (hostPaths []string) {
+// makeFiles creates the files that the project needs under Docker too, and fills d.missing.
+func (d *deployment) makeFiles() {
 	listed, _ := os.ReadFile(filepath.Join(d.dir, "MOUNTED.txt")) // it is optional
 	for name := range strings.Lines(string(listed)) {
 		if name = strings.TrimSpace(name); name != "" {
@@ -66,20 +67,49 @@ func (d *deployment) makeFiles() (hostPaths []string) {
 			if v.Type != types.VolumeTypeBind || local || path.Ext(v.Source) == ".sock" {
 				continue
 			}
-			hostPaths = append(hostPaths, path.Clean(v.Source))
-			info, err := os.Stat(v.Source)
-			isFile := slices.Contains([]string{"localtime", "timezone", "hostname"}, path.Base(v.Source)) || len(path.Ext(v.Source)) > 2
+			name := path.Clean(v.Source)
+			info, err := os.Stat(name)
+			isFile := slices.Contains([]string{"localtime", "timezone", "hostname"}, path.Base(name)) || len(path.Ext(name)) > 2
 			switch {
-			case ofKernel(v.Source):
-			case err == nil && info.IsDir(), err != nil && !isFile:
-				d.makeStandIn(path.Clean(v.Source) + "/")
-			default:
-				d.makeStandIn(v.Source)
+			case ofKernel(name):
+			case isFile && (err != nil || !info.IsDir()): // Docker needs it too
+				d.makeStandIn(name)
+			case err != nil || madeByAnother(name):
+				d.missing = append(d.missing, name+"/")
+			case info.IsDir():
+				d.makeStandIn(name + "/")
 			}
 		}
 	}
-	slices.Sort(hostPaths)
-	return slices.Compact(hostPaths)
+	d.giveToWriters()
+}
+
+// madeByAnother reports whether a directory is a stand-in. All projects share the private root.
+func madeByAnother(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode()&(os.ModePerm|os.ModeSticky) == 0o777
+}
+
+// giveToWriters gives each local directory to the user who writes there, as it is under Docker.
+func (d *deployment) giveToWriters() {
+	owners := map[string]int{}
+	for _, s := range d.services() {
+		uid, _ := ids(s)
+		for _, m := range d.mounts(s) {
+			if m.Type != types.VolumeTypeBind || !takesMark(m) || !strings.HasPrefix(m.Source+"/", d.dir+"/") {
+				continue
+			}
+			if _, err := os.Stat(m.Source); err != nil && uid == 0 {
+				continue // Docker makes it, for root
+			}
+			owner, mode := cmp.Or(uid, standin.Dropped), os.FileMode(0o755)
+			if other, ok := owners[m.Source]; ok && other != owner {
+				owner, mode = 0, 0o777
+			}
+			owners[m.Source] = owner
+			d.must(errors.Join(os.MkdirAll(m.Source, mode), os.Chmod(m.Source, mode), os.Chown(m.Source, owner, owner)))
+		}
+	}
 }
 
 // image returns an archive, as docker save writes it, that lets each service of an image start.

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -92,8 +93,8 @@ func answer(q standin.Question) {
 			a.Errors[what] = err.Error()
 		}
 	}
-	for _, name := range q.Create {
-		note(name, os.WriteFile(name, nil, 0o644))
+	for _, mark := range q.Create {
+		note(mark.Name, create(mark))
 	}
 	for _, name := range q.Read {
 		p, err := read(name)
@@ -117,6 +118,16 @@ func answer(q standin.Question) {
 	for piece := range slices.Chunk(text, 1000) {
 		fmt.Println(standin.AnswerPrefix + hex.EncodeToString(piece))
 	}
+}
+
+func create(mark standin.Mark) error {
+	if mark.Drop && os.Getuid() == 0 {
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		_ = syscall.Setfsuid(standin.Dropped) // without CAP_SETUID it stays root
+		defer syscall.Setfsuid(0)             //nolint:errcheck // likewise
+	}
+	return os.WriteFile(mark.Name, nil, 0o644)
 }
 
 func read(name string) (p standin.Path, err error) {

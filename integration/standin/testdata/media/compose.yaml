@@ -20,6 +20,10 @@ services:
   exporter:
     image: exporter
     network_mode: host
+    volumes: ["/srv/metrics:/metrics:ro"]
+  collector:
+    image: collector
+    network_mode: host
 configs:
   settings:
     content: port = ${PORT}

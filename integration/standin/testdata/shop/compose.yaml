@@ -13,7 +13,7 @@ x-app: &app
 services:
   proxy:
     image: nginx:1.27
-    ports: ["8080:80", "8443-8444:443-444", "5353:53/udp"]
+    ports: ["8080:80", "8443-8444:443-444", "5353:53/udp", {target: 25, published: 2525, mode: host}]
     networks: [front]
     links: ["web:backend"]
     read_only: true
