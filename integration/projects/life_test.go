@@ -26,7 +26,8 @@ var compose = flag.String("compose", "", "compare the life of a project with tha
 // differences has the observations in which a project may differ from one under Docker, each with
 // words of docs/compose.md and of the output of apply. A key is "STEP: OBSERVATION".
 var differences = map[string]struct{ page, apply string }{
-	`restart: file /outside`: {"delete the files outside of volumes", "delete the files outside of volumes"},
+	`.*: local (site/cache.css|backups/dump.sql|settings.json)`: {"and no longer to your directory", "writes will not reach ./backups, ./settings.json, ./site"},
+	`restart: file /outside`:                                    {"delete the files outside of volumes", "delete the files outside of volumes"},
 }
 
 func TestDifferencesFromComposeAreDocumented(t *testing.T) {
