@@ -36,7 +36,7 @@ var refusedFields = map[string]any{
 var allowedFields = map[string]string{
 	"Apps": "Count PerHost Singleton Schedule Once TTLAfterFinished After AfterTimeout",
 	"Apps.Run": "Command Artifact Digest Env Dir Timeout Umask OpenFiles Args NoExpose Hostname Init ShmSize Sysctls ReadOnly " +
-		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers",
+		"ExtraHosts DNS DropCapabilities NoNewPrivileges Groups Layers Pull",
 	"Apps.Run.Tmpfs":      "Path Size Mode Exec",
 	"Apps.Run.Build":      "Context Dockerfile Inline Target Args Options", // the client builds
 	"Apps.Ports":          "Service Protocol Scrape Count Local",
@@ -46,7 +46,7 @@ var allowedFields = map[string]string{
 	"Apps.Place":          "Require Prefer Spread Host Hosts Holders",
 	"Apps.Checks":         "Type Path Port Command Every Timeout Grace Failures Live Scheme Headers Status",
 	"Apps.Restart":        "Limit Window BackoffMax Never On",
-	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate",
+	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate Order",
 	"Apps.Disconnect":     "Policy Grace",
 	"Apps.Stop":           "Signal Grace Delay",
 	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode",
