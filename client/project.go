@@ -55,7 +55,6 @@ func (c *Client) meshFor(ctx context.Context) (*load.Mesh, error) {
 	}
 	mesh := &load.Mesh{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
 	mesh.Dev, mesh.BelowLineage = sets.Dev, sets.Level < topology.LineageLevel
-	mesh.PlainVolumes = sets.Level < topology.LineageLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
 		setOf[a.App] = a.Set
@@ -99,8 +98,7 @@ func (c *Client) earlierMesh(ctx context.Context) (*load.Mesh, error) {
 
 // meshIn is meshFor for the state of a snapshot.
 func meshIn(state *topology.State) *load.Mesh {
-	mesh := &load.Mesh{SecretSets: map[string]string{}, PlainVolumes: state.Level() < topology.LineageLevel}
-	mesh.BelowLineage = state.Level() < topology.LineageLevel
+	mesh := &load.Mesh{SecretSets: map[string]string{}, BelowLineage: state.Level() < topology.LineageLevel}
 	for _, a := range state.Apps() {
 		mesh.Add(a.Set, a.Spec)
 	}

@@ -28,7 +28,8 @@ type Options struct {
 	HostNetwork bool
 	// Dev is for a mesh to play with, where HostNetwork needs no consent.
 	Dev bool
-	// BelowLineage is for a mesh with a voter that knows neither intent.Port.Local nor intent.Update.Order.
+	// BelowLineage is for a mesh with a voter that does not know local ports, update.order, or keep_first,
+	// file, owner and mode of a volume.
 	BelowLineage bool
 	// Direct means that the apps are applied, and nobody edits them. Apps then refuses a project with
 	// a key that it cannot honour, and Result has no HCL.
@@ -38,8 +39,6 @@ type Options struct {
 	// CopyData lists the local data directories in Result.Data. Otherwise their files refuse the project.
 	CopyData bool
 	Accept   []string // keys that may be left out, as Error.Keys names them
-	// PlainVolumes is for a mesh whose volumes have no keep_first, file, owner or mode.
-	PlainVolumes bool
 	// AllMounts lets Result.Mounts describe also the mounts that the mesh has in the same form.
 	AllMounts bool
 

@@ -126,12 +126,13 @@ func readFailureAction(s *service, n *model.Node) {
 	}
 }
 
-// readOrder sets update.order. Docker never has two containers of one name, so a service with a
-// container_name stops first.
+// readOrder sets update.order. Docker never has two containers of one name, so a new service with a
+// container_name stops first. One that the mesh updates without a gap keeps that.
 func readOrder(s *service) {
 	n := s.source.Get("deploy", "update_config", "order")
 	order := n.String()
-	if order == "" && !s.source.Get("container_name").Empty() {
+	gapless := s.present.Name != "" && s.present.Update.Order != intent.OrderStopFirst
+	if order == "" && !s.source.Get("container_name").Empty() && !gapless {
 		order = intent.OrderStopFirst
 	}
 	if order == "" || s.app.Update.Order != "" {

@@ -55,7 +55,7 @@ func (m *mount) becomesSingle(all []*mount) bool {
 	switch _, isFile := s.present.Files[m.target]; {
 	case m.local.Dir, m.as == asFile:
 	case m.as == "":
-		return alone && m.writes() && !isFile && !s.project.PlainVolumes && len(s.mounts) <= intent.MaxVolumes/2 &&
+		return alone && m.writes() && !isFile && !s.project.BelowLineage && len(s.mounts) <= intent.MaxVolumes/2 &&
 			m.local.Mode&0o111 == 0 && !settingsPath().MatchString(m.target)
 	case !alone:
 		s.lack(m.at, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))

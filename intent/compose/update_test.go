@@ -41,3 +41,13 @@ func TestAdviceForAHealthcheckNamesComposesKey(t *testing.T) {
 		t.Errorf("not recognised: %+v", a)
 	}
 }
+
+func TestContainerNameAddsNoGapToADeployedService(t *testing.T) {
+	const file = "services: {a: {image: x, container_name: a}}"
+	for _, earlier := range []bool{true, false} {
+		first := must(t, file, Options{Set: "s", BelowLineage: earlier})
+		if changes := intent.Diff(first.Intents, must(t, file, Options{Set: "s", Apps: deployed("s", first)}).Intents); len(changes) > 0 {
+			t.Errorf("deployed by an earlier release: %v; %+v", earlier, changes)
+		}
+	}
+}

@@ -177,7 +177,7 @@ func (p *project) declareStore(root string, users []*mount, travels bool, names 
 func (p *project) fill(v *intent.Volume, m *mount, name string, travels bool) {
 	source := p.localPath(m.source)
 	if travels {
-		v.Source, v.KeepFirst = source, m.as != asSource && !m.single && !p.PlainVolumes
+		v.Source, v.KeepFirst = source, m.as != asSource && !m.single && !p.BelowLineage
 	}
 	if travels && m.keepsSource() {
 		v.Source = m.presentSource()
@@ -204,9 +204,9 @@ func (p *project) keepRights(v *intent.Volume, m *mount, users []*mount) {
 	switch {
 	case m.hasData():
 		v.Owner, v.Mode = m.present().Owner, m.present().Mode
-	case slices.ContainsFunc(users, noCopy) && (p.PlainVolumes || slices.ContainsFunc(users, func(o *mount) bool { return !o.noCopy })):
+	case slices.ContainsFunc(users, noCopy) && (p.BelowLineage || slices.ContainsFunc(users, func(o *mount) bool { return !o.noCopy })):
 		m.service.note(m.at, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: the volume begins with the files of an image", quote(m.target))
-	case p.PlainVolumes:
+	case p.BelowLineage:
 	case m.noCopy:
 		v.Mode = "0755"
 	case !slices.ContainsFunc(users, (*mount).writes):

@@ -67,7 +67,7 @@ type Mesh struct {
 	Earlier    bool              // a voter is of a release that knows no projects
 	NoNetworks bool              // no host can give a copy its own network
 
-	Dev, BelowLineage, PlainVolumes bool // see compose.Options
+	Dev, BelowLineage bool // see compose.Options
 }
 
 // Add records an app of the mesh.
@@ -111,7 +111,7 @@ func (l Loader) convertFor(ctx context.Context, src *source) (intent.Intents, *P
 			return intent.Intents{}, nil, api.Errorf(api.CodeRejected, "project %s: %v", src.set, err)
 		}
 		o.Apps, o.SecretSets = slices.Clone(mesh.Apps), mesh.SecretSets
-		o.PlainVolumes, o.AllMounts = mesh.PlainVolumes, l.Project.AllMounts
+		o.AllMounts = l.Project.AllMounts
 		for i, d := range o.Apps {
 			if slices.Contains(p.adopted, d.Spec.Name) {
 				o.Apps[i].Set = src.set

@@ -112,7 +112,7 @@ func TestDownAndUp(t *testing.T) {
 func TestRunDeclaresAService(t *testing.T) {
 	project := func(mode, password string) string {
 		return composeDir(t, "shop", service("db", `environment: {DB_PASSWORD: "${PW}"}, volumes: [data:/data]`)+service("cache", "")+
-			service("web", `depends_on: [db], ports: ["8080:80"], environment: {MODE: `+mode+`}`)+
+			service("web", `depends_on: [db], ports: ["8080:80", {target: 25, published: 2525, mode: host}], environment: {MODE: `+mode+`}`)+
 			service("tool", `profiles: [admin], volumes: [data:/data], environment: {DB_PASSWORD: "${PW}", MODE: `+mode+`}`)+dataVolume, ".env", "PW="+password)
 	}
 	first, second := project("first", "sesame"), project("second", "other")

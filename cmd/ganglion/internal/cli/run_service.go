@@ -201,7 +201,7 @@ func withoutCopies(a intent.App) intent.App {
 	a.Count, a.Once, a.PerHost, a.Restart.Never, a.Routes = new(0), false, false, false, nil
 	a.Ports = maps.Clone(a.Ports)
 	for name, p := range a.Ports {
-		p.Publish, p.Count = "", 0
+		p.Publish, p.Count, p.Local = "", 0, false
 		a.Ports[name] = p
 	}
 	return a
