@@ -48,6 +48,8 @@ func (a *appPlan) joins(h *hostPlan) bool {
 	switch {
 	case a.bound != nil:
 		return a.bound == h
+	case a.group != nil && a.group.site != nil && a.group.site.Drain == topology.DrainNone:
+		return a.group.site == h
 	case len(a.copies) > 0 && a.copies[0].host.Drain == topology.DrainNone:
 		return a.copies[0].host == h
 	case len(a.copies) == 0 && len(a.Homes) > 0:

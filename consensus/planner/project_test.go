@@ -52,6 +52,15 @@ func TestDataOfAProjectPrefersOneHost(t *testing.T) {
 	w.wantHosts("first", "box2")
 }
 
+// The service with data waits for a job, while another member has given their group its host.
+func TestDataFollowsAGroupThatHasYetToStart(t *testing.T) {
+	w, data := newHomeWorld(t), withData(intent.OnLossWait)
+	setup := NewApp("setup", 1, func(a *intent.App) { a.Once = true })
+	w.putProject("erp", setup, NewApp("assets", 1, with("backend")), NewApp("backend", 1, data, func(a *intent.App) { a.After = []string{"setup"} }), NewApp("db", 1, data))
+	w.wantHosts("assets", "box1")
+	w.wantHosts("db", "box1")
+}
+
 func TestEvacuationKeepsAProjectTogether(t *testing.T) {
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	w.putProject("shop", NewApp("cache", 1, data), NewApp("db", 1, data), NewApp("proxy", 1, with("web")), NewApp("web", 1, data))
