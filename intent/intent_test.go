@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -181,12 +182,21 @@ func TestMainTellsWhereItIsWrong(t *testing.T) {
 	}
 }
 
+func TestJSONTakesNumbersInListsAndMapsOfTexts(t *testing.T) {
+	const form = `{"apps":[{"name":"a","count":2.0,"ports":{"env":{"static":80}},"run":{"command":["sleep",%s],"env":{"PORT":%s,"V": %s ,"ON":%s}}}]}`
+	want, err := ParseJSON(fmt.Appendf(nil, form, `"10"`, `"8080"`, `"2.0"`, `"true"`))
+	if got, again := ParseJSON(fmt.Appendf(nil, form, "10", "8080", "2.0", "true")); err != nil || again != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, %v, %v", got, err, again)
+	}
+}
+
 func TestParseJSONRefuses(t *testing.T) {
 	for src, want := range map[string]string{
 		``:                                    "nothing was written",
 		`{"apps":[{"name":"a","cuont":2}]}`:   `unknown field "cuont"`,
 		`{"apps":[{"count":"3"}]}`:            "apps.count: unexpected string; want a whole number",
 		`{"apps":[{"stop":{"grace":5}}]}`:     "apps.stop.grace: unexpected number; want a string",
+		`{"apps":[{"name":5}]}`:               "apps.name: unexpected number; want a string",
 		`{} {}`:                               "more after the JSON value",
 		"{\n \"apps\": 3}":                    "line 2, column",
 		"{\n \"apps\": [}":                    "line 2, column 11",
@@ -238,6 +248,7 @@ func FuzzPlaceholders(f *testing.F) {
 }
 
 func FuzzParseJSON(f *testing.F) {
+	f.Add([]byte(`{"apps":[{"name":"a","run":{"command":["a",1],"env":{"A":true,"B":[1]}}}]}`))
 	data, _ := json.Marshal(Intents{Apps: []App{web()}})
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {

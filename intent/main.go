@@ -147,6 +147,15 @@ func decodeStrictly[T Intents | Output](data []byte, whole *T, in *Intents) erro
 		}
 		i += size
 	}
+	err := decodeJSON(data, whole, in)
+	if wantsText(err) {
+		*whole = *new(T)
+		err = decodeJSON(withQuotedTexts(data, reflect.TypeFor[T]()), whole, in)
+	}
+	return err
+}
+
+func decodeJSON[T Intents | Output](data []byte, whole *T, in *Intents) error {
 	data = withoutZeroFractions(data)
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
@@ -189,8 +198,16 @@ func withoutGoTypes(err error) error {
 		reflect.Int: "a whole number without quotes", reflect.Float64: "a number without quotes", reflect.Bool: "true or false",
 		reflect.Slice: "a list", reflect.Map: "an object", reflect.Struct: "an object",
 	}[wrong.Type.Kind()]
-	return fmt.Errorf("%s: unexpected %s; want %s", cmp.Or(wrong.Field, "the top level"), wrong.Value, cmp.Or(want, "a string"))
+	return rewordedError{wrong, fmt.Sprintf("%s: unexpected %s; want %s", cmp.Or(wrong.Field, "the top level"), wrong.Value, cmp.Or(want, "a string"))}
 }
+
+type rewordedError struct {
+	cause error
+	text  string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.cause }
 
 // position returns the line and column of a JSON error in data.
 func position(data []byte, err error) string {
