@@ -199,7 +199,7 @@ func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 		f.addf(start, "the file has more than %d bytes; split it", maxFile)
 		return nil
 	}
-	f.src = textfile.Decode(f.src)
+	f.src = withReadableHeredocs(textfile.Decode(f.src))
 	if !plainTokens(f, filename) {
 		return nil
 	}
@@ -214,6 +214,19 @@ func parseSyntax(f *faults, filename string) *hclsyntax.Body {
 		return nil
 	}
 	return file.Body.(*hclsyntax.Body)
+}
+
+// withReadableHeredocs removes the spaces that keep a <<NAME from beginning a heredoc.
+func withReadableHeredocs(src []byte) []byte {
+	trimmed := textfile.TrimHeredocs(src)
+	if len(trimmed) == len(src) {
+		return src
+	}
+	tokens, _ := hclsyntax.LexConfig(src, "", hcl.InitialPos) // the parser reports faults
+	if slices.ContainsFunc(tokens, func(t hclsyntax.Token) bool { return t.Type == hclsyntax.TokenLessThan }) {
+		return trimmed
+	}
+	return src
 }
 
 // decodeFile adds the declarations of a file, whose variables are filled in, to all. seen has the places of
@@ -363,7 +376,7 @@ func plainTokens(f *faults, filename string) bool {
 			return false
 		case hclsyntax.TokenLessThan:
 			if bytes.HasPrefix(f.src[t.Range.Start.Byte:], []byte("<<")) {
-				f.addf(t.Range, "a heredoc begins with <<NAME at the very end of a line; remove quotes around the name, and spaces after it")
+				f.addf(t.Range, "a heredoc begins with <<NAME at the very end of a line; remove quotes around the name, and what follows it")
 				return false
 			}
 		case hclsyntax.TokenTemplateControl:

@@ -23,6 +23,7 @@ func TestSavedFormsReadAlike(t *testing.T) {
 		"CRLF":               crlf,
 		"byte-order mark":    "\ufeff" + crlf,
 		"UTF-16":             "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00",
+		"spaces at the ends": strings.NewReplacer("EOT\n", "EOT \t\n", "{\n", "{ \n").Replace(heredoc),
 		"comment in Latin-1": "# M\xfcnchen\n" + heredoc,
 	} {
 		if got, err := Parse("a.hcl", []byte(src)); err != nil || !reflect.DeepEqual(got, want) {
@@ -75,6 +76,13 @@ func TestEmptyScheduleIsRefused(t *testing.T) {
 	refused(t, "app \"a\" {\n schedule = \"\"\n run { command = [\"/a\"] }\n}", "2:13: schedule is empty")
 }
 
-func TestSpaceAfterHeredocIsNamed(t *testing.T) {
-	refused(t, strings.Replace(heredoc, "<<EOT", "<<EOT ", 1), "3:28: a heredoc begins with <<NAME at the very end of a line")
+func TestTextAfterHeredocIsNamed(t *testing.T) {
+	refused(t, strings.Replace(heredoc, "<<EOT", "<<EOT # script", 1), "3:28: a heredoc begins with <<NAME at the very end of a line")
+}
+
+func TestScriptInAHeredocKeepsItsSpaces(t *testing.T) {
+	in, err := Parse("a.hcl", []byte(strings.Replace(heredoc, "cd /tmp", "cat <<X ", 1)))
+	if err != nil || !strings.HasPrefix(in.Apps[0].Run.Command[2], "cat <<X \n") {
+		t.Errorf("%+v, %v", in, err)
+	}
 }

@@ -86,10 +86,14 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 	if err != nil {
 		return false, usagef("format: %w", err)
 	}
-	if _, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos); diags.HasErrors() {
-		return false, usagef("format: %s", strings.TrimSpace(load.NameCharacter(src, diags)[0].Error()))
+	text := src
+	if _, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos); diags.HasErrors() {
+		text = textfile.TrimHeredocs(src)
+		if _, diags = hclsyntax.ParseConfig(text, name, hcl.InitialPos); diags.HasErrors() {
+			return false, usagef("format: %s", strings.TrimSpace(load.NameCharacter(text, diags)[0].Error()))
+		}
 	}
-	text := hclwrite.Format(src)
+	text = hclwrite.Format(text)
 	differs = !bytes.Equal(src, text)
 	switch {
 	case name == "-" && !check:

@@ -188,6 +188,8 @@ func TestFormat(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	write("a = <<EOT \nb\nEOT\n")
+	want(t, "a space after the start of a heredoc", (invocation{}).run(t, "fmt", file).out, file+"\n")
 	write(ugly)
 	if got := (invocation{}).run(t, "fmt", "--check", dir); got.code != 1 || got.out != file+"\n" || !strings.Contains(got.errs, "run ganglion fmt "+dir) {
 		t.Errorf("--check: %+v", got)
