@@ -4,7 +4,9 @@
 package durable
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -34,8 +36,10 @@ func replace(path string, data []byte, mode fs.FileMode) error {
 // ReplacePrivate is Replace for a file of mode 0600 that several processes may write at once. It uses no spare file.
 func ReplacePrivate(path string, data []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
+	if cause := errors.Unwrap(err); errors.Is(err, fs.ErrNotExist) { // the temporary name means nothing to a user
+		return fmt.Errorf("write to %s: %w; create that directory, or name another", filepath.Dir(path), cause)
+	} else if err != nil {
+		return fmt.Errorf("write to %s: %w", filepath.Dir(path), cmp.Or(cause, err))
 	}
 	return commit(f, path, data)
 }

@@ -99,7 +99,7 @@ func TestSnapshotSave(t *testing.T) {
 	if got = f.run("snapshot", "save", dir); got.code != 2 || !strings.Contains(got.errs, "not a regular file") {
 		t.Errorf("over a directory: %+v", got)
 	}
-	if got = f.run("snapshot", "save", filepath.Join(dir, "no", "where")); got.code != 1 {
+	if got = f.run("snapshot", "save", filepath.Join(dir, "no", "where")); got.code != 1 || !strings.Contains(got.errs, "/no: no such file or directory; create that directory") {
 		t.Errorf("into nowhere: %+v", got)
 	}
 	damaged := newFakeAgent(t)
