@@ -14,10 +14,9 @@ func (p *rolloutPlanner) step(a *appPlan) {
 	if !a.mayProceed() || a.halted || a.Stopped || a.usesSecondSet() {
 		return
 	}
-	// Copies that are not ready come first, because changing them costs no availability.
-	for _, ready := range []bool{false, true} {
+	for _, turn := range []turn{turnBroken, turnUnready, turnReady} {
 		for _, c := range a.inOrder() {
-			if c.ready == ready && c.canChange() && !c.idle() {
+			if c.turn() == turn && c.canChange() && !c.idle() {
 				p.change(a, c, &t)
 			}
 		}
@@ -35,6 +34,25 @@ func (p *rolloutPlanner) step(a *appPlan) {
 			}
 		}
 	}
+}
+
+// turn orders the changes of copies. Those that are not ready cost no availability.
+type turn int
+
+const (
+	turnBroken  turn = iota // not ready, at a version that is neither wanted nor proved; the others may need it
+	turnUnready             // not ready
+	turnReady
+)
+
+func (c *copyPlan) turn() turn {
+	switch {
+	case c.ready:
+		return turnReady
+	case c.Version != c.app.Version && c.Version != c.app.Stable:
+		return turnBroken
+	}
+	return turnUnready
 }
 
 // inOrder returns the copies in update order: by number, or by host for a per-host app.
@@ -57,7 +75,9 @@ func (p *rolloutPlanner) change(a *appPlan, c *copyPlan, t *tally) {
 		p.draft.unplaced(c.Key(), "not changed to version "+a.Version+": "+a.lacks)
 		return
 	}
-	if t.trying >= a.parallel || newly && t.exposed >= a.limit() || p.draft.full() || c.ready && !a.mayTake(t) {
+	// No budget blocks a return to the proved version: the copies that use it up may need this one.
+	repairs := c.turn() == turnBroken && a.Version == a.Stable
+	if !repairs && (t.trying >= a.parallel || newly && t.exposed >= a.limit()) || p.draft.full() || c.ready && !a.mayTake(t) {
 		return
 	}
 	settled := c.settled

@@ -346,6 +346,7 @@ func (s *sim) tick() {
 	for _, name := range s.names {
 		s.work(s.hosts[name])
 	}
+	s.awaitPeers()
 	if s.data != nil {
 		s.data.work(s)
 		s.data.check(s)
