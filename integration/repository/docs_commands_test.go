@@ -83,7 +83,7 @@ func (p program) help(t *testing.T, command ...string) string {
 
 var (
 	listed  = regexp.MustCompile(`(?m)^  ([a-z]+) {2,}`)
-	flag    = regexp.MustCompile(`(?m)^ +(?:-[a-z], )?--([a-z-]+)`)
+	flag    = regexp.MustCompile(`(?m)^ +(?:-[a-zA-Z], )?--([a-z-]+)`)
 	aliases = regexp.MustCompile(`Aliases:\n +(.*)`)
 )
 
@@ -171,6 +171,8 @@ func longFlag(f string) string {
 		return "stdin"
 	case "-t":
 		return "tty"
+	case "-T":
+		return "no-tty"
 	}
 	return strings.TrimPrefix(f, "--")
 }
