@@ -170,9 +170,10 @@ func TestFullDisksAreLeft(t *testing.T) {
 		home, holders, _ := h.roles(copy)
 		h.fill(holders[0], 20<<20)
 		h.awaitMirrors()
+		_, holders, _ = h.roles(copy) // a full disk causes elections, and a new leader has yet to hear of the mirror
 		h.fill(home, 0)
 		h.wait(3 * time.Second)
-		must(h.t, h.move(copy, api.MoveRequest{Host: h.dataOf(copy).Mirror.Host}))
+		must(h.t, h.move(copy, api.MoveRequest{Host: holders[0]}))
 		h.awaitAway(copy, home)
 	})
 }
