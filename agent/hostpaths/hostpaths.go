@@ -173,7 +173,7 @@ func (r rules) describe(path string) topology.HostPath {
 	return p
 }
 
-// isEmpty reports whether a path is a directory with no more than a new file system has.
+// isEmpty reports whether a path is a directory that is empty or has only lost+found.
 func isEmpty(path string) bool {
 	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
