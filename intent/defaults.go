@@ -68,7 +68,7 @@ func (a App) WithDefaults() App {
 	}
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
-		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.Ports))
+		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.ListenPorts()))
 	}
 	a.Run, a.Ports, a.Volumes = a.Run.normal(), normalPorts(a.Ports), normalVolumes(a.Volumes)
 	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
@@ -103,11 +103,10 @@ func (c Check) withDefaults(onlyPort string) Check {
 		return c
 	}
 	orElse(&c.Every, 5*Second)
-	orElse(&c.Grace, 10*Second)
 	orElse(&c.Failures, 3)
-	if c.Live == nil {
-		yes := true
-		c.Live = &yes
+	if c.Selects == "" {
+		orElse(&c.Grace, 10*Second)
+		orElse(&c.Live, new(true))
 	}
 	if c.Type == CheckHTTP {
 		orElse(&c.Path, "/")

@@ -164,6 +164,10 @@ type Check struct {
 	Scheme  string            `json:"scheme,omitempty"`  // http: SchemeHTTP (default) or SchemeHTTPS
 	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request, Host among them
 	Status  []int             `json:"status,omitempty"`  // http: the status codes that pass; default 200 to 399
+
+	// Selects names a port that leads only to the ready copies which pass this check. The check then
+	// does not judge health. One failure ends the selection; a timeout does so after Failures in a row.
+	Selects string `json:"selects,omitempty"`
 }
 
 // Restart limits local restarts. The first is at once, later ones back off with
@@ -213,6 +217,9 @@ type Update struct {
 	// ingress with 5xx: 0.05. Zero: no limit.
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
 	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst
+	// MinReady is the fewest ready copies that the mesh leaves when it stops one. Copies on lost
+	// hosts count as down. Zero: no limit.
+	MinReady int `json:"min_ready,omitempty"`
 }
 
 // The disconnect policies.

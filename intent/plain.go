@@ -23,7 +23,7 @@ func (a App) withoutDefaults() App {
 	}
 	a.Checks = slices.Clone(a.Checks)
 	for i := range a.Checks {
-		a.Checks[i] = a.Checks[i].withoutDefaults(onlyPort(a.Ports))
+		a.Checks[i] = a.Checks[i].withoutDefaults(onlyPort(a.ListenPorts()))
 	}
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {
@@ -54,7 +54,7 @@ func (a App) withoutDefaults() App {
 }
 
 func (c Check) withoutDefaults(onlyPort string) Check {
-	plain := Check{Type: c.Type}.withDefaults(onlyPort)
+	plain := Check{Type: c.Type, Selects: c.Selects}.withDefaults(onlyPort)
 	unless(&c.Path, plain.Path)
 	unless(&c.Port, plain.Port)
 	unless(&c.Every, plain.Every)

@@ -17,6 +17,8 @@ type Port struct {
 	Publish  HostPort `json:"publish,omitempty"`                // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
 	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; 0: one
 	Local    bool     `json:"local,omitempty"`                  // with Publish, only hosts with a copy answer, so copies see the client's address
+	Peers    bool     `json:"peers,omitempty"`                  // each copy also has an address of its own with this port, which works before the copy is ready
+	Of       string   `json:"of,omitempty"`                     // the port at which the copies take this port's connections; see Check.Selects
 }
 
 // The protocols of a port.
@@ -71,7 +73,7 @@ func (a App) WithPortsOf(made App) App {
 				}
 			}
 		}
-		if !p.TCP() { // it was TCP in a, and UDP in made
+		if !p.TCP() || slices.Contains(made.SelectedPorts(), name) { // a may declare it otherwise
 			p.Scrape = ""
 		}
 	})

@@ -9,6 +9,7 @@ import (
 
 // AppPlaceholder begins a reference: ${app.NAME.PORT} is the service address of another app's
 // port as HOST:PORT. ${app.NAME.PORT.host} and ${app.NAME.PORT.port} are its two parts.
+// ${app.NAME.0.PORT} is the address of copy 0; see Port.Peers.
 const AppPlaceholder = "app."
 
 // The parts of a service address that a reference can select.
@@ -25,7 +26,7 @@ type AppRef string
 func (r AppRef) Name() string { return string(r) }
 
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
-func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
+func (r AppRef) Addr(port string) string { return Reference{App: r.Name(), Port: port}.String() }
 
 // Host returns the placeholder for the IP address in Addr.
 func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
@@ -37,14 +38,20 @@ func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) 
 type Reference struct {
 	App  string `json:"app"`
 	Port string `json:"port"`
+	Copy string `json:"copy,omitempty"` // the number of one copy, or CopySelf; empty: the service address
 }
 
 // String returns the placeholder: ${app.db.pg}.
-func (r Reference) String() string { return "${" + AppPlaceholder + r.App + "." + r.Port + "}" }
+func (r Reference) String() string {
+	if r.Copy != "" {
+		r.App += "." + r.Copy
+	}
+	return "${" + AppPlaceholder + r.App + "." + r.Port + "}"
+}
 
-// Compare orders references by app, then by port.
+// Compare orders references by app, port and copy.
 func (r Reference) Compare(o Reference) int {
-	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port))
+	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port), cmp.Compare(r.Copy, o.Copy))
 }
 
 // ParseReference reads the name of a placeholder, such as "app.db.pg.host". part is PartHost,
@@ -56,10 +63,14 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	}
 	app, rest, _ := strings.Cut(rest, ".")
 	port, part, parted := strings.Cut(rest, ".")
+	if parted && isCopy(port) && part != PartHost && part != PartPort { // a port may have the name 0 or self
+		ref.Copy = port
+		port, part, parted = strings.Cut(part, ".")
+	}
 	if CheckName(app) != nil || CheckName(port) != nil || parted && part != PartHost && part != PartPort {
 		return Reference{}, "", false
 	}
-	return Reference{app, port}, part, true
+	return Reference{app, port, ref.Copy}, part, true
 }
 
 // References returns the references in the command, environment and checks of a, sorted and
@@ -148,7 +159,9 @@ func (d *dependencies) problems(a App) []Problem {
 		other, known := d.declared[ref.App]
 		_, has := other.Ports[ref.Port]
 		switch {
-		case has, len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose it
+		case has:
+			other.checkCopy(f, ref, a.Name)
+		case len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose it
 		case !known && d.whole:
 			f.fail("%v: %s", ref, d.undeclared(ref.App))
 		case !known:

@@ -28,7 +28,7 @@ func (a App) PrivateVolume() string {
 // HasHealthcheck reports whether a is a service with the check that a Compose file declares.
 // Advice then names the keys of Compose.
 func (a App) HasHealthcheck() bool {
-	return a.Service != "" && len(a.Checks) == 1 && a.Checks[0].Type == CheckExec && a.Checks[0].Live != nil && !*a.Checks[0].Live
+	return a.Service != "" && len(a.Checks) == 1+len(a.SelectedPorts()) && a.Checks[0].Type == CheckExec && a.Checks[0].Live != nil && !*a.Checks[0].Live
 }
 
 // StartPeriodKey is the key of Compose that raises both Check.Grace and Update.Deadline.

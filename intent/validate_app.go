@@ -27,6 +27,7 @@ func (a App) check(f field) {
 	a.checkNames(f)
 	checkPorts(f.at("ports"), a.Ports, a.Run)
 	a.checkNetwork(f.at("ports"))
+	a.checkPeers(f.at("ports"))
 	a.checkVolumes(f.at("volumes"))
 	a.checkSharing(f)
 	a.checkMounts(f.at("mounts"))

@@ -18,6 +18,9 @@ func (c Check) check(f field, a App) {
 	}
 	c.checkSubject(f, a)
 	c.checkRequest(f, a.Ports)
+	if c.Selects != "" {
+		c.checkSelects(f, a)
+	}
 	f.at("timeout").span(c.Timeout)
 	if c.Type == CheckSmoke {
 		c.checkSmoke(f)
@@ -54,6 +57,8 @@ func (c Check) checkSubject(f field, a App) {
 		port.fail("the app has %d ports; name the one to check", len(a.Ports))
 	case !known:
 		port.fail("%s is not a port of the app: %s", quote(c.Port), oneOf(c.Port, sortedKeys(a.Ports)))
+	case a.Ports[c.Port].Of != "":
+		port.fail("no copy listens on port %s; check %s", quote(c.Port), quote(a.Ports[c.Port].Of))
 	case !a.Ports[c.Port].TCP():
 		port.fail("port %s is UDP, and a %s check needs TCP; use an exec check", quote(c.Port), c.Type)
 	}
@@ -112,8 +117,10 @@ func (f field) filledUpTo(s string, most int, ports map[string]Port) {
 	f.failIf(err)
 	for _, name := range names {
 		port, isPort := strings.CutPrefix(name, PortPlaceholder)
-		if _, known := ports[port]; isPort && !known {
+		if p, known := ports[port]; isPort && !known {
 			f.fail("${%s}: the app declares no such port; add port %q {}", name, port)
+		} else if isPort && p.Of != "" {
+			f.fail("${%s}: no copy listens on that port; use the port %s", name, quote(p.Of))
 		}
 	}
 }

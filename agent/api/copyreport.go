@@ -31,6 +31,8 @@ type CopyReport struct {
 
 	SlowStart bool `json:"slow_start,omitempty"` // it runs on although its first checks fail
 
+	Selected topology.Selection `json:"selected,omitempty"`
+
 	OutOfMemory bool  `json:"out_of_memory,omitempty"` // the last run that ended was killed for memory
 	MemoryLimit int64 `json:"memory_limit,omitempty"`  // the limit that it reached
 
@@ -47,7 +49,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 	c := CopyReport{
 		ID: id, Version: o.Version, Generation: o.Generation, State: o.State, Ready: o.Ready,
 		ReadyMS: o.ReadyFor.Milliseconds(), UnreadyMS: o.UnreadyFor.Milliseconds(), BestMS: o.BestReady.Milliseconds(),
-		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart,
+		AgeMS: o.Age.Milliseconds(), Failed: o.Failed, Why: o.Why, SlowStart: o.SlowStart, Selected: o.Selected,
 		Done: o.Done, Pid: o.Pid, Restarts: o.Restarts, Addr: o.Addr,
 		LapsedMS: o.LapsedAfter.Milliseconds(), LapsedWhy: o.LapsedWhy, OutOfMemory: o.OutOfMemory, MemoryLimit: o.MemoryLimit,
 		Smoke: o.Smoke, SmokeEnd: o.SmokeEnd, SmokeWhy: o.SmokeWhy, DataBytes: o.DataBytes,
@@ -67,7 +69,7 @@ func NewCopyReport(id string, o topology.CopyObs) CopyReport {
 func (c CopyReport) Obs(age time.Duration) topology.CopyObs {
 	o := topology.CopyObs{
 		Version: c.Version, Generation: c.Generation, State: c.State, Ready: c.Ready,
-		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart,
+		Age: time.Duration(c.AgeMS)*time.Millisecond + age, Failed: c.Failed, Why: c.Why, SlowStart: c.SlowStart, Selected: c.Selected,
 		Done: c.Done, Pid: c.Pid, Restarts: c.Restarts, Addr: c.Addr, OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
 		LapsedAfter: time.Duration(c.LapsedMS) * time.Millisecond, LapsedWhy: c.LapsedWhy,
 		Smoke: c.Smoke, SmokeEnd: c.SmokeEnd, SmokeWhy: c.SmokeWhy, DataBytes: c.DataBytes,

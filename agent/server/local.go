@@ -124,7 +124,7 @@ func (s *localAPI) localCopy(c copies.CopyReport) topology.CopyStatus {
 	cs := topology.CopyStatus{
 		ID: c.ID.String(), Host: s.self.Name, Version: c.Version, State: c.State,
 		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinNotes(s.notes.List()),
-		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit,
+		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit, Selected: c.Selected.Ports(),
 	}
 	cs.SetOwnAddr(c.Addr)
 	cs.SetHostAddr(s.self.IP())

@@ -49,7 +49,7 @@ func (a *appPlan) need(key topology.CopyKey, version string, keep map[string]int
 		n.goal = a.copies[i].Goal
 	}
 	if n.spec.Run.HostNetwork() {
-		n.ports = slices.Sorted(maps.Keys(n.spec.Ports))
+		n.ports = slices.Sorted(maps.Keys(n.spec.ListenPorts()))
 	}
 	for _, name := range n.ports {
 		if n.spec.Ports[name].Static != 0 {

@@ -173,6 +173,9 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
 		cs.Ready, cs.Done = o.Ready && c.host.fresh, c.done && c.ready
+		if cs.Ready && c.host.obs.Alive {
+			cs.Selected = o.Selected.Ports()
+		}
 		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.GivenUp() || a.giveUpReason(c) != "") {
 			cs.Why = o.Why + "; " + why // the cause comes before the refused move
 		}

@@ -253,6 +253,17 @@ var features = []Feature{
 		usedBy: anyVolume(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
 	},
 	{Level: LineageLevel, Name: "update.order", Fields: []string{"intent.Update.Order"}},
+	{Level: LineageLevel, Name: "update.min_ready", Fields: []string{"intent.Update.MinReady"}},
+	{
+		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, onHost: "addresses of copies",
+		usedBy: func(a intent.App) bool {
+			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r intent.Reference) bool { return r.Copy != "" })
+		},
+	},
+	{
+		Level: LineageLevel, Name: "a check that selects", Fields: []string{"intent.Check.Selects", "intent.Port.Of", "topology.ServicePort.Selected"},
+		usedBy: anyCheck(func(c intent.Check) bool { return c.Selects != "" }), onHost: "checks that select",
+	},
 	{Level: LineageLevel, Name: "run.pull", Fields: []string{"intent.Run.Pull"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{

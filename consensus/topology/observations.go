@@ -158,6 +158,8 @@ type CopyObs struct {
 	Restarts int // within the generation
 	// SlowStart is set while a copy with Assignment.MayMigrate runs on, although a check has failed too often.
 	SlowStart bool `json:"-"`
+	// Selected is empty unless the copy is ready.
+	Selected Selection `json:"-"`
 
 	// For Status alone.
 	Pid   int

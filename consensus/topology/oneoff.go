@@ -115,7 +115,7 @@ func (s *State) placementFor(o OneOff) Placement {
 	app, _ := s.App(o.App)
 	placed, _ := s.Placement(o.key())
 	p := Placement{App: o.App, N: o.N, Host: o.Host, Version: app.Version, Generation: o.ID, Ports: map[string]int{}}
-	for name, port := range app.Versions[app.Version].Ports {
+	for name, port := range app.Versions[app.Version].ListenPorts() {
 		if p.Ports[name] = port.Static; port.Static == 0 {
 			p.Ports[name] = placed.Ports[name]
 		}

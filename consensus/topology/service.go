@@ -19,7 +19,7 @@ const ServiceLevel = 2
 
 // Service is the fixed address of an app with ports or with its own network. It outlives the app,
 // so that an app that is deleted and declared again has the address that running copies of other
-// apps know.
+// apps know. A copy may have a Service too; see PeerService.
 type Service struct {
 	App  string `json:"app"`
 	Slot int    `json:"slot"` // offset of the address in the service range, from 1
@@ -38,6 +38,8 @@ type ServicePort struct {
 	Publish netip.AddrPort `json:"publish,omitzero"` // see intent.Port.Published
 	Count   int            `json:"count,omitempty"`  // with Publish; as in intent.Port
 	Local   bool           `json:"local,omitempty"`  // likewise
+
+	Selected bool `json:"selected,omitempty"` // a check chooses the copies behind it
 }
 
 // Port returns the declaration that p stands for.
@@ -118,16 +120,24 @@ func (ed *serviceEditor) update(spec intent.App) *Rejected {
 	if !ok && !hasService(spec) {
 		return nil
 	}
-	next := Service{App: spec.Name, Slot: old.Slot, Ports: servicePorts(spec, old.Ports)}
-	if ok && slices.Equal(next.Ports, old.Ports) {
+	if r := ed.put(spec.Name, Service{App: spec.Name, Ports: servicePorts(spec, old.Ports)}); r != nil {
+		return r
+	}
+	return ed.updatePeers(spec)
+}
+
+// put stores the service of an app or of one of its copies, with its slot.
+func (ed *serviceEditor) put(app string, next Service) *Rejected {
+	old, ok := ed.state.Services().Of(next.App)
+	if next.Slot = old.Slot; ok && slices.Equal(next.Ports, old.Ports) {
 		return nil
 	}
 	if !ok {
 		if next.Slot = ed.takeSlot(); next.Slot == 0 {
-			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", spec.Name, ed.state.Services().Range())
+			return reject(RejectLimit, "apply app %s: service_range %s has no free address; set a larger one with ganglion mesh set", app, ed.state.Services().Range())
 		}
 	}
-	ed.state.services = insert(ed.state.services, spec.Name, &next)
+	ed.state.services = insert(ed.state.services, next.App, &next)
 	return nil
 }
 
@@ -147,13 +157,16 @@ func (ed *serviceEditor) takeSlot() int {
 	return 0
 }
 
-// neededServices returns the names of the declared apps and of the apps that they refer to.
+// neededServices returns the services of the declared apps and of their copies, and those that they refer to.
 func (ed *serviceEditor) neededServices() map[string]bool {
 	needed := map[string]bool{}
 	for e := range values(ed.state.apps) {
 		needed[e.Spec.Name] = true
 		for _, ref := range e.Spec.References() {
-			needed[ref.App] = true
+			needed[ServiceOf(ref)] = true
+		}
+		for _, name := range PeerServices(e.Spec) {
+			needed[name] = true
 		}
 	}
 	return needed
@@ -209,6 +222,7 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	try := func(name string, number int) {
 		d := declared[name]
 		p := ServicePort{Name: name, Number: number, Protocol: d.Protocol, Publish: d.Published(), Count: d.Count, Local: d.Local}
+		p.Selected = slices.Contains(spec.SelectedPorts(), name)
 		taken := func(o ServicePort) bool { // two ports with one static number lead to the same socket
 			return p.collides(o) && (number != d.Static || number != declared[o.Name].Static)
 		}
@@ -250,7 +264,7 @@ func OwnPorts(spec intent.App) map[string]int {
 		return nil
 	}
 	ports, taken := map[string]int{}, map[int]bool{}
-	for name, p := range spec.Ports {
+	for name, p := range spec.ListenPorts() {
 		ports[name], taken[p.Static] = p.Static, true
 	}
 	for _, name := range sortedKeys(ports) {
@@ -284,6 +298,7 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 	st := &ServiceStatus{
 		Name: x.App + "." + ServiceZone(s.meshName), Ports: map[string]int{}, Service: spec.Service, Networks: spec.Networks,
 		Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
+		Selected: spec.SelectedPorts(), Peers: s.peerStatus(spec),
 	}
 	for name, p := range spec.EffectivePorts() {
 		st.Ports[name] = numberOf(x.Ports, name)

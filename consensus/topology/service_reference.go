@@ -40,7 +40,7 @@ func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(s
 func Dangling(s *State, spec intent.App) (out []string) {
 	for _, ref := range spec.References() {
 		other, _ := s.App(ref.App)
-		if _, ok := other.Spec.Ports[ref.Port]; !ok {
+		if !other.Spec.Provides(ref) {
 			out = append(out, fmt.Sprintf("%s refers to %v, which is no longer declared; connections to it are refused", spec.Name, ref))
 		}
 	}

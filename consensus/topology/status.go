@@ -164,6 +164,9 @@ type ServiceStatus struct {
 
 	Service  string                    `json:"service,omitempty"` // these two are as in intent.App
 	Networks map[string]intent.Network `json:"networks,omitempty"`
+
+	Selected []string     `json:"selected,omitempty"` // the ports whose copies a check chooses
+	Peers    []PeerStatus `json:"peers,omitempty"`    // by the number of the copy
 }
 
 // CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and
@@ -204,6 +207,8 @@ type CopyStatus struct {
 	MemoryLimit int64 `json:"memory_limit,omitempty"`
 	// SlowStart is true if the copy is late for its first check, and runs on because it may be migrating data.
 	SlowStart bool `json:"slow_start,omitempty"`
+	// Selected lists the ports of ServiceStatus.Selected that lead to the copy.
+	Selected []string `json:"selected,omitempty"`
 }
 
 // SetHostAddr records the address of the copy's host.

@@ -161,8 +161,8 @@ func mark(kind hclsyntax.TokenType, text string) *hclwrite.Token {
 	return &hclwrite.Token{Type: kind, Bytes: []byte(text)}
 }
 
-// placeholder matches the placeholders that HCL reads as names.
-var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app(\.[a-z][a-z0-9-]*){2,3})\}`)
+// placeholder matches the placeholders that HCL reads as names. It reads 0.e1 as a number.
+var placeholder = regexp.MustCompile(`\$\{(copy\.n|host\.name|host\.addr|state\.dir|files\.dir|reflex\.(name|target|facts|result)|notify\.(text|title|state|mesh)|(port|secret)\.([a-z][a-z0-9-]*|[0-9]+)|secret\.[a-z][a-z0-9-]*\.value|app\.[a-z][a-z0-9-]*((\.[a-z][a-z0-9-]*){1,2}|\.(self\.[a-z][a-z0-9-]*|(0|[1-9][0-9]*)\.([a-df-z]|e[a-z])[a-z0-9-]*)(\.host|\.port)?))\}`)
 
 // quoted is a string with its placeholders as users write them. Any other "${" stands
 // escaped: a literal one, and a placeholder that must be doubled.

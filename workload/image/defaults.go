@@ -38,7 +38,7 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	if len(app.Ports) == 0 {
 		app.Ports = exposed(c)
 	}
-	if len(app.Checks) == 0 {
+	if len(app.Checks) == len(app.SelectedPorts()) { // none judges health
 		app = withHealthcheck(app, c.Healthcheck)
 	}
 	for _, dir := range slices.Sorted(maps.Keys(c.Volumes)) {
@@ -89,7 +89,7 @@ func exposed(c Config) map[string]intent.Port {
 func checkMoved(app intent.App, c Config) error {
 	listens := slices.Sorted(maps.Keys(exposed(c)))
 	said := strings.Join(slices.Concat(app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)), c.Argv(app.Run.Command, app.Run.Args)), " ")
-	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
+	for _, name := range slices.Sorted(maps.Keys(app.ListenPorts())) {
 		variable := "PORT_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(said, "${port."+name+"}") && !strings.Contains(said, variable) {
 			fixed := strings.TrimPrefix(listens[0], "port-")
@@ -122,7 +122,7 @@ func withHealthcheck(app intent.App, h *Healthcheck) intent.App {
 	if plain := (intent.App{}).WithDefaults().Update.Deadline; app.Update.Deadline == 0 || app.Update.Deadline == plain {
 		app.Update.Deadline = max(plain, check.Grace+2*check.Every)
 	}
-	app.Checks = []intent.Check{check}
+	app.Checks = append([]intent.Check{check}, app.Checks...)
 	return app
 }
 

@@ -1,0 +1,111 @@
+package topology
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// PeerService returns the name of the Service of one copy: "db.0". No app has such a name.
+func PeerService(key CopyKey) string { return key.App + "." + strconv.Itoa(key.N) }
+
+// ParsePeerService is the inverse of PeerService. For the name of an app it returns that app, and false.
+func ParsePeerService(name string) (key CopyKey, ok bool) {
+	app, number, ok := strings.Cut(name, ".")
+	if !ok {
+		return CopyKey{App: name}, false
+	}
+	n, err := strconv.Atoi(number)
+	return CopyKey{App: app, N: n}, err == nil
+}
+
+// PeerServices returns the names of the services of an app's copies, by number.
+func PeerServices(spec intent.App) (names []string) {
+	if spec.HasPeers() {
+		for n := range spec.Copies() {
+			names = append(names, PeerService(CopyKey{App: spec.Name, N: n}))
+		}
+	}
+	return names
+}
+
+// ServiceOf returns the name of the Service that a reference leads to.
+func ServiceOf(ref intent.Reference) string {
+	if ref.Copy == "" {
+		return ref.App
+	}
+	return ref.App + "." + ref.Copy
+}
+
+// updatePeers gives each copy of an app a service with the ports that have Peers. A port has the same
+// number at all copies.
+func (ed *serviceEditor) updatePeers(spec intent.App) *Rejected {
+	names := PeerServices(spec)
+	if len(names) == 0 {
+		return nil
+	}
+	peer := intent.App{Name: spec.Name, Ports: map[string]intent.Port{}}
+	for name, p := range spec.Ports {
+		if p.Peers {
+			peer.Ports[name] = intent.Port{Static: p.Static, Service: p.Service, Protocol: p.Protocol}
+		}
+	}
+	first, _ := ed.state.Services().Of(names[0])
+	ports := servicePorts(peer, first.Ports)
+	for _, name := range names {
+		if r := ed.put(spec.Name, Service{App: name, Ports: ports}); r != nil {
+			return r
+		}
+	}
+	return nil
+}
+
+// PeerStatus is the name and address of one copy of an app with intent.Port.Peers.
+type PeerStatus struct {
+	Name  string         `json:"name"` // 0.copies.db.main.internal
+	Addr  string         `json:"addr"` // these two are as in ServiceStatus
+	Addr6 string         `json:"addr6"`
+	Ports map[string]int `json:"ports"`
+}
+
+// PeerName returns the DNS name of the copy n, given that of its app.
+func PeerName(n int, app string) string { return strconv.Itoa(n) + ".copies." + app }
+
+func (s *State) peerStatus(spec intent.App) (peers []PeerStatus) {
+	for n, name := range PeerServices(spec) {
+		x, _ := s.Services().Of(name)
+		st := PeerStatus{
+			Name: PeerName(n, spec.Name+"."+ServiceZone(s.meshName)), Ports: map[string]int{},
+			Addr: ServiceAddr(s.Services().Range(), x.Slot).String(), Addr6: ServiceAddr(s.Services().Range6(), x.Slot).String(),
+		}
+		for _, p := range x.Ports {
+			if !p.Former {
+				st.Ports[p.Name] = p.Number
+			}
+		}
+		peers = append(peers, st)
+	}
+	return peers
+}
+
+// Selection is the set of ports for which a copy is selected; see intent.Check.Selects. It is a
+// string, so that observations stay comparable. The zero value is empty.
+type Selection string
+
+// SelectionOf returns the Selection of some ports.
+func SelectionOf(ports ...string) Selection {
+	if len(ports) == 0 {
+		return ""
+	}
+	return Selection(strings.Join(slices.Sorted(slices.Values(ports)), " "))
+}
+
+// Ports returns the names of the ports, sorted.
+func (s Selection) Ports() []string {
+	if s == "" {
+		return nil
+	}
+	return strings.Fields(string(s))
+}

@@ -1,0 +1,152 @@
+package intent
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+)
+
+// MaxPeers bounds the copies of an app with Port.Peers, each of which takes a service address.
+const MaxPeers = 100
+
+// CopySelf stands for the number of the copy that gets a reference: ${app.db.self.pg}.
+const CopySelf = "self"
+
+// CopyRef names one copy of an app that has a port with Peers.
+type CopyRef struct{ app, copy string }
+
+// Copy returns the reference to the copy with the number n.
+func (r AppRef) Copy(n int) CopyRef { return CopyRef{r.Name(), strconv.Itoa(n)} }
+
+// Self returns the reference by which each copy of the app learns its own address.
+func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), CopySelf} }
+
+// Addr returns the placeholder for the copy's address of a port, as HOST:PORT.
+func (r CopyRef) Addr(port string) string { return Reference{r.app, port, r.copy}.String() }
+
+// Host returns the placeholder for the IP address in Addr.
+func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
+
+// Port returns the placeholder for the port number in Addr.
+func (r CopyRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
+
+// isCopy reports whether s can be Reference.Copy.
+func isCopy(s string) bool {
+	n, err := strconv.Atoi(s)
+	return s == CopySelf || err == nil && n >= 0 && strconv.Itoa(n) == s
+}
+
+// HasPeers reports whether each copy of a has an address of its own.
+func (a App) HasPeers() bool {
+	for _, p := range a.Ports {
+		if p.Peers {
+			return true
+		}
+	}
+	return false
+}
+
+// Provides reports whether a has the port and the copy that a reference to it names.
+func (a App) Provides(ref Reference) bool {
+	p, ok := a.Ports[ref.Port]
+	n, _ := strconv.Atoi(ref.Copy)
+	return ok && (ref.Copy == "" || p.Peers && (n < a.Copies() || a.Copies() == 0))
+}
+
+// ListenPorts returns the ports that a copy listens on: those without Of. The map is read-only.
+func (a App) ListenPorts() map[string]Port {
+	for _, p := range a.Ports {
+		if p.Of != "" {
+			ports := maps.Clone(a.Ports)
+			maps.DeleteFunc(ports, func(_ string, p Port) bool { return p.Of != "" })
+			return ports
+		}
+	}
+	return a.Ports
+}
+
+// SelectedPorts returns the names of the ports whose copies a check selects, sorted.
+func (a App) SelectedPorts() (names []string) {
+	for _, c := range a.Checks {
+		if c.Selects != "" {
+			names = append(names, c.Selects)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// checkPeers validates the ports with Peers or Of.
+func (a App) checkPeers(f field) {
+	if len(a.Ports) > a.Run.maxPorts() {
+		return // checkPorts refuses them
+	}
+	for _, name := range sortedKeys(a.Ports) {
+		p, at := a.Ports[name], f.key(name)
+		switch peers := at.at("peers"); {
+		case p.Of != "":
+			a.checkOf(at, name)
+		case !p.Peers:
+		case a.Kind() != KindReplicated:
+			peers.fail("the copies of an app with %s have no fixed numbers; use count", a.Kind())
+		case a.Copies() > MaxPeers:
+			peers.fail("%d copies; at most %d can have an address each", a.Copies(), MaxPeers)
+		case name == PartHost || name == PartPort:
+			peers.fail("a reference to a copy cannot name a port %s; choose another name", quote(name))
+		case a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst:
+			peers.fail("a copy that starts beside the old one would have no address; remove update.strategy and update.order")
+		}
+	}
+}
+
+func (a App) checkOf(f field, name string) {
+	p, listens := a.Ports[name], a.ListenPorts()
+	switch base, known := listens[p.Of]; {
+	case len(listens) == 0:
+		f.at("of").fail("the app declares no port to listen on; add one, and name it here")
+	case !known:
+		f.at("of").fail("%s is not a port that the app listens on: %s", quote(p.Of), oneOf(p.Of, sortedKeys(listens)))
+	case p.Static != 0:
+		f.at("static").fail("the copies listen on port %s; for the number at the service address, write service = %d", quote(p.Of), p.Static)
+	case p.Peers || p.Scrape != "":
+		f.at("of").fail("peers and scrape belong to port %s", quote(p.Of))
+	case p.TCP() && !base.TCP() || p.UDP() && !base.UDP():
+		f.at("protocol").fail("port %s has another protocol; write the same in both", quote(p.Of))
+	case !slices.Contains(a.SelectedPorts(), name):
+		f.at("of").fail("no check chooses the copies behind the port; add selects = %q to a check", name)
+	}
+}
+
+// checkSelects validates a check with Selects.
+func (c Check) checkSelects(f field, a App) {
+	all := a.SelectedPorts()
+	switch p, known := a.Ports[c.Selects]; {
+	case c.Type == CheckProcess || c.Type == CheckSmoke:
+		f.at("selects").fail("only http, tcp and exec checks select, not %s", c.Type)
+	case a.Once || a.Schedule != "":
+		f.at("selects").fail("a job has no copies to choose from; remove selects")
+	case !known:
+		f.at("selects").fail("%s is not a port of the app; add port %s { of = \"PORT\" }", quote(c.Selects), quote(c.Selects))
+	case p.Peers || p.Scrape != "":
+		f.at("selects").fail("port %s has peers or scrape, which reach every copy; add a port with of = %s, and select that", quote(c.Selects), quote(c.Selects))
+	case slices.Contains(all[slices.Index(all, c.Selects)+1:], c.Selects):
+		f.at("selects").fail("two checks select port %s; keep one", quote(c.Selects))
+	case c.Grace != 0 || c.Live != nil && *c.Live:
+		f.at("selects").fail("a check that selects does not judge health; remove grace and live")
+	}
+}
+
+// checkCopy validates a reference of the app user to a copy of a.
+func (a App) checkCopy(f field, ref Reference, user string) {
+	switch {
+	case ref.Copy == CopySelf && user != a.Name:
+		f.fail("%v: only %s itself can use self; write the number of a copy", ref, a.Name)
+	case a.Provides(ref):
+	case a.Ports[ref.Port].Of != "":
+		f.fail("%v: a check chooses the copy behind that port; write %v", ref, Reference{App: ref.App, Port: ref.Port})
+	case !a.Ports[ref.Port].Peers:
+		f.fail("%v: the copies have no address for that port; add peers = true to it", ref)
+	default:
+		f.fail("%v: app %s has the copies 0 to %d", ref, a.Name, a.Copies()-1)
+	}
+}
