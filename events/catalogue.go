@@ -73,6 +73,7 @@ func Catalogue() []Kind {
 		kindOf[AppReady](app), kindOf[AppUnhealthy](app), kindOf[AppExited](app),
 		kindOf[AppRestarted](app), kindOf[AppStopped](app), kindOf[AppMoved](app),
 		kindOf[AppFenced](app), kindOf[AppNeedsHuman](app), kindOf[AppAfterTimeout](app), kindOf[AppFilesKept](app), kindOf[AppReloaded](app), kindOf[AppDataRemoved](app),
+		kindOf[AppSelected](app), kindOf[AppDeselected](app),
 		kindOf[AppExec](app),
 		kindOf[AppFilesCopied](app),
 

@@ -88,6 +88,17 @@ type AppAfterTimeout struct {
 	WaitedMS int64    `json:"waited_ms"` // how long the copy has waited
 }
 
+// AppSelected: the copy has passed the check that selects the copies behind a port.
+type AppSelected struct {
+	Port string `json:"port"` // the name of the port
+}
+
+// AppDeselected: the copy runs on, and has failed the check that selected it.
+type AppDeselected struct {
+	Port  string `json:"port"`  // the name of the port
+	Error string `json:"error"` // the result of the check
+}
+
 // AppFilesKept: the source of a volume has changed in files that the app had changed too, or no longer has files that may be data. These files stay.
 type AppFilesKept struct {
 	Volume string   `json:"volume"`         // its name

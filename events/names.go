@@ -35,12 +35,16 @@ func (AppStopped) EventType() string      { return "app.stopped" }
 func (AppMoved) EventType() string        { return "app.moved" }
 func (AppFenced) EventType() string       { return "app.fenced" }
 func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
-func (AppFilesKept) EventType() string    { return "app.files_kept" }
-func (AppReloaded) EventType() string     { return "app.reloaded" }
-func (AppNeedsHuman) EventType() string   { return "app.needs_human" }
-func (AppDataRemoved) EventType() string  { return "app.data_removed" }
-func (AppExec) EventType() string         { return "app.exec" }
-func (AppFilesCopied) EventType() string  { return "app.files_copied" }
+
+func (AppSelected) EventType() string { return "app.selected" }
+
+func (AppDeselected) EventType() string  { return "app.deselected" }
+func (AppFilesKept) EventType() string   { return "app.files_kept" }
+func (AppReloaded) EventType() string    { return "app.reloaded" }
+func (AppNeedsHuman) EventType() string  { return "app.needs_human" }
+func (AppDataRemoved) EventType() string { return "app.data_removed" }
+func (AppExec) EventType() string        { return "app.exec" }
+func (AppFilesCopied) EventType() string { return "app.files_copied" }
 
 func (RolloutStarted) EventType() string    { return "rollout.started" }
 func (RolloutProgressed) EventType() string { return "rollout.progressed" }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // MaxPeers bounds the copies of an app with Port.Peers, each of which takes a service address.
@@ -22,7 +23,7 @@ func (r AppRef) Copy(n int) CopyRef { return CopyRef{r.Name(), strconv.Itoa(n)} 
 func (r AppRef) Self() CopyRef { return CopyRef{r.Name(), CopySelf} }
 
 // Addr returns the placeholder for the copy's address of a port, as HOST:PORT.
-func (r CopyRef) Addr(port string) string { return Reference{r.app, port, r.copy}.String() }
+func (r CopyRef) Addr(port string) string { return Reference{r.app, r.copy + "." + port}.String() }
 
 // Host returns the placeholder for the IP address in Addr.
 func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
@@ -30,7 +31,23 @@ func (r CopyRef) Host(port string) string { return r.Addr(port + "." + PartHost)
 // Port returns the placeholder for the port number in Addr.
 func (r CopyRef) Port(port string) string { return r.Addr(port + "." + PartPort) }
 
-// isCopy reports whether s can be Reference.Copy.
+// Split returns the parts of r.Port. number is that of a copy, CopySelf, or empty for the service address.
+func (r Reference) Split() (number, port string) {
+	if number, port, ok := strings.Cut(r.Port, "."); ok {
+		return number, port
+	}
+	return "", r.Port
+}
+
+// For returns r with the number n in place of CopySelf.
+func (r Reference) For(n int) Reference {
+	if number, port := r.Split(); number == CopySelf {
+		r.Port = strconv.Itoa(n) + "." + port
+	}
+	return r
+}
+
+// isCopy reports whether s can name a copy in a reference.
 func isCopy(s string) bool {
 	n, err := strconv.Atoi(s)
 	return s == CopySelf || err == nil && n >= 0 && strconv.Itoa(n) == s
@@ -48,9 +65,10 @@ func (a App) HasPeers() bool {
 
 // Provides reports whether a has the port and the copy that a reference to it names.
 func (a App) Provides(ref Reference) bool {
-	p, ok := a.Ports[ref.Port]
-	n, _ := strconv.Atoi(ref.Copy)
-	return ok && (ref.Copy == "" || p.Peers && (n < a.Copies() || a.Copies() == 0))
+	number, port := ref.Split()
+	p, ok := a.Ports[port]
+	n, _ := strconv.Atoi(number)
+	return ok && (number == "" || p.Peers && (n < a.Copies() || a.Copies() == 0))
 }
 
 // ListenPorts returns the ports that a copy listens on: those without Of. The map is read-only.
@@ -138,13 +156,13 @@ func (c Check) checkSelects(f field, a App) {
 
 // checkCopy validates a reference of the app user to a copy of a.
 func (a App) checkCopy(f field, ref Reference, user string) {
-	switch {
-	case ref.Copy == CopySelf && user != a.Name:
+	switch number, port := ref.Split(); {
+	case number == CopySelf && user != a.Name:
 		f.fail("%v: only %s itself can use self; write the number of a copy", ref, a.Name)
 	case a.Provides(ref):
-	case a.Ports[ref.Port].Of != "":
-		f.fail("%v: a check chooses the copy behind that port; write %v", ref, Reference{App: ref.App, Port: ref.Port})
-	case !a.Ports[ref.Port].Peers:
+	case a.Ports[port].Of != "":
+		f.fail("%v: a check chooses the copy behind that port; write %v", ref, Reference{ref.App, port})
+	case !a.Ports[port].Peers:
 		f.fail("%v: the copies have no address for that port; add peers = true to it", ref)
 	default:
 		f.fail("%v: app %s has the copies 0 to %d", ref, a.Name, a.Copies()-1)

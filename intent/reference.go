@@ -26,7 +26,7 @@ type AppRef string
 func (r AppRef) Name() string { return string(r) }
 
 // Addr returns the placeholder for the service address of a port, as HOST:PORT.
-func (r AppRef) Addr(port string) string { return Reference{App: r.Name(), Port: port}.String() }
+func (r AppRef) Addr(port string) string { return Reference{r.Name(), port}.String() }
 
 // Host returns the placeholder for the IP address in Addr.
 func (r AppRef) Host(port string) string { return r.Addr(port + "." + PartHost) }
@@ -37,21 +37,15 @@ func (r AppRef) Port(port string) string { return r.Addr(port + "." + PartPort) 
 // Reference names a port of an app.
 type Reference struct {
 	App  string `json:"app"`
-	Port string `json:"port"`
-	Copy string `json:"copy,omitempty"` // the number of one copy, or CopySelf; empty: the service address
+	Port string `json:"port"` // "0.pg" names the port of one copy; see Split
 }
 
 // String returns the placeholder: ${app.db.pg}.
-func (r Reference) String() string {
-	if r.Copy != "" {
-		r.App += "." + r.Copy
-	}
-	return "${" + AppPlaceholder + r.App + "." + r.Port + "}"
-}
+func (r Reference) String() string { return "${" + AppPlaceholder + r.App + "." + r.Port + "}" }
 
-// Compare orders references by app, port and copy.
+// Compare orders references by app, then by port.
 func (r Reference) Compare(o Reference) int {
-	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port), cmp.Compare(r.Copy, o.Copy))
+	return cmp.Or(cmp.Compare(r.App, o.App), cmp.Compare(r.Port, o.Port))
 }
 
 // ParseReference reads the name of a placeholder, such as "app.db.pg.host". part is PartHost,
@@ -63,14 +57,15 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	}
 	app, rest, _ := strings.Cut(rest, ".")
 	port, part, parted := strings.Cut(rest, ".")
+	ofCopy := ""
 	if parted && isCopy(port) && part != PartHost && part != PartPort { // a port may have the name 0 or self
-		ref.Copy = port
+		ofCopy = port + "."
 		port, part, parted = strings.Cut(part, ".")
 	}
 	if CheckName(app) != nil || CheckName(port) != nil || parted && part != PartHost && part != PartPort {
 		return Reference{}, "", false
 	}
-	return Reference{app, port, ref.Copy}, part, true
+	return Reference{app, ofCopy + port}, part, true
 }
 
 // References returns the references in the command, environment and checks of a, sorted and
@@ -157,7 +152,8 @@ func (d *dependencies) problems(a App) []Problem {
 	var s scope
 	a.eachReference(func(f field, ref Reference) {
 		other, known := d.declared[ref.App]
-		_, has := other.Ports[ref.Port]
+		_, port := ref.Split()
+		_, has := other.Ports[port]
 		switch {
 		case has:
 			other.checkCopy(f, ref, a.Name)
@@ -166,9 +162,9 @@ func (d *dependencies) problems(a App) []Problem {
 			f.fail("%v: %s", ref, d.undeclared(ref.App))
 		case !known:
 		case len(other.Ports) == 0:
-			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, ref.Port)
+			f.fail("%v: app %s declares no port; add port %q {} to it", ref, ref.App, port)
 		default:
-			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(ref.Port), oneOf(ref.Port, sortedKeys(other.Ports)))
+			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), oneOf(port, sortedKeys(other.Ports)))
 		}
 	}, s.root())
 	for i, name := range a.After {

@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -38,7 +39,8 @@ type checkState struct {
 	due      time.Time
 	inFlight bool
 	tries    int
-	passed   bool      // at least once in this start
+	passed   bool // at least once in this start; for a check that selects, it has had a result
+	selected bool
 	bad      bool      // unhealthy: Failures in a row
 	fails    int       // in a row, past the grace
 	timeouts int       // how many of the latest failures were timeouts
@@ -46,14 +48,13 @@ type checkState struct {
 	why      string
 }
 
-// newHealth begins to judge a start. An adopted copy without checks has run for
-// long enough already.
+// newHealth begins to judge a start. Only a new copy without a check of its health has to settle.
 func newHealth(now time.Time, p Policy, adopted bool) health {
 	h := health{began: now, policy: p, checks: make([]checkState, len(p.Checks)), adopted: adopted}
 	for i := range h.checks {
 		h.checks[i].due = now
 	}
-	if adopted {
+	if adopted || slices.ContainsFunc(p.Checks, func(c CheckPolicy) bool { return c.Selects == "" }) {
 		h.policy.Settle = 0
 	}
 	return h
@@ -73,9 +74,6 @@ func (h *health) due(now time.Time) []int {
 
 // result records the result of a probe.
 func (h *health) result(now time.Time, in Probed) {
-	if in.Check < 0 || in.Check >= len(h.checks) {
-		return
-	}
 	c, p := &h.checks[in.Check], h.policy.Checks[in.Check]
 	c.inFlight = false
 	c.tries++
@@ -87,10 +85,12 @@ func (h *health) result(now time.Time, in Probed) {
 	case now.Sub(c.mute) >= muteFor:
 		in.Outcome = Failed
 	}
-	switch in.Outcome {
-	case Passed:
+	switch {
+	case p.Selects != "":
+		c.selectionResult(in, p)
+	case in.Outcome == Passed:
 		c.passed, c.bad, c.fails, c.timeouts, c.why = true, false, 0, 0, ""
-	case Failed:
+	case in.Outcome == Failed:
 		c.why = p.Name + ": " + in.Why
 		if now.Sub(h.began) >= p.Grace {
 			c.fails++
@@ -103,7 +103,7 @@ func (h *health) result(now time.Time, in Probed) {
 		if c.bad && !c.passed && !h.adopted {
 			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
-	case Unknown:
+	default:
 		if !c.passed && !h.adopted { // an adopted copy keeps serving while it has no reason
 			c.why = p.Name + ": " + in.Why + "; the host is busy"
 		}
@@ -111,7 +111,7 @@ func (h *health) result(now time.Time, in Probed) {
 	c.due = now.Add(p.Every)
 	// A start is watched closely until the first success, so that a copy which
 	// is up in 300 ms is ready in 300 ms and not at the second probe.
-	if !c.passed && c.tries < 16 {
+	if (!c.passed || p.Selects != "" && !c.selected) && c.tries < 16 {
 		c.due = now.Add(min(p.Every, firstProbe<<(c.tries-1)))
 	}
 }
@@ -123,7 +123,7 @@ func (h *health) ready(now time.Time) bool {
 			return false
 		}
 	}
-	return len(h.checks) > 0 || now.Sub(h.began) >= h.policy.Settle
+	return now.Sub(h.began) >= h.policy.Settle
 }
 
 // checkFailure is a check that makes a copy unhealthy.
@@ -174,7 +174,7 @@ func (h *health) wake(now time.Time) (at time.Time) {
 			at = earlier(at, h.checks[i].due)
 		}
 	}
-	if len(h.checks) == 0 && now.Sub(h.began) < h.policy.Settle {
+	if now.Sub(h.began) < h.policy.Settle {
 		at = h.began.Add(h.policy.Settle)
 	}
 	return at

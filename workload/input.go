@@ -157,6 +157,8 @@ const (
 	NoteStopped    NoteKind = "stopped"
 	NoteNeedsHuman NoteKind = "needs_human"
 	NoteReloaded   NoteKind = "reloaded"
+	NoteSelected   NoteKind = "selected"
+	NoteDeselected NoteKind = "deselected"
 
 	NoteAfterTimeout NoteKind = "after_timeout" // recorded by the caller, which does the waiting
 	NoteFilesKept    NoteKind = "files_kept"    // likewise
@@ -170,11 +172,12 @@ type Note struct {
 	Exit     Exit          // exited, fenced, stopped
 	After    time.Duration // ready: since the start; restarted: since the end before it
 	By       string        // restarted: "agent", "pid1" or "keeper"
-	Why      string        // unhealthy, stopped, needs_human
+	Why      string        // unhealthy, stopped, needs_human, deselected
 	Check    string        // unhealthy: which check
 	Count    int           // unhealthy: failures in a row; needs_human: restarts within the window
 
-	Signalled bool // reloaded
+	Signalled bool   // reloaded
+	Port      string // selected, deselected
 }
 
 func (o *Output) emit(n Note) { o.Actions = append(o.Actions, Emit{Note: n}) }

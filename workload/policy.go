@@ -54,6 +54,7 @@ type CheckPolicy struct {
 	Failures int           // consecutive failures that make it unhealthy
 	Live     bool          // whether unhealthy also restarts
 	GraceKey string        // the key by which users set Grace; empty: check.grace
+	Selects  string        // see intent.Check
 }
 
 // PolicyOf returns the policy of an app. Its Checks line up with Probes(app). Unset values
@@ -85,6 +86,7 @@ func PolicyOf(app intent.App) (Policy, error) {
 			Grace:    cmp.Or(c.Grace.Std(), 10*time.Second),
 			Failures: cmp.Or(max(c.Failures, 0), 3),
 			Live:     c.Live == nil || *c.Live,
+			Selects:  c.Selects,
 		})
 	}
 	if app.HasHealthcheck() {

@@ -11,6 +11,7 @@ type Status struct {
 	Starts     int       // of that generation
 	Ready      bool
 	ReadySince time.Time // zero if not ready
+	Selected   []string  // the ports whose checks select it, if it is ready
 	Failed     bool      // this generation cannot work as it is
 	SlowStart  bool      // it would have failed its checks, but for Policy.Patient
 	Completed  uint64    // the last generation that ran to completion; 0: none
@@ -56,6 +57,9 @@ func (s *Supervisor) Status() Status {
 	}
 	if s.inst != nil {
 		st.Failures, st.Timeouts = s.health.failures()
+	}
+	if st.Ready {
+		st.Selected = s.health.selected()
 	}
 	switch {
 	case s.inFlight == StateStopping:

@@ -114,9 +114,7 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	case Reloaded:
 		onReloaded(s, now, in, &out)
 	case Probed:
-		if s.inst != nil {
-			s.health.result(now, in)
-		}
+		s.onProbed(now, in, &out)
 	case RestartAsked:
 		s.asked = s.want != nil && s.want.Stopped == "" && !s.hasCompleted()
 		s.askedWhy = in.Why

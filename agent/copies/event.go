@@ -11,7 +11,7 @@ import (
 
 // Event is something that happened to a copy of this host.
 type Event struct {
-	Type  string // "started", "ready", "unhealthy", "exited", "fenced", "restarted", "reloaded", "stopped", "needs_human", "after_timeout" or "files_kept"
+	Type  string // a workload.NoteKind
 	Copy  workload.CopyID
 	Cause string // id of the event that led to this one; empty: none
 	Data  events.Payload
@@ -31,6 +31,10 @@ func eventFields(n workload.Note, ports map[string]int, took time.Duration) even
 		return events.AppReady{Version: inst.Spec.Version, AfterMS: n.After.Milliseconds()}
 	case workload.NoteUnhealthy:
 		return events.AppUnhealthy{Check: n.Check, Failures: n.Count, Error: n.Why}
+	case workload.NoteSelected:
+		return events.AppSelected{Port: n.Port}
+	case workload.NoteDeselected:
+		return events.AppDeselected{Port: n.Port, Error: n.Why}
 	case workload.NoteFenced:
 		return fenced(inst, n.Exit)
 	case workload.NoteExited:

@@ -158,7 +158,7 @@ func (r *runner) finishLoad() {
 // hide returns the status of a copy that is not ready before it has loaded its dump.
 func (l *loader) hide(st workload.Status) workload.Status {
 	if l.pending && st.Ready {
-		st.Ready, st.ReadySince, st.Why = false, time.Time{}, l.why
+		st.Ready, st.ReadySince, st.Selected, st.Why = false, time.Time{}, nil, l.why
 	}
 	return st
 }

@@ -115,6 +115,9 @@ func (o order) filled(cfg *Config) order {
 	return o
 }
 
+// selects reports whether a check of the order selects.
+func (o order) selects(check int) bool { return check < len(o.checks) && o.checks[check].Selects != "" }
+
 // volumes returns the volumes that have their own path. A volume without a path is
 // STATE_DIR, which every copy has. See also volumeBinds.
 func volumes(app intent.App) (out []workload.Volume) {
@@ -209,7 +212,7 @@ func (f *filler) value(name string) (string, error) {
 		return dir + "/" + secret, err
 	}
 	if ref, part, ok := intent.ParseReference(name); ok {
-		return f.reference(ref, part), nil
+		return f.reference(ref.For(f.o.id.Owner().N), part), nil
 	}
 	if port, ok := f.o.ports[strings.TrimPrefix(name, intent.PortPlaceholder)]; ok && strings.HasPrefix(name, intent.PortPlaceholder) {
 		return strconv.Itoa(port), nil

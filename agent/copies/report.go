@@ -28,6 +28,7 @@ type CopyReport struct {
 	NetApp    string                 // the app that owns Net
 	Ports     map[string]int         // read-only
 	Declared  map[string]intent.Port // the declarations of Ports; read-only
+	Selects   []string               // the declared ports whose copies a check selects
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	Loading   bool                   // the copy has yet to load its dump, and must get no clients
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
@@ -45,6 +46,7 @@ type view struct {
 	net     netClaim
 
 	declared  map[string]intent.Port
+	selects   []string
 	unchecked bool
 	loading   bool
 
@@ -118,9 +120,9 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 			State: topology.CopyState(v.st.State), Ready: v.st.Ready,
 			Failed: v.st.Failed, SlowStart: v.st.SlowStart, Done: v.st.Completed, Why: v.st.Why, Restarts: max(v.st.Starts-1, 0),
 			BestReady: v.best, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
-			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr,
+			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr, Selected: topology.SelectionOf(v.st.Selected...),
 		},
-		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Unchecked: v.unchecked, Loading: v.loading, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Selects: v.selects, Unchecked: v.unchecked, Loading: v.loading, PortTaken: v.taken, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
 	if rep.Failed || workload.Ended(rep.Why) {
@@ -152,7 +154,7 @@ func (v *view) report(id workload.CopyID, now time.Time) CopyReport {
 // same reports whether two views give the same report, apart from ages.
 func (v *view) same(o *view) bool {
 	a, b := v.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
-	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready &&
+	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
 		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(v.held, o.held) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
 		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading
@@ -187,7 +189,7 @@ func (r *runner) publish() {
 			v.ports = r.held
 		}
 	}
-	v.awaited = r.awaited
+	v.awaited, v.selects = r.awaited, r.order.app.SelectedPorts()
 	if v.version == "" && v.awaited != nil {
 		v.version = v.awaited.order.target.Version
 	} else if v.awaited != nil {

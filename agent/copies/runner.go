@@ -140,7 +140,7 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.after.expired:
 			wake = r.consider(ctx, r.awaited.order)
 		case p := <-r.checks.results:
-			if r.load.news != nil { // a load may keep the program from answering
+			if r.load.news != nil && !r.order.selects(p.result.Check) { // a load may keep the program from answering
 				p.result.Outcome = workload.Passed
 			}
 			if p.life == r.checks.life {

@@ -34,7 +34,11 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 		}
 		port, _ := service.Port(r.Port)
 		for _, b := range port.Backends {
-			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version})
+			backend := proxy.Backend{Addr: b.Addr, Version: b.Version}
+			if port.Selected {
+				backend.Selected = port.Name
+			}
+			t.Backends[route.Target()] = append(t.Backends[route.Target()], backend)
 		}
 	}
 	return t

@@ -55,7 +55,12 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	}
 	for table := stored; ; {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
-		_ = n.guard.Do(partNames, state, func() { table = names.Build(state, n.reports.ready(state), table) }) // or the last one stays
+		var again <-chan time.Time
+		_ = n.guard.Do(partNames, state, func() { // after a panic the last table stays
+			if table = names.Build(state, n.reports.ready(state), table); table.DropSilent(n.silent(state)) {
+				again = time.After(n.pace.Heartbeat()) // no report announces a silence
+			}
+		})
 		changed := n.update(func() bool {
 			if n.journal != nil {
 				return n.journal.Set(table)
@@ -73,9 +78,16 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 		case <-ctx.Done():
 			return
 		case <-reported:
+		case <-again:
 		case <-node.Changed(state.Revision()):
 		}
 	}
+}
+
+// silent returns a function that reports whether a host has missed its reports.
+func (n *NamesTable) silent(state *topology.State) func(host string) bool {
+	observe := sync.OnceValue(func() topology.Observations { return n.reports.observe(state.Hosts(), n.pool.Members(), time.Now()) })
+	return func(host string) bool { return !mesh.Reports(observe().Hosts[host].ReportAge) }
 }
 
 // update runs change under the lock, and returns its result. If that is true, it wakes the readers.

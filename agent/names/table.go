@@ -17,7 +17,7 @@ import (
 type Table struct {
 	Range  netip.Prefix   `json:"range,omitzero"`
 	Range6 netip.Prefix   `json:"range6,omitzero"`
-	Apps   map[string]App `json:"apps,omitempty"` // apps with ports, and apps that others start after
+	Apps   map[string]App `json:"apps,omitempty"` // apps with ports, apps that others start after, and each topology.PeerService
 	// Network is nil until an app has a network of its own. In an Update that is not whole, nil means no change.
 	Network *Network `json:"network,omitempty"`
 }
@@ -42,7 +42,7 @@ type Trial struct {
 	Started uint64 `json:"started"` // of the rollout
 }
 
-// Copy is a placed copy. Only a ready copy has Addr, and only a ready or an Unready one has Listening.
+// Copy is a placed copy. Only a ready or an Unready copy has Addr and Listening.
 type Copy struct {
 	N     int        `json:"n"`
 	Host  string     `json:"host"`
@@ -55,6 +55,7 @@ type Copy struct {
 
 // Listening describes the ports of a ready copy.
 type Listening struct {
+	// Ports has a selected port only while the copy passes its check.
 	Ports map[string]int `json:"ports,omitempty"`
 	// Own is the address of a copy with a network of its own. Copy.Addr is not set then, so that a
 	// host of an earlier release passes the copy over.
@@ -65,8 +66,8 @@ type Listening struct {
 	// Assumed is set if the copy was ready before its agent or the leader changed, and has not
 	// been checked since. It gets requests, but no app starts after it.
 	Assumed bool `json:"assumed,omitempty"`
-	// Unready marks a copy that runs and is not ready. It gets requests while its app has no ready
-	// copy, as a container of Docker would. Only apps with Own and a Service have such copies.
+	// Unready marks a copy that runs and is not ready. Its address as a peer leads to it. With Own
+	// and a Service it gets requests while its app has no ready copy, as a container of Docker would.
 	Unready bool `json:"unready,omitempty"`
 }
 
@@ -163,6 +164,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 			}
 		}
 		t.Apps[name] = entry
+		addPeers(t, state, a)
 	}
 	addReserved(t, state, apps)
 	return t
@@ -200,7 +202,7 @@ func placed(p topology.Placement, routed bool, reports map[string]Reported, prev
 	return Copy{N: p.N, Host: p.Host}
 }
 
-// addReserved adds the addresses of deleted apps to which some version still refers. Copies of
+// addReserved adds the addresses of deleted apps and copies to which some version still refers. Copies of
 // such a version can then start, and their connections are refused.
 func addReserved(t Table, state *topology.State, apps []topology.App) {
 	if state.Services().Len() == countServed(t) {
@@ -209,8 +211,8 @@ func addReserved(t Table, state *topology.State, apps []topology.App) {
 	for _, a := range apps {
 		for _, version := range a.Versions {
 			for _, ref := range version.References() {
-				if service, ok := state.Services().Of(ref.App); ok && t.Apps[ref.App].Slot == 0 {
-					t.Apps[ref.App] = App{Slot: service.Slot, Ports: service.Ports}
+				if service, ok := state.Services().Of(topology.ServiceOf(ref)); ok && t.Apps[service.App].Slot == 0 {
+					t.Apps[service.App] = App{Slot: service.Slot, Ports: service.Ports}
 				}
 			}
 		}

@@ -35,7 +35,7 @@ type View struct {
 	Self    Peer     `json:"self,omitzero"`
 }
 
-// Service is the address of one app.
+// Service is the address of one app, or of one copy; see IsPeer.
 type Service struct {
 	App   string     `json:"app"`
 	Addr  netip.Addr `json:"addr"`
@@ -60,6 +60,9 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
+	// Down has the selected copies on hosts that are down, if no other copy is selected. They get no
+	// new connections, because they may have lost the role. Open ones stay: the copy may outlive its agent.
+	Down []Backend `json:"-"`
 	// Busy lists the ports of a published range that programs of this host use. They are left to those.
 	Busy []int `json:"busy,omitempty"`
 }
@@ -91,17 +94,19 @@ func (t Table) View(o Observer) View {
 		if a.Slot == 0 || !v.Range.IsValid() {
 			continue
 		}
-		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
-		running := slices.DeleteFunc(o.running(name, a), func(c Copy) bool { return c.Own.IsValid() && !v.routes(c) })
-		ready := running
-		if s.Unready = len(running) > 0 && !slices.ContainsFunc(running, func(c Copy) bool { return c.Ready }); !s.Unready && a.Service != "" {
-			ready = slices.DeleteFunc(slices.Clone(running), func(c Copy) bool { return !c.Ready })
+		if key, ok := topology.ParsePeerService(name); ok {
+			v.Services = append(v.Services, t.peerService(v, o, name, key))
+			continue
 		}
+		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
+		running := v.reached(o.running(name, a))
+		ready := serving(a, running)
+		s.Unready = len(ready) > 0 && !ready[0].Ready
 		for _, p := range a.Ports {
 			if v.Network == nil {
 				p.Publish = netip.AddrPort{}
 			}
-			s.Ports = append(s.Ports, Port{ServicePort: p, Backends: o.backends(ready, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })})
+			s.Ports = append(s.Ports, o.port(p, ready))
 		}
 		if v.Network != nil {
 			t.addNetwork(&s, o, running, ready)
@@ -111,13 +116,46 @@ func (t Table) View(o Observer) View {
 		}
 		v.Services = append(v.Services, s)
 	}
+	for i, s := range v.Services {
+		if s.Sender != 0 {
+			v.Services[i].Refers = v.addrsOf(t.Apps[s.App].Refers)
+		}
+	}
 	return v
 }
 
-// routes reports whether this host has a route to the own address of a copy.
-func (v View) routes(c Copy) bool {
-	peer, _ := v.Network.Peer(c.Host)
-	return peer.Block.Contains(c.Own)
+// addrsOf returns the addresses of some apps and of their copies.
+func (v View) addrsOf(apps []string) (addrs []netip.Addr) {
+	for _, app := range apps {
+		if s, ok := v.Service(app); ok {
+			addrs = append(addrs, s.Addr)
+		}
+		for _, addr := range v.Peers(app) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+// reached removes the copies to whose own addresses this host has no route.
+func (v View) reached(copies []Copy) []Copy {
+	return slices.DeleteFunc(copies, func(c Copy) bool {
+		peer, _ := v.Network.Peer(c.Host)
+		return c.Own.IsValid() && !peer.Block.Contains(c.Own)
+	})
+}
+
+// serving returns the running copies that get the connections to an app's address.
+func serving(a App, running []Copy) []Copy {
+	unready := func(c Copy) bool { return !c.Ready }
+	if !slices.ContainsFunc(running, unready) {
+		return running
+	}
+	ready := slices.DeleteFunc(slices.Clone(running), unready)
+	if len(ready) == 0 && a.Own && a.Service != "" {
+		return running
+	}
+	return ready
 }
 
 // addNetwork sets the fields of a service that only a view with a Network has.
@@ -127,17 +165,26 @@ func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 		return
 	}
 	s.Sender, s.Internal = a.Slot, intent.Internal(a.Networks)
-	for _, name := range a.Refers {
-		if slot := t.Apps[name].Slot; slot != 0 {
-			s.Refers = append(s.Refers, topology.ServiceAddr(t.Range, slot))
-		}
-	}
 	for _, c := range running {
 		if c.Own.IsValid() {
 			s.Own = append(s.Own, c.Own)
 		}
 	}
-	s.Others = o.backends(ready, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+	s.Others = o.others(ready)
+}
+
+// others returns Service.Others.
+func (o Observer) others(copies []Copy) []Backend {
+	return o.backends(copies, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+}
+
+// port returns a port with its backends.
+func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
+	backends := o.backends(copies, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+	if p.Selected && len(backends) > 0 && backends[0].Host != o.Name && o.Down(backends[0].Host) {
+		return Port{ServicePort: p, Backends: []Backend{}, Down: backends}
+	}
+	return Port{ServicePort: p, Backends: backends}
 }
 
 // running returns the ready and the Unready copies of an app. An own copy must be in the table too, because only
@@ -154,7 +201,7 @@ func (o Observer) running(name string, a App) []Copy {
 				c.Version = cmp.Or(o.version(key), c.Version) // a starting agent does not know its copies yet
 			}
 		}
-		if c.Ready || c.Unready && a.Service != "" {
+		if c.Ready || c.Unready {
 			out = append(out, c)
 		}
 	}
@@ -212,11 +259,23 @@ func (t Table) Up(app string, o Observer, current bool) bool {
 
 // Service returns the service of an app.
 func (v View) Service(app string) (Service, bool) {
-	i, ok := slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
+	i, ok := v.search(app)
 	if !ok {
 		return Service{}, false
 	}
 	return v.Services[i], true
+}
+
+func (v View) search(app string) (int, bool) {
+	return slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
+}
+
+// Referred returns the address and the port that a reference names.
+func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
+	service, _ := v.Service(topology.ServiceOf(ref))
+	_, name := ref.Split()
+	port, ok := service.Port(name)
+	return service.Addr, port, ok
 }
 
 // Published returns the copies that get new connections to a published port: those of this host,
@@ -243,6 +302,6 @@ func (s Service) Port(name string) (Port, bool) {
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
 	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
-		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends)
+		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down)
 	})
 }

@@ -69,9 +69,8 @@ func (d *Directory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
 		addr, ok := s.forwarded[ref]
 		return addr, ok
 	}
-	service, _ := s.view.Service(ref.App)
-	port, ok := service.Port(ref.Port)
-	return netip.AddrPortFrom(service.Addr, uint16(port.Number)), ok
+	addr, port, ok := s.view.Referred(ref)
+	return netip.AddrPortFrom(addr, uint16(port.Number)), ok
 }
 
 // Fault returns the error that keeps this host from providing all addresses, or nil.

@@ -76,16 +76,39 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 		}
 	}
 	for _, c := range running {
+		c.Ports = withAliases(c)
 		switch key := topology.CopyKey(c.ID); {
 		case c.Loading:
 		case c.Unchecked && assume(key):
 		case c.Ready && !c.Unchecked:
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
-		case inhabited[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "":
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: c.Ports, Own: c.Addr, Unready: true}})
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Loopback: o.look(c, before[key], sockets)}})
+		case inhabited[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "", c.Pid > 0 && table.IsPeer(key):
+			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offered(c), Own: c.Addr, Unready: true}})
 		}
 	}
 	return out
+}
+
+// withAliases returns the ports of a copy, and those that lead to them by intent.Port.Of.
+func withAliases(c copies.CopyReport) map[string]int {
+	for _, name := range c.Selects {
+		if number, ok := c.Ports[c.Declared[name].Of]; ok {
+			c.Ports = maps.Clone(c.Ports)
+			c.Ports[name] = number
+		}
+	}
+	return c.Ports
+}
+
+// offered returns the ports of a copy, without those for which it is not selected.
+func offered(c copies.CopyReport) map[string]int {
+	for _, name := range c.Selects {
+		if !slices.Contains(c.Selected.Ports(), name) {
+			c.Ports = maps.Clone(c.Ports)
+			delete(c.Ports, name)
+		}
+	}
+	return c.Ports
 }
 
 // versionsOf returns names.Reported.Version for the result of copies.Manager.Survey.

@@ -224,12 +224,12 @@ func (p *provider) forward(view names.View, assigned topology.HostAssignments, r
 	var routes []forward.Route
 	addrs := map[intent.Reference]netip.AddrPort{}
 	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), intent.Reference.Compare) {
-		service, _ := view.Service(ref.App)
-		port, ok := service.Port(ref.Port)
+		_, port, ok := view.Referred(ref)
 		if !ok {
 			continue
 		}
 		route := forward.Route{Listen: forward.Addr(p.host.Dir, ref), TCP: port.Port().TCP(), UDP: port.Port().UDP()}
+		route.Exclusive = port.Selected && len(port.Down) == 0
 		for _, b := range port.Backends {
 			route.Backends = append(route.Backends, b.Addr)
 		}
@@ -257,7 +257,7 @@ func (p *provider) noteReferences(assigned topology.HostAssignments, running []c
 	}
 	for _, a := range assigned.Assignments {
 		for _, ref := range a.Spec.References() {
-			p.refs[ref] = true
+			p.refs[ref.For(a.Placement.N)] = true
 		}
 	}
 }

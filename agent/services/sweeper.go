@@ -72,7 +72,7 @@ func (w *sweeper) run(ctx context.Context, d *Directory) {
 }
 
 // needsSweep reports whether flows may hang after a step. TCP connections to a copy that leaves
-// a live host end by themselves.
+// a live host end by themselves, but a copy that loses its role runs on.
 func needsSweep(before, now *snapshot) bool {
 	if before.replaced != now.replaced || before.observer.Down == nil {
 		return true // flows that began without the table are untranslated
@@ -89,6 +89,9 @@ func needsSweep(before, now *snapshot) bool {
 		}
 		if slices.ContainsFunc(old.Others, func(b names.Backend) bool { return !slices.Contains(service.Others, b) }) {
 			return true // any port may have UDP flows
+		}
+		if slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Selected }) {
+			return true
 		}
 		for _, p := range old.Ports {
 			port, _ := service.Port(p.Name)

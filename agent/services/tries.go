@@ -85,7 +85,7 @@ func (t *tries) listening(s *snapshot) (ports []int) {
 		}
 	}
 	slices.Sort(ports)
-	return ports
+	return slices.Compact(ports)
 }
 
 func (t *tries) classify(ports []int) (untried, blocked []int) {

@@ -257,7 +257,7 @@ var features = []Feature{
 	{
 		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, onHost: "addresses of copies",
 		usedBy: func(a intent.App) bool {
-			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r intent.Reference) bool { return r.Copy != "" })
+			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r intent.Reference) bool { return ServiceOf(r) != r.App })
 		},
 	},
 	{

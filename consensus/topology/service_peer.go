@@ -33,10 +33,10 @@ func PeerServices(spec intent.App) (names []string) {
 
 // ServiceOf returns the name of the Service that a reference leads to.
 func ServiceOf(ref intent.Reference) string {
-	if ref.Copy == "" {
-		return ref.App
+	if number, _ := ref.Split(); number != "" {
+		return ref.App + "." + number
 	}
-	return ref.App + "." + ref.Copy
+	return ref.App
 }
 
 // updatePeers gives each copy of an app a service with the ports that have Peers. A port has the same

@@ -77,7 +77,8 @@ func escape(text string) string {
 // doubled reports whether $${name} is a placeholder in spite of the escape. HCL cannot parse
 // some names that begin with a digit, and earlier releases printed $${state.dir}.
 func doubled(name string) bool {
-	if ref, _, ok := intent.ParseReference(name); ok && ref.Port[0] <= '9' {
+	ref, _, ok := intent.ParseReference(name)
+	if _, port := ref.Split(); ok && port[0] <= '9' {
 		return true // app.db.80.host has the form of a reference to a copy
 	}
 	return intent.CheckPlaceholder(name) == nil && (name == intent.PlaceholderStateDir || !placeholder.MatchString("${"+name+"}"))

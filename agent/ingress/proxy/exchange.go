@@ -178,7 +178,7 @@ func (x *exchange) answered(resp *http.Response) error {
 	// A stream counts now, because it may last for days, and may end with its copy.
 	x.count(x.code)
 	stream := resp.Body
-	x.endWatch = context.AfterFunc(x.server.streams, func() { stream.Close() })
+	x.endWatch = context.AfterFunc(x.asked.streams, func() { stream.Close() })
 	return nil
 }
 

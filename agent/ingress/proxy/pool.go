@@ -41,17 +41,18 @@ type backend struct {
 }
 
 // newPool takes over the endpoints of the table before. The caller holds s.mu.
-func (s *Server) newPool(app string, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
+func (s *Server) newPool(app string, backends []Backend, before map[endpointKey]*endpoint) *pool {
 	p := &pool{unasked: s.counters.use(app, "")}
 	p.turn.Store(rand.Uint32()) // or frequent tables would favour the first copy
 	for _, b := range backends {
-		if s.endpoints[b.Addr] == nil {
-			s.endpoints[b.Addr] = before[b.Addr]
+		key := endpointKey{b.Addr, b.Selected}
+		if s.endpoints[key] == nil {
+			s.endpoints[key] = before[key]
 		}
-		if s.endpoints[b.Addr] == nil {
-			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
+		if s.endpoints[key] == nil {
+			s.endpoints[key] = s.newEndpoint(key)
 		}
-		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(app, b.Version)})
+		p.backends = append(p.backends, backend{s.endpoints[key], s.counters.use(app, b.Version)})
 	}
 	return p
 }
@@ -88,13 +89,24 @@ type endpoint struct {
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
 	speaksGRPC atomic.Bool
+	streams    context.Context    // ends the streams to the copy
+	endStreams context.CancelFunc // nil unless the copy is selected
+}
+
+// endpointKey has the fields of a Backend that identify its endpoint.
+type endpointKey struct {
+	addr     netip.AddrPort
+	selected string
 }
 
 // dialError means that no byte of the request was sent.
 type dialError struct{ error }
 
-func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
-	e := &endpoint{server: s, addr: addr.String()}
+func (s *Server) newEndpoint(key endpointKey) *endpoint {
+	e := &endpoint{server: s, addr: key.addr.String(), streams: s.streams}
+	if key.selected != "" {
+		e.streams, e.endStreams = context.WithCancel(s.streams)
+	}
 	e.grpc = &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
 		DisableCompression: true, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
@@ -154,6 +166,9 @@ func (e *endpoint) admit() bool {
 
 // retire closes the idle connections. Links that are in use are closed after their request.
 func (e *endpoint) retire() {
+	if e.endStreams != nil {
+		e.endStreams()
+	}
 	e.idle.closeAll(true)
 	e.grpc.CloseIdleConnections()
 }

@@ -54,7 +54,7 @@ type Server struct {
 
 	mu        sync.Mutex
 	counters  counters
-	endpoints map[netip.AddrPort]*endpoint
+	endpoints map[endpointKey]*endpoint
 
 	ending     atomic.Bool
 	streams    context.Context // ends when streams are to be cut
@@ -99,7 +99,7 @@ func (s *Server) SetTable(t Table) {
 		trusted: t.Trusted, httpsPort: t.HTTPSPort, thumbprint: t.Thumbprint,
 	}
 	before := s.endpoints
-	s.endpoints = map[netip.AddrPort]*endpoint{}
+	s.endpoints = map[endpointKey]*endpoint{}
 	s.counters.release()
 	for _, r := range t.Routes {
 		name := tableName(r.Name)

@@ -32,4 +32,6 @@ func (r Route) Target() string { return r.App + ":" + r.Port }
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Version string         `json:"version,omitempty"`
+	// Selected is the port for which a check has selected the copy. Its streams end when tables stop listing it.
+	Selected string `json:"selected,omitempty"`
 }

@@ -30,13 +30,15 @@ type relay struct {
 	life   context.Context
 	end    context.CancelFunc
 
-	mu       sync.Mutex
-	backends []netip.AddrPort
-	flows    map[netip.AddrPort]*net.UDPConn // to a backend, by client
+	mu        sync.Mutex
+	backends  []netip.AddrPort
+	exclusive bool
+	conns     map[*net.TCPConn]func()         // to a backend, with the function that aborts each
+	flows     map[netip.AddrPort]*net.UDPConn // to a backend, by client
 }
 
 func openRelay(route Route, active *sync.WaitGroup) (_ *relay, err error) {
-	r := &relay{active: active, backends: route.Backends, flows: map[netip.AddrPort]*net.UDPConn{}}
+	r := &relay{active: active, backends: route.Backends, exclusive: route.Exclusive, conns: map[*net.TCPConn]func(){}, flows: map[netip.AddrPort]*net.UDPConn{}}
 	r.life, r.end = context.WithCancel(context.Background())
 	if route.TCP {
 		if r.tcp, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(route.Listen)); err == nil {
@@ -64,19 +66,42 @@ func (r *relay) close() {
 	if r.udp != nil {
 		r.udp.Close()
 	}
-	r.setBackends(nil)
+	r.set(Route{Exclusive: true})
 }
 
-// setBackends also ends the UDP flows to former backends. TCP connections go on.
-func (r *relay) setBackends(backends []netip.AddrPort) {
+// set takes the backends of a route, and ends the UDP flows to former ones. For TCP see Route.Exclusive.
+func (r *relay) set(route Route) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.backends = backends
+	r.backends, r.exclusive = route.Backends, route.Exclusive
+	for conn := range r.conns {
+		r.abortExcluded(conn)
+	}
 	for client, flow := range r.flows {
-		if !slices.Contains(backends, flow.RemoteAddr().(*net.UDPAddr).AddrPort()) {
+		if !slices.Contains(r.backends, flow.RemoteAddr().(*net.UDPAddr).AddrPort()) {
 			flow.Close()
 			delete(r.flows, client)
 		}
+	}
+}
+
+// abortExcluded is called with mu held.
+func (r *relay) abortExcluded(conn *net.TCPConn) {
+	if r.exclusive && !slices.Contains(r.backends, conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
+		r.conns[conn]()
+	}
+}
+
+// track keeps a connection in conns until the caller calls the result.
+func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.conns[conn] = abort
+	r.abortExcluded(conn) // the route may have changed during the dial
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.conns, conn)
 	}
 }
 
@@ -113,7 +138,7 @@ func (r *relay) serveTCP(client *net.TCPConn) {
 		return
 	}
 	abort := func() { reset(client); reset(backend) }
-	defer context.AfterFunc(r.life, abort)()
+	defer r.track(backend, abort)()
 	pipe := func(to, from *net.TCPConn) {
 		if _, err := io.Copy(to, from); err != nil || to.CloseWrite() != nil {
 			abort() // an orderly end would make a broken stream look complete

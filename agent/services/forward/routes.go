@@ -29,6 +29,8 @@ type Route struct {
 	TCP      bool             `json:"tcp,omitempty"`
 	UDP      bool             `json:"udp,omitempty"`
 	Backends []netip.AddrPort `json:"backends"`
+	// Exclusive ends the TCP connections to all but Backends.
+	Exclusive bool `json:"exclusive,omitempty"`
 }
 
 // answer is the forwarder's reply to a list of routes.

@@ -94,7 +94,7 @@ func (s *server) set(routes []Route) (first error) {
 	}
 	for _, route := range routes {
 		if r, ok := s.relays[route.Listen]; ok {
-			r.setBackends(route.Backends)
+			r.set(route)
 		} else if r, err := openRelay(route, &s.active); err == nil {
 			s.relays[route.Listen] = r
 		} else if first == nil {

@@ -15,12 +15,18 @@ import (
 
 // EndFlows deletes the conntrack entries that lead from a service address or a published port to anything
 // but its backends, so that the next packet is balanced anew. That moves UDP flows and unanswered TCP
-// connects. An established TCP connection is ended only if its copy's host is in dead.
+// connects. An established TCP connection is ended only if its copy's host is in dead, or
+// if its copy is no longer selected.
 // EndFlows returns the addresses of the hosts whose established connections it has left.
 func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
 	s := &sweep{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), dead: dead, ranges: rangesOf(view)}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
+		for _, p := range service.Ports {
+			if p.Selected {
+				s.selected = append(s.selected, selectedPort{service.Addr, p})
+			}
+		}
 		for _, p := range published(service) {
 			if p.Local {
 				p.Backends = view.Published(p)
@@ -38,7 +44,9 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return s.left, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
-	return s.left, nil
+	// destroySocket reaches only the clients on the host's network. Without its entry, the ACK of any
+	// other client gets it a reset.
+	return s.left, prompt(s.ended)
 }
 
 // sweep selects the entries for one call of EndFlows.
@@ -50,6 +58,24 @@ type sweep struct {
 	local     []netip.Addr
 	dead      []netip.Addr
 	left      []netip.Addr
+	selected  []selectedPort
+	ended     []*netlink.ConntrackFlow // established connections
+}
+
+type selectedPort struct {
+	service netip.Addr
+	names.Port
+}
+
+// selectedAt returns the selected port to which a client has connected, if any.
+func (s *sweep) selectedAt(to netip.AddrPort, proto byte) (names.Port, bool) {
+	for _, p := range s.selected {
+		published := to == p.Publish || to.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.local, to.Addr())
+		if (published || to == netip.AddrPortFrom(p.service, uint16(p.Number))) && slices.Contains(protocols(p.Port), proto) {
+			return p.Port, true
+		}
+	}
+	return names.Port{}, false
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
@@ -60,14 +86,14 @@ func (s *sweep) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	if !s.stale(service, backend, f.Forward.Protocol) {
 		return false
 	}
+	selected, _ := s.selectedAt(service, f.Forward.Protocol)
 	switch host := s.hostOf(backend.Addr()); {
 	case !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED:
 		return true
 	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
-	case slices.Contains(s.dead, host):
-		// A client that only reads would wait for ever. Clients in containers cannot be
-		// reached this way; they get a reset when they next write.
+	case slices.Contains(s.dead, host), !selected.Keeps(backend):
+		s.ended = append(s.ended, f) // a client that only reads would wait for ever
 		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
 	case !slices.Contains(s.left, host):
@@ -83,7 +109,8 @@ func (s *sweep) stale(to, backend netip.AddrPort, proto byte) bool {
 	}
 	if s.view.Range.Contains(to.Addr()) {
 		service := s.services[to.Addr()]
-		undeclared := backend.Port() == to.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
+		_, selected := s.selectedAt(to, proto)
+		undeclared := !selected && backend.Port() == to.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
 		return !undeclared && !slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Number == int(to.Port()) && has(p.Backends, backend) })
 	}
 	if s.view.Network == nil {

@@ -38,17 +38,18 @@ type layout struct {
 	port    int  // of the link between hosts
 	plain   bool // the link does not authenticate its packets
 	uplinks []string
+	final   bool // chains may use markFinal
 }
 
 func layoutOf(view names.View, uplinks []string) layout {
 	if view.Network == nil {
-		return layout{}
+		return layout{final: slices.ContainsFunc(view.Services, names.Service.IsPeer)}
 	}
-	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks}
+	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true}
 }
 
 func (l layout) equal(o layout) bool {
-	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && slices.Equal(l.uplinks, o.uplinks)
+	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && l.final == o.final && slices.Equal(l.uplinks, o.uplinks)
 }
 
 func (l layout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -199,7 +200,7 @@ func markFinal() []expr.Any {
 
 // notFinal matches the connections that markFinal has not marked.
 func (r *ruleset) notFinal() []expr.Any {
-	if !r.network.copies.IsValid() {
+	if !r.network.final {
 		return nil
 	}
 	return append(one(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), masked(word(passMark), word(0))...)

@@ -28,13 +28,18 @@ func Prompt(prefix netip.Prefix) error {
 	if err := rtnl.Uninterrupted(err); err != nil {
 		return fmt.Errorf("list conntrack entries: %w", err)
 	}
-	flows = slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
+	return prompt(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
 		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
 		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !prefix.Contains(rtnl.Addr(f.Forward.DstIP))
-	})
+	}))
+}
+
+// prompt sends a prompt to the client of each flow. The flows have one address family.
+func prompt(flows []*netlink.ConntrackFlow) error {
 	if len(flows) == 0 {
 		return nil
 	}
+	family := addressFamily(rtnl.Addr(flows[0].Forward.DstIP))
 	fd, err := unix.Socket(int(family), unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
 		return fmt.Errorf("open raw socket: %w; the agent needs CAP_NET_RAW", err)

@@ -78,7 +78,7 @@ type ruleset struct {
 	prefix   netip.Prefix
 	table    *nftables.Table
 	services *nftables.Set
-	network  layout // zero: no copy has a network of its own
+	network  layout // without copies, none has a network of its own
 	err      error
 }
 
@@ -193,12 +193,15 @@ func (r *ruleset) change(before, next names.View) {
 		default:
 			r.conn.FlushChain(chain)
 		}
-		if s.Unready { // its copies need not listen yet
+		if s.Unready || s.IsPeer() { // no other copy would take a refused connection
 			r.fill(chain, markFinal())
 		}
 		for _, p := range s.Ports {
 			for _, proto := range protocols(p) {
 				r.balance(chain, toPort(proto, uint16(p.Number)), p.Backends)
+				if p.Selected && len(s.Others) > 0 { // the connection stays untranslated, and is refused
+					r.fill(chain, slices.Concat(toPort(proto, uint16(p.Number)), accept()))
+				}
 			}
 		}
 		r.balance(chain, markFinal(), s.Others) // nothing need listen at such a port

@@ -137,6 +137,9 @@ func (n *copyNames) answerCopy(app string, client bool, from netip.Addr, query *
 		if b, ok := n.sets.find(app, strings.TrimSuffix(name, ".")); ok {
 			return name, []dns.RR{address(cmp.Or(n.sets.addrOf(app, client, b), from), ttlBare)}, true
 		}
+		if addr, ok := n.sets.findPeer(app, strings.TrimSuffix(name, ".")); ok {
+			return name, []dns.RR{address(addr, ttlBare)}, true
+		}
 		if addr := reversed(name); n.ofCopy(addr) { // databases look up their clients, and no other server knows these
 			records = n.reverseOfCopy(addr)
 			return name[strings.Index(name, ".")+1:], records, records != nil

@@ -30,7 +30,7 @@ func (z Zone) HostsBlock() []byte {
 	}
 	block := []byte(blockBegin + ": the agent rewrites these lines; dns = \"off\" in agent.hcl removes them\n")
 	for _, s := range z.View.Services {
-		block = fmt.Appendf(block, "%s %s.%s\n", s.Addr, s.App, z.Name)
+		block = fmt.Appendf(block, "%s %s\n", s.Addr, z.nameOf(s))
 	}
 	return append(block, blockEnd+"\n"...)
 }
@@ -60,7 +60,11 @@ func withBlock(file, block []byte) []byte {
 // isEntry reports whether a line has the form of the lines in a block.
 func isEntry(line []byte) bool {
 	fields := bytes.Fields(line)
-	return len(fields) == 2 && bytes.HasSuffix(fields[1], []byte(".internal")) && bytes.Count(fields[1], []byte(".")) == 2
+	if len(fields) != 2 || !bytes.HasSuffix(fields[1], []byte(".internal")) {
+		return false
+	}
+	labels := bytes.Split(fields[1], []byte("."))
+	return len(labels) == 3 || len(labels) == 5 && string(labels[1]) == labelCopies
 }
 
 // HostsFile keeps the block in one hosts file. It is for one goroutine.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 // Sets holds the names by which the apps of each network find each other. It is not modified once it
@@ -21,7 +22,8 @@ type Sets struct {
 
 type member struct {
 	names.Reach
-	addr netip.Addr // not valid: the app has no service address
+	addr  netip.Addr         // not valid: the app has no service address
+	peers map[int]netip.Addr // of its copies, by number
 }
 
 // bearer is an app that has a bare name.
@@ -44,7 +46,7 @@ func NewSets(zone string, t names.Table, v names.View) Sets {
 	s := Sets{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]member, len(t.Apps)), bare: map[names.NetworkID]map[string][]bearer{}}
 	for app, a := range t.Apps {
 		service, served := v.Service(app)
-		if s.apps[app] = (member{a.Reach, service.Addr}); !served {
+		if s.apps[app] = (member{a.Reach, service.Addr, maps.Collect(v.Peers(app))}); !served || service.IsPeer() {
 			continue
 		}
 		for _, id := range a.Joined() {
@@ -63,7 +65,9 @@ func NewSets(zone string, t names.Table, v names.View) Sets {
 
 // Equal reports whether s and o give the same names.
 func (s Sets) Equal(o Sets) bool {
-	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b member) bool { return a.addr == b.addr && a.Equal(b.Reach) })
+	return s.gateway == o.gateway && maps.EqualFunc(s.apps, o.apps, func(a, b member) bool {
+		return a.addr == b.addr && maps.Equal(a.peers, b.peers) && a.Equal(b.Reach)
+	})
 }
 
 // find returns the app that a bare name in lower case stands for in the copies of an app. Among
@@ -100,6 +104,19 @@ func (s Sets) addrOf(app string, client bool, b bearer) netip.Addr {
 	return s.apps[b.app].addr
 }
 
+// findPeer returns the address of N.copies.NAME, with a bare name in lower case.
+func (s Sets) findPeer(app, name string) (netip.Addr, bool) {
+	if _, bare, ok := strings.Cut(name, "."+labelCopies+"."); ok {
+		b, _ := s.find(app, bare)
+		for n, addr := range s.apps[b.app].peers {
+			if topology.PeerName(n, bare) == name {
+				return addr, true
+			}
+		}
+	}
+	return netip.Addr{}, false
+}
+
 // Neighbours returns the names for the hosts file of an app's copies: the bare and full names of
 // the apps in its networks, and the full names of the apps that it refers to. The zero Addr stands
 // for the copy's own address.
@@ -109,18 +126,24 @@ func (s Sets) Neighbours(app string, client bool) map[string]netip.Addr {
 		return nil
 	}
 	addrs := map[string]netip.Addr{}
+	add := func(name, of string, addr netip.Addr) {
+		addrs[name] = addr
+		for n, peer := range s.apps[of].peers {
+			addrs[topology.PeerName(n, name)] = peer
+		}
+	}
 	for _, id := range asker.Joined() {
 		for name, bearers := range s.bare[id] {
 			b, _ := s.find(app, name)
-			addrs[b.name] = s.addrOf(app, client, b)
+			add(b.name, b.app, s.addrOf(app, client, b))
 			for _, other := range bearers {
-				addrs[other.app+"."+s.zone] = s.apps[other.app].addr
+				add(other.app+"."+s.zone, other.app, s.apps[other.app].addr)
 			}
 		}
 	}
 	for _, other := range asker.Refers {
 		if addr := s.apps[other].addr; addr.IsValid() {
-			addrs[other+"."+s.zone] = addr
+			add(other+"."+s.zone, other, addr)
 		}
 	}
 	for name, to := range asker.Hosts {

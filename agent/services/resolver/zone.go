@@ -11,6 +11,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
 const (
@@ -19,6 +20,7 @@ const (
 	udpSize   = 1232
 
 	labelCopies = "copies" // copies.web.main.internal
+	labelPeers  = "peers"  // peers.db.main.internal
 	labelHost   = "host"   // h1.host.main.internal
 )
 
@@ -27,6 +29,14 @@ type Zone struct {
 	Name  string // main.internal
 	View  names.View
 	Hosts map[string]netip.Addr
+}
+
+// nameOf returns the name of a service address, without the final dot.
+func (z Zone) nameOf(s names.Service) string {
+	if key, ok := topology.ParsePeerService(s.App); ok {
+		return topology.PeerName(key.N, key.App+"."+z.Name)
+	}
+	return s.App + "." + z.Name
 }
 
 // ReverseZones returns the zones of the reverse names of the service addresses, without the
@@ -122,6 +132,11 @@ func (z Zone) forward(labels []string) (records []dns.RR, exists bool) {
 		return []dns.RR{address(s.Addr, ttlFixed)}, true
 	case len(labels) == 2 && labels[0] == labelCopies:
 		return copies(s), true
+	case len(labels) == 2 && labels[0] == labelPeers:
+		for _, addr := range z.View.Peers(s.App) {
+			records = append(records, address(addr, ttlMoving))
+		}
+		return records, records != nil
 	case len(labels) == 2:
 		return nil, labels[0] == "_tcp" || labels[0] == "_udp"
 	case len(labels) == 3 && labels[1] == labelCopies:
@@ -147,8 +162,13 @@ func copies(s names.Service) (records []dns.RR) {
 	return records
 }
 
-// oneCopy returns the address of a ready copy with a network of its own, for N.copies.APP.
+// oneCopy returns the address of a peer, or else of a ready copy with a network of its own, for N.copies.APP.
 func (z Zone) oneCopy(s names.Service, n string) []dns.RR {
+	for peer, addr := range z.View.Peers(s.App) {
+		if strconv.Itoa(peer) == n {
+			return []dns.RR{address(addr, ttlFixed)}
+		}
+	}
 	for _, p := range s.Ports {
 		for _, b := range p.Backends {
 			if z.ofCopy(b.Addr.Addr()) && strconv.Itoa(b.N) == n {
@@ -165,9 +185,9 @@ func (z Zone) ofCopy(addr netip.Addr) bool {
 }
 
 // target returns the name that leads to a backend.
-func (z Zone) target(app string, b names.Backend) string {
-	if z.ofCopy(b.Addr.Addr()) {
-		return strconv.Itoa(b.N) + "." + labelCopies + "." + app + "." + z.Name + "."
+func (z Zone) target(service string, b names.Backend) string {
+	if key, _ := topology.ParsePeerService(service); z.ofCopy(b.Addr.Addr()) {
+		return topology.PeerName(b.N, key.App+"."+z.Name+".")
 	}
 	return b.Host + "." + labelHost + "." + z.Name + "."
 }
@@ -192,7 +212,7 @@ func (z Zone) srv(s names.Service, port, protocol string) (records []dns.RR, exi
 func (z Zone) reverse(name string) []dns.RR {
 	for _, s := range z.View.Services {
 		if reverse, _ := dns.ReverseAddr(s.Addr.String()); reverse == name {
-			return []dns.RR{&dns.PTR{Hdr: header(dns.TypePTR, ttlFixed), Ptr: s.App + "." + z.Name + "."}}
+			return []dns.RR{&dns.PTR{Hdr: header(dns.TypePTR, ttlFixed), Ptr: z.nameOf(s) + "."}}
 		}
 	}
 	return nil

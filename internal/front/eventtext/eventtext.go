@@ -43,6 +43,8 @@ var phrases = map[string]string{
 	"app.moved":           "${it} moved from ${from} to ${to}",
 	"app.fenced":          "${it} was stopped on ${here} because its lease ended",
 	"app.needs_human":     "${it} on ${here} needs a person",
+	"app.selected":        "${it} on ${here} is selected for port ${port}",
+	"app.deselected":      "${it} on ${here} is no longer selected for port ${port}: ${error}",
 	"app.after_timeout":   "${it} starts on ${here} without waiting longer for ${apps}",
 	"app.files_kept":      "${it} keeps its own ${files} in the volume ${volume}, although the source has changed",
 	"app.data_removed":    "The data of ${it} was set aside in ${path} on ${here}",

@@ -1,0 +1,64 @@
+package names
+
+import (
+	"iter"
+	"net/netip"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// addPeers adds an entry for the address of each copy of an app with peers. The entry lists no
+// copy: the app's entry has it. The addresses last while a copy runs an earlier version with peers.
+func addPeers(t Table, state *topology.State, a topology.App) {
+	for n := 0; ; n++ {
+		key := topology.CopyKey{App: a.Spec.Name, N: n}
+		service, ok := state.Services().Of(topology.PeerService(key))
+		if !ok {
+			return
+		}
+		if p, placed := state.Placement(key); placed && a.Versions[p.Version].HasPeers() || a.Spec.HasPeers() && n < a.Spec.Copies() {
+			t.Apps[service.App] = App{Slot: service.Slot, Ports: service.Ports}
+		}
+	}
+}
+
+// IsPeer reports whether a copy has an address of its own.
+func (t Table) IsPeer(key topology.CopyKey) bool { return t.Apps[topology.PeerService(key)].Slot != 0 }
+
+// peerService returns the service of one copy. It leads there while the copy runs, ready or not.
+func (t Table) peerService(v View, o Observer, name string, key topology.CopyKey) Service {
+	entry, app := t.Apps[name], t.Apps[key.App]
+	s := Service{App: name, Addr: topology.ServiceAddr(v.Range, entry.Slot)}
+	var running []Copy
+	if i := slices.IndexFunc(app.Copies, func(c Copy) bool { return c.N == key.N }); i >= 0 {
+		app.Copies = app.Copies[i : i+1]
+		running = v.reached(o.running(key.App, app))
+	}
+	s.Unready = len(running) > 0 && !running[0].Ready
+	for _, p := range entry.Ports {
+		s.Ports = append(s.Ports, o.port(p, running))
+	}
+	if v.Network != nil {
+		s.Set, s.Networks, s.Others = app.Set, app.Joined(), o.others(running)
+	}
+	return s
+}
+
+// IsPeer reports whether s is the service of one copy.
+func (s Service) IsPeer() bool {
+	_, ok := topology.ParsePeerService(s.App)
+	return ok
+}
+
+// Peers returns the number and the address of each copy of an app that has one.
+func (v View) Peers(app string) iter.Seq2[int, netip.Addr] {
+	return func(yield func(int, netip.Addr) bool) {
+		first, _ := v.search(topology.PeerService(topology.CopyKey{App: app}))
+		for _, s := range v.Services[first:] {
+			if key, ok := topology.ParsePeerService(s.App); !ok || key.App != app || !yield(key.N, s.Addr) {
+				return
+			}
+		}
+	}
+}

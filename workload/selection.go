@@ -1,0 +1,43 @@
+package workload
+
+import "time"
+
+// selectionResult records the result of a check that selects. An answer ends the selection at once,
+// because another copy may have the role by now. A timeout may only mean that the copy is busy.
+func (c *checkState) selectionResult(in Probed, p CheckPolicy) {
+	switch in.Outcome {
+	case Passed:
+		c.selected, c.passed, c.timeouts = true, true, 0
+	case Failed:
+		if c.timeouts++; !in.Timeout || c.timeouts >= p.Failures {
+			c.selected, c.passed = false, true
+		}
+	case Unknown:
+	}
+}
+
+// selected returns the ports whose checks select the copy.
+func (h *health) selected() (ports []string) {
+	for i := range h.checks {
+		if h.checks[i].selected {
+			ports = append(ports, h.policy.Checks[i].Selects)
+		}
+	}
+	return ports
+}
+
+// onProbed records the result of a probe, and emits a change of the selection.
+func (s *Supervisor) onProbed(now time.Time, in Probed, out *Output) {
+	if s.inst == nil || in.Check < 0 || in.Check >= len(s.health.checks) {
+		return
+	}
+	c, p := &s.health.checks[in.Check], s.health.policy.Checks[in.Check]
+	before := *c
+	switch s.health.result(now, in); {
+	case c.selected == before.selected, s.health.adopted && !before.passed: // an earlier agent has emitted it
+	case c.selected:
+		out.emit(Note{Kind: NoteSelected, Cause: s.restart, Instance: *s.inst, Port: p.Selects})
+	default:
+		out.emit(Note{Kind: NoteDeselected, Instance: *s.inst, Port: p.Selects, Why: in.Why})
+	}
+}
