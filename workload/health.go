@@ -74,6 +74,9 @@ func (h *health) due(now time.Time) []int {
 
 // result records the result of a probe.
 func (h *health) result(now time.Time, in Probed) {
+	if in.Check < 0 || in.Check >= len(h.checks) {
+		return
+	}
 	c, p := &h.checks[in.Check], h.policy.Checks[in.Check]
 	c.inFlight = false
 	c.tries++

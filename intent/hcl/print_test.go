@@ -78,6 +78,25 @@ const all = `app "shop-front" {
   }
 }
 
+app "replicas" {
+  count = 3
+  run {
+    command = ["db", "${app.replicas.self.pg.host}", "${app.replicas.0.pg}", "$${app.other.0.e1}"]
+  }
+  port "pg" {
+    peers = true
+  }
+  port "primary" {
+    of = "pg"
+  }
+  check "http" {
+    selects = "primary"
+  }
+  update {
+    min_ready = 2
+  }
+}
+
 app "shop-worker" {
   run {
     image   = "shop-worker"

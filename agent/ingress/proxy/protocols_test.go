@@ -178,3 +178,23 @@ func TestServersHandOverASocketWithoutLoss(t *testing.T) {
 	stop()
 	want(t, "runs", runs.Load(), answers.Load())
 }
+
+func TestStreamsEndWithTheRoleOfTheirCopy(t *testing.T) {
+	t.Parallel()
+	r := onLoopback(t)
+	plain := r.copy("v1", websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP)
+	open := func(to Backend) *websocket.Conn {
+		r.SetTable(web(to))
+		config, err := websocket.NewConfig("ws://web.test/", "http://web.test")
+		must(t, err)
+		c, err := websocket.NewClient(config, r.open(""))
+		must(t, err)
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	stays, ends := open(plain), open(Backend{Addr: plain.Addr, Selected: "primary"})
+	r.SetTable(web())
+	untilClosed(ends)
+	must(t, websocket.Message.Send(stays, "hello"))
+	must(t, websocket.Message.Receive(stays, new(string)))
+}

@@ -1,0 +1,46 @@
+package workload
+
+import (
+	"testing"
+	"time"
+)
+
+var selecting = CheckPolicy{Name: "role", Every: time.Second, Failures: 3, Live: true, Selects: "primary"}
+
+func TestCheckThatSelectsDoesNotJudgeHealth(t *testing.T) {
+	w := newWorld(t, half)
+	w.target = &Target{Version: "v1", Generation: 1, Policy: testPolicy()}
+	w.target.Policy.Checks = []CheckPolicy{selecting}
+	outcome := Failed
+	w.probe = func(int, time.Duration) Outcome { return outcome }
+	w.step(Want{Target: w.target})
+	if w.s.Status().Ready {
+		t.Error("the copy is ready before it has settled")
+	}
+	w.run(time.Minute)
+	for _, outcome = range []Outcome{Failed, Passed, Failed} {
+		w.run(selecting.Every)
+		if st := w.s.Status(); !st.Ready || st.Failures != 0 || (len(st.Selected) == 1) != (outcome == Passed) {
+			t.Errorf("after the outcome %d: %+v", outcome, st)
+		}
+	}
+	if got := w.kinds(); got != "started ready selected deselected" {
+		t.Errorf("emitted %q", got)
+	}
+}
+
+func TestBusyCopyKeepsItsRole(t *testing.T) {
+	h := newHealth(epoch, Policy{Checks: []CheckPolicy{selecting}}, true)
+	timeout := Probed{Outcome: Failed, Timeout: true}
+	if h.result(epoch, timeout); h.ready(epoch) {
+		t.Error("an adopted copy is ready before its role is known, so its host would report that it has none")
+	}
+	for i, in := range []Probed{{Outcome: Passed}, timeout, {Outcome: Unknown}, timeout} {
+		if h.result(epoch, in); len(h.selected()) != 1 {
+			t.Fatalf("result %d ended the selection", i)
+		}
+	}
+	if h.result(epoch, timeout); len(h.selected()) != 0 || !h.ready(epoch) {
+		t.Error("want a ready copy without the role after three timeouts")
+	}
+}
