@@ -41,7 +41,7 @@ func (m *member) traffic(ctx context.Context) ([]api.Traffic, error) {
 }
 
 func wireTraffic(t proxy.Traffic) api.Traffic {
-	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging}
+	out := api.Traffic{App: t.App, Version: t.Version, Codes: t.Codes, Seconds: t.Durations.Sum, Abandoned: t.Abandoned, Hanging: t.Hanging, Open: t.Open}
 	for i, n := range t.Durations.Counts {
 		if out.Timed += n; i < len(proxy.Bounds) {
 			out.Durations = append(out.Durations, api.Bucket{LE: proxy.Bounds[i].Seconds(), Count: out.Timed})

@@ -21,6 +21,7 @@ type Traffic struct {
 
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after a second or more without an answer
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests that wait now, and have done so for a minute
+	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 }
 
 // Bucket counts the requests that took at most LE seconds.
@@ -73,7 +74,7 @@ func (t Traffic) Plus(o Traffic) Traffic {
 	for code, n := range o.Codes {
 		codes[code] += n
 	}
-	t.Abandoned, t.Hanging = t.Abandoned+o.Abandoned, t.Hanging+o.Hanging
+	t.Abandoned, t.Hanging, t.Open = t.Abandoned+o.Abandoned, t.Hanging+o.Hanging, t.Open+o.Open
 	switch t.Codes = codes; {
 	case t.Durations == nil:
 		t.Durations, t.Timed, t.Seconds = o.Durations, o.Timed, o.Seconds

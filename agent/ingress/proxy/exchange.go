@@ -35,6 +35,7 @@ type exchange struct {
 	target appPort
 	grpc   bool
 	asked  *backend // the copy that the outcome counts against; nil if there is none
+	open   *counter // has the request as open; nil once it is counted
 
 	code     int // of the copy's answer, until it is counted
 	took     time.Duration
@@ -45,6 +46,8 @@ type exchange struct {
 func (x *exchange) forward(target appPort) {
 	x.target = target
 	x.grpc = x.in.ProtoMajor == 2 && hasType(x.in.Header, "application/grpc")
+	x.open = x.table.pools[target].unasked
+	x.open.open.Add(1)
 	defer x.finish() // ReverseProxy panics to cut an answer that broke off
 	proxy := httputil.ReverseProxy{
 		Rewrite: x.rewrite, Transport: x, ModifyResponse: x.answered, ErrorHandler: x.failed,
@@ -212,6 +215,7 @@ func (x *exchange) failed(w http.ResponseWriter, _ *http.Request, err error) {
 
 // finish counts an answer that was passed on. One that the copy broke off counts as 502.
 func (x *exchange) finish() {
+	defer x.endOpen()
 	if x.endWatch != nil {
 		x.endWatch()
 	}
@@ -229,8 +233,16 @@ func (x *exchange) count(code int) {
 	if x.asked != nil {
 		counter = x.asked.counter
 	}
+	x.endOpen()
 	counter.count(code, x.took)
 	x.code = 0
+}
+
+func (x *exchange) endOpen() {
+	if x.open != nil {
+		x.open.open.Add(-1)
+		x.open = nil
+	}
 }
 
 // answerBody notes whether the copy broke off its answer.

@@ -34,6 +34,24 @@ func TestRequestIsHeldForACopy(t *testing.T) {
 	})
 }
 
+func TestRequestCountsWhileItWaits(t *testing.T) {
+	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
+		r.SetTable(web())
+		open := func() (n uint64) {
+			for _, traffic := range r.Traffic() {
+				n += traffic.Open
+			}
+			return n
+		}
+		time.AfterFunc(time.Second, func() {
+			want(t, "open without a copy", open(), 1)
+			r.SetTable(web(r.copy("v1", func(http.ResponseWriter, *http.Request) { want(t, "open at the copy", open(), 1) })))
+		})
+		post(c)
+		want(t, "counts", r.counted(), "web/v1 map[200:1]")
+	})
+}
+
 func TestFailedDialGoesToAnotherCopy(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		refusing := r.refusing("v2")

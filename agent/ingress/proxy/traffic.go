@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,6 +25,7 @@ type Traffic struct {
 
 	Abandoned uint64 `json:"abandoned,omitempty"` // requests whose client left after abandonedAfter
 	Hanging   uint64 `json:"hanging,omitempty"`   // requests without a body that have waited for hangsAfter, and still do
+	Open      uint64 `json:"open,omitempty"`      // requests to the app that have begun and are not in Codes yet; only without Version
 }
 
 const (
@@ -43,7 +45,7 @@ func (t *Traffic) Add(other Traffic) {
 	for i, n := range other.Durations.Counts {
 		t.Durations.Counts[i] += n
 	}
-	t.Abandoned, t.Hanging = t.Abandoned+other.Abandoned, t.Hanging+other.Hanging
+	t.Abandoned, t.Hanging, t.Open = t.Abandoned+other.Abandoned, t.Hanging+other.Hanging, t.Open+other.Open
 	t.Durations.Sum += other.Durations.Sum
 }
 
@@ -69,7 +71,8 @@ func (s *Server) Traffic() []Traffic {
 	var all []Traffic
 	for key, c := range s.counters {
 		c.mu.Lock()
-		if c.counts.Hanging = c.hanging(); len(c.counts.Codes) > 0 || c.counts.Hanging > 0 {
+		c.counts.Hanging, c.counts.Open = c.hanging(), uint64(c.open.Load())
+		if len(c.counts.Codes) > 0 || c.counts.Hanging+c.counts.Open > 0 {
 			t := Traffic{App: key.app, Version: key.version}
 			t.Add(c.counts)
 			all = append(all, t)
@@ -84,6 +87,7 @@ func (s *Server) Traffic() []Traffic {
 
 type counter struct {
 	left time.Time // when the version left the table; guarded by Server.mu
+	open atomic.Int64
 
 	mu      sync.Mutex
 	counts  Traffic
