@@ -28,6 +28,11 @@ const (
 type Collector struct {
 	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
 	readings map[source]*reading // only those that the last Collect needed
+
+	// These belong to the last Collect. Readings before oldest were stale.
+	reads   []intent.Read
+	sources map[intent.Read][]source
+	oldest  time.Time
 }
 
 // NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently.
@@ -63,9 +68,9 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	c.askDue(ctx, hosts, interval, validity)
 
 	values = map[intent.Read][]intent.Sample{}
-	oldest := time.Now().Add(-validity)
+	c.reads, c.sources, c.oldest = reads, sources, time.Now().Add(-validity)
 	for read, list := range sources {
-		samples, reason := combine(read, list, readings, oldest)
+		samples, reason := combine(read, list, readings, c.oldest)
 		if len(samples) > 0 {
 			values[read] = samples
 		}

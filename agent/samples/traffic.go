@@ -36,6 +36,15 @@ type trafficWindow struct {
 	steps []trafficStep
 }
 
+// sum returns the requests of all steps. Hanging and Open are those of the last reading.
+func (w trafficWindow) sum() (all api.Traffic) {
+	for _, step := range w.steps {
+		all = all.Plus(step.Traffic)
+		all.Hanging, all.Open = step.Hanging, step.Open
+	}
+	return all
+}
+
 // trafficStep holds the requests between two readings.
 type trafficStep struct {
 	from time.Time
@@ -72,10 +81,7 @@ func combineTraffic(read intent.Read, sources []source, readings map[source]*rea
 		if len(r.traffic.steps) == 0 {
 			return nil, fmt.Sprintf("the ingress on %s needs a second reading", r.host)
 		}
-		var one api.Traffic
-		for _, step := range r.traffic.steps {
-			one = one.Plus(step.Traffic)
-		}
+		one := r.traffic.sum()
 		for digit := range rates {
 			rates[digit] += float64(one.Class(digit)) / r.at.Sub(r.traffic.steps[0].from).Seconds()
 		}
@@ -84,6 +90,9 @@ func combineTraffic(read intent.Read, sources []source, readings map[source]*rea
 	if read.Topic == intent.TopicRequests {
 		for digit := 1; digit < len(rates); digit++ {
 			list = append(list, intent.Sample{Labels: map[string]string{"code": strconv.Itoa(digit) + "xx"}, Value: rounded(rates[digit])})
+		}
+		if all.Open > 0 { // over the whole span, or the first readings would take long polls for a burst
+			list = append(list, intent.Sample{Labels: map[string]string{"code": "open"}, Value: rounded(float64(all.Open) / rateSpan.Seconds())})
 		}
 		return list, ""
 	}

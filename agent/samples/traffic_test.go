@@ -35,6 +35,12 @@ func TestTrafficOfAllIngressHosts(t *testing.T) {
 		served("h2", 40, 0) // it has restarted
 		r.want("[code:1xx]=0 [code:2xx]=20 [code:3xx]=0 [code:4xx]=0 [code:5xx]=5", 2*time.Second, requests, latency)
 		r.want("[percentile:50]=0.0625 [percentile:90]=0.55 [percentile:95]=0.775 [percentile:99]=0.955", 0, latency, requests)
+		r.wantUnderstated("web", "")
+		served("h1", 1040, 1220)
+		r.answers["h1"].Traffic[0].Open = 3
+		r.collect(2*time.Second, requests)
+		r.want("[code:1xx]=0 [code:2xx]=10 [code:3xx]=0 [code:4xx]=0 [code:5xx]=27.5 [code:open]=0.1", 2*time.Second, requests)
+		r.wantUnderstated("web", "most requests to web fail or get no answer")
 		r.answers["h2"] = api.Samples{TrafficFailed: "it does not answer"}
 		r.want("the ingress on h2: it does not answer", 20*time.Second, requests)
 	})

@@ -1,0 +1,43 @@
+package samples
+
+import (
+	"fmt"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// Understated reports whether the values of the last Collect may understate the load of an app, as
+// they do when the load overwhelms it. The hold has the reason.
+func (c *Collector) Understated(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool) {
+	hold := func(kind topology.HoldKind, format string, args ...any) (topology.Hold, bool) {
+		return topology.Hold{Kind: kind, App: app, Why: fmt.Sprintf(format, args...)}, true
+	}
+	for _, read := range c.reads {
+		if read.App != app || !read.Measured() || read.Topic == intent.TopicSense {
+			continue
+		}
+		var traffic api.Traffic
+		for _, from := range c.sources[read] {
+			r := c.readings[from]
+			if r.at.Before(c.oldest) && r.failure != "" {
+				return hold(topology.HoldMissing, "the %s is missing: %s", read, r.failure)
+			}
+			traffic = traffic.Plus(r.traffic.sum())
+		}
+		if 2*(traffic.Errors()+traffic.Abandoned+traffic.Hanging) > traffic.Requests()+traffic.Hanging {
+			return hold(topology.HoldLowering, "most requests to %s fail or get no answer", app)
+		}
+		if read.OfIngress() {
+			continue
+		}
+		for _, p := range state.PlacementsOf(app) {
+			host := obs.Hosts[p.Host]
+			if o, ok := host.Copies[p.Key()]; ok && host.Alive && !o.Ready && !p.Stopped && o.Done != p.Generation {
+				return hold(topology.HoldLowering, "%s is not ready, so its load is not measured", p.Key())
+			}
+		}
+	}
+	return topology.Hold{}, false
+}
