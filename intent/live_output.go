@@ -35,11 +35,14 @@ type LiveLimits struct {
 	Changes    int      `json:"changes,omitempty"`     // in ten minutes; default 10
 	LowerAfter Duration `json:"lower_after,omitempty"` // a count goes down, or an app away, after its reason has held so long; default 5m
 	MaxRemoved int      `json:"max_removed,omitempty"` // percent of the copies that one change may remove; default 50
+	// LowerWithVolumes lets the count of an app with volumes go down without an approval. The data stays.
+	LowerWithVolumes bool `json:"lower_with_volumes,omitempty"`
 }
 
 // WithDefaults returns the limits with all defaults filled in.
 func (l LiveLimits) WithDefaults() LiveLimits {
-	return LiveLimits{Changes: cmp.Or(l.Changes, 10), LowerAfter: cmp.Or(l.LowerAfter, 5*Minute), MaxRemoved: cmp.Or(l.MaxRemoved, 50)}
+	l.Changes, l.LowerAfter, l.MaxRemoved = cmp.Or(l.Changes, 10), cmp.Or(l.LowerAfter, 5*Minute), cmp.Or(l.MaxRemoved, 50)
+	return l
 }
 
 // Validate reports the limits that are out of bounds.

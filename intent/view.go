@@ -18,7 +18,7 @@ import (
 type View struct{ e *evaluation }
 
 // Time returns the time in UTC, rounded down to a multiple of every. That is a whole number of
-// seconds, and the function runs that often.
+// seconds, and the function runs that often. A call of time.Now does not make it run again.
 func (v View) Time(every time.Duration) time.Time {
 	v.e.read(Read{Topic: TopicTime, Every: Duration(every)}, !v.e.view.Time.IsZero())
 	return v.e.view.Time.UTC().Truncate(every)
@@ -27,7 +27,7 @@ func (v View) Time(every time.Duration) time.Time {
 // Hosts returns the hosts that are not lost, by name.
 func (v View) Hosts() []HostView { return v.hosts(false) }
 
-// LostHosts returns the other hosts, by name.
+// LostHosts returns the other hosts, by name. They keep their last labels.
 func (v View) LostHosts() []HostView { return v.hosts(true) }
 
 func (v View) hosts(lost bool) (list []HostView) {
@@ -90,7 +90,7 @@ func (h HostView) Labels() map[string]string { return maps.Clone(h.labels("")) }
 
 func (h HostView) labels(name string) map[string]string {
 	data, ok := h.e.view.Hosts[h.Name]
-	h.read(TopicLabel, name, ok && data.State != HostLost)
+	h.read(TopicLabel, name, ok && (data.State != HostLost || data.Labels != nil))
 	return data.Labels
 }
 
@@ -175,7 +175,8 @@ func (a AppView) Rate(name string) Metric {
 }
 
 // Requests returns the requests a second that reach the app through its routes. There is one value
-// for each label code from "1xx" to "5xx", also if it is zero.
+// for each label code from "1xx" to "5xx", also if it is zero. Requests whose answer has not
+// ended have the code "open", which is there only while there are any.
 func (a AppView) Requests() Metric {
 	return Metric{e: a.e, read: Read{Topic: TopicRequests, App: a.Name}, samples: a.e.view.Apps[a.Name].Requests}
 }

@@ -25,13 +25,13 @@ const (
 	HostUp       HostState = "up"
 	HostDraining HostState = "draining"
 	HostDrained  HostState = "drained"
-	HostLost     HostState = "lost" // it has neither labels nor vitals
+	HostLost     HostState = "lost" // it has its last labels, and no vitals
 )
 
 // HostData is one host of a view.
 type HostData struct {
 	State  HostState         `json:"state,omitempty"` // empty: up
-	Labels map[string]string `json:"labels,omitempty"`
+	Labels map[string]string `json:"labels,omitzero"` // nil for a lost host: missing
 	Vitals *Vitals           `json:"vitals,omitempty"`
 }
 

@@ -308,6 +308,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return notifyEditor{ed.state, ed.tx}.record(*c.RecordAlerts)
 	case c.RecordChore != nil:
 		return ed.targets.record(*c.RecordChore)
+	case c.RecordLabels != nil:
+		return ed.hosts.recordLabels(*c.RecordLabels)
 	case c.RecordRepository != nil:
 		return ed.targets.recordRepository(*c.RecordRepository)
 	case c.BeginMaintenance != nil:

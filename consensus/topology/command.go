@@ -69,6 +69,7 @@ type Command struct {
 	DeleteNotify     *DeleteNotify     `json:"delete_notify,omitempty"`
 	RecordAlerts     *RecordAlerts     `json:"record_alerts,omitempty"`
 	RecordRepository *RecordRepository `json:"record_repository,omitempty"`
+	RecordLabels     *RecordLabels     `json:"record_labels,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

@@ -272,6 +272,8 @@ var features = []Feature{
 	{Level: LineageLevel, Fields: []string{"topology.Chore.Saved", "topology.RecordChore.Saved"}},
 	{Level: LineageLevel, Name: "append_only of a backup target", Fields: []string{"intent.BackupTarget.AppendOnly"}},
 	{Level: LineageLevel, Name: "the id of a repository", Fields: []string{"topology.Command.RecordRepository", "topology.BackupTarget.RepositoryID", "topology.BackupTarget.Existed"}},
+	{Level: LineageLevel, Name: "the limit LowerWithVolumes", Fields: []string{"intent.LiveLimits.LowerWithVolumes"}},
+	{Level: LineageLevel, Fields: []string{"topology.Command.RecordLabels", "topology.Host.Labels"}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{

@@ -165,6 +165,9 @@ type Host struct {
 	LinkKey string `json:"link_key,omitempty"`
 	// Told refers to the latest fact about the host. It is used only in events.
 	Told Ref `json:"told,omitzero"`
+	// Labels are those that the host last reported while a live program read labels; nil: unknown.
+	// Only the view of a lost host uses them.
+	Labels map[string]string `json:"labels,omitzero"`
 }
 
 // Trust holds the mesh's secrets. CAKey and GossipKey leave the voters in the clear only in a

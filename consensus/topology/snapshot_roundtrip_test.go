@@ -19,7 +19,13 @@ func emptiedLists() map[string][]Command {
 	digest := "sha256:" + strings.Repeat("1", 64)
 	web := intent.App{Name: "web", Run: intent.Run{Command: []string{"/bin/web"}}}.WithDefaults()
 	web.Place = intent.Place{Require: []string{}, Prefer: []string{}, Hosts: []string{}, Avoid: []string{}}
+	noLabels := []Command{
+		{EnrolHost: &EnrolHost{Name: "last", ID: "id-last"}},
+		{RecordLabels: &RecordLabels{Hosts: []HostLabels{{Host: "last", ID: "id-last", Labels: map[string]string{}}}}},
+	}
 	return map[string][]Command{
+		"topology.Host.Labels":       noLabels,
+		"topology.HostLabels.Labels": noLabels,
 		"topology.image.Images": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
 			{NameImage: &NamedImage{Name: "web"}},

@@ -130,6 +130,7 @@ const (
 	HoldLowering HoldKind = "lowering" // the reason has not held for LowerAfter yet
 	HoldFrozen   HoldKind = "frozen"
 	HoldGate     HoldKind = "gate"
+	HoldLostHost HoldKind = "lost_host" // an app to be removed has data on a lost host
 )
 
 // The holds that are troubles.

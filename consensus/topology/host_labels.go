@@ -1,0 +1,23 @@
+package topology
+
+// RecordLabels stores the labels that hosts have reported, so that a later leader knows those of a lost host.
+type RecordLabels struct {
+	Hosts []HostLabels `json:"hosts"`
+}
+
+// HostLabels is the next value of Host.Labels. It is ignored unless the host has that ID.
+type HostLabels struct {
+	Host   string            `json:"host"`
+	ID     string            `json:"id"`
+	Labels map[string]string `json:"labels,omitzero"`
+}
+
+func (ed *hostEditor) recordLabels(c RecordLabels) *Rejected {
+	for _, h := range c.Hosts {
+		if e, ok := found(ed.state.hosts, h.Host); ok && e.ID == h.ID {
+			e.Labels = h.Labels
+			ed.state.hosts, ed.tx.changed = insert(ed.state.hosts, h.Host, &e), true
+		}
+	}
+	return nil
+}
