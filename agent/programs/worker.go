@@ -143,6 +143,9 @@ func (w *worker) step(ctx context.Context, request approval) error {
 		w.publish(ctx, live.Verdict{Holds: []topology.Hold{failed(err)}})
 		return changedMeanwhile(w.set)
 	}
+	if labels, ok := live.ChangedLabels(state, obs, w.last.Output.Reads); ok {
+		_ = w.commit(ctx, topology.Command{RecordLabels: &labels}) // the next step tries again
+	}
 	if r, ok := w.awaited(obs, op.Rights); ok {
 		w.governor.Forget()
 		w.publish(ctx, live.Verdict{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.MissingText(r, why[r])}}})
@@ -302,7 +305,7 @@ func (w *worker) missingHolds(why map[intent.Read]string) (holds []topology.Hold
 		kind = topology.HoldMissing
 	}
 	for _, r := range missing[:min(len(missing), intent.MaxReasons)] {
-		holds = append(holds, topology.Hold{Kind: kind, Why: live.MissingText(r, why[r])})
+		holds = append(holds, topology.Hold{Kind: kind, Why: live.MissingText(r, cmp.Or(w.last.AbsentApp(r), why[r]))})
 	}
 	return holds
 }
@@ -316,7 +319,7 @@ func (w *worker) decide(ctx context.Context, op api.Operator, request approval) 
 	}
 	v := w.governor.Decide(live.Input{
 		State: state, Obs: w.runner.cfg.Observe(state), Program: p, Intents: w.intents, Partial: len(w.last.Output.Missing) > 0,
-		Run: *w.last, HasData: w.runner.HasData(state),
+		Run: *w.last, HasData: w.runner.HasData(state), Understated: w.collector.Understated,
 		Approved: request.pending, By: request.by,
 	}, time.Now())
 	if v.Put == nil {

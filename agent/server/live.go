@@ -268,6 +268,7 @@ func (s *liveAPI) postPlan(r *http.Request, body []byte) (any, error) {
 			return nil, err
 		}
 		end = planner.Rehearse(state, obs, what)
+		end.Warnings = append(end.Warnings, planner.EarlierData(state, obs, what.Put.Intents)...)
 	}
 	if end.Err != nil {
 		return nil, mesh.Rejection(end.Err)

@@ -202,6 +202,12 @@ func (d *draft) lower(a topology.App, wanted int) (count int) {
 	if wanted == gone {
 		what = "remove app " + name
 	}
+	if h, ok := d.doubt(a, wanted); ok && !(d.approved && h.Approvable()) { // the wait restarts afterwards
+		if d.hold(h.Kind, name, "it does not %s while %s", what, OneLine(h.Why)); h.Approvable() {
+			d.asked = append(d.asked, topology.Hold{App: name, Why: strconv.Itoa(wanted)})
+		}
+		return have
+	}
 	w := d.governor.wishes[name].with(wanted, d.now, span)
 	d.wishes[name] = w
 	defer func() {
@@ -215,10 +221,16 @@ func (d *draft) lower(a topology.App, wanted int) (count int) {
 	case d.approved:
 		d.lowers = true
 		return wanted
-	case a.KeepsData() || wanted == gone && d.HasData(name):
+	case wanted == gone && (a.KeepsData() || d.HasData(name)):
 		d.hold(topology.HoldApproval, name, "it would %s, which has data", what)
+	case a.KeepsData() && !d.Program.Limits.LowerWithVolumes:
+		limits := "LowerWithVolumes: true"
+		if wanted == 0 && d.wholesale {
+			limits += ", MaxRemoved: 100"
+		}
+		d.hold(topology.HoldApproval, name, "it would %s, which has data; the data would stay, and m.Limits allows that with %s", what, limits)
 	case wanted <= 0 && d.wholesale:
-		d.hold(topology.HoldApproval, name, "it would %s, and end more than %d %% of its copies at once", what, d.Program.Limits.MaxRemoved)
+		d.hold(topology.HoldApproval, name, "it would %s, and end more than %d %% of its copies at once; m.Limits allows that with MaxRemoved: 100", what, d.Program.Limits.MaxRemoved)
 	case d.Rehearsal:
 		d.hold(topology.HoldLowering, name, "it will %s once the reason has held for %s", what, roughly(span))
 		return wanted
@@ -235,6 +247,30 @@ func (d *draft) lower(a topology.App, wanted int) (count int) {
 		return have - step
 	}
 	return have
+}
+
+// doubt returns the reason why a wish for fewer copies or none may come from a fault: a lost host,
+// or a load that was not measured.
+func (d *draft) doubt(a topology.App, wanted int) (topology.Hold, bool) {
+	name := a.Spec.Name
+	if wanted != gone {
+		if d.Understated == nil {
+			return topology.Hold{}, false
+		}
+		return d.Understated(name, d.State, d.Obs)
+	}
+	placed := d.State.PlacementsOf(name)
+	for h := range d.State.EachHost() {
+		if planner.Present(d.Obs.Hosts[h.Name]) {
+			continue
+		}
+		if slices.ContainsFunc(a.Homes, func(home topology.Home) bool { return home.IsOn(*h) }) ||
+			slices.ContainsFunc(placed, func(p topology.Placement) bool { return p.Host == h.Name }) && d.HasData(name) {
+			why := fmt.Sprintf("the lost host %s may have its data; if the host is gone for good, run ganglion remove --force %[1]s", h.Name)
+			return topology.Hold{Kind: topology.HoldLostHost, Why: why}, true
+		}
+	}
+	return topology.Hold{}, false
 }
 
 // rules decides on the reflexes and senses outside of apps. They change at once.

@@ -34,6 +34,8 @@ type Input struct {
 	Partial bool
 	Run     Record // that gave the output; only for the reasons of changes
 	HasData func(app string) bool
+	// Understated reports whether the view may understate the load of an app, and why. It may be nil.
+	Understated func(app string, state *topology.State, obs topology.Observations) (topology.Hold, bool)
 
 	// Approved is the Pending of an earlier verdict that the user By has approved.
 	Approved, By string
@@ -143,13 +145,15 @@ func (g *Governor) wait(in Input, step *topology.LiveStep, now time.Time) (topol
 	onlyRaises := !slices.ContainsFunc(step.Decision.Changes, func(c topology.LiveChange) bool {
 		return c.Op != intent.OpChange || c.To <= c.From || len(c.Fields) > 0
 	})
+	// A request may wait in the ingress for the first copy.
+	wakes := onlyRaises && slices.ContainsFunc(step.Decision.Changes, func(c topology.LiveChange) bool { return c.From == 0 })
 	switch first := step.Decision.Changes[0]; {
 	case before >= 2 && !onlyRaises:
 		return topology.Hold{Kind: topology.HoldFlips, Why: fmt.Sprintf("its output flips: it returns to the same declaration of %s %s for the third time in ten minutes", first.Kind, first.Name)}, true
 	case len(spent) >= in.Program.Limits.Changes:
-		return topology.Hold{Kind: topology.HoldLimit, Why: fmt.Sprintf("it has reached its limit of %d changes in ten minutes; the next follows in %s",
+		return topology.Hold{Kind: topology.HoldLimit, Why: fmt.Sprintf("it has reached its limit of %d changes in ten minutes; the next follows in %s, and m.Limits allows more with Changes",
 			in.Program.Limits.Changes, roughly(Window-in.Obs.Spent[spent[0].Index]))}, true
-	case !g.changed.IsZero() && now.Sub(g.changed) < pace:
+	case !g.changed.IsZero() && now.Sub(g.changed) < pace && !wakes:
 		return topology.Hold{Kind: topology.HoldPace, Why: "its last change was a moment ago"}, true
 	}
 	return topology.Hold{}, false
@@ -174,7 +178,7 @@ func put(in Input, after intent.Intents, changes []intent.Change, result string)
 	for _, a := range after.Apps {
 		counts[a.Name] = a.Copies()
 	}
-	why := newReasons(in)
+	why, earlier := newReasons(in), planner.EarlierData(in.State, in.Obs, after)
 	changed := map[string]bool{}
 	for _, change := range changes {
 		key := topology.KeyOf(change.Kind, change.Name)
@@ -197,6 +201,9 @@ func put(in Input, after intent.Intents, changes []intent.Change, result string)
 			}
 		}
 		line.Because = why.of(line)
+		if i := slices.IndexFunc(earlier, func(text string) bool { return strings.HasPrefix(text, key+"/") }); i >= 0 {
+			line.Because = OneLine(strings.TrimPrefix(line.Because+"; "+earlier[i], "; "))
+		}
 		step.Decision.Changes = append(step.Decision.Changes, line)
 	}
 	// An unchanged app must stay out: declaring it again would retry its held rollout.

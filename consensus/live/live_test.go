@@ -380,3 +380,48 @@ func TestProgramNeedsASignatureLikeAPackage(t *testing.T) {
 	d.Must(topology.Command{PutSignature: &topology.PutSignature{Digest: someDigest, Key: "key", Text: "signature"}})
 	d.apply(intent.LiveLimits{})
 }
+
+func TestRaiseFromZeroSkipsThePace(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.wants(time.Second, app("web", 0))
+	d.wants(time.Second, app("web", 1))
+	d.has("web=1")
+}
+
+func TestHoldsNameTheLimitsThatLiftThem(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.wants(moment, app("wiki", 1, withVolume))
+	for limits, want := range map[intent.LiveLimits]string{
+		{}:                       "with LowerWithVolumes: true, MaxRemoved: 100",
+		{MaxRemoved: 100}:        "with LowerWithVolumes: true",
+		{LowerWithVolumes: true}: "with MaxRemoved: 100",
+	} {
+		d.apply(limits)
+		d.wants(6*time.Minute, app("wiki", 0, withVolume))
+		if d.has("wiki=1 | approval"); !strings.HasSuffix(d.last.Holds[0].Why, want) {
+			t.Errorf("%+v: %s", limits, d.last.Holds[0].Why)
+		}
+	}
+	d.apply(intent.LiveLimits{MaxRemoved: 100, LowerWithVolumes: true})
+	d.wants(moment, app("wiki", 0, withVolume))
+	d.has("wiki=0")
+	d.wants(6 * time.Minute) // no limit allows a removal
+	d.has("wiki=0 | approval")
+}
+
+func TestApprovalSparesDataOnALostHost(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.wants(moment, app("old", 1, withVolume), app("till", 1, withVolume))
+	d.Must(topology.Command{Place: &topology.Place{Put: []topology.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
+	d.obs.Hosts["h2"] = topology.HostObs{}
+	d.wants(moment)
+	d.has("old=1 till=1 | approval lost_host")
+	d.approve()
+	if d.has("till=1 | lost_host"); d.last.Pending != "" {
+		t.Error("an approval is offered")
+	}
+	h2, _ := d.State.Host("h2")
+	d.Must(topology.Command{RemoveHost: &topology.RemoveHost{Name: "h2", ID: h2.ID}})
+	d.wants(moment)
+	d.has("till=1 | approval")
+}

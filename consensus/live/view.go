@@ -37,7 +37,7 @@ func View(src Source) intent.ViewData {
 		switch o := src.Obs.Hosts[h.Name]; {
 		case o.Joining && !o.Reported: // its labels are not known yet
 		case !planner.Present(o):
-			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost}
+			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost, Labels: lastLabels(h, o)}
 		case h.Drain == topology.DrainNone:
 			view.Hosts[h.Name] = intent.HostData{State: intent.HostUp, Labels: o.Labels, Vitals: src.Vitals(h.Name)}
 		default:
@@ -68,6 +68,15 @@ func (m Measured) AddTo(view *intent.ViewData) {
 // MissingText says that a program lacks a value. why may be empty.
 func MissingText(r intent.Read, why string) string {
 	return OneLine(strings.TrimSuffix("it waits for the "+r.String()+": "+why, ": "))
+}
+
+// AbsentApp returns the reason for a missing value of an app that neither exists nor is declared
+// by the run, or "". The program cannot end that wait by itself.
+func (run Record) AbsentApp(r intent.Read) string {
+	if _, exists := run.View.Apps[r.App]; exists || r.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), r.App) {
+		return ""
+	}
+	return "there is no app " + r.App + "; declare the app before this read, or ask Exists() first"
 }
 
 func byHost(a, b intent.Sample) int { return strings.Compare(a.Labels["host"], b.Labels["host"]) }
@@ -171,7 +180,8 @@ func withHostValue(to, from intent.HostData, r intent.Read) intent.HostData {
 	if r.Topic == intent.TopicVitals {
 		to.Vitals = from.Vitals
 	}
-	if labels := chosen(from.Labels, r.Name); r.Topic == intent.TopicLabel && len(labels) > 0 {
+	kept := from.State == intent.HostLost && from.Labels != nil // nil would make them missing
+	if labels := chosen(from.Labels, r.Name); r.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
 		if to.Labels == nil {
 			to.Labels = map[string]string{}
 		}

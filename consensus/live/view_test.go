@@ -33,7 +33,7 @@ func TestViewHasStatesAndKeepsToRights(t *testing.T) {
 		{Topic: intent.TopicRequests, App: "other"}:       {{Value: 8}},
 	}.AddTo(&view)
 	got := fmt.Sprint(view.Hosts, view.Apps, len(view.Senses["s"]))
-	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[] <nil>}] map[mine:{2 0 pending [] [] map[] [{map[] 7 <nil> }] []}] 1"; got != want {
+	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[gpu:a] <nil>}] map[mine:{2 0 pending [] [] map[] [{map[] 7 <nil> }] []}] 1"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

@@ -230,6 +230,38 @@ func TestMissingMetricKeepsTheLastOutput(t *testing.T) {
 	})
 }
 
+// TestFailedScrapeLowersNoCount: the program falls back to one copy while its app is too busy for a scrape.
+func TestFailedScrapeLowersNoCount(t *testing.T) {
+	var q queue
+	sample := func(host string, req api.SampleRequest) api.Samples {
+		s := q.sample(host, req)
+		s.Copies["queue/1"] = s.Copies["queue/0"]
+		return s
+	}
+	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {
+		a := App("queue", 1)
+		a.Ports = map[string]intent.Port{"metrics": {Scrape: "/metrics"}}
+		if jobs := now.App("queue").Metric("jobs"); jobs.Known() {
+			a.Count = new(int(jobs.Max()))
+		}
+		m.App(a)
+	})
+	Run(t, Config{Hosts: 1, Seed: 1, Live: map[string]int{"queue": 2}, RunProgram: program, Sample: sample}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		q.jobs.Store(2)
+		applyLive(t, m, intent.LiveLimits{LowerAfter: 20 * intent.Second})
+		m.AwaitReady(time.Minute, "queue", 2)
+		q.jobs.Store(-1)
+		Sleep(time.Minute)
+		m.AwaitReady(time.Second, "queue", 2)
+		awaitHold(m, topology.HoldMissing, "queue/0 on h1: status 500")
+		q.jobs.Store(1)
+		if took := m.AwaitReady(time.Minute, "queue", 1); took < 20*time.Second {
+			t.Errorf("the count went down %s after the first good scrape", took)
+		}
+	})
+}
+
 // TestNewLeaderAppliesNoFallback: a rate needs two readings, and each leader begins with none.
 func TestNewLeaderAppliesNoFallback(t *testing.T) {
 	var q queue
@@ -266,7 +298,7 @@ func TestUnheardHostMayHaveData(t *testing.T) {
 		leader := m.Leader()
 		m.AwaitReady(time.Minute, "on-"+leader.Name, 1)
 		leader.Crash()
-		awaitHold(m, topology.HoldApproval, "which has data")
+		awaitHold(m, topology.HoldLostHost, "the lost host "+leader.Name)
 	})
 }
 

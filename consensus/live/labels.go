@@ -1,0 +1,45 @@
+package live
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+const (
+	maxLabelBytes = 4 << 10 // of one host; larger labels are recorded as unknown
+	maxLabelHosts = 100     // in one command
+)
+
+// lastLabels returns the labels that a host last reported to any leader, or nil if they are unknown.
+func lastLabels(h *topology.Host, o topology.HostObs) map[string]string {
+	switch {
+	case o.Labels != nil && o.Reported:
+		return o.Labels
+	case o.Reported:
+		return map[string]string{}
+	}
+	return h.Labels
+}
+
+// ChangedLabels returns the command that brings the stored labels up to date, if reads has a label.
+func ChangedLabels(state *topology.State, obs topology.Observations, reads []intent.Read) (c topology.RecordLabels, ok bool) {
+	if state.Level() < topology.LineageLevel || !slices.ContainsFunc(reads, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
+		return c, false
+	}
+	for h := range state.EachHost() {
+		labels, size := lastLabels(h, obs.Hosts[h.Name]), 0
+		for name, value := range labels { // order does not matter
+			size += len(name) + len(value)
+		}
+		if size > maxLabelBytes {
+			labels = nil
+		}
+		if same := maps.Equal(labels, h.Labels) && (labels == nil) == (h.Labels == nil); !same && len(c.Hosts) < maxLabelHosts {
+			c.Hosts = append(c.Hosts, topology.HostLabels{Host: h.Name, ID: h.ID, Labels: labels})
+		}
+	}
+	return c, len(c.Hosts) > 0
+}
