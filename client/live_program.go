@@ -58,6 +58,9 @@ func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, e
 			p.Close()
 		}
 	}()
+	for _, line := range p.source.ClockWarnings() {
+		c.notifyf(NoticeWarning, "%s", line)
+	}
 	defer c.progress("")
 	c.progress("building " + textfile.AsTyped(d.Path))
 	path, err := p.source.Local(ctx)
@@ -152,12 +155,20 @@ type LivePreview struct {
 // its last output leads to, until the output stays the same. The time and the measured values keep
 // their present values. Plan changes nothing.
 func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, err error) {
+	return p.PlanAt(ctx, what, time.Time{})
+}
+
+// PlanAt is Plan with another time in the view. The zero time stands for the present.
+func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (plan LivePreview, err error) {
 	if _, err := p.client.Live().List(ctx); err != nil {
 		return plan, err
 	}
-	req := api.LivePlanRequest{Set: p.decl.Set, Lose: what.Lose, Drain: what.Drain}
+	req := api.LivePlanRequest{Set: p.decl.Set, Lose: what.Lose, Drain: what.Drain, Partial: true}
 	step, err := p.client.Live().step(ctx, req)
 	first := step.View
+	if !at.IsZero() {
+		first.Time = at.UTC().Truncate(time.Second)
+	}
 	for seen := []string{}; err == nil; plan.Runs++ {
 		step.View.Time = first.Time
 		for name, h := range step.View.Hosts {
@@ -168,21 +179,39 @@ func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, 
 		if plan.output, err = p.runPinned(ctx, &step.View); err != nil {
 			break
 		}
+		if len(plan.output.Missing) > 0 { // each step begins at the present mesh, which lacks the earlier outputs
+			plan.output.Intents = overlaid(before, plan.output.Intents)
+		}
 		sum := live.Sum(plan.output.Intents)
 		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxRounds {
 			plan.Flips = intent.Diff(before, plan.output.Intents)
 			break
 		}
 		seen = append(seen, sum)
-		req.Intents, req.Partial, req.Limits = &plan.output.Intents, len(plan.output.Missing) > 0, plan.output.Limits
+		req.Intents, req.Partial, req.Limits = &plan.output.Intents, req.Partial && len(plan.output.Missing) > 0, plan.output.Limits
 		step, err = p.client.Live().step(ctx, req)
 	}
 	plan.Preview, plan.Holds, plan.architectures = withAllLists(step.Preview), step.Holds, step.Architectures
 	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
 	for _, r := range plan.output.Missing {
-		plan.Holds = append(plan.Holds, topology.Hold{Kind: topology.HoldStarting, Why: live.MissingText(r, p.values.why[r])})
+		kind, why := topology.HoldStarting, p.values.why[r]
+		if absent := (live.Record{View: step.View, Output: plan.output}).AbsentApp(r); absent != "" {
+			kind, why = topology.HoldMissing, absent
+		} else if _, exists := first.Apps[r.App]; r.App != "" && !exists {
+			why = "the app does not run yet"
+		}
+		plan.Holds = append(plan.Holds, topology.Hold{Kind: kind, Why: live.MissingText(r, why)})
 	}
 	return plan, err
+}
+
+// overlaid returns the intents of a partial output, and those earlier ones that it lacks.
+func overlaid(earlier, partial intent.Intents) intent.Intents {
+	keys := topology.KeysOf(partial)
+	apps := slices.DeleteFunc(slices.Clone(earlier.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
+	reflexes := slices.DeleteFunc(slices.Clone(earlier.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, topology.ReflexKey(r.Name)) })
+	senses := slices.DeleteFunc(slices.Clone(earlier.Senses), func(s intent.Sense) bool { return slices.Contains(keys, topology.SenseKey(s.Name)) })
+	return intent.Intents{Apps: append(apps, partial.Apps...), Reflexes: append(reflexes, partial.Reflexes...), Senses: append(senses, partial.Senses...)}
 }
 
 // runPinned is runMeasured, with digests in place of the names of packages and images.
@@ -279,6 +308,11 @@ func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	for _, h := range plan.Holds {
+		if h.Kind == topology.HoldMissing {
+			p.client.notifyf(NoticeWarning, "live program %s: %s", p.decl.Set, h.Why)
+		}
 	}
 	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: topology.KeysOf(plan.output.Intents)}
 	defer p.client.progress("")

@@ -135,6 +135,9 @@ func printLive(c *cli, st api.LiveStatus, wide bool) {
 	}
 	fmt.Fprintf(c.out, "reads: %s\n", orDash(strings.Join(reads, ", ")))
 	fmt.Fprintf(c.out, "limits: %d changes in ten minutes; a count goes down after %s; one change removes at most %d %% of the copies\n", st.Limits.Changes, st.Limits.LowerAfter, st.Limits.MaxRemoved)
+	if st.Limits.LowerWithVolumes {
+		fmt.Fprintln(c.out, "the count of an app with volumes goes down without an approval")
+	}
 	printHolds(c, st.Holds)
 	printLiveNotes(c, st)
 	t := newTable("DECISION", "TIME", "INTENT", "WHY")

@@ -72,8 +72,23 @@ func (a *applyCmd) runLive(ctx context.Context, path string) error {
 	return nil
 }
 
+// planTime reads plan --at. A time of day means its next occurrence, and "" gives the zero time.
+func planTime(at string, now time.Time) (time.Time, error) {
+	if t, ok := parseDateTime(at, now.Location()); ok || at == "" {
+		return t, nil
+	}
+	t, ok := parseDateTime(now.Format(time.DateOnly)+" "+at, now.Location())
+	if !ok {
+		return t, usagef("plan: --at %q: want a time such as 22:00, '2026-03-01 12:00' or 2026-03-01T12:00:00Z", at)
+	}
+	if t.Before(now.Truncate(time.Minute)) {
+		t = t.AddDate(0, 0, 1)
+	}
+	return t, nil
+}
+
 // showLivePlan is plan --live.
-func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from string, f *format) error {
+func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []string, from, at string, f *format) error {
 	switch {
 	case len(args) == 0:
 		return usagef("plan: --live needs the PATH of a live program")
@@ -84,19 +99,26 @@ func showLivePlan(ctx context.Context, c *cli, req api.ApplyRequest, args []stri
 	if err != nil {
 		return err
 	}
+	when, err := planTime(at, time.Now())
+	if err != nil {
+		return err
+	}
 	c.pushed = c.outUnlessJSON(f)
 	program, err := c.mesh().Live().Prepare(ctx, client.LiveDeclaration{Path: args[0], Set: set})
 	if err != nil {
 		return err
 	}
 	defer program.Close()
-	plan, err := program.Plan(ctx, client.WhatIf{Lose: req.Lose, Drain: req.Drain})
+	plan, err := program.PlanAt(ctx, client.WhatIf{Lose: req.Lose, Drain: req.Drain}, when)
 	if err != nil {
 		return err
 	}
 	if f.json() {
 		err = c.printJSON(plan)
 	} else {
+		if at != "" {
+			fmt.Fprintln(c.out, "rehearsed for", when.Format("Mon 2006-01-02 15:04 MST"))
+		}
 		printLivePlan(c, plan, len(req.Lose)+len(req.Drain) > 0, f.wide())
 	}
 	switch {

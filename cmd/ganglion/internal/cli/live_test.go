@@ -166,3 +166,21 @@ func TestLiveNamesAWrongPath(t *testing.T) {
 		expect(t, m, 1, "ganglion live list", "", "live pause none")
 	})
 }
+
+func TestLiveWarnsOfTheClock(t *testing.T) {
+	dir := t.TempDir()
+	code := "package main\n// time.Now()\nvar a, b = `time.Now()`, now.Time(time.Minute)\nvar c = time.Now().Hour()\n"
+	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(code), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir) // the warning comes before the build
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		for _, verb := range []string{"plan", "apply"} {
+			got, _ := onMesh(t, m, "", verb, "--live", dir, "--set", "infra")
+			if text := got.out + got.errs; strings.Count(text, "time.Now") != 1 || !strings.Contains(text, "main.go:4: time.Now does not make") {
+				t.Errorf("%s: %+v", verb, got)
+			}
+		}
+	})
+}

@@ -21,7 +21,7 @@ var errChanges = errors.New("")
 
 func planCommand(c *cli) *cobra.Command {
 	var req api.ApplyRequest
-	var from string
+	var from, at string
 	var live bool
 	var source sourceFlags
 	cmd := &cobra.Command{
@@ -40,7 +40,7 @@ that live hosts follow their assignments and that new copies are healthy. With
 --from FILE it plans for the mesh in a file of snapshot save, and needs no agent.
 
 With --live it runs the live program in PATH on the rehearsed mesh, again and again,
-until its output stays the same.
+until its output stays the same. With --at the program sees another time.
 
 Where signatures of packages are required, it looks for those that apply would
 bring, and says which packages would be refused.
@@ -54,6 +54,7 @@ refused.`,
 	cmd.Flags().BoolVar(&req.Prune, "prune", false, "as for apply")
 	cmd.Flags().BoolVar(&live, "live", false, "as for apply")
 	cmd.Flags().StringVar(&from, "from", "", "plan for the mesh in this file of snapshot save, with no agent")
+	cmd.Flags().StringVar(&at, "at", "", "with --live: as if it were this time, such as 22:00 or '2026-03-01 12:00'")
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		path, err := source.path("plan", args)
@@ -63,13 +64,16 @@ refused.`,
 		if req.Set, args = source.Set, nil; path != "" {
 			args = []string{path}
 		}
+		if !live && at != "" {
+			return usagef("plan: --at needs --live, because only a live program reads the time")
+		}
 		if !live {
 			return showPlan(cmd.Context(), c, req, source.LoadOptions, args, from, f)
 		}
 		if err := source.checkLive("plan"); err != nil {
 			return err
 		}
-		return showLivePlan(cmd.Context(), c, req, args, from, f)
+		return showLivePlan(cmd.Context(), c, req, args, from, at, f)
 	}
 	return cmd
 }

@@ -171,12 +171,20 @@ func parseInstant(s string, now time.Time) (time.Time, error) {
 	if day, err := time.ParseInLocation(time.DateOnly, s, now.Location()); err == nil {
 		return day.AddDate(0, 0, 1).Add(-time.Second), nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04"} {
-		if t, err := time.ParseInLocation(layout, strings.ToUpper(strings.Replace(s, " ", "T", 1)), now.Location()); err == nil {
-			return t, nil
-		}
+	if t, ok := parseDateTime(s, now.Location()); ok {
+		return t, nil
 	}
 	return time.Time{}, usagef("--at %q: want a time such as 2026-03-01T12:00:00Z or '2026-03-01 12:00', or an age such as 2h", s)
+}
+
+// parseDateTime reads a day with a time, which is in zone unless it names another.
+func parseDateTime(s string, zone *time.Location) (time.Time, bool) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04"} {
+		if t, err := time.ParseInLocation(layout, strings.ToUpper(strings.Replace(s, " ", "T", 1)), zone); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
 
 func backUpNowCommand(c *cli) *cobra.Command {
