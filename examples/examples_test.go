@@ -21,7 +21,7 @@ var known = []string{
 }
 
 // live lists the live programs. They have no file form, and have tests of their own.
-var live = []string{"live-queue", "live-tenants"}
+var live = []string{"live-queue", "live-tenants", "live-load", "live-hours", "live-sites", "live-sleep"}
 
 func names(t *testing.T) []string {
 	t.Helper()

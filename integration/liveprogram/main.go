@@ -31,6 +31,8 @@ func main() {
 				m.App(db)
 			case "with-gpu":
 				m.App(sleeper("gpu", int(a.Metric("gpus").Sum())))
+			case "unguarded":
+				worker.Count = new(1 + int(now.App("worker").CPU().Sum()))
 			case "unpinned":
 				worker.Run.Artifact = "./later"
 			default:

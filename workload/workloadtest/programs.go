@@ -43,9 +43,10 @@ const (
 	progRemember = "remember"
 	progRecall   = "recall"
 	progLogin    = "login" // a check: succeeds if the copy has read secrets, and none is WrongSecret
+	progShell    = "sh"    // runs until it is stopped, whatever its script
 )
 
-var programs = []string{progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall, progLogin}
+var programs = []string{progSleep, progStubborn, progReady, progExit, progEnviron, progFlood, progRemember, progRecall, progLogin, progShell}
 
 // MemoryPrograms are those of the in-memory driver.
 func MemoryPrograms() Programs {
