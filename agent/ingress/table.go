@@ -27,8 +27,9 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	}
 	for _, r := range o.Routes {
 		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
-		t.Routes = append(t.Routes, route)
 		service, _ := view.Service(r.App)
+		route.Asleep = service.Asleep
+		t.Routes = append(t.Routes, route)
 		if service.Unready || t.Backends[route.Target()] != nil {
 			continue
 		}

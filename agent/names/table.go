@@ -30,6 +30,7 @@ type App struct {
 	Done   bool                   `json:"done,omitempty"`   // a one-shot that no placed copy waits for, or an app with a copy that is done
 	Scrape map[string]string      `json:"scrape,omitempty"` // the paths of metrics, by port
 	Routed bool                   `json:"routed,omitempty"` // the app has routes, so its copies have Version
+	Asleep bool                   `json:"asleep,omitempty"` // it has routes, and a count of 0
 	Trial  Trial                  `json:"trial,omitzero"`
 
 	Reach
@@ -85,7 +86,7 @@ func (l Listening) equal(o Listening) bool {
 }
 
 func (a App) equal(o App) bool {
-	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
+	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Asleep == o.Asleep && a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
 		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.same)
 }
 
@@ -153,6 +154,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		// of a rollback, has no job to wait for.
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
+		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
 		if a.CountsErrors() {
 			entry.Trial = Trial{a.Version, a.Rollout.Started}
 		}

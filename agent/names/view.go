@@ -37,9 +37,10 @@ type View struct {
 
 // Service is the address of one app, or of one copy; see IsPeer.
 type Service struct {
-	App   string     `json:"app"`
-	Addr  netip.Addr `json:"addr"`
-	Ports []Port     `json:"ports"`
+	App    string     `json:"app"`
+	Addr   netip.Addr `json:"addr"`
+	Ports  []Port     `json:"ports"`
+	Asleep bool       `json:"-"` // see App
 
 	// The fields below are set only in a View with a Network.
 	Set      string      `json:"set,omitempty"`
@@ -98,7 +99,7 @@ func (t Table) View(o Observer) View {
 			v.Services = append(v.Services, t.peerService(v, o, name, key))
 			continue
 		}
-		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot)}
+		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot), Asleep: a.Asleep}
 		running := v.reached(o.running(name, a))
 		ready := serving(a, running)
 		s.Unready = len(ready) > 0 && !ready[0].Ready

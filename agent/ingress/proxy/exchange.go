@@ -13,6 +13,7 @@ import (
 
 const (
 	holdTime   = 5 * time.Second        // how long a request waits for a copy
+	wakeTime   = 30 * time.Second       // how long an app may take to wake from a count of 0
 	redialTime = 250 * time.Millisecond // how often it tries the copies that refused
 	bufferSize = 32 << 10
 )
@@ -138,6 +139,9 @@ func isDialError(err error) bool {
 // hold waits for the next table, or for the time to dial again. It reports whether to go on.
 func (x *exchange) hold(table *routing, redial bool) bool {
 	wait := holdTime - time.Since(x.begun)
+	if p := table.pools[x.target]; p != nil {
+		wait = max(wait, time.Until(p.waking))
+	}
 	if wait <= 0 {
 		return false
 	}

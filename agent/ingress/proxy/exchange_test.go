@@ -34,6 +34,24 @@ func TestRequestIsHeldForACopy(t *testing.T) {
 	})
 }
 
+func TestRequestWaitsForTheAppThatItWakes(t *testing.T) {
+	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
+		asleep := web()
+		asleep.Routes[0].Asleep = true
+		ask := func(tables ...Table) string { // one every 4 s
+			r.SetTable(asleep)
+			for i, table := range tables {
+				time.AfterFunc(time.Duration(i+1)*4*time.Second, func() { r.SetTable(table) })
+			}
+			a := post(c)
+			return fmt.Sprint(a.code, a.took)
+		}
+		want(t, "it sleeps on", ask(), "503 5s")
+		want(t, "it starts slowly", ask(web(), web(), web(r.copy("v1", echo))), "200 12s")
+		want(t, "it is never ready", ask(web()), "503 34s")
+	})
+}
+
 func TestRequestCountsWhileItWaits(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web())

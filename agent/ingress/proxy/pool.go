@@ -33,6 +33,20 @@ type pool struct {
 	backends []backend
 	turn     atomic.Uint32
 	unasked  *counter // for requests that reached no copy
+	asleep   bool
+	waking   time.Time // requests wait for the first copy until then
+}
+
+// followSleep begins the wait for a first copy if the count of the app rises from 0 while a request
+// is open. before may be nil.
+func (p *pool) followSleep(asleep bool, before *pool) {
+	switch p.asleep = asleep; {
+	case asleep || before == nil || len(p.backends) > 0:
+	case before.asleep && p.unasked.open.Load() > 0:
+		p.waking = time.Now().Add(wakeTime)
+	default:
+		p.waking = before.waking
+	}
 }
 
 type backend struct {

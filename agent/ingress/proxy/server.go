@@ -109,6 +109,7 @@ func (s *Server) SetTable(t Table) {
 		next.sites[name].add(r)
 		if key := (appPort{r.App, r.Port}); next.pools[key] == nil {
 			next.pools[key] = s.newPool(r.App, t.Backends[r.Target()], before)
+			next.pools[key].followSleep(r.Asleep, s.routing.Load().pools[key])
 		}
 	}
 	close(s.routing.Swap(next).replaced)

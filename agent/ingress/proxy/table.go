@@ -23,6 +23,8 @@ type Route struct {
 	Port  string `json:"port"`
 	Plain bool   `json:"plain,omitempty"` // served on the HTTP port instead of redirected
 	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
+
+	Asleep bool `json:"asleep,omitempty"` // the app has a count of 0, which a request may raise
 }
 
 // Target returns the key of the route's copies in Table.Backends.
