@@ -28,18 +28,14 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	for _, r := range o.Routes {
 		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
 		service, _ := view.Service(r.App)
-		route.Asleep = service.Asleep
+		port, _ := service.Port(r.Port)
+		route.Asleep, route.Selected = service.Asleep, port.Selected
 		t.Routes = append(t.Routes, route)
 		if service.Unready || t.Backends[route.Target()] != nil {
 			continue
 		}
-		port, _ := service.Port(r.Port)
 		for _, b := range port.Backends {
-			backend := proxy.Backend{Addr: b.Addr, Version: b.Version}
-			if port.Selected {
-				backend.Selected = port.Name
-			}
-			t.Backends[route.Target()] = append(t.Backends[route.Target()], backend)
+			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version})
 		}
 	}
 	return t

@@ -185,8 +185,23 @@ func (x *exchange) answered(resp *http.Response) error {
 	// A stream counts now, because it may last for days, and may end with its copy.
 	x.count(x.code)
 	stream := resp.Body
-	x.endWatch = context.AfterFunc(x.asked.streams, func() { stream.Close() })
+	x.endWatch = context.AfterFunc(x.server.streams, func() { stream.Close() })
+	if x.table.pools[x.target].selected {
+		go x.closeWithRole(stream)
+	}
 	return nil
+}
+
+// closeWithRole closes a stream when its copy leaves the pool. It returns when the request ends.
+func (x *exchange) closeWithRole(stream io.Closer) {
+	for t := x.server.routing.Load(); t.pools[x.target].has(x.asked.endpoint); t = x.server.routing.Load() {
+		select {
+		case <-t.replaced:
+		case <-x.in.Context().Done():
+			return
+		}
+	}
+	stream.Close()
 }
 
 // failed answers a request for which no copy's answer can be passed on.

@@ -33,6 +33,7 @@ type pool struct {
 	backends []backend
 	turn     atomic.Uint32
 	unasked  *counter // for requests that reached no copy
+	selected bool
 	asleep   bool
 	waking   time.Time // requests wait for the first copy until then
 }
@@ -55,20 +56,23 @@ type backend struct {
 }
 
 // newPool takes over the endpoints of the table before. The caller holds s.mu.
-func (s *Server) newPool(app string, backends []Backend, before map[endpointKey]*endpoint) *pool {
-	p := &pool{unasked: s.counters.use(app, "")}
+func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
+	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected}
 	p.turn.Store(rand.Uint32()) // or frequent tables would favour the first copy
 	for _, b := range backends {
-		key := endpointKey{b.Addr, b.Selected}
-		if s.endpoints[key] == nil {
-			s.endpoints[key] = before[key]
+		if s.endpoints[b.Addr] == nil {
+			s.endpoints[b.Addr] = before[b.Addr]
 		}
-		if s.endpoints[key] == nil {
-			s.endpoints[key] = s.newEndpoint(key)
+		if s.endpoints[b.Addr] == nil {
+			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
 		}
-		p.backends = append(p.backends, backend{s.endpoints[key], s.counters.use(app, b.Version)})
+		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(r.App, b.Version)})
 	}
 	return p
+}
+
+func (p *pool) has(e *endpoint) bool {
+	return p != nil && slices.ContainsFunc(p.backends, func(b backend) bool { return b.endpoint == e })
 }
 
 // pick returns the next copy in turn that was not tried, or nil. A copy that is being avoided
@@ -103,24 +107,13 @@ type endpoint struct {
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
 	speaksGRPC atomic.Bool
-	streams    context.Context    // ends the streams to the copy
-	endStreams context.CancelFunc // nil unless the copy is selected
-}
-
-// endpointKey has the fields of a Backend that identify its endpoint.
-type endpointKey struct {
-	addr     netip.AddrPort
-	selected string
 }
 
 // dialError means that no byte of the request was sent.
 type dialError struct{ error }
 
-func (s *Server) newEndpoint(key endpointKey) *endpoint {
-	e := &endpoint{server: s, addr: key.addr.String(), streams: s.streams}
-	if key.selected != "" {
-		e.streams, e.endStreams = context.WithCancel(s.streams)
-	}
+func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
+	e := &endpoint{server: s, addr: addr.String()}
 	e.grpc = &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
 		DisableCompression: true, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
@@ -180,9 +173,6 @@ func (e *endpoint) admit() bool {
 
 // retire closes the idle connections. Links that are in use are closed after their request.
 func (e *endpoint) retire() {
-	if e.endStreams != nil {
-		e.endStreams()
-	}
 	e.idle.closeAll(true)
 	e.grpc.CloseIdleConnections()
 }

@@ -182,9 +182,11 @@ func TestServersHandOverASocketWithoutLoss(t *testing.T) {
 func TestStreamsEndWithTheRoleOfTheirCopy(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
-	plain := r.copy("v1", websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP)
-	open := func(to Backend) *websocket.Conn {
-		r.SetTable(web(to))
+	backend := r.copy("v1", websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP)
+	open := func(selected bool) *websocket.Conn {
+		table := web(backend)
+		table.Routes[0].Selected = selected
+		r.SetTable(table)
 		config, err := websocket.NewConfig("ws://web.test/", "http://web.test")
 		must(t, err)
 		c, err := websocket.NewClient(config, r.open(""))
@@ -192,7 +194,7 @@ func TestStreamsEndWithTheRoleOfTheirCopy(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	stays, ends := open(plain), open(Backend{Addr: plain.Addr, Selected: "primary"})
+	stays, ends := open(false), open(true)
 	r.SetTable(web())
 	untilClosed(ends)
 	must(t, websocket.Message.Send(stays, "hello"))

@@ -54,7 +54,7 @@ type Server struct {
 
 	mu        sync.Mutex
 	counters  counters
-	endpoints map[endpointKey]*endpoint
+	endpoints map[netip.AddrPort]*endpoint
 
 	ending     atomic.Bool
 	streams    context.Context // ends when streams are to be cut
@@ -99,7 +99,7 @@ func (s *Server) SetTable(t Table) {
 		trusted: t.Trusted, httpsPort: t.HTTPSPort, thumbprint: t.Thumbprint,
 	}
 	before := s.endpoints
-	s.endpoints = map[endpointKey]*endpoint{}
+	s.endpoints = map[netip.AddrPort]*endpoint{}
 	s.counters.release()
 	for _, r := range t.Routes {
 		name := tableName(r.Name)
@@ -108,7 +108,7 @@ func (s *Server) SetTable(t Table) {
 		}
 		next.sites[name].add(r)
 		if key := (appPort{r.App, r.Port}); next.pools[key] == nil {
-			next.pools[key] = s.newPool(r.App, t.Backends[r.Target()], before)
+			next.pools[key] = s.newPool(r, t.Backends[r.Target()], before)
 			next.pools[key].followSleep(r.Asleep, s.routing.Load().pools[key])
 		}
 	}

@@ -24,7 +24,8 @@ type Route struct {
 	Plain bool   `json:"plain,omitempty"` // served on the HTTP port instead of redirected
 	ACME  bool   `json:"acme,omitempty"`  // HTTP-01 challenges for the name are answered
 
-	Asleep bool `json:"asleep,omitempty"` // the app has a count of 0, which a request may raise
+	Asleep   bool `json:"asleep,omitempty"`   // the app has a count of 0, which a request may raise
+	Selected bool `json:"selected,omitempty"` // a check selects the copies, and the streams of a copy end with its role
 }
 
 // Target returns the key of the route's copies in Table.Backends.
@@ -34,6 +35,4 @@ func (r Route) Target() string { return r.App + ":" + r.Port }
 type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Version string         `json:"version,omitempty"`
-	// Selected is the port for which a check has selected the copy. Its streams end when tables stop listing it.
-	Selected string `json:"selected,omitempty"`
 }
