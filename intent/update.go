@@ -40,3 +40,15 @@ func warnOfOrder(f field, a App) {
 		f.at("update.order").fail("an update still stops the old copy first, because volume %s is not shared at a path", quote(name))
 	}
 }
+
+// checkMinReady validates Update.MinReady. It reads no field of a version, so a rollback stays valid.
+func (a App) checkMinReady(f field) {
+	switch least := a.Update.MinReady; {
+	case least <= 0 || a.PerHost:
+		f.count(least, 0, MaxCopies)
+	case a.Kind() != KindReplicated:
+		f.fail("an app with %s has no other copy to keep ready; remove min_ready", a.Kind())
+	case a.Copies() > 0 && least >= a.Copies():
+		f.fail("%d with a count of %d lets no copy stop for an update; keep min_ready below the count", least, a.Copies())
+	}
+}

@@ -208,6 +208,7 @@ func (a App) checkLife(f field) {
 	}
 	f.at("update.parallel").count(a.Update.Parallel, 1, MaxCopies)
 	f.at("update.canary").count(a.Update.Canary, 0, MaxCopies)
+	a.checkMinReady(f.at("update.min_ready"))
 	f.at("update.healthy_for").span(a.Update.HealthyFor)
 	f.at("update.deadline").span(a.Update.Deadline)
 	if a.Update.Deadline <= a.Update.HealthyFor && a.Update.Deadline > 0 {

@@ -77,8 +77,11 @@ func (c *copyPlan) wasProved() bool {
 }
 
 // outdated reports whether a copy is still to be changed: it has another
-// version, is due for a restart, or had failed before the user applied again.
+// version, is misnumbered or due for a restart, or had failed before the user applied again.
 func (c *copyPlan) outdated() bool {
-	return c.Version != c.app.Version || c.Generation < c.app.RestartAt && !c.touched && !c.Surge ||
+	return c.Version != c.app.Version || c.misnumbered() || c.Generation < c.app.RestartAt && !c.touched && !c.Surge ||
 		c.app.changing() && c.Generation < c.app.Modified && c.failsVersion()
 }
+
+// misnumbered reports whether a copy of an app with peers has a number without an address.
+func (c *copyPlan) misnumbered() bool { return c.app.numbered && c.N >= c.app.want }

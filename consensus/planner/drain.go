@@ -65,7 +65,7 @@ func (p *movePlanner) stopUnmovable() {
 				moving[a.copies[i].host] = true
 			}
 		}
-		for _, c := range a.copies {
+		for _, c := range a.selectedLast(a.copies) {
 			why := cmp.Or(c.stays, c.noPlace)
 			held := c.noPlace != "" && (a.frozen || p.gate.shut || c.host.obs.Alive)
 			switch {
@@ -84,7 +84,7 @@ func (p *movePlanner) stopUnmovable() {
 			continue
 		}
 		for _, c := range stay[h] {
-			if !p.draft.full() {
+			if !p.draft.full() && !p.draft.keeps(c, "leave "+c.Host) {
 				p.draft.drop(c.app, c)
 			}
 		}

@@ -113,6 +113,9 @@ func (p *groupPlanner) lost(g *groupPlan, h *hostPlan) bool {
 // stop stops the copies of a group, and reports whether none of them runs any more. A run of a job
 // that is at work ends first.
 func (p *groupPlanner) stop(g *groupPlan, reason string) bool {
+	if p.keeps(g) {
+		return false
+	}
 	copies := g.copies()
 	g.closing = true
 	for _, c := range copies {
@@ -154,6 +157,22 @@ func (p *groupPlanner) stop(g *groupPlan, reason string) bool {
 		}
 	}
 	return stopped && !p.hasOrphans(g)
+}
+
+// keeps reports whether update.min_ready of a member keeps a group running. A recovery is a repair, and
+// does not wait.
+func (p *groupPlanner) keeps(g *groupPlan) bool {
+	if len(g.moves) > 0 && g.lead().Recovers() {
+		return false
+	}
+	for _, a := range g.apps {
+		if why := p.view.tooFewWithout(a.copies...); why != "" {
+			g.waits = "waits: " + why
+			p.draft.keep(a.copies[0], "leave "+a.copies[0].Host, why)
+			return true
+		}
+	}
+	return false
 }
 
 // endRun records the end of a job's run, if its host reports that or the run may not be tried again.

@@ -152,8 +152,11 @@ func (a *appPlan) lacksData(n int) bool {
 func (c *copyPlan) leased() bool { return c.app.Spec.Singleton && !c.idle() && c.app.lease.live }
 
 // stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not
-// delay a user's move of a single copy.
+// delay a user's move of a single copy, except by update.min_ready.
 func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
+	if p.draft.keeps(c, "leave "+c.Host) || x.Paced && c.goesLater(p.view.transferring) {
+		return
+	}
 	t := a.tally()
 	if t.leaving >= a.parallel || x.Paced && c.ready && !a.mayTake(&t) {
 		return

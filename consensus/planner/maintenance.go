@@ -26,11 +26,11 @@ func Maintain(s *topology.State, obs topology.Observations) MaintenanceDecision 
 	if !m.Active() {
 		return MaintenanceDecision{}
 	}
-	name := cmp.Or(m.Host, MaintenanceSequence(m.Pending(), obs.Leader)[0])
+	view := newMeshView(s, obs)
+	name := cmp.Or(m.Host, view.sequence(m.Step, m.Pending())[0])
 	if !obs.Settled {
 		return MaintenanceDecision{Host: name, Waits: "the hosts have yet to report to the new leader"}
 	}
-	view := newMeshView(s, obs)
 	p := &maintenancePlanner{view: view, scheduler: &scheduler{view, newFailureGate(view)}, m: m, host: view.byName[name]}
 	p.scheduler.findPlaceless()
 	p.m.Host = name
@@ -71,7 +71,7 @@ func (p *maintenancePlanner) plan() MaintenanceDecision {
 	case p.view.obs.Freeze.All:
 		return MaintenanceDecision{Host: p.m.Host, Waits: "the mesh is frozen (ganglion thaw)"}
 	case phase == topology.HostMoving:
-		if why := cmp.Or(p.unsafe(), p.notVacated(), p.stillLeads()); why != "" {
+		if why := cmp.Or(p.unsafe(), p.tooFew(), p.notVacated(), p.stillLeads()); why != "" {
 			return p.wait(why)
 		}
 		return p.advance(topology.HostStopping)
@@ -125,6 +125,10 @@ func (p *maintenancePlanner) begin() MaintenanceDecision {
 	if p.m.Boot = p.boot(); p.m.Boot == "" {
 		return p.fail("it reports no boot id, so its reboot could not be verified")
 	}
+	if why := p.tooFew(); why != "" {
+		return p.wait(why)
+	}
+	p.m.Selected = p.view.selectedPorts(p.m.Ready, true)
 	return p.advance(topology.HostMoving)
 }
 
@@ -162,6 +166,31 @@ func (p *maintenancePlanner) busy() string {
 	for _, c := range p.view.copiesOn(p.host) {
 		if a := c.app; a.changing() && !a.IsJob() && !a.Stopped {
 			return "app " + c.App + " is being changed"
+		}
+	}
+	return ""
+}
+
+// tooFew returns why update.min_ready keeps copies on the host running, or "". The copies of an app
+// that stay stop together; the others leave one by one.
+func (p *maintenancePlanner) tooFew() string {
+	for _, a := range p.view.apps {
+		if a.minReady == 0 {
+			continue
+		}
+		var stay []*copyPlan
+		why := ""
+		for _, c := range a.copies {
+			switch {
+			case c.host != p.host:
+			case p.host.goesDown || a.group != nil || p.scheduler.noOtherHostReason(a, c) != "":
+				stay = append(stay, c)
+			case !a.startsFirst():
+				why = cmp.Or(why, p.view.tooFewWithout(c))
+			}
+		}
+		if why = cmp.Or(why, p.view.tooFewWithout(stay...)); why != "" {
+			return why
 		}
 	}
 	return ""
@@ -235,7 +264,7 @@ func (p *maintenancePlanner) stop() MaintenanceDecision {
 			running = append(running, c.app)
 		}
 	}
-	if why := cmp.Or(p.unsafe(), p.stillLeads()); why != "" {
+	if why := cmp.Or(p.unsafe(), p.tooFew(), p.stillLeads()); why != "" {
 		p.m.Timeout = min(p.m.Timeout, stoppedPatience)
 		return p.wait(why)
 	}
@@ -249,7 +278,8 @@ func (p *maintenancePlanner) stop() MaintenanceDecision {
 	return p.advance(topology.HostStopping)
 }
 
-// awaitWell finishes a host once it is well, its copies are ready, and those that left are back.
+// awaitWell finishes a host once it is well, its copies are ready, their roles are filled, and the
+// copies that left are back.
 func (p *maintenancePlanner) awaitWell() MaintenanceDecision {
 	h := p.host
 	answers, votes := p.view.obs.Voters[h.Name]
@@ -268,6 +298,11 @@ func (p *maintenancePlanner) awaitWell() MaintenanceDecision {
 	for _, c := range here {
 		if !c.Surge && !c.settled && !c.idle() && healthy[c.App] < p.m.Ready[c.App] {
 			return p.wait(c.Key().String() + " is not well yet")
+		}
+	}
+	for _, port := range p.view.selectedPorts(p.m.Ready, false) {
+		if slices.Contains(p.m.Selected, port) {
+			return p.wait("port " + port + " has no selected copy yet")
 		}
 	}
 	for _, a := range p.view.apps {

@@ -22,6 +22,7 @@ func (v *meshView) markMaintained() {
 	if m.Vacates(h.Name) && h.Drain == topology.DrainNone {
 		h.Drain, h.reboots = topology.DrainDraining, true
 	}
+	h.goesDown = m.Vacates(h.Name) && m.Phase != topology.HostMoving
 	switch {
 	case m.Step == topology.StepUpgrade:
 		h.expected = upgradeGrace
@@ -49,12 +50,13 @@ func (a *appPlan) markReturning(h *hostPlan, had int) {
 			away = append(away, c)
 		}
 	}
-	if underWay || had <= 0 || len(away) == 0 || a.frozen || !a.atRest() || a.want < 2 && !a.startsFirst() || slices.Contains(a.excludedHosts(), h.Name) {
+	free := a.atRest() || a.numbered && a.unbound()
+	if underWay || had <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.startsFirst() || slices.Contains(a.excludedHosts(), h.Name) {
 		return
 	}
-	// The fullest host gives first, and of its copies the one that came last.
+	// The fullest host gives first, and of its copies the unselected one that came last.
 	slices.SortStableFunc(away, func(x, y *copyPlan) int {
-		return cmp.Or(cmp.Compare(y.host.perApp[y.App], x.host.perApp[x.App]), cmp.Compare(y.Generation, x.Generation))
+		return cmp.Or(cmp.Compare(y.host.perApp[y.App], x.host.perApp[x.App]), cmp.Compare(x.rank, y.rank), cmp.Compare(y.Generation, x.Generation))
 	})
 	if h.accepts(a.freeNeed(away[0])) {
 		for _, c := range away[:min(had, a.parallel, len(away))] {

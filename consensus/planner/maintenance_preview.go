@@ -18,7 +18,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 	sc := &scheduler{view, newFailureGate(view)}
 	var reasons []string
 	refused := map[string][]string{}
-	for _, name := range MaintenanceSequence(c.Hosts, obs.Leader) {
+	for _, name := range view.sequence(c.Step, c.Hosts) {
 		h := view.byName[name]
 		if why := view.maintenanceRefusal(h, c); why != "" {
 			if refused[why] == nil {
@@ -80,7 +80,7 @@ func DescribeMaintenance(s *topology.State, obs topology.Observations) topology.
 	}
 	if m.Active() {
 		d := Maintain(s, obs)
-		st.Host, st.Why = d.Host, d.Waits
+		st.Host, st.Why, st.Pending = d.Host, d.Waits, newMeshView(s, obs).sequence(m.Step, m.Pending())
 	}
 	return st
 }

@@ -21,7 +21,7 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 	if a.Spec.PerHost || a.groupMoves() {
 		return
 	}
-	for _, c := range a.copies {
+	for _, c := range a.selectedLast(a.copies) {
 		if c.touched || c.Leaving != "" || !c.host.fresh || p.draft.full() {
 			continue
 		}
@@ -43,6 +43,9 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 			continue // then a replacement can start first
 		}
 		if p.replacements.startForDrain(a, c, reason, t) {
+			continue
+		}
+		if p.draft.keeps(c, "leave "+c.Host) || c.goesLater(nil) {
 			continue
 		}
 		if !c.seen || t.leaving+len(a.replacements) >= a.parallel || c.ready && !a.mayTake(t) {

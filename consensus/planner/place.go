@@ -24,19 +24,28 @@ func (p *placementPlanner) trim(a *appPlan) {
 		p.trimPerHost(a)
 		return
 	}
+	if a.numbered {
+		for _, c := range slices.Clone(a.copies) {
+			if c.misnumbered() && c.idle() { // the rollout replaces those that run
+				p.draft.drop(a, c)
+			}
+		}
+	}
 	surplus := len(a.copies) - a.want
 	if surplus <= 0 {
 		return
 	}
 	order := slices.Clone(a.copies)
 	slices.SortFunc(order, func(x, y *copyPlan) int {
-		if a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
+		if a.numbered || a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
 			return cmp.Compare(y.N, x.N)
 		}
-		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(y.N, x.N))
+		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(x.rank, y.rank), cmp.Compare(y.N, x.N))
 	})
 	for _, c := range order[:surplus] {
-		p.draft.drop(a, c)
+		if !p.draft.keeps(c, "be removed") {
+			p.draft.drop(a, c)
+		}
 	}
 }
 
@@ -61,8 +70,9 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 	seen := map[*hostPlan]bool{}
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
+		unwanted := h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && !h.reboots && h.movers == 0
 		switch {
-		case seen[h], !a.frozen && (h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && !h.reboots && h.movers == 0):
+		case seen[h], unwanted && !a.frozen && !p.draft.keeps(c, "stop"):
 			p.draft.drop(a, c)
 		default:
 			seen[h] = true
@@ -179,6 +189,14 @@ func (p *placementPlanner) fill(a *appPlan) {
 // a copy would begin empty under a lower number.
 func (a *appPlan) vacancies() (numbers []int) {
 	missing := a.want - len(a.copies)
+	if a.numbered {
+		for n := 0; len(numbers) < missing && n < a.want; n++ {
+			if !a.has(n) {
+				numbers = append(numbers, n)
+			}
+		}
+		return numbers
+	}
 	for i := 0; len(numbers) < missing && i < len(a.Homes); i++ {
 		if n := a.Homes[i].N; !a.has(n) {
 			numbers = append(numbers, n)

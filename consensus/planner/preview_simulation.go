@@ -37,6 +37,7 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 	sim.state = s.WithoutPolicies()                  // the packages may not be pushed or signed yet
 	sim.obs.Settled, sim.obs.Now = true, time.Time{} // no time passes, so no run is due
 	sim.obs.CalmFor = longAgo                        // a gate that only waits for its time opens
+	sim.obs.Taken, sim.obs.TakenUnknown = nil, false
 	sim.obs.Hosts = maps.Clone(obs.Hosts)
 	if sim.obs.Hosts == nil {
 		sim.obs.Hosts = map[string]topology.HostObs{}

@@ -10,11 +10,12 @@ const maxNeighbours = 16
 
 func (a *appPlan) inProject() bool { return a.Spec.Service != "" && a.Set != "" }
 
-// findNeighbours gives each service with data the first such services of its project.
+// findNeighbours gives each service with data the first such services of its project. A service with
+// peers spreads instead.
 func (v *meshView) findNeighbours() {
 	var projects map[string][]*appPlan
 	for _, a := range v.apps {
-		if !a.inProject() || !a.KeepsData() || a.Spec.PerHost {
+		if !a.inProject() || !a.KeepsData() || a.Spec.PerHost || a.numbered {
 			continue
 		}
 		if projects == nil {

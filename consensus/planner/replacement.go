@@ -67,11 +67,16 @@ func (a *appPlan) replaced(c *copyPlan) *copyPlan {
 	return old
 }
 
-// atRest reports whether a replicated app without volumes or a group runs as declared, with no
-// change under way, and may have a replacement beside a copy.
+// atRest reports whether an app is unbound and may have a replacement beside a copy.
 func (a *appPlan) atRest() bool {
+	return a.unbound() && !a.numbered && a.Spec.Update.Order != intent.OrderStopFirst
+}
+
+// unbound reports whether a replicated app without volumes or a group runs as declared, with no
+// change under way.
+func (a *appPlan) unbound() bool {
 	return a.Spec.Kind() == intent.KindReplicated && !a.KeepsData() && a.group == nil && !a.Stopped && !a.changing() && !a.halted &&
-		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0 && a.Spec.Update.Order != intent.OrderStopFirst
+		a.Stable == a.Version && len(a.copies) == a.want && len(a.surge) == 0
 }
 
 // dropIfLost drops a replacement once its host is lost. The app does not need it.
@@ -96,7 +101,7 @@ func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	}
 	return !old.ready || !slices.ContainsFunc(a.copies, func(x *copyPlan) bool {
 		return x != old && !x.settled && !x.idle()
-	})
+	}) && (c.staysReady() || p.view.tooFewWithout(old) == "")
 }
 
 // fillsGap reports whether a replacement with no copy to replace can become a regular copy,

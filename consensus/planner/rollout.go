@@ -301,6 +301,9 @@ func (a *appPlan) allProved() bool {
 	if t := a.tally(); t.unsettled > 0 || t.leaving > 0 || t.exposed > 0 {
 		return false
 	}
+	if !a.Spec.PerHost && len(a.copies) > a.want { // update.min_ready keeps one
+		return false
+	}
 	proved, idle := 0, 0
 	for _, c := range a.copies {
 		if c.touched || c.outdated() && !c.absent() {

@@ -15,7 +15,7 @@ func (p *rolloutPlanner) step(a *appPlan) {
 		return
 	}
 	for _, turn := range []turn{turnBroken, turnUnready, turnReady} {
-		for _, c := range a.inOrder() {
+		for _, c := range a.selectedLast(a.inOrder()) {
 			if c.turn() == turn && c.canChange() && !c.idle() {
 				p.change(a, c, &t)
 			}
@@ -58,7 +58,7 @@ func (c *copyPlan) turn() turn {
 // inOrder returns the copies in update order: by number, or by host for a per-host app.
 func (a *appPlan) inOrder() []*copyPlan {
 	if !a.Spec.PerHost {
-		return a.copies
+		return slices.Clone(a.copies)
 	}
 	return slices.SortedStableFunc(slices.Values(a.copies), func(x, y *copyPlan) int { return cmp.Compare(x.Host, y.Host) })
 }
@@ -75,13 +75,24 @@ func (p *rolloutPlanner) change(a *appPlan, c *copyPlan, t *tally) {
 		p.draft.unplaced(c.Key(), "not changed to version "+a.Version+": "+a.lacks)
 		return
 	}
+	if why := p.view.tooFewWithout(c); why != "" {
+		if !slices.ContainsFunc(a.copies, (*copyPlan).returnsSoon) { // else this is the pace of the update
+			p.draft.keep(c, "be changed", why)
+		}
+		return
+	}
+	if c.goesLater((*copyPlan).outdated) {
+		return
+	}
 	// No budget blocks a return to the proved version: the copies that use it up may need this one.
 	repairs := c.turn() == turnBroken && a.Version == a.Stable
 	if !repairs && (t.trying >= a.parallel || newly && t.exposed >= a.limit()) || p.draft.full() || c.ready && !a.mayTake(t) {
 		return
 	}
 	settled := c.settled
-	if c.refits(a.Version) {
+	if c.misnumbered() {
+		p.draft.drop(a, c) // fill adds a copy with a free number
+	} else if c.refits(a.Version) {
 		p.draft.inPlace(a, c, a.Version)
 	} else if p.surge.makeWay(a, c.host) {
 		return

@@ -71,6 +71,8 @@ func (a *appPlan) ownScore(n *need, h *hostPlan) score {
 	case n.group != nil:
 		g := n.group.score(h)
 		s.bare, s.here, s.apart = g.bare, g.here, g.apart
+	case a.numbered: // peers spread before all else
+		s.apart = a.emptyMounts(h)
 	default:
 		s.bare, s.apart = a.emptyMounts(h), a.apart(h)
 	}

@@ -27,7 +27,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	sb.findStays(decision)
 	groups := groupStatus(decided.view, view)
 	list := make([]topology.AppStatus, 0, len(view.apps))
-	for _, a := range view.apps {
+	for i, a := range view.apps {
 		if a.IsJob() {
 			list = append(list, sb.jobStatus(a, reasons[a.Spec.Name], decision.Held))
 		} else {
@@ -46,6 +46,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		a.markAwaited(st)
 		sb.addData(a, st)
 		a.markMigrated(st)
+		decided.view.apps[i].markKept(st)
 		view.markAhead(a, st)
 		st.OneHost, st.Group = view.crowdedHost(a), groups[s.Group(st.App)]
 		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)

@@ -238,7 +238,7 @@ func (p *surgePlanner) growPerHost(a *appPlan) {
 
 // promotable returns the index of a surge copy that can become a regular copy, or -1.
 func (a *appPlan) promotable() int {
-	if a.halted || a.BlueGreen() || a.KeepsData() {
+	if a.halted || a.BlueGreen() || a.KeepsData() || a.numbered {
 		return -1
 	}
 	return slices.IndexFunc(a.surge, func(c *copyPlan) bool { return c.ready && c.host.Drain == topology.DrainNone })

@@ -53,6 +53,7 @@ type hostPlan struct {
 	addresses int // leased to it; counted where one is wanted
 
 	reboots  bool          // it counts as draining only because it is about to reboot
+	goesDown bool          // its copies are being stopped for a reboot
 	expected time.Duration // a maintenance takes it away: it is not lost before this much silence
 }
 
@@ -69,6 +70,9 @@ type appPlan struct {
 	patient      bool        // hosts know topology.Assignment.MayMigrate
 	noRoom       bool        // no host takes a needed surge copy
 	want         int         // copies there should be, without surge copies
+	minReady     int         // update.min_ready; 0 with a count of 0
+	numbered     bool        // it has peers, so its copies are 0 to want-1
+	ranked       bool        // a check selects one of its copies
 
 	traffic *trialTraffic // nil: max_error_rate does not apply now
 
@@ -153,6 +157,10 @@ type copyPlan struct {
 
 	yieldsTo *appPlan // the rival to which it leaves its host; see avoidPlanner
 	returns  bool     // its Goal is a host that has rebooted
+
+	rank  int    // see rankRoles; 0: no check selects it
+	taken bool   // a reflex has the permit to stop it
+	waits string // why update.min_ready keeps it running
 }
 
 func newMeshView(s *topology.State, obs topology.Observations) *meshView {
@@ -197,6 +205,10 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		patient:  v.state.Level() >= topology.LineageLevel,
 	}
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.trafficOf(a)
+	a.numbered = e.Spec.Kind() == intent.KindReplicated && e.Spec.HasPeers()
+	if a.want > 0 || e.Spec.PerHost {
+		a.minReady = e.Spec.Update.MinReady
+	}
 	if rule := e.Spec.Place.HostRule(); rule != "" {
 		a.unnamed = &fit{refused: rule}
 	}
@@ -210,7 +222,7 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		}
 	}
 	for placement := range v.state.EachPlacementOf(e.Spec.Name) {
-		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host]}
+		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], taken: v.obs.Taken[placement.Key()]}
 		if goal := v.byName[c.Goal]; goal == nil || goal.Drain != topology.DrainNone {
 			c.Goal = "" // nothing can go there
 		}
@@ -224,6 +236,7 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 		list := a.listOf(c.Placement)
 		*list = append(*list, c)
 	}
+	a.rankRoles()
 	return a
 }
 

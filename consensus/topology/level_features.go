@@ -253,7 +253,11 @@ var features = []Feature{
 		usedBy: anyVolume(func(v intent.Volume) bool { return v.KeepFirst || v.File+v.Owner+v.Mode != "" }),
 	},
 	{Level: LineageLevel, Name: "update.order", Fields: []string{"intent.Update.Order"}},
-	{Level: LineageLevel, Name: "update.min_ready", Fields: []string{"intent.Update.MinReady"}},
+	{
+		Level: LineageLevel, Name: "update.min_ready", Fields: []string{"intent.Update.MinReady"},
+		usedBy: func(a intent.App) bool { return a.Update.MinReady > 0 }, onHost: "update.min_ready",
+	},
+	{Level: LineageLevel, Name: "a reboot that waits for a selected copy", Fields: []string{"topology.HostProgress.Selected"}},
 	{
 		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, onHost: "addresses of copies",
 		usedBy: func(a intent.App) bool {

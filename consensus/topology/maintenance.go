@@ -86,6 +86,8 @@ type HostProgress struct {
 	Ready map[string]int `json:"ready,omitempty"`
 	// Stop lists the apps whose copies the host keeps stopped until it boots.
 	Stop []string `json:"stop,omitempty"`
+	// Selected lists the ports of the apps in Ready, as APP.PORT, that led to a selected copy at the beginning.
+	Selected []string `json:"selected,omitempty"`
 }
 
 // Maintenance reboots or upgrades hosts, one at a time. The state keeps the last one. Its Hosts are

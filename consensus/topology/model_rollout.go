@@ -90,10 +90,10 @@ func (a App) BlueGreen() bool {
 }
 
 // Surges reports whether the app may have surge copies. An app may not if a surge copy would lack
-// its data, or if its copies would share a runtime directory.
+// its data or the address of a peer, or if its copies would share a runtime directory.
 func (a App) Surges() bool {
 	return !a.Spec.Singleton && !a.IsJob() && a.Spec.Update.Order != intent.OrderStopFirst &&
-		(!a.KeepsData() || a.lendsToSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports)
+		(!a.KeepsData() || a.lendsToSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports) && !a.Spec.HasPeers()
 }
 
 // lendsToSurge reports whether a surge copy may use the volumes of copy 0. The app must ask for it,

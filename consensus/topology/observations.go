@@ -44,6 +44,10 @@ type Observations struct {
 	Maintained time.Duration `json:"-"`
 	// Voters holds, by host, whether each voter answers the leader.
 	Voters map[string]bool `json:"-"`
+	// Taken holds the copies that a reflex has the permit to stop. TakenUnknown is set while a permit
+	// of the previous leader may be in use.
+	Taken        map[CopyKey]bool `json:"-"`
+	TakenUnknown bool             `json:"-"`
 }
 
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and

@@ -105,6 +105,16 @@ func (st AppStatus) AllDone() bool {
 	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
+// Needed names the first copy that update.min_ready keeps running, with the reason, or returns "".
+func (st AppStatus) Needed() string {
+	for _, c := range st.Copies {
+		if c.Needed != "" {
+			return c.ID + " " + c.Needed
+		}
+	}
+	return ""
+}
+
 // AppLive says what a live program has done with an app.
 type AppLive struct {
 	Set    string `json:"set"`
@@ -201,6 +211,8 @@ type CopyStatus struct {
 	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
+	// Needed is why update.min_ready keeps the copy from being changed, moved or stopped.
+	Needed string `json:"needed,omitempty"`
 	// OutOfMemory is true if the kernel killed the last run that ended for lack of memory. It stays
 	// true while the next run lasts. MemoryLimit is the limit that the copy reached, in bytes, or 0
 	// if the host had no memory left.
