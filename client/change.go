@@ -64,6 +64,7 @@ func (e *ChangeError) Unwrap() error { return e.err }
 // goal is the state for which Wait waits.
 type goal struct {
 	app    string                                     // whose status is followed; empty: all
+	host   string                                     // that is being emptied
 	only   map[string]string                          // the apps of the result, as keys; nil: all that are followed
 	judge  func(context.Context, []AppStatus) verdict // gets nil if there is no such app
 	renews bool                                       // progress restarts any timeout
@@ -140,7 +141,7 @@ func (c *Client) await(ctx context.Context, g goal, bound limit) (Result, error)
 			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: err}
 		}
 		before := last.mark
-		if last = g.judge(ctx, list).onceStable(&since); bound.renews && last.mark != before {
+		if last = g.judge(ctx, list).withNeeded(g, list).onceStable(&since); bound.renews && last.mark != before {
 			timer.reset(bound.timeout)
 		}
 		timer.pause(bound.pauses != nil && slices.ContainsFunc(list, bound.pauses))

@@ -44,7 +44,7 @@ func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (
 		}
 		return drainVerdict(hosts[i], list, req.Stop)
 	})
-	return newChange(c, struct{}{}, err, goal{judge: judge, renews: req.MoveData, limit: limit{timeout: 10 * time.Minute}})
+	return newChange(c, struct{}{}, err, goal{host: host, judge: judge, renews: req.MoveData, limit: limit{timeout: 10 * time.Minute}})
 }
 
 // withHosts returns a judge that also reads the hosts.

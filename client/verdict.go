@@ -1,8 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // verdict is the result of one check of an awaited condition.
@@ -41,6 +45,23 @@ func (v verdict) onceStable(since *time.Time) verdict {
 		return v
 	}
 	v.done = false
+	return v
+}
+
+// withNeeded adds why update.min_ready keeps a copy of the goal running.
+func (v verdict) withNeeded(g goal, list []AppStatus) verdict {
+	for _, st := range list {
+		for _, cp := range st.Copies {
+			if cp.Needed == "" || st.App != g.app && g.only[st.App] == "" && cp.Host != g.host {
+				continue
+			}
+			why := cp.ID + " " + textfile.OneLine(cp.Needed)
+			if v.note = cmp.Or(v.note, why); !strings.Contains(v.wait, cp.Needed) {
+				v.wait += "; " + why
+			}
+			return v
+		}
+	}
 	return v
 }
 

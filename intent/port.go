@@ -83,6 +83,9 @@ func (a App) WithPortsOf(made App) App {
 	if !a.Run.OwnNetwork() || !made.Run.OwnNetwork() {
 		a.Networks = made.Networks
 	}
+	if a.HasPeers() && (a.Update.Strategy == StrategyBlueGreen || a.Update.Order == OrderStartFirst) {
+		a.Update.Strategy, a.Update.Order = StrategyRolling, ""
+	}
 	a.Routes = a.routesAt(made)
 	return a
 }

@@ -238,6 +238,8 @@ type ApplyResponse struct {
 	EarlierData []string `json:"earlier_data,omitempty"`
 	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
 	LinkWarnings []string `json:"link_warnings,omitempty"`
+	// Ready is as in topology.Preview.
+	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.
 	LostSecrets []string `json:"lost_secrets,omitempty"`
 	// Parted lists the volumes whose files the apps of a restored snapshot no longer see.
@@ -576,12 +578,16 @@ type LoanResponse struct {
 // it.
 const ActNote = "note"
 
+// ActTake is the Op by which a host asks to stop or restart its ready copy App/N of an app with
+// update.min_ready.
+const ActTake = "take"
+
 // ActRequest is the body of POST /v1/act. A reflex asks the leader for a mesh-wide action,
 // and pays with a token of a loan.
 type ActRequest struct {
 	Host string `json:"host"`
 	Loan uint64 `json:"loan"`
-	Op   string `json:"op"` // drain_self, evict or note
+	Op   string `json:"op"` // drain_self, evict, note or take
 	App  string `json:"app,omitempty"`
 	N    *int   `json:"n,omitempty"` // of evict: this copy alone
 	Rule string `json:"rule"`

@@ -80,6 +80,7 @@ type Leader struct {
 	lessor  *lessor
 	lender  *lender
 	ages    ageTracker
+	taken   takenCopies
 	last    atomic.Pointer[planner.Decision] // of the present term
 	current atomic.Uint64                    // term in which this host leads and has passed its barrier; 0: none
 
@@ -106,6 +107,7 @@ func New(cfg Config) *Leader {
 		asked: map[string]time.Time{}, answers: map[string]askedReach{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
+	l.taken.asks = make(chan takeRequest)
 	l.lessor = newLessor(m.Raft, m.Self.Clock, cfg.Lease)
 	l.lender = &lender{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
@@ -198,6 +200,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	l.lessor.takeOffice()
 	l.lender.takeOffice()
 	l.ages.takeOffice()
+	l.taken.takeOffice(time.Now())
 	beside.Go(func() { l.names.run(ctx, node) })
 	if l.cfg.Beside != nil {
 		beside.Go(func() { l.cfg.Beside(ctx, node) })
@@ -244,6 +247,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		case <-froze:
 		case <-gossiped:
 		case <-due:
+		case ask := <-l.taken.asks:
+			l.answerTake(node.State(), ask)
 		}
 	}
 }

@@ -27,6 +27,7 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	obs.Repaid = l.lender.look(state)
 	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.Whole(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
 	l.ages.observe(&obs, state, now)
+	l.taken.observe(&obs, now)
 	if state.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}

@@ -23,6 +23,9 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	if err != nil {
 		return api.Permit{}, err
 	}
+	if req.Action.Op == api.ActTake {
+		return l.permitTake(ctx, state, req.Action)
+	}
 	hosts := len(state.Hosts())
 	if shut, _ := planner.HostGate(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
 		denied = "too many hosts look unhealthy to host " + clip.Text(req.Action.Host)

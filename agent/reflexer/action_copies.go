@@ -25,6 +25,7 @@ type copyActions struct {
 	history   *copyHistory
 	budget    *disruptionBudget
 	throttles *throttles
+	requests  *leaderRequests
 }
 
 // copyAction acts on one copy. It calls may just before it changes anything.
@@ -63,6 +64,11 @@ func (c *copyActions) actOn(ctx context.Context, id workload.CopyID, o Order, do
 			return err
 		}
 		defer c.budget.release(id)
+		if readyHere(c.copies)[id] {
+			if err := c.requests.permitTake(ctx, o, id); err != nil {
+				return err
+			}
+		}
 	}
 	c.history.begin(id.String(), o.ID, o.Do.Op, plainChain(o.Chain))
 	defer func() { c.history.end(id.String(), o.ID, c.self.Uptime()) }()

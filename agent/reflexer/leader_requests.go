@@ -129,6 +129,23 @@ func (q *leaderRequests) permitLocal(ctx context.Context, o Order) error {
 	return q.staging.still(o, app)
 }
 
+// permitTake gets the permit to end a ready copy, if its app has update.min_ready. Only the leader
+// knows all copies of the app, and what else is about to stop one.
+func (q *leaderRequests) permitTake(ctx context.Context, o Order, id workload.CopyID) error {
+	if !slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
+		return a.Placement.App == id.App && a.Spec.Update.MinReady > 0
+	}) {
+		return nil
+	}
+	req := q.request(o)
+	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
+	err := q.permit(ctx, o, req)
+	if denied, ok := errors.AsType[*deniedError](err); ok { // a denial would fire a local rule again at once
+		return notDoneError{errors.New("update.min_ready needs the permit of a leader: " + denied.why)}
+	}
+	return err
+}
+
 // permit asks for the permit of an action until a leader answers, a freeze begins or
 // requestTimeout is over. Every error is an ErrNotDone.
 func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequest) error {
@@ -156,7 +173,7 @@ func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequ
 		return err == nil || mesh.Refused(err), err
 	})
 	// The token of a rule on trial counts from its entry in the log, so this host may not use it later.
-	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 {
+	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
 		q.answered(o)
 	}
 	if err == nil {
@@ -167,7 +184,7 @@ func (q *leaderRequests) permit(ctx context.Context, o Order, action api.ActRequ
 
 // verdict returns why an action is not done after its request for a permit, or nil.
 func verdict(action api.ActRequest, permit api.Permit, err error, unsure bool, took time.Duration) error {
-	local := action.Op == api.ActNote // else the leader performs it
+	local := action.Op == api.ActNote || action.Op == api.ActTake // else the leader performs it
 	switch {
 	case unsure && !local && (err != nil || permit.Denied != ""):
 		return notDoneError{fmt.Errorf("%w: %w", ErrUnanswered, cmp.Or(err, errors.New(permit.Denied)))}

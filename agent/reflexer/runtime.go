@@ -192,7 +192,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[actionOf]attempt{},
 	}
 	onCopies := &copyActions{
-		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles,
+		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
 	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units}
 	hooks := &hooks{

@@ -84,7 +84,7 @@ func (p *movePlanner) stopUnmovable() {
 			continue
 		}
 		for _, c := range stay[h] {
-			if !p.draft.full() && !p.draft.keeps(c, "leave "+c.Host) {
+			if !p.draft.full() && !p.draft.keeps(c, "waits to leave "+c.Host) {
 				p.draft.drop(c.app, c)
 			}
 		}

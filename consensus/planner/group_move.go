@@ -168,7 +168,7 @@ func (p *groupPlanner) keeps(g *groupPlan) bool {
 	for _, a := range g.apps {
 		if why := p.view.tooFewWithout(a.copies...); why != "" {
 			g.waits = "waits: " + why
-			p.draft.keep(a.copies[0], "leave "+a.copies[0].Host, why)
+			p.draft.keep(a.copies[0], "waits to leave "+a.copies[0].Host, why)
 			return true
 		}
 	}

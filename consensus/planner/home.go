@@ -154,7 +154,7 @@ func (c *copyPlan) leased() bool { return c.app.Spec.Singleton && !c.idle() && c
 // stopCopy stops a copy after the first pass of its transfer. Other unhealthy copies do not
 // delay a user's move of a single copy, except by update.min_ready.
 func (p *transferPlanner) stopCopy(a *appPlan, c *copyPlan, x topology.Transfer) {
-	if p.draft.keeps(c, "leave "+c.Host) || x.Paced && c.goesLater(p.view.transferring) {
+	if p.draft.keeps(c, "waits to leave "+c.Host) || x.Paced && c.goesLater(p.view.transferring) {
 		return
 	}
 	t := a.tally()

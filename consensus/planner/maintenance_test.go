@@ -45,6 +45,7 @@ type rebootHost struct {
 type rebootCopy struct {
 	Placement
 	readyAt, goneAt int // goneAt 0: it runs
+	selected        Selection
 }
 
 func newRebootSim(t *testing.T, seed uint64, hosts int) *rebootSim {
@@ -99,7 +100,7 @@ func (s *rebootSim) observe() Observations {
 			if c.goneAt > 0 {
 				seen.State = CopyStopping
 			} else if s.now >= c.readyAt {
-				seen.State, seen.Ready, seen.ReadyFor = CopyRunning, true, seconds(s.now-c.readyAt)
+				seen.State, seen.Ready, seen.ReadyFor, seen.Selected = CopyRunning, true, seconds(s.now-c.readyAt), c.selected
 			}
 			o.Copies[key] = seen
 		}

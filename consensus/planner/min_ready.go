@@ -8,6 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
+// waitsToChange begins the reason of a copy whose update is held.
+const waitsToChange = "waits to be changed"
+
 // staysReady reports whether a regular copy counts for update.min_ready: it is ready, nothing is about
 // to stop it, and its host is not in doubt. Surge copies never count, so they may be dropped freely.
 func (c *copyPlan) staysReady() bool {
@@ -76,7 +79,7 @@ func (d *draft) keeps(c *copyPlan, waitsTo string) bool {
 
 // keep records that a copy waits for update.min_ready. That replaces its other reasons.
 func (d *draft) keep(c *copyPlan, waitsTo, why string) {
-	c.waits = "waits to " + waitsTo + ": " + why
+	c.waits = waitsTo + ": " + why
 	d.out.Unplaced = slices.DeleteFunc(d.out.Unplaced, func(u topology.Unplaced) bool { return u.Copy == c.Key() })
 	d.unplaced(c.Key(), c.waits)
 }

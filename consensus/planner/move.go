@@ -45,7 +45,7 @@ func (p *movePlanner) start(a *appPlan, t *tally) {
 		if p.replacements.startForDrain(a, c, reason, t) {
 			continue
 		}
-		if p.draft.keeps(c, "leave "+c.Host) || c.goesLater(nil) {
+		if p.draft.keeps(c, "waits to leave "+c.Host) || c.goesLater(nil) {
 			continue
 		}
 		if !c.seen || t.leaving+len(a.replacements) >= a.parallel || c.ready && !a.mayTake(t) {

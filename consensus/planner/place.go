@@ -43,7 +43,7 @@ func (p *placementPlanner) trim(a *appPlan) {
 		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(x.rank, y.rank), cmp.Compare(y.N, x.N))
 	})
 	for _, c := range order[:surplus] {
-		if !p.draft.keeps(c, "be removed") {
+		if !p.draft.keeps(c, "waits to be removed") {
 			p.draft.drop(a, c)
 		}
 	}
@@ -72,7 +72,7 @@ func (p *placementPlanner) trimPerHost(a *appPlan) {
 		h := c.host
 		unwanted := h.fresh && (a.fit(h).refused != "" || c.mustYield()) || h.Drain != topology.DrainNone && !h.reboots && h.movers == 0
 		switch {
-		case seen[h], unwanted && !a.frozen && !p.draft.keeps(c, "stop"):
+		case seen[h], unwanted && !a.frozen && !p.draft.keeps(c, "waits to stop"):
 			p.draft.drop(a, c)
 		default:
 			seen[h] = true

@@ -36,7 +36,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
 		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
-		preview.Staged = wouldStage(s, *w.Put)
+		preview.Staged, preview.Ready = wouldStage(s, *w.Put), ReadyLeft(s, obs, w)
 	}
 	if why := leaderless(obs, w); why != "" {
 		return Rehearsal{Preview: withoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
@@ -104,6 +104,8 @@ func (sim *simulation) outcome(began *topology.State) topology.Rest {
 	for _, u := range sim.last.Unplaced {
 		missed[u.Copy] = true
 	}
+	// Preview.Ready describes an update that waits; its copies have their places.
+	out.Unplaced = slices.DeleteFunc(out.Unplaced, func(u topology.Unplaced) bool { return strings.HasPrefix(u.Reason, waitsToChange) })
 	out.Unplaced = append(out.Unplaced, sim.stuck(missed)...)
 	renamed := sim.renamed()
 	for _, before := range began.Placements() {

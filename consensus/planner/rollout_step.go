@@ -77,7 +77,7 @@ func (p *rolloutPlanner) change(a *appPlan, c *copyPlan, t *tally) {
 	}
 	if why := p.view.tooFewWithout(c); why != "" {
 		if !slices.ContainsFunc(a.copies, (*copyPlan).returnsSoon) { // else this is the pace of the update
-			p.draft.keep(c, "be changed", why)
+			p.draft.keep(c, waitsToChange, why)
 		}
 		return
 	}

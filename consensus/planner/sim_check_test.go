@@ -39,6 +39,7 @@ func (s *sim) checkDecision(d Decision, obs Observations) {
 				s.mistake("%s", why)
 			}
 			s.checkUpdates(c.Place, obs)
+			s.checkMinReady(c.Place, obs)
 			s.checkBadVersions(c.Place)
 			s.checkLeaving(c.Place, d.GateShut)
 			s.checkStops(c.Place, obs)

@@ -74,6 +74,7 @@ type proc struct {
 	tainted  bool // the host was cut off since it began: it may be one too many
 	unlucky  bool // it cannot run on this host
 	migrates bool // it runs for longer than any deadline before it is ready
+	selected Selection
 	smoke    uint64
 	smokeAt  int // when the smoke checks were begun
 	data     Data
@@ -196,7 +197,7 @@ func (x *proc) observe(now int) CopyObs {
 	case x.stopping > 0:
 		o.State = CopyStopping
 	case o.Ready:
-		o.State, o.ReadyFor = CopyRunning, seconds(now-x.readyAt)
+		o.State, o.ReadyFor, o.Selected = CopyRunning, seconds(now-x.readyAt), x.selected
 		switch goes {
 		case "flap":
 			o.ReadyFor = seconds((now - x.readyAt) % 4)

@@ -194,6 +194,14 @@ func (ed *homeEditor) checkSpec(spec intent.App) *Rejected {
 	if !ok || len(e.Homes) == 0 {
 		return nil
 	}
+	if spec.HasPeers() && !e.Spec.HasPeers() && spec.KeepsData() {
+		for _, h := range e.Homes[:min(len(e.Homes), spec.Copies())] {
+			if h.N >= spec.Copies() {
+				return reject(RejectInvalid, "apply app %s: peers have the numbers 0 to %d, so the data of %s would be left; set count to at least %d",
+					spec.Name, spec.Copies()-1, CopyKey{spec.Name, h.N}, h.N+1)
+			}
+		}
+	}
 	before, after := e.Spec.VolumeDirs(), spec.VolumeDirs()
 	for _, old := range e.Spec.OwnVolumes() {
 		dir := e.Spec.VolumeDir(old)

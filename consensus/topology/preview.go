@@ -45,9 +45,32 @@ type Preview struct {
 	Groups [][]string `json:"groups,omitempty"`
 	// Packages compares the files of changed packages. The client adds it where it can read both.
 	Packages []PackageChange `json:"packages,omitempty"`
+	// Ready says how many copies stay ready in the updates of apps that may need a quorum.
+	Ready []ReadyLeft `json:"ready,omitempty"`
 	// Warnings are likely mistakes in the declarations, one line each.
 	Warnings []string  `json:"warnings,omitempty"`
 	Err      *Rejected `json:"-"` // Put, or a host to lose or drain, would be refused
+}
+
+// ReadyLeft is the fewest ready copies of an app during an update, without surge copies.
+type ReadyLeft struct {
+	App      string `json:"app"`
+	Left     int    `json:"left"`
+	Want     int    `json:"want"`
+	Away     int    `json:"away,omitempty"` // copies that are stopped, or have no working host
+	MinReady int    `json:"min_ready,omitempty"`
+	Waits    bool   `json:"waits,omitempty"` // update.min_ready holds the update
+}
+
+func (r ReadyLeft) String() string {
+	text := fmt.Sprintf("%s: %d of %d copies stay ready", r.App, r.Left, r.Want)
+	switch {
+	case r.Waits:
+		return fmt.Sprintf("%s: the update waits until more than update.min_ready = %d are", text, r.MinReady)
+	case r.MinReady == 0:
+		return fmt.Sprintf("%s during the update, with %d down already; update.min_ready can make it wait", text, r.Away)
+	}
+	return text + " during the update"
 }
 
 // PackageChange lists the files in which the new package of an app differs from the present one.

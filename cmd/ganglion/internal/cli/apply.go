@@ -149,6 +149,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)
 	printChanges(a.cli, resp.Changes, markKept(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
+	printReady(a.cli, resp.Ready)
 	printData(a.cli.out, resp.Data)
 	printNotes(a.cli, append(publishedNotes(resp.Changes), resp.Dangling...))
 	printStaged(a.cli, resp.Staged, "is", resp.Stage)

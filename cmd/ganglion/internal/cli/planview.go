@@ -17,6 +17,7 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	if len(p.Changes) > 0 || !differs(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes, p.Packages...)
 	}
+	printReady(c, p.Ready)
 	printNotes(c, publishedNotes(p.Changes))
 	for _, apps := range p.Groups {
 		fmt.Fprintln(c.out, groupText(apps)+": runs on one host")
@@ -49,6 +50,12 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 		fmt.Fprintln(c.out, "nothing would move")
 	}
 	printOutcome(c, *p.IfRemoved, hosts, all)
+}
+
+func printReady(c *cli, list []topology.ReadyLeft) {
+	for _, r := range list {
+		fmt.Fprintln(c.out, r)
+	}
 }
 
 func printWarnings(c *cli, lines ...string) {
