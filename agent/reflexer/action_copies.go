@@ -59,20 +59,27 @@ func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (
 }
 
 func (c *copyActions) actOn(ctx context.Context, id workload.CopyID, o Order, do copyAction) error {
+	var permitted time.Time
 	if takes(o.Do.Op, o.Revives) {
 		if err := c.budget.acquire(ctx, id); err != nil {
 			return err
 		}
 		defer c.budget.release(id)
-		if readyHere(c.copies)[id] {
+		if c.requests.hasMinReady(id.App) && readyHere(c.copies)[id] {
 			if err := c.requests.permitTake(ctx, o, id); err != nil {
 				return err
 			}
+			permitted = time.Now()
 		}
 	}
 	c.history.begin(id.String(), o.ID, o.Do.Op, plainChain(o.Chain))
 	defer func() { c.history.end(id.String(), o.ID, c.self.Uptime()) }()
-	may := func() error { return unfrozen(c.freeze, id.App, o.Revives) }
+	may := func() error {
+		if !permitted.IsZero() && time.Since(permitted) > time.Second { // the leader allows for this much
+			return notDoneError{errPermitExpired}
+		}
+		return unfrozen(c.freeze, id.App, o.Revives)
+	}
 	return do(ctx, id, o, may)
 }
 

@@ -21,6 +21,8 @@ import (
 // requestTimeout bounds the request for one permit, with its retries.
 const requestTimeout = 10 * time.Second
 
+var errPermitExpired = errors.New("the permit expired before the action began")
+
 // leaderRequests asks the leader for mesh-wide actions.
 type leaderRequests struct {
 	self        *mesh.Self
@@ -129,14 +131,16 @@ func (q *leaderRequests) permitLocal(ctx context.Context, o Order) error {
 	return q.staging.still(o, app)
 }
 
-// permitTake gets the permit to end a ready copy, if its app has update.min_ready. Only the leader
+// hasMinReady reports whether an app of this host has update.min_ready.
+func (q *leaderRequests) hasMinReady(app string) bool {
+	return slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
+		return a.Placement.App == app && a.Spec.Update.MinReady > 0
+	})
+}
+
+// permitTake gets the permit to end a ready copy of an app with update.min_ready. Only the leader
 // knows all copies of the app, and what else is about to stop one.
 func (q *leaderRequests) permitTake(ctx context.Context, o Order, id workload.CopyID) error {
-	if !slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
-		return a.Placement.App == id.App && a.Spec.Update.MinReady > 0
-	}) {
-		return nil
-	}
 	req := q.request(o)
 	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
 	err := q.permit(ctx, o, req)
@@ -195,7 +199,7 @@ func verdict(action api.ActRequest, permit api.Permit, err error, unsure bool, t
 	case permit.Denied != "":
 		return &deniedError{why: permit.Denied, noToken: true}
 	case local && took >= time.Duration(permit.ValidMS)*time.Millisecond:
-		return notDoneError{errors.New("the permit expired before the action began")}
+		return notDoneError{errPermitExpired}
 	}
 	return nil
 }

@@ -100,7 +100,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	obs := s.view.leader.Observations(state)
 	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
 	resp.EarlierData = planner.EarlierData(state, obs, in)
-	resp.Ready = planner.ReadyLeft(state, obs, topology.WhatIf{Put: &put})
+	resp.Ready = planner.StayReady(state, obs, topology.WhatIf{Put: &put})
 	resp.LinkWarnings = api.LinkWarnings(in, state)
 	if obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)

@@ -7,9 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ReadyLeft returns how many copies stay ready in the updates that w.Put begins. It lists the apps with
+// StayReady returns how many copies stay ready in the updates that w.Put begins. It lists the apps with
 // update.min_ready, and those with data of which a copy is away.
-func ReadyLeft(s *topology.State, obs topology.Observations, w topology.WhatIf) (list []topology.ReadyLeft) {
+func StayReady(s *topology.State, obs topology.Observations, w topology.WhatIf) (list []topology.ReadyLeft) {
 	apps := slices.DeleteFunc(slices.Clone(w.Put.Intents.Apps), func(a intent.App) bool {
 		return a.Update.MinReady == 0 && (!a.KeepsData() || a.Copies() < 2 && !a.PerHost)
 	})

@@ -132,7 +132,7 @@ func TestSelectedCopyIsUpdatedLast(t *testing.T) {
 		for _, version := range []string{"1", "2"} {
 			db := twoOfThree(version)
 			db.Ports = map[string]intent.Port{"pg": {}, "primary": {Of: "pg"}}
-			db.Checks = []intent.Check{{Type: intent.CheckProcess}, {Type: intent.CheckExec, Command: []string{"exit", "${copy}"}, Selects: "primary"}}
+			db.Checks = []intent.Check{{Type: intent.CheckProcess}, {Type: intent.CheckExec, Command: []string{"exit", "${copy.n}"}, Selects: "primary"}}
 			m.Apply(db)
 			Sleep(time.Minute)
 		}

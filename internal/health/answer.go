@@ -42,6 +42,11 @@ func Answer(in Input, target string, now time.Time) (lines []string) {
 		t.Advice, t.Command = "", ""
 	}
 	texts := []string{t.Text, t.Why, phrase.Sentences(t.Advice, t.Command)}
+	if app >= 0 {
+		if held := in.Apps[app].Needed(); !strings.Contains(t.Why, held) {
+			texts = append(texts, "Also: "+held+".")
+		}
+	}
 	for _, other := range all {
 		if other.Level.AtLeast(Warning) && other.Key != t.Key {
 			texts = append(texts, "Also: "+phrase.Sentences(other.Text, other.Why))
