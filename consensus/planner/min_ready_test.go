@@ -137,7 +137,7 @@ func TestMinReadyHistories(t *testing.T) {
 				s.kill(h)
 			case 1, 2:
 				s.revive(h)
-				s.Apply(Command{SetDrain: &SetDrain{Host: h.name}})
+				s.Must(Command{SetDrain: &SetDrain{Host: h.name, Drain: DrainNone}})
 			case 3:
 				s.say("user: drain %s", h.name)
 				s.Apply(Command{SetDrain: &SetDrain{Host: h.name, Drain: DrainDraining, MayStop: true}})
@@ -156,7 +156,7 @@ func TestMinReadyHistories(t *testing.T) {
 		}
 		for _, name := range s.names {
 			s.revive(s.hosts[name])
-			s.Apply(Command{SetDrain: &SetDrain{Host: name}})
+			s.Must(Command{SetDrain: &SetDrain{Host: name, Drain: DrainNone}})
 		}
 		s.wait(200)
 		s.end(seed)
@@ -208,7 +208,7 @@ func TestHeldChangeSaysWhyAndGoesOn(t *testing.T) {
 		if s.wait(50); !first.gone {
 			s.mistake("it did not go on")
 		}
-		s.Apply(Command{SetDrain: &SetDrain{Host: "h1"}})
+		s.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}})
 		s.wait(10)
 		s.end(name)
 	}
