@@ -38,7 +38,13 @@ func keptTwo(t *testing.T, m *Mesh, since time.Duration) []Span {
 
 func TestMinReadyWaitsForALostHost(t *testing.T) {
 	runMaintained(t, 5, func(t *testing.T, m *maintained) {
-		m.Apply(twoOfThree("1"))
+		voters, db := m.AwaitVoters(time.Minute, 3), twoOfThree("1")
+		for _, h := range m.Hosts { // the quorum of the mesh must not hold the reboot
+			if !slices.Contains(voters[1:], h.Name) {
+				db.Place.Hosts = append(db.Place.Hosts, h.Name)
+			}
+		}
+		m.Apply(db)
 		m.AwaitReady(time.Minute, "db", 3)
 		Sleep(10 * time.Second)
 		copies := m.History().Running("db")

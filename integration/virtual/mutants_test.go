@@ -13,7 +13,7 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of what reflexe
 // seededBugs are defects in the last checks before a reflex action. Each replaces Old, which
 // occurs once in the file.
 var seededBugs = []mutanttest.Bug{
-	{Name: "freeze checked at enqueue", File: "agent/reflexer/action_copies.go", Old: "may := func() error { return unfrozen(c.freeze, id.App, o.Revives) }", New: "may := func() error { return nil }"},
+	{Name: "freeze checked at enqueue", File: "agent/reflexer/action_copies.go", Old: "return unfrozen(c.freeze, id.App, o.Revives)", New: "return nil"},
 	{Name: "nobody is listened for", File: "agent/reflexer/disruption.go", Old: "now.Sub(w.since) < budgetListen", New: "false"},
 	{Name: "all come first", File: "agent/reflexer/disruption.go", Old: "return down+before >= most, listening", New: "return down >= most && before >= 0, listening"},
 	{Name: "copies that are down elsewhere do not count", File: "agent/reflexer/disruption.go", Old: "		down += there\n", New: "		_ = there\n"},
