@@ -180,7 +180,13 @@ func TestOneFailover(t *testing.T) {
 		}
 		s.wait(1)
 		s.primary = s.ready()[0] // a switchover to the copy that would be next
-		if s.wait(80); s.failovers != 1 {
+		for i := 0; i < 80 && s.primary.ready(s.now); i++ {
+			s.wait(1)
+		}
+		if others := len(s.ready()); others != count-1 {
+			s.mistake("the primary stops beside %d ready copies", others)
+		}
+		if s.wait(40); s.failovers != 1 {
 			s.mistake("%d failovers", s.failovers)
 		}
 		s.end(seed)
@@ -293,6 +299,11 @@ func TestRebootsKeepQuorumAndRole(t *testing.T) {
 			if before.Phase == phase && len(before.Done) == 1 {
 				s.Must(Command{RestartApp: &RestartApp{App: "db"}})
 				phase = HostFinished
+				for _, p := range s.State.PlacementsOf("db") {
+					if app.KeepsData() && p.Host != before.Host && Needed(s.State, s.observe(), p.Key()) == "" {
+						s.fatalf("seed %d: a reflex may take %s while %s goes down", seed, p.Key(), before.Host)
+					}
+				}
 			}
 			s.tick()
 			if ready := s.ready("db"); ready["h1"]+ready["h2"]+ready["h3"] < 2 {
