@@ -404,6 +404,9 @@ func (ad *adopter) counts() {
 			was, _ := ad.log.Placement(p.Key())
 			return was.Generation != p.Generation
 		})
+		if adopted && app.Spec.HasPeers() {
+			have = ad.spanPeers(&app)
+		}
 		if app.Spec.Kind() != intent.KindReplicated || have <= app.Spec.Copies() || !adopted {
 			continue
 		}
@@ -413,4 +416,18 @@ func (ad *adopter) counts() {
 			ad.note(AdoptedCount, app.Spec.Name, "")
 		}
 	}
+}
+
+// spanPeers returns the count that keeps the numbers of an app's placed copies. It stops the lower
+// copies whose data is unknown: on empty volumes they could form a quorum of their own.
+func (ad *adopter) spanPeers(app *App) (count int) {
+	for _, p := range ad.state.PlacementsOf(app.Spec.Name) {
+		count = max(count, p.N+1)
+	}
+	for n := range count {
+		if _, known := app.Home(n); !known && app.KeepsData() {
+			app.StoppedCopies = withNumber(app.StoppedCopies, n, true)
+		}
+	}
+	return count
 }

@@ -212,3 +212,35 @@ func TestRecoveredKeepsSecretsAndRunningLeases(t *testing.T) {
 		t.Errorf("h1 has %+v\nand had %+v", now, h.Assignments)
 	}
 }
+
+// The log lacks an app with peers, and only the host of its last copy survives.
+func TestRecoveredKeepsTheNumbersOfPeers(t *testing.T) {
+	w := NewWorld(t)
+	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Enrol("h1", "h2", "h3")
+	log, last := w.State, CopyKey{App: "db", N: 2}
+	w.Put(NewApp("db", 3, func(a *intent.App) {
+		a.Ports, a.Volumes = map[string]intent.Port{"pg": {Peers: true}}, map[string]intent.Volume{"data": {}}
+	}))
+	decide := func() {
+		for _, c := range planner.Decide(w.State, obedient(w.State)).Commands {
+			w.Must(c)
+		}
+	}
+	decide()
+	was, _ := w.State.Placement(last)
+	host, _ := w.State.Host(was.Host)
+	lost := slices.DeleteFunc(w.State.Hosts(), func(h Host) bool { return h.Name == was.Host })
+	next, _, err := log.Recovered(QuorumRecovery{Survivors: []Survivor{survivorOf(w.State, host)}, Lost: lost})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.State, w.Index = next, next.Revision()
+	for range 5 {
+		decide()
+	}
+	running := slices.DeleteFunc(w.State.PlacementsOf("db"), func(p Placement) bool { return p.Stopped })
+	if len(running) != 1 || running[0].Generation != was.Generation || running[0].N != last.N {
+		t.Errorf("the copies that run are %+v, want only %+v", running, was)
+	}
+}
