@@ -125,7 +125,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.declare(list)
 	p.readTop()
 	// A step needs the results of the steps before it for all services.
-	p.each(readImage, readNetworkMode, readService, readDependencies, readRun, finishLife, readVolumesFrom)
+	p.each(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readRun, finishLife, readVolumesFrom)
 	p.declareMounts()
 	p.each(finishNetwork, readRoutes)
 	p.readDeclarations()

@@ -70,7 +70,7 @@ func (b *blockText) add(n *model.Node, t reflect.Type) {
 	for _, f := range fields.Of(t) {
 		e := n.Get(f.Key)
 		switch {
-		case e == nil:
+		case e == nil, f.Label:
 		case f.Block != nil:
 			header := &model.Node{Pos: e.Pos, Key: e.Key}
 			b.line(header, f.Key+" {")
@@ -78,6 +78,8 @@ func (b *blockText) add(n *model.Node, t reflect.Type) {
 			b.line(header, "}")
 		case t == reflect.TypeFor[intent.Notify]() && f.Key == "body": // it has placeholders
 			b.line(e, f.Key+" = "+strings.ReplaceAll(hclString(e.Text), "$${", "${"))
+		case t.Field(f.Index).Type == reflect.TypeFor[*bool]():
+			b.line(e, f.Key+" = "+hclValue(e, reflect.Bool))
 		default:
 			b.line(e, f.Key+" = "+hclValue(e, t.Field(f.Index).Type.Kind()))
 		}

@@ -111,7 +111,7 @@ func linkAddress(s *service, at model.Pos, what string, a address) string {
 	case number == 0 && (a.url || a.option):
 		return useHost(s, other, at, what)
 	case number == 0:
-	case a.url || a.option || portNamed(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(what): // "redis:7" may be an image
+	case a.url || a.option || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(what): // "redis:7" may be an image
 		if port := usePort(s, other, at, number); port != "" {
 			return intent.AppRef(other.app.Name).Addr(port)
 		}
@@ -139,7 +139,7 @@ func useHost(s, other *service, at model.Pos, what string) string {
 // the file does not list, so usePort declares a missing one.
 func usePort(s, other *service, at model.Pos, number int) string {
 	other.needed, other.reached = true, true
-	if name := portNamed(other, number); name != "" {
+	if name := servicePort(other, number); name != "" {
 		return name
 	}
 	name := addHostPort(other, at, intent.Port{Static: number}, "")
@@ -147,6 +147,16 @@ func usePort(s, other *service, at model.Pos, number int) string {
 		other.note(at, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
 	}
 	return name
+}
+
+// servicePort returns the name of the port with that number at the service address, or "".
+func servicePort(s *service, number int) string {
+	for name, p := range s.app.Ports {
+		if p.Service == number && p.TCP() {
+			return name
+		}
+	}
+	return portNamed(s, number)
 }
 
 // linkCommand replaces the addresses of other services in the words of a command.

@@ -167,7 +167,7 @@ func anyHostPort(s *service, name string, port intent.Port) int {
 
 // portName returns a name for a new port of the app.
 func portName(s *service, m mapping) string {
-	return freeName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { return s.app.Ports[name].Static != 0 })
+	return freeName(m.label, fmt.Sprintf("port-%d", m.target), func(name string) bool { _, ok := s.app.Ports[name]; return ok })
 }
 
 // portNumber returns 0 for anything but a port.

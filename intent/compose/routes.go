@@ -58,6 +58,8 @@ func readRoute(s *service, n *model.Node) {
 			r.TLS = e.Text
 		case e.Key == "port" && portNumber(e.Text) > 0:
 			r.number = portNumber(e.Text)
+		case e.Key == "port" && s.source.Get(model.Extension, "port", e.Text) != nil:
+			r.Port = e.Text
 		default:
 			s.lack(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
 			return
@@ -74,6 +76,7 @@ func (r route) addTo(s *service, a *intent.App) {
 		return !a.Ports[name].TCP() || r.number != 0 && a.Ports[name].Static != r.number
 	})
 	switch {
+	case r.Port != "":
 	case len(names) == 0 && r.number != 0:
 		r.Port = portName(s, mapping{target: r.number})
 		put(&a.Ports, r.Port, intent.Port{Static: r.number})

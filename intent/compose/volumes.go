@@ -160,16 +160,31 @@ func (p *project) declareStore(root string, users []*mount, travels bool, names 
 	for _, m := range users {
 		v := intent.Volume{Path: m.target, ReadOnly: m.readOnly}
 		if m == lender {
-			v.Shared = present.Shared || len(users) > 1 || m.source != "" && m.service.app.Copies() > 1 && !m.single
+			v.Shared = m.shared(len(users))
 			p.fill(&v, m, names[m], travels)
 			p.keepRights(&v, m, users)
 		} else {
 			v.From, v.Subdir = strings.TrimSuffix(from, ":"+names[m]), strings.TrimPrefix(m.store[len(root):], "/")
 		}
+		if (v.Shared || v.From != "") && m.service.app.HasPeers() && m.service.app.Copies() > 1 {
+			m.service.differ(m.at, "peers", "%s has several mounts, so all peers would share its files and run on one host; mount it once", quote(m.source))
+		}
 		if err := m.service.change(func(a *intent.App) { put(&a.Volumes, names[m], v) }); err != nil {
 			m.service.lack(m.at, "the volume at %s cannot be used: %s", quote(m.target), reason(err))
 		}
 	}
+}
+
+// shared reports whether the volume of a lender is shared. Replicas share it as under Docker, unless
+// they are peers. It reports a change that parts replicas from their files.
+func (m *mount) shared(users int) bool {
+	s, was := m.service, m.present().Shared
+	replicas := s.app.Copies() > 1
+	shared := users > 1 || !s.app.HasPeers() && (was || m.source != "" && replicas && !m.single)
+	if replicas && shared != was && m.hasData() && s.present.Copies() > 1 && (s.app.HasPeers() || s.present.HasPeers()) {
+		s.differ(m.at, "peers", "only replica 0 keeps its files at %s: peers have a volume each, and other replicas share one", quote(m.target))
+	}
+	return shared
 }
 
 // fill says where the files of a lender's volume come from. With CopyData they are copied also if the

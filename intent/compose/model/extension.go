@@ -39,6 +39,9 @@ func newExtensions() extensions {
 	project["backup_target"] = namedOf(blockOf(reflect.TypeFor[intent.BackupTarget]()))
 	project["notify"] = namedOf(blockOf(reflect.TypeFor[intent.Notify]()))
 	service["route"] = &shape{kind: anything}
+	check := blockOf(reflect.TypeFor[intent.Check]())
+	check.fields["type"] = &shape{}
+	service["port"], service["check"] = namedOf(blockOf(reflect.TypeFor[intent.Port]())), listOf(check).whole()
 	mount := data()
 	mount["as"] = &shape{}
 	return extensions{project: blocks(project), service: blocks(service), volume: blocks(data()), mount: blocks(mount)}
@@ -52,13 +55,13 @@ func blockOf(t reflect.Type) *shape {
 		case f.Label || f.Derived:
 		case f.Block != nil:
 			all[f.Key] = blockOf(f.Block)
-		case t == reflect.TypeFor[intent.Dump]():
+		case t == reflect.TypeFor[intent.Dump](), t == reflect.TypeFor[intent.Check]() && f.Key == "command":
 			all[f.Key] = listOf(text).short((*document).words).whole()
 		case kind == reflect.Slice:
 			all[f.Key] = listOf(text).whole()
 		case kind == reflect.Map:
 			all[f.Key] = namedOf(text).short((*document).pairs)
-		case kind == reflect.Bool:
+		case kind == reflect.Bool, t.Field(f.Index).Type == reflect.TypeFor[*bool]():
 			all[f.Key] = text.then((*document).boolean)
 		default:
 			all[f.Key] = text
