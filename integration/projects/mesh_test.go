@@ -47,7 +47,11 @@ type mesh struct {
 func processMesh(t *testing.T, hosts int) *mesh {
 	r := rig.New(t, hosts)
 	r.Start()
-	h := r.Hosts[0]
+	return meshAt(t, r, r.Hosts[0])
+}
+
+// meshAt returns the mesh of a rig, with h as its first host.
+func meshAt(t *testing.T, r *rig.Rig, h *rig.Host) *mesh {
 	m := &mesh{t: t, addr: h.Addr, netns: h.Netns(), socket: h.Socket(), dataDir: h.DataDir(), killAgent: func() {
 		h.Kill()
 		h.StartAgent()
