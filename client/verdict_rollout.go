@@ -30,7 +30,7 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 		if !ok {
 			return deleted(app)
 		}
-		v := appliedApp(versions[app], st)
+		v := appliedApp(versions[app], st).onceSelected(st)
 		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
 			v = verdict{wait: statustext.NotSteady(st)} // the job's own verdict has the cause
 		}
@@ -56,6 +56,16 @@ func applied(versions map[string]string, list []AppStatus) verdict {
 	}
 	all.details = strings.Join(fetching, "")
 	return all
+}
+
+// onceSelected withholds success while a port of the app has no selected copy.
+func (v verdict) onceSelected(st AppStatus) verdict {
+	ports := st.UnselectedPorts()
+	if !v.done || v.shortfall != nil || len(ports) == 0 {
+		return v
+	}
+	return verdict{mark: "unselected", wait: fmt.Sprintf("%s runs, but no copy passes the check that selects %s %s (%s)",
+		st.App, phrase.Plural(len(ports), "port", "ports"), phrase.List(ports), phrase.Command("logs", st.App))}
 }
 
 // maxDetails is how many lines of details the progress has.

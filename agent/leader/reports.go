@@ -50,6 +50,8 @@ type HostReports struct {
 	read   reading              // of the clocks of all hosts
 	seen   uint64               // counts reports
 	fresh  chan struct{}        // closed at the next report
+
+	selected selections
 }
 
 type received struct {
@@ -94,6 +96,8 @@ func newHostReports(pace mesh.Pace) *HostReports {
 		takes:  map[string]bool{},
 		met:    map[string]time.Time{},
 		fresh:  make(chan struct{}),
+
+		selected: selections{},
 	}
 }
 
@@ -111,6 +115,7 @@ func (o *HostReports) begin(now time.Time) {
 	maps.Copy(o.bases, o.byHost)
 	clear(o.byHost)
 	clear(o.takes)
+	clear(o.selected)
 	o.since, o.ran, o.paced = now, now, o.pace.Heartbeat()
 }
 
@@ -141,6 +146,10 @@ func (o *HostReports) report(r api.Report, now time.Time) (every time.Duration) 
 		return last.every
 	}
 	delete(o.bases, r.Host)
+	if mesh.Reports(o.silence(last, now)) {
+		o.selected.note(last.Copies, now) // the last report was true until now
+	}
+	o.selected.note(r.Copies, now)
 	o.byHost[r.Host] = received{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths}, at: now, every: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
 		o.seen++

@@ -124,6 +124,8 @@ type HostReports interface {
 	Last(host string, now time.Time) (r api.Report, silence time.Duration, ok bool)
 	// Age returns the time since that report.
 	Age(host string, now time.Time) time.Duration
+	// LastSelected returns the last time at which a port may have had a selected copy.
+	LastSelected(app, port string) time.Time
 	// Complete applies changes of size bytes. It reports false if the host has to send a complete report.
 	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
 	// News returns a channel that is closed when Version rises.

@@ -123,6 +123,7 @@ func (s *statusAPI) list(r *http.Request, state *topology.State) []topology.AppS
 	for i := range all {
 		s.addAddrs(all[i].Copies)
 		nameCopies(&all[i])
+		addUnselected(all[i], obs, s.reports)
 		all[i].Live = s.live.ofApp(r, state, all[i].App)
 		all[i].Undeclared = s.view.undeclared(state, all[i].App)
 		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
@@ -210,8 +211,9 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 	}
 	out := []api.Endpoint{}
 	for _, c := range st.Copies {
-		if c.Ready && c.Role != topology.RoleStandby {
-			out = append(out, endpointOf(c, st.Service))
+		e := endpointOf(c, st.Service)
+		if c.Ready && c.Role != topology.RoleStandby && (len(e.Ports) > 0 || len(c.Ports) == 0) {
+			out = append(out, e)
 		}
 	}
 	if r.URL.Query().Get("try") == "true" {
@@ -221,8 +223,8 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 }
 
 func endpointOf(c topology.CopyStatus, service *topology.ServiceStatus) api.Endpoint {
-	e := api.Endpoint{Copy: c.ID, Host: c.Host, Addr: c.Addr, Ports: c.Ports}
-	for name := range c.Ports {
+	e := api.Endpoint{Copy: c.ID, Host: c.Host, Addr: c.Addr, Ports: servedPorts(c, service)}
+	for name := range e.Ports {
 		if at := service.PublishedAt(c, name); at.IsValid() {
 			if e.Published == nil {
 				e.Published = map[string]string{}

@@ -302,6 +302,12 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 	}
 	for name, p := range spec.EffectivePorts() {
 		st.Ports[name] = numberOf(x.Ports, name)
+		if p.Of != "" {
+			if st.Of == nil {
+				st.Of = map[string]string{}
+			}
+			st.Of[name] = p.Of
+		}
 		if p.Count > 1 {
 			if st.Counts == nil {
 				st.Counts = map[string]int{}

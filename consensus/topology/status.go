@@ -178,6 +178,20 @@ type ServiceStatus struct {
 
 	Selected []string     `json:"selected,omitempty"` // the ports whose copies a check chooses
 	Peers    []PeerStatus `json:"peers,omitempty"`    // by the number of the copy
+
+	Of map[string]string `json:"of,omitempty"` // intent.Port.Of, by port
+	// UnselectedSince is set while the app has UnselectedPorts. It is not before the last election.
+	UnselectedSince time.Time `json:"unselected_since,omitzero"`
+}
+
+// UnselectedPorts returns the ports for which no copy is selected, although a copy is ready.
+func (st AppStatus) UnselectedPorts() []string {
+	if st.Service == nil || st.Ready == 0 || st.Want == 0 || st.State == AppStopped {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(st.Service.Selected), func(port string) bool {
+		return slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return c.Role != RoleStandby && slices.Contains(c.Selected, port) })
+	})
 }
 
 // CopyStatus is the status of a copy. Its agent has the most current Addr, Pid, Restarts and

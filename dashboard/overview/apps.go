@@ -32,6 +32,7 @@ type App struct {
 	Address Address `json:"address,omitzero"`  // its first route, or else the address of one ready copy
 	Service string  `json:"service,omitempty"` // the name by which the hosts of the mesh reach it
 	Traffic string  `json:"traffic,omitempty"` // of an app with routes, in words
+	Roles   string  `json:"roles,omitempty"`   // its selected copies, in words
 	Copies  []Copy  `json:"copies"`
 }
 
@@ -90,7 +91,7 @@ func apps(in Input, v health.Verdict, now time.Time) []App {
 				a.Address.URL = st.Routes[0].URL
 			}
 		}
-		a.Traffic = in.Traffic[st.App]
+		a.Traffic, a.Roles = in.Traffic[st.App], statustext.Selected(st)
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			if cs.Network == intent.NetworkOwn {
@@ -149,9 +150,7 @@ func newCopy(cs topology.CopyStatus) Copy {
 	case cs.State == topology.CopyRunning:
 		c.State = "not ready"
 	}
-	if cs.Role != "" {
-		c.State += " (" + string(cs.Role) + ")"
-	}
+	c.State += statustext.Roles(cs)
 	return c
 }
 

@@ -145,3 +145,11 @@ func TestEachTroubleIsOnTheScreen(t *testing.T) {
 		}
 	})
 }
+
+func TestRowOfAnAppNamesItsRoles(t *testing.T) {
+	o := meshOf("", 0, "db")
+	o.Apps[0].Roles = "primary: db/0"
+	if cells := rowsOf(&o, "")[0].cells; !slices.Contains(cells, "primary: db/0") {
+		t.Errorf("%q", cells)
+	}
+}

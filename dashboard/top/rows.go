@@ -59,7 +59,7 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 		}
 		rows = append(rows, row{
 			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name, heading: heading,
-			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), marksOf(a.Copies), a.State, a.Version, cores(a.CPU), size(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
+			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(marksOf(a.Copies) + " " + a.Roles), a.State, a.Version, cores(a.CPU), size(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
 		})
 		if a.Name == openApp {
 			for _, c := range a.Copies {

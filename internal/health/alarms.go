@@ -80,6 +80,7 @@ func (v Verdict) starting() map[string]bool {
 		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.trouble(v.now).Key }
 		if st.Ready == 0 && st.Want > 0 && !IsJob(st) && st.State != topology.AppStopped && st.State != topology.AppSteady {
 			keys[key(AppDown)], keys[key(RequestsFail)] = true, true
+			keys[key(NoneSelected)] = true
 		}
 		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.Backup != nil && d.Backup.Running }) {
 			keys[key(BackupLate)] = true

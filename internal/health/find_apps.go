@@ -164,6 +164,24 @@ func (f finder) shortApp(st topology.AppStatus) finding {
 	return t
 }
 
+// unselected finds the ports of an app that lead to none of its ready copies.
+func (f finder) unselected(st topology.AppStatus) []finding {
+	ports := st.UnselectedPorts()
+	if len(ports) == 0 {
+		return nil
+	}
+	t := finding{
+		kind: NoneSelected, app: st.App, names: ports, since: st.Service.UnselectedSince,
+		why: "Connections are refused until a ready copy passes the check that selects.",
+	}
+	for _, c := range st.Copies {
+		if !c.Ready || c.State == topology.CopyLost {
+			t.suspects = append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
+		}
+	}
+	return []finding{f.explain(st, t)}
+}
+
 // notices finds the notices of an app: a stopped dependency, restarts, lost writes, and copies on one host.
 func (f finder) notices(st topology.AppStatus) (out []finding) {
 	if copiesLevel(st) == Well {

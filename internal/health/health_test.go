@@ -139,3 +139,29 @@ func TestDataOfAnEndedCopyIsNeverLate(t *testing.T) {
 	web.Copies, web.Want, web.Ready = web.Copies[:1], 1, 1
 	expect(t, outline(in), "")
 }
+
+func TestPortWithoutASelectedCopy(t *testing.T) {
+	for _, c := range []struct {
+		change func(*Input, *topology.AppStatus)
+		want   string
+	}{
+		{func(*Input, *topology.AppStatus) {}, "critical none-selected; none-selected/web"},
+		{func(_ *Input, st *topology.AppStatus) { st.Service.UnselectedSince = now.Add(-29 * time.Second) }, "warning none-selected; "},
+		{func(_ *Input, st *topology.AppStatus) { st.Copies[1].Selected = []string{"primary"} }, "; "},
+		{func(_ *Input, st *topology.AppStatus) { st.State = topology.AppStopped }, "; "},
+		{func(_ *Input, st *topology.AppStatus) { st.Want = 0 }, "; "},
+		{func(_ *Input, st *topology.AppStatus) {
+			healthtest.Fail(st, 0, topology.CopyBackoff)
+			healthtest.Fail(st, 1, topology.CopyBackoff)
+		}, "critical app-down; app/web"},
+		{func(in *Input, st *topology.AppStatus) {
+			in.Hosts[0].Status = "failed"
+			healthtest.Fail(st, 0, topology.CopyLost)
+		}, "critical host-lost, critical none-selected, warning voter-missing, warning app-short; warning/host-lost/h1 none-selected/web"},
+	} {
+		in := healthtest.Well()
+		in.Apps[0].Service = &topology.ServiceStatus{Selected: []string{"primary"}, UnselectedSince: now.Add(-30 * time.Second)}
+		c.change(&in, &in.Apps[0])
+		expect(t, outline(in)+"; "+keys(in, Warning), c.want)
+	}
+}

@@ -33,6 +33,7 @@ const (
 	PowerCut        Kind = "power-cut"
 
 	AppDown      Kind = "app-down"
+	NoneSelected Kind = "none-selected"
 	AppShort     Kind = "app-short"
 	AppAstray    Kind = "app-not-as-declared"
 	VersionHeld  Kind = "version-held"
@@ -85,6 +86,9 @@ type Row struct {
 
 // keepsFailing is the delay of mirrors and backups. It covers a reboot, and several attempts.
 const keepsFailing = 15 * time.Minute
+
+// switchover is the time that the copies of an app have to hand a role over.
+const switchover = 30 * time.Second
 
 const (
 	appKey         = "app/{app}"
@@ -164,6 +168,10 @@ var Table = []Row{
 	},
 
 	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFails, Text: "App {app} is down: no copy is ready.", Advice: seeWhy, Command: "why {app}"},
+	{
+		Kind: NoneSelected, Level: Critical, Delay: switchover, Causes: appFails, Text: "No copy of {app} is selected for {port|ports} {names}.",
+		Advice: "See why no copy takes the role:", Command: "logs {app}",
+	},
 	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: mendVersion, Command: "logs {app} --version {version}"},
 	{
 		Kind: SlowStart, Level: Warning, Key: appKey, Text: "Version {version} of {app} has not passed its checks yet, and may be migrating data.",

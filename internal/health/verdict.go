@@ -74,7 +74,7 @@ func (f finder) findings() []finding {
 	}
 	all = slices.Concat(all, f.noIngress(), f.unheldAddresses(), f.holds(), f.livePrograms(), f.chores(), f.notifies(), f.connections())
 	for _, st := range f.in.Apps {
-		all = append(all, slices.Concat(f.copies(st), f.requests(st), f.certificates(st), f.lateData(st), f.notices(st))...)
+		all = append(all, slices.Concat(f.copies(st), f.unselected(st), f.requests(st), f.certificates(st), f.lateData(st), f.notices(st))...)
 	}
 	return all
 }

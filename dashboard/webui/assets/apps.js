@@ -19,7 +19,8 @@ const App = memo(({ app, go }) => html`
       ${app.kind !== 'replicated' && html` <small>${app.kind.replace('_', ' ')}</small>`}</th>
     <td class="copies"><span class="count">${app.ready}/${app.want}</span>
       <span>${squares(app.copies).map((copy) => html`<${Square} key=${copy.id} copy=${copy} go=${go} />`)}
-      ${app.copies.length > maxSquares && html`<small>+${app.copies.length - maxSquares}</small>`}</span></td>
+      ${app.copies.length > maxSquares && html`<small>+${app.copies.length - maxSquares}</small>`}
+      ${app.roles && html`<small class="roles" title="The copies that a check selects for a port">${app.roles}</small>`}</span></td>
     <td class="state" title=${app.why}>${app.level !== 'well' && html`<${Icon} level=${app.level} /> `}${app.state}</td>
     <td class="mono" data-name="version">${app.version}</td>
     <td class="number" data-name="CPU">${cpu(app.cpu)}</td>

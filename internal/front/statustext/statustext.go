@@ -4,6 +4,7 @@ package statustext
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -55,6 +56,38 @@ func Copy(cp topology.CopyStatus) string {
 		line += ": " + textfile.OneLine(cp.Why)
 	}
 	return line
+}
+
+// Roles returns a suffix for the state of a copy, such as " (primary)", or "".
+func Roles(cp topology.CopyStatus) string {
+	roles := cp.Selected
+	if cp.Role != "" {
+		roles = append([]string{string(cp.Role)}, roles...)
+	}
+	if len(roles) == 0 {
+		return ""
+	}
+	return " (" + textfile.OneLine(strings.Join(roles, ", ")) + ")"
+}
+
+// Selected lists the selected copies of an app, such as "primary: db/1, replica: 2 copies", or returns "".
+func Selected(st topology.AppStatus) string {
+	if st.Service == nil {
+		return ""
+	}
+	var list []string
+	for _, port := range st.Service.Selected {
+		copies := slices.DeleteFunc(slices.Clone(st.Copies), func(cp topology.CopyStatus) bool { return !slices.Contains(cp.Selected, port) })
+		switch len(copies) {
+		case 0:
+			list = append(list, port+": none")
+		case 1:
+			list = append(list, port+": "+copies[0].ID)
+		default:
+			list = append(list, fmt.Sprintf("%s: %d copies", port, len(copies)))
+		}
+	}
+	return strings.Join(list, ", ")
 }
 
 // Held returns why a rollout was halted.

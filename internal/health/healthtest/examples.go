@@ -109,6 +109,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		fallthrough
 	case health.AppShort:
 		Fail(web, 0, topology.CopyBackoff)
+	case health.NoneSelected:
+		web.Service = &topology.ServiceStatus{Selected: []string{"primary"}, UnselectedSince: since}
 	case health.AppAstray:
 		web.State = topology.AppDegraded
 	case health.VersionHeld:

@@ -36,11 +36,13 @@ get its new connections. It needs no leader.`,
 			return err
 		}
 		if len(args) == 1 {
-			service, ok := have.Service(args[0])
-			if !ok {
+			have.Services = slices.DeleteFunc(have.Services, func(s nametable.Service) bool {
+				key, _ := topology.ParsePeerService(s.App)
+				return key.App != args[0]
+			})
+			if len(have.Services) == 0 {
 				return api.Errorf(api.CodeNotFound, "find service %s on host %s: no such app is declared, or it has no port (ganglion status)", args[0], have.Host)
 			}
-			have.Services = append(have.Services[:0], service)
 		}
 		if f.json() {
 			return c.printJSON(have)
@@ -76,6 +78,9 @@ func servicesTable(have api.Services, wide bool) *table {
 	t := newTable(cells("APP", "PORT", "PROTOCOL", "ADDRESS", "PUBLISHED", "NETWORKS", "COPIES")...)
 	t.whole = wide
 	for _, s := range have.Services {
+		if key, ok := topology.ParsePeerService(s.App); ok {
+			s.App = key.String()
+		}
 		declared, unready := false, ""
 		if s.Unready {
 			unready = " (not ready)"
@@ -164,15 +169,21 @@ func servicesNotes(have api.Services) (notes []string) {
 	return append(notes, "The addresses have no names on "+have.Host+".")
 }
 
-// serviceLine describes the service address of an app, in the family of its copies' hosts.
+// serviceLine describes the service addresses of an app and its copies, in the family of their hosts.
 func serviceLine(st topology.AppStatus) string {
-	addr := st.Service.Addr
-	if slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return strings.Contains(cp.Addr, ":") }) {
+	addr, six := st.Service.Addr, slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return strings.Contains(cp.Addr, ":") })
+	if six {
 		addr = st.Service.Addr6
 	}
 	line := fmt.Sprintf("Service address: %s (%s)", addr, st.Service.Name)
 	if len(st.Service.Ports) > 0 {
 		line += "  " + portText(st.Service.Ports)
+	}
+	for n, peer := range st.Service.Peers {
+		if six {
+			peer.Addr = peer.Addr6
+		}
+		line += fmt.Sprintf("\nAddress of %s/%d: %s (%s)  %s", st.App, n, peer.Addr, peer.Name, portText(peer.Ports))
 	}
 	var published []string
 	for _, name := range sortedKeys(st.Service.Published) {

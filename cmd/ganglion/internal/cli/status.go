@@ -200,11 +200,18 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 		list = slices.Clone(list)
 		slices.SortStableFunc(list, func(a, b topology.AppStatus) int { return strings.Compare(a.Set, b.Set) })
 	}
+	selects := slices.ContainsFunc(list, func(st topology.AppStatus) bool { return statustext.Selected(st) != "" })
+	if selects {
+		t.head = slices.Insert(t.head, len(t.head)-1, "ROLES")
+	}
 	t.whole = v.format.wide()
 	for _, st := range list {
 		cells := []string{st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want)}
 		if grouped {
 			cells = append(cells, orDash(textfile.OneLine(st.Set)))
+		}
+		if selects {
+			cells = append(cells, orDash(statustext.Selected(st)))
 		}
 		t.row(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
 	}
@@ -311,9 +318,7 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 		if cp.Done {
 			state = "done"
 		}
-		if cp.Role != "" {
-			state += " (" + string(cp.Role) + ")"
-		}
+		state += statustext.Roles(cp)
 		cells := []string{cp.ID, orDash(cp.Host), state, ready, ago(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
 		if wide || own {
 			cells = append(cells, orDash(cp.Addr))

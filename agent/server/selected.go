@@ -1,0 +1,47 @@
+package server
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// addUnselected sets ServiceStatus.UnselectedSince. The time before the first copy was ready does not count.
+func addUnselected(st topology.AppStatus, obs topology.Observations, reports HostReports) {
+	ports := st.UnselectedPorts()
+	if len(ports) == 0 {
+		return
+	}
+	var unselected, ready time.Duration
+	now := time.Now()
+	for _, port := range ports {
+		unselected = max(unselected, now.Sub(reports.LastSelected(st.App, port)))
+	}
+	for _, c := range st.Copies {
+		for key, o := range obs.Hosts[c.Host].Copies {
+			if key.App == st.App {
+				ready = max(ready, o.ReadyFor)
+			}
+		}
+	}
+	st.Service.UnselectedSince = now.Add(-min(unselected, ready)).UTC().Truncate(time.Second)
+}
+
+// servedPorts returns the ports that lead to a copy, with the numbers that it listens on.
+func servedPorts(c topology.CopyStatus, service *topology.ServiceStatus) map[string]int {
+	if service == nil || len(service.Selected) == 0 {
+		return c.Ports
+	}
+	ports := maps.Clone(c.Ports)
+	for _, name := range service.Selected {
+		if number, ok := c.Ports[cmp.Or(service.Of[name], name)]; ok && slices.Contains(c.Selected, name) {
+			ports[name] = number
+		} else {
+			delete(ports, name)
+		}
+	}
+	return ports
+}
