@@ -44,6 +44,7 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 	for _, dir := range slices.Sorted(maps.Keys(c.Volumes)) {
 		switch dir = path.Join("/", dir); {
 		case declared(app, dir):
+		case slices.ContainsFunc(app.Run.Tmpfs, func(t intent.Tmpfs) bool { return path.Clean(t.Path) == dir }):
 		case app.Update.Strategy == intent.StrategyBlueGreen:
 			notes = append(notes, fmt.Sprintf("the image's volume %.80q is not kept, because a blue-green app has no volumes", dir))
 		case len(app.Volumes) >= intent.MaxVolumes:
