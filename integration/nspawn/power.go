@@ -53,7 +53,12 @@ func CutPower(t testing.TB, hosts ...*Host) {
 		waittest.For(t, "copy the disk of "+h.Name, h.copyDevice)
 	}
 	for _, h := range hosts {
-		err := errors.Join(syscall.Kill(h.leader, syscall.SIGKILL), h.freeze("0"), h.wait(t.Context()),
+		// A process that outlived the thaw could acknowledge a write that the copied disk lacks.
+		all, err := descendants(h.leader)
+		for _, pid := range all {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended with its parent
+		}
+		err = errors.Join(err, syscall.Kill(h.leader, syscall.SIGKILL), h.freeze("0"), h.wait(t.Context()),
 			syscall.Unmount(h.mountPoint(), syscall.MNT_DETACH), os.Rename(h.device()+".cut", h.device()), h.mountDevice())
 		if err != nil {
 			t.Fatalf("cut the power of %s: %v", h.Name, err)
