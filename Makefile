@@ -16,12 +16,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress projects movein firewalls address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
+TRIALS   ?= ingress replicas projects movein firewalls address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress stream daemons images projects movein compose docker life address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -135,6 +135,10 @@ cuts:
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
 	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
+
+# The shop on examples/postgres, through faults and changes. STEPS is an expression that chooses steps.
+replicas: deps
+	$(GO) test -count=1 -v -run '^TestShopOnReplicas$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'
 
 # Durable consumers in a mesh of five, with a cut of two minutes and an absence of ten; make test has a short one.
 stream: deps
