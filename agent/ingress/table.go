@@ -29,7 +29,7 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
 		service, _ := view.Service(r.App)
 		port, _ := service.Port(r.Port)
-		route.Asleep, route.Selected = service.Asleep, port.Selected
+		route.Asleep, route.Selected, route.Down = service.Asleep, port.Selected, len(port.Down) > 0
 		t.Routes = append(t.Routes, route)
 		if service.Unready || t.Backends[route.Target()] != nil {
 			continue

@@ -61,8 +61,8 @@ type Service struct {
 type Port struct {
 	topology.ServicePort
 	Backends []Backend `json:"backends"`
-	// Down has the selected copies on hosts that are down, if no other copy is selected. They get no
-	// new connections, because they may have lost the role. Open ones stay: the copy may outlive its agent.
+	// Down has the copies on hosts that are down, if no other copy is left. Selected ones are no Backends,
+	// because they may have lost the role. Their open connections stay: a copy may outlive its agent.
 	Down []Backend `json:"-"`
 	// Busy lists the ports of a published range that programs of this host use. They are left to those.
 	Busy []int `json:"busy,omitempty"`
@@ -182,10 +182,13 @@ func (o Observer) others(copies []Copy) []Backend {
 // port returns a port with its backends.
 func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
 	backends := o.backends(copies, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
-	if p.Selected && len(backends) > 0 && backends[0].Host != o.Name && o.Down(backends[0].Host) {
+	switch {
+	case len(backends) == 0 || backends[0].Host == o.Name || !o.Down(backends[0].Host):
+		return Port{ServicePort: p, Backends: backends}
+	case p.Selected:
 		return Port{ServicePort: p, Backends: []Backend{}, Down: backends}
 	}
-	return Port{ServicePort: p, Backends: backends}
+	return Port{ServicePort: p, Backends: backends, Down: backends}
 }
 
 // running returns the ready and the Unready copies of an app. An own copy must be in the table too, because only

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"strings"
@@ -12,10 +13,11 @@ import (
 )
 
 const (
-	holdTime   = 5 * time.Second        // how long a request waits for a copy
-	wakeTime   = 30 * time.Second       // how long an app may take to wake from a count of 0
-	redialTime = 250 * time.Millisecond // how often it tries the copies that refused
-	bufferSize = 32 << 10
+	holdTime    = 5 * time.Second        // how long a request waits for a copy
+	wakeTime    = 30 * time.Second       // how long an app may take to wake from a count of 0
+	backlogTime = time.Minute            // how long a request waits for a busy copy to take a connection
+	redialTime  = 250 * time.Millisecond // how often it tries the copies that refused
+	bufferSize  = 32 << 10
 )
 
 var (
@@ -33,10 +35,11 @@ type exchange struct {
 	table  *routing
 	begun  time.Time
 
-	target appPort
-	grpc   bool
-	asked  *backend // the copy that the outcome counts against; nil if there is none
-	open   *counter // has the request as open; nil once it is counted
+	target  appPort
+	grpc    bool
+	backlog bool     // a dial of this round got no answer
+	asked   *backend // the copy that the outcome counts against; nil if there is none
+	open    *counter // has the request as open; nil once it is counted
 
 	code     int // of the copy's answer, until it is counted
 	took     time.Duration
@@ -77,31 +80,36 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 }
 
 // RoundTrip chooses a copy and holds the request while there is none. After a failed dial any
-// request goes to the next copy. A request that was sent is repeated only by retry.
+// request goes to the next copy. A GET or HEAD that was sent is repeated once.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	var tried []*endpoint
 	failure := errNoCopy
+	repeatable := r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	for table := x.table; ; table = x.server.routing.Load() {
 		b := table.pools[x.target].pick(tried)
 		if b == nil {
 			if !x.hold(table, len(tried) > 0) {
 				return nil, failure
 			}
-			tried = tried[:0]
+			tried, x.backlog = tried[:0], false
 			continue
 		}
 		x.asked = b
-		resp, err := x.send(r, b)
+		resp, err := x.send(r, b, repeatable && len(table.pools[x.target].backends) > 1)
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
 		}
 		tried, failure = append(tried, b.endpoint), err
 		switch {
 		case isDialError(err):
+			timeout, ok := errors.AsType[net.Error](err)
+			x.backlog = x.backlog || ok && timeout.Timeout()
+		case repeatable && errors.Is(err, errSilent):
+			repeatable = false
 		case x.grpc && !b.speaksGRPC.Load():
 			x.asked = nil // or any client could make a plain HTTP app look broken
 			return nil, errNoGRPC
-		case r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		case repeatable:
 			return x.retry(r, tried, err)
 		default:
 			return nil, err
@@ -119,7 +127,7 @@ func (x *exchange) retry(r *http.Request, tried []*endpoint, failure error) (*ht
 		if b == nil {
 			b = first
 		}
-		resp, err := x.send(r, b)
+		resp, err := x.send(r, b, false)
 		if !isDialError(err) {
 			x.asked = b
 			return resp, err
@@ -141,6 +149,9 @@ func (x *exchange) hold(table *routing, redial bool) bool {
 	wait := holdTime - time.Since(x.begun)
 	if p := table.pools[x.target]; p != nil {
 		wait = max(wait, time.Until(p.waking))
+		if x.backlog && !p.down && len(p.backends) > 0 {
+			wait = backlogTime - time.Since(x.begun)
+		}
 	}
 	if wait <= 0 {
 		return false
@@ -157,7 +168,7 @@ func (x *exchange) hold(table *routing, redial bool) bool {
 	return true
 }
 
-func (x *exchange) send(r *http.Request, b *backend) (*http.Response, error) {
+func (x *exchange) send(r *http.Request, b *backend, impatient bool) (*http.Response, error) {
 	if x.grpc {
 		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
 		r.Body = &body{client: &x.client}
@@ -169,7 +180,7 @@ func (x *exchange) send(r *http.Request, b *backend) (*http.Response, error) {
 		b.counter.wait(x, true)
 		defer b.counter.wait(x, false)
 	}
-	return b.send(r)
+	return b.send(r, impatient)
 }
 
 // answered runs when the header of the copy's answer has arrived.

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -10,10 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -24,8 +20,6 @@ const (
 	// keepTime is how long an idle connection to a copy is kept. A POST fails if the copy closes
 	// the connection at that moment, and common servers close theirs after 2 s or more.
 	keepTime = 1500 * time.Millisecond
-	// silenceTime is how long the host of a copy may leave sent bytes unacknowledged.
-	silenceTime = 30 * time.Second
 )
 
 // pool holds the ready copies behind one port of an app.
@@ -34,6 +28,7 @@ type pool struct {
 	turn     atomic.Uint32
 	unasked  *counter // for requests that reached no copy
 	selected bool
+	down     bool
 	asleep   bool
 	waking   time.Time // requests wait for the first copy until then
 }
@@ -57,7 +52,7 @@ type backend struct {
 
 // newPool takes over the endpoints of the table before. The caller holds s.mu.
 func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
-	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected}
+	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected, down: r.Down}
 	p.turn.Store(rand.Uint32()) // or frequent tables would favour the first copy
 	for _, b := range backends {
 		if s.endpoints[b.Addr] == nil {
@@ -66,6 +61,7 @@ func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]
 		if s.endpoints[b.Addr] == nil {
 			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
 		}
+		s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
 		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.use(r.App, b.Version)})
 	}
 	return p
@@ -104,6 +100,9 @@ type endpoint struct {
 	server     *Server
 	addr       string
 	idle       links
+	sockets    sockets
+	listed     context.Context // ends with retire
+	unlist     context.CancelFunc
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
 	speaksGRPC atomic.Bool
@@ -112,8 +111,11 @@ type endpoint struct {
 // dialError means that no byte of the request was sent.
 type dialError struct{ error }
 
+func (e dialError) Unwrap() error { return e.error }
+
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
 	e := &endpoint{server: s, addr: addr.String()}
+	e.listed, e.unlist = context.WithCancel(context.Background())
 	e.grpc = &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },
 		DisableCompression: true, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxAnswerHeaderBytes,
@@ -125,7 +127,7 @@ func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
 
 // dial goes on when the client leaves, or impatient clients would never find a host dead.
 func (e *endpoint) dial() (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), dialTime)
+	ctx, cancel := context.WithTimeout(e.listed, dialTime)
 	defer cancel()
 	c, err := e.server.dial(ctx, "tcp", e.addr)
 	if err != nil {
@@ -133,11 +135,11 @@ func (e *endpoint) dial() (net.Conn, error) {
 		return nil, dialError{err}
 	}
 	e.avoidUntil.Store(nil)
-	return c, nil
+	return e.sockets.watch(c), nil
 }
 
-// send sends r once over HTTP/1.
-func (e *endpoint) send(r *http.Request) (*http.Response, error) {
+// send sends r once over HTTP/1. For impatient, see socket.
+func (e *endpoint) send(r *http.Request, impatient bool) (*http.Response, error) {
 	l := e.idle.take()
 	for ; l != nil && !l.silent(); l = e.idle.take() {
 		l.conn.Close()
@@ -149,7 +151,17 @@ func (e *endpoint) send(r *http.Request) (*http.Response, error) {
 		}
 		l = newLink(conn)
 	}
-	return l.roundTrip(r, &e.idle)
+	s, watched := l.conn.(*socket)
+	if watched {
+		s.impatient.Store(impatient)
+		defer s.impatient.Store(false)
+	}
+	resp, err := l.roundTrip(r, &e.idle)
+	if err != nil && watched && s.cut.Load() {
+		e.avoidUntil.Store(new(time.Now().Add(avoidTime)))
+		return nil, errSilent
+	}
+	return resp, err
 }
 
 // sendGRPC sends r once over HTTP/2. The request must have a body, if only an empty one: without
@@ -171,8 +183,10 @@ func (e *endpoint) admit() bool {
 	return until == nil || time.Now().After(*until) && e.avoidUntil.CompareAndSwap(until, new(time.Now().Add(avoidTime)))
 }
 
-// retire closes the idle connections. Links that are in use are closed after their request.
+// retire ends the dials and the idle connections. Links that are in use are closed after their request.
 func (e *endpoint) retire() {
+	e.unlist()
+	e.sockets.givenUp.Store(true)
 	e.idle.closeAll(true)
 	e.grpc.CloseIdleConnections()
 }
@@ -233,14 +247,4 @@ func (ls *links) closeAll(retire bool) {
 		l.conn.Close()
 	}
 	ls.idle, ls.retired = nil, ls.retired || retire
-}
-
-// limitSilence makes the kernel end a connection to a dead host after silenceTime. By default
-// it retransmits for a quarter of an hour.
-func limitSilence(_, _ string, c syscall.RawConn) error {
-	var err error
-	controlErr := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silenceTime.Milliseconds()))
-	})
-	return errors.Join(controlErr, err)
 }

@@ -80,7 +80,7 @@ func New(logger *slog.Logger) *Server {
 		log:      logger,
 		httpLog:  log.New(httpLog{logger}, "", 0),
 		failures: rate.Sometimes{Interval: time.Second},
-		dial:     (&net.Dialer{Control: limitSilence}).DialContext,
+		dial:     new(net.Dialer).DialContext,
 		counters: counters{},
 	}
 	s.streams, s.cutStreams = context.WithCancel(context.Background())

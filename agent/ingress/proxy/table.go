@@ -26,6 +26,7 @@ type Route struct {
 
 	Asleep   bool `json:"asleep,omitempty"`   // the app has a count of 0, which a request may raise
 	Selected bool `json:"selected,omitempty"` // a check selects the copies, and the streams of a copy end with its role
+	Down     bool `json:"down,omitempty"`     // the mesh holds the hosts of all its backends for failed
 }
 
 // Target returns the key of the route's copies in Table.Backends.
