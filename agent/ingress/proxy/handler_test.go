@@ -84,6 +84,7 @@ func TestAnswerPassesUnchanged(t *testing.T) {
 		want(t, "answer", fmt.Sprint(a.code, a.body, a.header["Content-Type"]), "418<html>[]")
 		a = readAnswer(r.open("GET / HTTP/1.1\r\nHost: web.test\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n"))
 		want(t, "the first answer to an upgrade to h2c", a.code, http.StatusEarlyHints)
+		want(t, "the first answer in HTTP/1.0", readAnswer(r.open("GET / HTTP/1.0\r\nHost: web.test\r\n\r\n")).code, http.StatusTeapot)
 	})
 }
 

@@ -127,7 +127,7 @@ func (l *link) receive(r *http.Request) (*http.Response, error) {
 		case code >= http.StatusOK, code == http.StatusSwitchingProtocols:
 			l.readLimit = math.MaxInt64
 			return resp, nil
-		case r.Body == nil: // while a body is read, net/http may write "100 Continue" to the client
+		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has none; while a body is read, net/http may write "100 Continue" to the client
 			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
 				return nil, err
 			}
