@@ -31,22 +31,46 @@ func (p *placementPlanner) trim(a *appPlan) {
 			}
 		}
 	}
-	surplus := len(a.copies) - a.want
-	if surplus <= 0 {
+	if len(a.copies) <= a.want {
 		return
 	}
-	order := slices.Clone(a.copies)
-	slices.SortFunc(order, func(x, y *copyPlan) int {
-		if a.numbered || a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
-			return cmp.Compare(y.N, x.N)
-		}
-		return cmp.Or(cmp.Compare(x.worth(), y.worth()), cmp.Compare(x.rank, y.rank), cmp.Compare(y.N, x.N))
-	})
-	for _, c := range order[:surplus] {
+	for _, c := range slices.Backward(a.keptFirst()[a.want:]) {
 		if !p.draft.keeps(c, "waits to be removed") {
 			p.draft.drop(a, c)
 		}
 	}
+}
+
+// keptFirst returns the copies in the order in which a lower count keeps them. Among copies of equal
+// worth, those of the fullest hosts and zones come last, as they would in a placement.
+func (a *appPlan) keptFirst() []*copyPlan {
+	order := slices.Clone(a.copies)
+	if a.numbered || a.KeepsData() && !a.Spec.BeginsEmpty() { // a passing trouble must not decide whose data is left
+		return order
+	}
+	crowd := map[*copyPlan]float64{}
+	sort := func() {
+		slices.SortStableFunc(order, func(x, y *copyPlan) int {
+			return cmp.Or(cmp.Compare(y.worth(), x.worth()), cmp.Compare(y.rank, x.rank), cmp.Compare(crowd[x], crowd[y]))
+		})
+	}
+	if sort(); a.KeepsData() || usesNumber(a.Spec) {
+		return order
+	}
+	onHost, inZone := map[*hostPlan]float64{}, map[string]float64{}
+	for _, c := range order {
+		onHost[c.host]++
+		crowd[c] = onHost[c.host] - a.fit(c.host).prefer
+	}
+	if sort(); a.Spec.Place.Spread != "" {
+		for _, c := range order {
+			zone := c.host.obs.Labels[a.Spec.Place.Spread]
+			inZone[zone]++
+			crowd[c] = inZone[zone]
+		}
+		sort()
+	}
+	return order
 }
 
 // worth ranks a copy for removal, lowest first: on a dead host, on a draining host, not ready,
