@@ -26,11 +26,13 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 	}
 	ctx, cancel := context.WithTimeout(ctx, routesPatience)
 	defer cancel()
+	var hosts []api.Host
+	defer func() { c.warnOfOpenRoutes(apps, hosts) }()
 	defer c.progress("")
 	fault = errors.New("no ingress host is up (ganglion hosts)")
 	for {
-		if hosts, err := c.Hosts(ctx); err == nil {
-			fault = ingressFault(hosts, fault)
+		if now, err := c.Hosts(ctx); err == nil {
+			hosts, fault = now, ingressFault(now, fault)
 		}
 		if fault == nil && !slices.ContainsFunc(apps, awaitsCertificate) {
 			return apps, nil
@@ -42,6 +44,18 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 			apps = slices.DeleteFunc(all, func(now AppStatus) bool {
 				return !slices.ContainsFunc(apps, func(st AppStatus) bool { return st.App == now.App })
 			})
+		}
+	}
+}
+
+// warnOfOpenRoutes names a route of each app that has a private name, and takes all clients at a public address.
+func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
+	at := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Public.IsValid() })
+	for _, st := range apps {
+		i := slices.IndexFunc(st.Routes, func(r topology.RouteStatus) bool { return r.Private() && r.Clients == "" && r.Redirect == "" })
+		if at >= 0 && i >= 0 {
+			c.notifyf(NoticeWarning, "%s also answers at %s, a public address of host %s, unless a firewall closes it; list your networks in clients of the route",
+				st.Routes[i].Route, hosts[at].Ingress.Public, hosts[at].Name)
 		}
 	}
 }

@@ -33,6 +33,12 @@ type Ingress struct {
 	Authority     string   `json:"authority,omitempty"`      // URL of an ACME directory; default DefaultAuthority
 	AuthorityRoot string   `json:"authority_root,omitempty"` // PEM roots for the TLS of Authority; default: the host's
 	DNSHook       *DNSHook `json:"dns_hook,omitempty"`
+
+	PublicPort         int    `json:"public_port,omitempty" hcl:",nonzero"` // at which clients reach HTTPSPort, for redirects and URLs; default: the same
+	HealthPath         string `json:"health_path,omitempty"`                // the ingress itself answers it with 200, under any name
+	DefaultCertificate string `json:"default_certificate,omitempty"`        // the name of a route, whose certificate serves all names without one
+	ProxyProtocol      bool   `json:"proxy_protocol,omitempty"`             // the connections of TrustedProxies begin with a PROXY header
+	AccessLog          bool   `json:"access_log,omitempty"`                 // the log of the ingress has a line for each request
 }
 
 // DNSHook is a program on the voters that sets the DNS records with which the mesh proves a name.
@@ -47,6 +53,7 @@ func (in Ingress) WithDefaults() Ingress {
 	orElse(&in.HTTPPort, 80)
 	orElse(&in.HTTPSPort, 443)
 	orElse(&in.Authority, DefaultAuthority)
+	in.DefaultCertificate = normalDNSName(in.DefaultCertificate)
 	in.Zones = slices.Clone(in.Zones)
 	for i, zone := range in.Zones {
 		in.Zones[i] = normalDNSName(zone)
@@ -68,8 +75,10 @@ func (in Ingress) RunsOn(host string) bool {
 }
 
 // Trusted returns the valid entries of TrustedProxies.
-func (in Ingress) Trusted() (list []netip.Prefix) {
-	for _, s := range in.TrustedProxies {
+func (in Ingress) Trusted() []netip.Prefix { return parseNetworks(in.TrustedProxies) }
+
+func parseNetworks(texts []string) (list []netip.Prefix) {
+	for _, s := range texts {
 		if p, ok := parseNetwork(s); ok {
 			list = append(list, p)
 		}
@@ -117,11 +126,7 @@ func (in Ingress) problems() []Problem {
 		f.fail("%d trusted proxies or zones; at most %d are allowed", n, maxIngressList)
 		return s.problems
 	}
-	for i, p := range in.TrustedProxies {
-		if _, ok := parseNetwork(p); !ok {
-			f.at("trusted_proxies").item(i).fail("%s is not an IP address or a network, such as 10.0.0.0/24", quote(p))
-		}
-	}
+	in.checkBalancer(f)
 	for i, zone := range in.Zones {
 		f.at("zones").item(i).failIf(checkDNSName(zone))
 	}
@@ -130,6 +135,21 @@ func (in Ingress) problems() []Problem {
 		in.DNSHook.check(f.at("dns_hook"))
 	}
 	return s.problems
+}
+
+// checkBalancer validates the settings for a balancer or a router in front.
+func (in Ingress) checkBalancer(f field) {
+	f.at("trusted_proxies").networks(in.TrustedProxies)
+	f.at("public_port").port(in.PublicPort)
+	if in.HealthPath != "" && (in.HealthPath == "/" || !isPlainPath(in.HealthPath)) {
+		f.at("health_path").fail("%s is not a plain path below /, such as /ingress-health; it hides that path of every route", quote(in.HealthPath))
+	}
+	if in.DefaultCertificate != "" {
+		f.at("default_certificate").failIf(checkDNSName(strings.TrimPrefix(in.DefaultCertificate, "*.")))
+	}
+	if in.ProxyProtocol && len(in.TrustedProxies) == 0 {
+		f.at("proxy_protocol").fail("only trusted proxies may send the header; list the balancer in trusted_proxies")
+	}
 }
 
 func (in Ingress) checkAuthority(f field) {

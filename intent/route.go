@@ -30,6 +30,10 @@ type Route struct {
 	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
 	// in PEM. The default is TLSMesh for a Private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`
+
+	Clients  Clients `json:"clients,omitempty"`  // others get 403; empty: all
+	Redirect string  `json:"redirect,omitempty"` // a DNS name to which each request is redirected
+	Sticky   bool    `json:"sticky,omitempty"`   // a cookie keeps a client with one copy
 }
 
 // String returns the name, followed by the path unless that is the root.
@@ -66,6 +70,7 @@ func normalDNSName(name string) string { return strings.TrimRight(strings.ToLowe
 
 func (r Route) withDefaults(onlyPort string) Route {
 	r.Name, r.Path = normalDNSName(r.Name), cmp.Or(strings.TrimRight(r.Path, "/"), "/")
+	r.Redirect, r.Clients = normalDNSName(r.Redirect), r.Clients.normal()
 	orElse(&r.Port, onlyPort)
 	if r.Private() {
 		orElse(&r.TLS, TLSMesh)
@@ -100,7 +105,7 @@ func (a App) routesAt(made App) (routes []Route) {
 				r.Port = made.Routes[i].Port
 			}
 		}
-		if p, ok := made.Ports[r.Port]; ok && p.TCP() {
+		if p, ok := made.Ports[r.Port]; ok && p.TCP() || r.Redirect != "" {
 			routes = append(routes, r)
 		}
 	}
@@ -111,6 +116,10 @@ var (
 	dnsLabelForm  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	routePathForm = regexp.MustCompile(`^/[A-Za-z0-9._~!&'()+,=:@/-]*$`)
 )
+
+func isPlainPath(p string) bool {
+	return len(p) <= MaxText && routePathForm.MatchString(p) && path.Clean(p) == p
+}
 
 // checkDNSName reports why a name in lower case is not a DNS name.
 func checkDNSName(name string) error {
@@ -169,15 +178,23 @@ func (r Route) check(f field, a App) {
 	if r.Wildcard() && strings.Count(r.Name, ".") < 2 {
 		f.at("name").fail("clients accept no wildcard for %s; write one such as *.apps.example.com", quote(r.Name))
 	}
-	if len(r.Path) > MaxText || !routePathForm.MatchString(r.Path) || path.Clean(r.Path) != r.Path {
+	if !isPlainPath(r.Path) {
 		f.at("path").fail("%s is not a plain path such as /api; a path covers all below it, and has no pattern, query or escape", quote(r.Path))
 	}
 	if slices.Contains([]string{"true", "false", "on", "yes", "no", "none"}, r.TLS) || CheckName(r.TLS) != nil {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
+	r.Clients.check(f.at("clients"))
+	if r.Redirect != "" {
+		f.at("redirect").failIf(checkDNSName(r.Redirect))
+		if r.Redirect == r.Name {
+			f.at("redirect").fail("the route would redirect to itself; write another name")
+		}
+	}
 	port := f.at("port")
 	p, known := a.Ports[r.Port]
 	switch {
+	case r.Redirect != "" && r.Port == "":
 	case len(a.Ports) == 0 && a.Run.UnresolvedImage(): // the image may expose one
 	case len(a.Ports) == 0:
 		port.fail("the route needs a port, but the app declares none; add port \"http\" {}")

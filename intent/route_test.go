@@ -13,11 +13,11 @@ func routed(routes ...Route) App {
 
 func TestRouteDefaults(t *testing.T) {
 	for written, want := range map[Route]Route{
-		{Name: "App.Example.COM."}:                {"app.example.com", "/", "http", TLSAuto},
-		{Name: "a.main.internal", Path: "/api/"}:  {"a.main.internal", "/api", "http", TLSMesh},
-		{Name: "wiki..", Path: "///"}:             {"wiki", "/", "http", TLSMesh},
-		{Name: "wiki"}:                            {"wiki", "/", "http", TLSMesh},
-		{Name: "notinternal.example", TLS: "pem"}: {"notinternal.example", "/", "http", "pem"},
+		{Name: "App.Example.COM."}:                {Name: "app.example.com", Path: "/", Port: "http", TLS: TLSAuto},
+		{Name: "a.main.internal", Path: "/api/"}:  {Name: "a.main.internal", Path: "/api", Port: "http", TLS: TLSMesh},
+		{Name: "wiki..", Path: "///"}:             {Name: "wiki", Path: "/", Port: "http", TLS: TLSMesh},
+		{Name: "wiki"}:                            {Name: "wiki", Path: "/", Port: "http", TLS: TLSMesh},
+		{Name: "notinternal.example", TLS: "pem"}: {Name: "notinternal.example", Path: "/", Port: "http", TLS: "pem"},
 	} {
 		a := routed(written)
 		if got := a.WithDefaults().Routes[0]; got != want || a.Validate() != nil || a.Routes[0] != written {
@@ -48,6 +48,10 @@ func TestRouteProblems(t *testing.T) {
 		`"api" is not`:          routed(Route{Name: name, Path: "api"}),
 		"the name of a secret":  routed(Route{Name: name, TLS: "false"}),
 		`did you mean "http"`:   routed(Route{Name: name, Port: "htp"}),
+		"names no network":      routed(Route{Name: name, Clients: " "}),
+		`"office" is not an IP`: routed(Route{Name: name, Clients: "10.0.0.0/8 office"}),
+		"redirect to itself":    routed(Route{Name: name, Redirect: name}),
+		"more than a DNS name":  routed(Route{Name: name, Redirect: "https://example.com"}),
 		"declared twice":        routed(Route{Name: name}, Route{Name: "A.example.com", Path: "/"}),
 		"one certificate":       routed(Route{Name: name}, Route{Name: name, Path: "/b", TLS: TLSOff}),
 		"at most 256":           routed(make([]Route, MaxRoutes+1)...),
@@ -71,7 +75,7 @@ func TestRoutesOfAnEarlierVersion(t *testing.T) {
 	now := routed(Route{Name: "a.example.com", Port: "web"}, Route{Name: "b.example.com", Port: "admin"}, Route{Name: "c.example.com", Port: "web"})
 	now.Ports = map[string]Port{"web": {}, "admin": {}}
 	back := now.WithDefaults().WithPortsOf(old.WithDefaults())
-	if want := []Route{{"a.example.com", "/", "http", TLSAuto}, {"b.example.com", "/", "admin", TLSAuto}}; !slices.Equal(back.Routes, want) {
+	if want := []Route{{Name: "a.example.com", Path: "/", Port: "http", TLS: TLSAuto}, {Name: "b.example.com", Path: "/", Port: "admin", TLS: TLSAuto}}; !slices.Equal(back.Routes, want) {
 		t.Errorf("routes %+v; want %+v", back.Routes, want)
 	}
 }

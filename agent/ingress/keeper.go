@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"os"
 	"reflect"
 	"slices"
@@ -82,6 +83,7 @@ type Keeper struct {
 type shown struct {
 	wanted, ready, runs bool
 	fault               string
+	public              netip.Addr
 	slot                int // of the process that serves
 }
 
@@ -198,6 +200,9 @@ func (k *Keeper) step() bool {
 		return true
 	}
 	now := shown{wanted: true, runs: true}
+	if k.cfg.Bind == "" {
+		now.public = publicAddr()
+	}
 	if known {
 		now.fault = k.keep(order, appOnPorts(portsOf(order), a.Assignments, view))
 	}
@@ -335,9 +340,9 @@ func (k *Keeper) Changed() <-chan struct{} {
 func (k *Keeper) Report() *api.IngressReport {
 	switch s := k.state(); {
 	case s.ready:
-		return &api.IngressReport{Ready: true, Why: s.fault}
+		return &api.IngressReport{Ready: true, Why: s.fault, Public: s.public}
 	case s.wanted:
-		return &api.IngressReport{Why: cmp.Or(s.fault, api.IngressStarts)}
+		return &api.IngressReport{Why: cmp.Or(s.fault, api.IngressStarts), Public: s.public}
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,13 +23,17 @@ func portsOf(o *topology.IngressOrder) ports { return ports{o.Spec.HTTPPort, o.S
 // buildTable joins the routes with the ready copies that this host reaches.
 func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	t := proxy.Table{
-		HTTPPort: o.Spec.HTTPPort, HTTPSPort: o.Spec.HTTPSPort, Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
+		HTTPPort: o.Spec.HTTPPort, HTTPSPort: cmp.Or(o.Spec.PublicPort, o.Spec.HTTPSPort), Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
+		HealthPath: o.Spec.HealthPath, DefaultCertificate: o.Spec.DefaultCertificate, ProxyProtocol: o.Spec.ProxyProtocol, AccessLog: o.Spec.AccessLog,
 		Backends: map[string][]proxy.Backend{},
 	}
 	for _, r := range o.Routes {
 		route := proxy.Route{Name: r.Name, Path: r.Path, App: r.App, Port: r.Port, Plain: r.TLS == intent.TLSOff, ACME: r.TLS == intent.TLSAuto}
+		if route.Redirect, route.Sticky = r.Redirect, r.Sticky; r.Clients != "" {
+			route.Guard = &proxy.Guard{Port: r.GuardedPort, Clients: r.Clients.Networks()}
+		}
 		service, _ := view.Service(r.App)
-		port, _ := service.Port(r.Port)
+		port, _ := service.Port(cmp.Or(r.GuardedPort, r.Port))
 		route.Asleep, route.Selected, route.Down = service.Asleep, port.Selected, len(port.Down) > 0
 		t.Routes = append(t.Routes, route)
 		if service.Unready || t.Backends[route.Target()] != nil {

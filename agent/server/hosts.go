@@ -89,7 +89,7 @@ func (s *hostsAPI) ingressAt(host string, joining bool, now time.Time) *api.Ingr
 	case r.Ingress == nil:
 		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
 	}
-	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinNotes([]string{r.Ingress.Why})}
+	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinNotes([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
 }
 
 // The values of api.Host.Status besides those of gossip.

@@ -51,7 +51,7 @@ var allowedFields = map[string]string{
 	"Apps.Stop":           "Signal Grace Delay",
 	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode",
 	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedToken
-	"Apps.Routes":         "Path Port",
+	"Apps.Routes":         "Path Port Clients Redirect Sticky",
 }
 
 // TestEveryFieldIsClassedForAConfinedToken sets each field of a declaration in turn, in an app with

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +29,9 @@ type DeleteIngress struct{}
 type AppRoute struct {
 	App string `json:"app"`
 	intent.Route
+	// GuardedPort stands in place of Port if the route has Clients. A host of an earlier release ignores
+	// both, and so finds no copy to which it could pass a stranger's request.
+	GuardedPort string `json:"guarded_port,omitempty"`
 }
 
 // IngressOrder is what a host needs to run the ingress.
@@ -98,7 +102,7 @@ func RouteStatuses(s *State, app intent.App) (list []RouteStatus) {
 
 func routeStatus(s *State, r intent.Route) RouteStatus {
 	spec := IngressOf(s)
-	scheme, port, usual := "https", spec.HTTPSPort, 443
+	scheme, port, usual := "https", cmp.Or(spec.PublicPort, spec.HTTPSPort), 443
 	if r.TLS == intent.TLSOff {
 		scheme, port, usual = "http", spec.HTTPPort, 80
 	}
@@ -149,7 +153,11 @@ func (in *Ingress) spec() *intent.Ingress {
 func (s *State) findRoutes() (list []AppRoute) {
 	for e := range values(s.apps) {
 		for _, r := range e.Spec.Routes {
-			list = append(list, AppRoute{e.Spec.Name, r})
+			route := AppRoute{App: e.Spec.Name, Route: r}
+			if r.Clients != "" {
+				route.Port, route.GuardedPort = "", r.Port
+			}
+			list = append(list, route)
 		}
 	}
 	slices.SortStableFunc(list, func(a, b AppRoute) int { return a.Compare(b.Route) })

@@ -74,6 +74,11 @@ func (ed *ingressEditor) follow(before *State, c Command) *Rejected {
 			return r
 		}
 	}
+	if name := IngressOf(ed.state).DefaultCertificate; name != "" && c.PutIntents != nil && name != IngressOf(before).DefaultCertificate {
+		if named := RoutesNamed(ed.state, name); len(named) == 0 || named[0].TLS == intent.TLSOff {
+			return reject(RejectUnknown, "declare ingress: default_certificate: no route with TLS has the name %s; apply one first, or in the same apply", Clip(name))
+		}
+	}
 	return checkIngressPorts(ed.state, before)
 }
 

@@ -268,6 +268,10 @@ var features = []Feature{
 		Level: LineageLevel, Name: "a check that selects", Fields: []string{"intent.Check.Selects", "intent.Port.Of", "topology.ServicePort.Selected"},
 		usedBy: anyCheck(func(c intent.Check) bool { return c.Selects != "" }), onHost: "checks that select",
 	},
+	{Level: LineageLevel, Name: "clients, redirect or sticky of a route", Fields: []string{"intent.Route.Clients", "intent.Route.Redirect", "intent.Route.Sticky"}},
+	{Level: LineageLevel, Name: "public_port, health_path, default_certificate, proxy_protocol or access_log", Fields: []string{
+		"intent.Ingress.PublicPort", "intent.Ingress.HealthPath", "intent.Ingress.DefaultCertificate", "intent.Ingress.ProxyProtocol", "intent.Ingress.AccessLog",
+	}},
 	{Level: LineageLevel, Name: "run.pull", Fields: []string{"intent.Run.Pull"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{

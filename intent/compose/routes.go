@@ -48,12 +48,21 @@ func readRoute(s *service, n *model.Node) {
 	}
 	for _, e := range n.Entries {
 		switch {
+		case e.Key == "clients":
+			r.Clients = intent.Clients(" " + e.Text) // a blank list is refused, and an empty one would allow all
+			for _, item := range e.Items {
+				r.Clients += intent.Clients(" " + item.Text)
+			}
 		case !e.Scalar:
 			s.lack(e.Pos, "%s: %s takes one value", routeKey, quote(e.Key))
 			return
 		case e.Key == "name":
 		case e.Key == "path" && r.Path == "":
 			r.Path = e.Text
+		case e.Key == "redirect":
+			r.Redirect = e.Text
+		case e.Key == "sticky" && slices.Contains([]string{"true", "false"}, strings.ToLower(e.Text)):
+			r.Sticky = strings.EqualFold(e.Text, "true")
 		case e.Key == "tls":
 			r.TLS = e.Text
 		case e.Key == "port" && portNumber(e.Text) > 0:
@@ -61,7 +70,7 @@ func readRoute(s *service, n *model.Node) {
 		case e.Key == "port" && s.source.Get(model.Extension, "port", e.Text) != nil:
 			r.Port = e.Text
 		default:
-			s.lack(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
+			s.lack(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, clients, redirect, sticky (true or false), and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
 			return
 		}
 	}

@@ -34,15 +34,19 @@ func TestRoutes(t *testing.T) {
 		}
 	}
 	for keys, want := range map[string]string{
-		"x-ganglion-route: https://a.example.com":              "leave out the scheme",
-		"x-ganglion-route: {name: a.example.com, port: http}":  "the number in the container",
-		"x-ganglion-route: {host: a.example.com}":              `"host"`,
-		"x-ganglion-route: {name: [a.example.com]}":            "takes one value",
-		"x-ganglion-route: {port: 80}":                         "not a DNS name",
-		"expose: [80, 90]\nx-ganglion-route: a.example.com":    "has 2 ports",
-		"x-ganglion-route: [a.example.com, a.example.com]":     "twice",
-		"network_mode: none\nx-ganglion-route: a.example.com":  "cannot reach",
-		"x-ganglion-route: {name: a.example.com, tls: 'true'}": "or the name of a secret",
+		"x-ganglion-route: https://a.example.com":               "leave out the scheme",
+		"x-ganglion-route: {name: a.example.com, port: http}":   "the number in the container",
+		"x-ganglion-route: {host: a.example.com}":               `"host"`,
+		"x-ganglion-route: {name: [a.example.com]}":             "takes one value",
+		"x-ganglion-route: {name: a.test, clients: []}":         "names no network",
+		"x-ganglion-route: {name: a.test, clients: ['::1', x]}": `"x" is not an IP address`,
+		"x-ganglion-route: {name: a.test, redirect: a.test}":    "to itself",
+		"x-ganglion-route: {name: a.test, sticky: maybe}":       "true or false",
+		"x-ganglion-route: {port: 80}":                          "not a DNS name",
+		"expose: [80, 90]\nx-ganglion-route: a.example.com":     "has 2 ports",
+		"x-ganglion-route: [a.example.com, a.example.com]":      "twice",
+		"network_mode: none\nx-ganglion-route: a.example.com":   "cannot reach",
+		"x-ganglion-route: {name: a.example.com, tls: 'true'}":  "or the name of a secret",
 	} {
 		if _, _, err := routesOf(t, keys, Options{Accept: []string{AcceptAll}}); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "compose.yaml:") {
 			t.Errorf("%s: %v; want a line with %q", keys, err, want)

@@ -93,6 +93,12 @@ var hooks = hookTable(
 		b.strings("hosts", &in.Hosts)
 		b.refuseEmpty("hosts", len(in.Hosts) == 0, "name a host, or leave it out for every host")
 	}, nil),
+	hookOf("clients", func(b *block, r *intent.Route) {
+		var list []string
+		b.strings("clients", &list)
+		r.Clients = intent.Clients(strings.Join(list, " "))
+		b.refuseEmpty("clients", r.Clients == "", "name a network, or leave it out to allow all clients")
+	}, func(s section, r intent.Route) { s.list("clients", strings.Fields(string(r.Clients))) }),
 	hookOf("body", func(b *block, n *intent.Notify) {
 		b.placeholders = intent.CheckNotifyPlaceholder
 		b.str("body", &n.Body)

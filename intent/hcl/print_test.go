@@ -156,9 +156,12 @@ app "web" {
     scrape = "/metrics"
   }
   route "*.example.org" {
-    path = "/api"
-    port = "http"
-    tls  = "wildcard"
+    path     = "/api"
+    port     = "http"
+    tls      = "wildcard"
+    clients  = ["10.0.0.0/8", "::1"]
+    redirect = "example.org"
+    sticky   = true
   }
   resources {
     cpu    = 0.1
@@ -405,15 +408,20 @@ notify "chat" {
 }
 
 ingress {
-  address         = "10.0.0.10/24"
-  hosts           = ["h1", "h2"]
-  http_port       = 8080
-  https_port      = 8443
-  trusted_proxies = ["10.0.0.1", "fd00::/8"]
-  zones           = ["home.arpa"]
-  email           = "ops@example.org"
-  authority       = "https://ca.example.org/acme"
-  authority_root  = "` + rootPEM + `"
+  address             = "10.0.0.10/24"
+  hosts               = ["h1", "h2"]
+  http_port           = 8080
+  https_port          = 8443
+  trusted_proxies     = ["10.0.0.1", "fd00::/8"]
+  zones               = ["home.arpa"]
+  email               = "ops@example.org"
+  authority           = "https://ca.example.org/acme"
+  authority_root      = "` + rootPEM + `"
+  public_port         = 443
+  health_path         = "/up"
+  default_certificate = "*.example.org"
+  proxy_protocol      = true
+  access_log          = true
   dns_hook {
     command = ["/usr/local/bin/hook", "-q"]
     secrets = {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"errors"
@@ -47,7 +48,9 @@ func (s *Server) SetCertificates(pems map[string][]byte) error {
 	return errors.Join(errs...)
 }
 
-// certificate returns nil for an unknown name, which crypto/tls reports as unrecognized_name.
+// certificate returns the default for an unknown name. Without one it returns nil, which
+// crypto/tls reports as unrecognized_name.
 func (s *Server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return byName(s.certificates.Load().names, hostName(hello.ServerName)), nil
+	names := s.certificates.Load().names
+	return cmp.Or(byName(names, hostName(hello.ServerName)), names[s.routing.Load().DefaultCertificate]), nil
 }

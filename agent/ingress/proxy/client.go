@@ -27,6 +27,8 @@ type client struct {
 	http.ResponseWriter
 	request *http.Request
 	ending  *atomic.Bool
+	status  int   // of the answer; 0: none was set
+	written int64 // of its body
 
 	// Only for HTTP/2, where a client can stall one stream while it reads the connection.
 	stalled   *time.Timer
@@ -72,6 +74,7 @@ func (c *client) end() {
 
 func (c *client) WriteHeader(code int) {
 	if code >= http.StatusOK {
+		c.status = code
 		h := c.Header()
 		if _, ok := h["Content-Type"]; !ok {
 			h["Content-Type"] = nil // or net/http guesses one
@@ -90,7 +93,9 @@ func (c *client) Write(p []byte) (int, error) {
 		defer c.watchWrite().Stop()
 		c.unflushed = true
 	}
-	return c.ResponseWriter.Write(p)
+	n, err := c.ResponseWriter.Write(p)
+	c.written += int64(n)
+	return n, err
 }
 
 func (c *client) FlushError() error {
@@ -121,6 +126,7 @@ func (c *client) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	c.status = http.StatusSwitchingProtocols
 	return upgraded{conn, buffered.Reader}, buffered, nil
 }
 

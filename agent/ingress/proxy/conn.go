@@ -63,14 +63,18 @@ func (cs *connections) closeAll() {
 
 type listener struct {
 	net.Listener
-	open *connections
-	tls  *tls.Config // nil on the HTTP port
+	open   *connections
+	tls    *tls.Config // nil on the HTTP port
+	server *Server
 }
 
 func (l listener) Accept() (net.Conn, error) {
 	accepted, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
+	}
+	if t := l.server.routing.Load(); t.ProxyProtocol && within(t.Trusted, parseAddr(accepted.RemoteAddr().String())) {
+		accepted = l.server.newProxied(accepted)
 	}
 	c := &conn{Conn: accepted, open: l.open}
 	c.stalled = time.AfterFunc(writeTime, func() { c.Close() })

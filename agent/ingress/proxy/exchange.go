@@ -37,6 +37,7 @@ type exchange struct {
 
 	target  appPort
 	grpc    bool
+	sticky  bool
 	backlog bool     // a dial of this round got no answer
 	asked   *backend // the copy that the outcome counts against; nil if there is none
 	open    *counter // has the request as open; nil once it is counted
@@ -47,10 +48,10 @@ type exchange struct {
 	endWatch func() bool // for a stream
 }
 
-func (x *exchange) forward(target appPort) {
-	x.target = target
+func (x *exchange) forward(route *Route) {
+	x.target, x.sticky = route.target(), route.Sticky
 	x.grpc = x.in.ProtoMajor == 2 && hasType(x.in.Header, "application/grpc")
-	x.open = x.table.pools[target].unasked
+	x.open = x.table.pools[x.target].unasked
 	x.open.open.Add(1)
 	defer x.finish() // ReverseProxy panics to cut an answer that broke off
 	proxy := httputil.ReverseProxy{
@@ -68,7 +69,7 @@ func hasType(h http.Header, mediaType string) bool {
 
 func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops parameters with ";"
-	x.peer.setForwarded(r.Out.Header, r.In, x.table.trusted)
+	x.peer.setForwarded(r.Out.Header, r.In)
 	r.Out.Trailer = nil            // ReverseProxy would announce the trailers of a request, but not send them
 	delete(r.Out.Header, "Expect") // net/http answers it when the body is first read
 	// After a switch to HTTP/2 the client's requests would reach the copy unseen. A body would
@@ -86,7 +87,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	failure := errNoCopy
 	repeatable := r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	for table := x.table; ; table = x.server.routing.Load() {
-		b := table.pools[x.target].pick(tried)
+		b := x.pick(table.pools[x.target], tried)
 		if b == nil {
 			if !x.hold(table, len(tried) > 0) {
 				return nil, failure
@@ -188,6 +189,9 @@ func (x *exchange) answered(resp *http.Response) error {
 	x.code, x.took = resp.StatusCode, time.Since(x.begun)
 	if x.code < http.StatusContinue || x.code > 999 { // only in HTTP/2; WriteHeader would panic
 		return errStatus
+	}
+	if x.sticky {
+		x.stick(resp.Header)
 	}
 	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasType(resp.Header, "text/event-stream") {
 		x.answer.ReadCloser, resp.Body = resp.Body, &x.answer

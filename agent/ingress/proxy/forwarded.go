@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -11,11 +12,16 @@ import (
 type peer struct {
 	addr    netip.Addr
 	trusted bool
+	client  netip.Addr // addr, or the client that a trusted proxy names
 }
 
 func peerOf(r *http.Request, trusted []netip.Prefix) peer {
 	addr := parseAddr(r.RemoteAddr)
-	return peer{addr, within(trusted, addr)}
+	p := peer{addr, within(trusted, addr), addr}
+	if p.trusted {
+		p.client = p.origin(cmp.Or(strings.Join(r.Header["X-Forwarded-For"], ","), r.Header.Get("X-Real-Ip")), trusted)
+	}
+	return p
 }
 
 // parseAddr reads an address with or without a port. It returns the zero Addr for other text.
@@ -38,7 +44,7 @@ func (p peer) endedTLS(r *http.Request) bool {
 }
 
 // setForwarded writes the headers that describe the client into out.
-func (p peer) setForwarded(out http.Header, in *http.Request, trusted []netip.Prefix) {
+func (p peer) setForwarded(out http.Header, in *http.Request) {
 	for key := range out {
 		// A proxy in front does not know the spelling with underscores, which CGI reads alike.
 		if describesClient(key) && (!p.trusted || strings.Contains(key, "_")) {
@@ -63,8 +69,8 @@ func (p peer) setForwarded(out http.Header, in *http.Request, trusted []netip.Pr
 	}
 	if chain := strings.Join(in.Header["X-Forwarded-For"], ", "); chain != "" {
 		out.Set("X-Forwarded-For", chain+", "+addr)
-		out.Set("X-Real-Ip", p.origin(chain, trusted).String())
 	}
+	out.Set("X-Real-Ip", p.client.String())
 }
 
 // origin returns the last address of a chain that is not a trusted proxy. The client itself may

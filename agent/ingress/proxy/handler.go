@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 const (
 	challengePath  = "/.well-known/acme-challenge/"
 	maxTokenLength = 256
+	maxLogged      = 1024 // bytes of each value from a client
 )
 
 // handle answers a request itself, or forwards it to a copy.
@@ -23,6 +25,13 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	w = &x.client
 
 	name, path := hostName(r.Host), r.URL.EscapedPath()
+	if x.table.HealthPath != "" && path == x.table.HealthPath {
+		fmt.Fprintln(w, "ok")
+		return
+	}
+	if x.peer = peerOf(r, x.table.Trusted); x.table.AccessLog {
+		defer x.logAccess()
+	}
 	site := byName(x.table.sites, name)
 	if site == nil {
 		http.Error(w, "no route has this name", http.StatusMisdirectedRequest)
@@ -34,25 +43,49 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if token, ok := strings.CutPrefix(path, challengePath); ok && site.acme {
-		answerChallenge(w, token, x.table.thumbprint)
+		answerChallenge(w, token, x.table.Thumbprint)
 		return
 	}
 	route, ambiguous := site.match(path)
-	x.peer = peerOf(r, x.table.trusted)
 	switch {
 	case ambiguous:
 		http.Error(w, `the path is ambiguous: send it without "..", "//" and escaped slashes`, http.StatusBadRequest)
 	case route == nil:
 		http.Error(w, "no route has this path", http.StatusNotFound)
-	case !route.Plain && r.TLS == nil && !x.peer.endedTLS(r):
-		if port := x.table.httpsPort; port != 0 && port != 443 {
-			name += ":" + strconv.Itoa(port)
-		}
-		w.Header().Set("Location", "https://"+name+r.URL.RequestURI())
+	case route.Guard != nil && !within(route.Guard.Clients, x.peer.client):
+		http.Error(w, "the route takes no requests from "+x.peer.client.String(), http.StatusForbidden)
+	case route.Redirect != "" || !route.Plain && !x.secure():
+		w.Header().Set("Location", x.origin(cmp.Or(route.Redirect, name), route)+r.URL.RequestURI())
 		w.WriteHeader(http.StatusPermanentRedirect)
 	default:
-		x.forward(appPort{route.App, route.Port})
+		x.forward(route)
 	}
+}
+
+// secure reports whether the client has sent the request over HTTPS.
+func (x *exchange) secure() bool { return x.in.TLS != nil || x.peer.endedTLS(x.in) }
+
+// origin returns the beginning of a URL at name. It keeps the port of the request, unless the scheme changes.
+func (x *exchange) origin(name string, route *Route) string {
+	scheme := "https://"
+	_, port, _ := strings.Cut(x.in.Host, ":")
+	switch {
+	case x.secure():
+	case route.Plain:
+		scheme = "http://"
+	case x.table.HTTPSPort == 0 || x.table.HTTPSPort == 443:
+		port = ""
+	default:
+		port = strconv.Itoa(x.table.HTTPSPort)
+	}
+	return scheme + strings.TrimSuffix(name+":"+port, ":")
+}
+
+// logAccess leaves out the query, which often holds a token.
+func (x *exchange) logAccess() {
+	clipped := func(s string) string { return s[:min(len(s), maxLogged)] }
+	x.server.log.Info("request", "client", x.peer.client, "method", clipped(x.in.Method), "host", clipped(x.in.Host), "path", clipped(x.in.URL.EscapedPath()),
+		"status", cmp.Or(x.client.status, http.StatusOK), "bytes", x.client.written, "ms", time.Since(x.begun).Milliseconds(), "app", x.target.app)
 }
 
 // answerChallenge answers HTTP-01 without knowing the order: the answer to any token is valid

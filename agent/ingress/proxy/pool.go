@@ -27,6 +27,7 @@ type pool struct {
 	backends []backend
 	turn     atomic.Uint32
 	unasked  *counter // for requests that reached no copy
+	cookie   string   // for sticky routes
 	selected bool
 	down     bool
 	asleep   bool
@@ -52,7 +53,7 @@ type backend struct {
 
 // newPool takes over the endpoints of the table before. The caller holds s.mu.
 func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
-	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected, down: r.Down}
+	p := &pool{unasked: s.counters.use(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + digest(r.Target())}
 	p.turn.Store(rand.Uint32()) // or frequent tables would favour the first copy
 	for _, b := range backends {
 		if s.endpoints[b.Addr] == nil {
@@ -99,6 +100,7 @@ func (p *pool) pick(tried []*endpoint) *backend {
 type endpoint struct {
 	server     *Server
 	addr       string
+	id         string // in a cookie
 	idle       links
 	sockets    sockets
 	listed     context.Context // ends with retire
@@ -114,7 +116,7 @@ type dialError struct{ error }
 func (e dialError) Unwrap() error { return e.error }
 
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
-	e := &endpoint{server: s, addr: addr.String()}
+	e := &endpoint{server: s, addr: addr.String(), id: digest(addr.String())}
 	e.listed, e.unlist = context.WithCancel(context.Background())
 	e.grpc = &http.Transport{
 		DialContext:        func(context.Context, string, string) (net.Conn, error) { return e.dial() },

@@ -64,12 +64,10 @@ type Server struct {
 
 // routing is a Table prepared for lookups. It is not modified once it is in use.
 type routing struct {
-	sites      map[string]*site
-	pools      map[appPort]*pool
-	trusted    []netip.Prefix
-	httpsPort  int
-	thumbprint string
-	replaced   chan struct{} // closed by the next table
+	Table
+	sites    map[string]*site
+	pools    map[appPort]*pool
+	replaced chan struct{} // closed by the next table
 }
 
 type appPort struct{ app, port string }
@@ -96,7 +94,7 @@ func (s *Server) SetTable(t Table) {
 	defer s.mu.Unlock()
 	next := &routing{
 		sites: map[string]*site{}, pools: map[appPort]*pool{}, replaced: make(chan struct{}),
-		trusted: t.Trusted, httpsPort: t.HTTPSPort, thumbprint: t.Thumbprint,
+		Table: t,
 	}
 	before := s.endpoints
 	s.endpoints = map[netip.AddrPort]*endpoint{}
@@ -107,7 +105,7 @@ func (s *Server) SetTable(t Table) {
 			next.sites[name] = &site{}
 		}
 		next.sites[name].add(r)
-		if key := (appPort{r.App, r.Port}); next.pools[key] == nil {
+		if key := r.target(); next.pools[key] == nil {
 			next.pools[key] = s.newPool(r, t.Backends[r.Target()], before)
 			next.pools[key].followSleep(r.Asleep, s.routing.Load().pools[key])
 		}
@@ -127,11 +125,11 @@ func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 	var open connections
 	var listeners []net.Listener
 	if plain != nil {
-		listeners = append(listeners, listener{plain, &open, nil})
+		listeners = append(listeners, listener{plain, &open, nil, s})
 	}
 	if secure != nil {
 		config := &tls.Config{GetCertificate: s.certificate, NextProtos: []string{"h2", "http/1.1"}}
-		listeners = append(listeners, listener{secure, &open, config})
+		listeners = append(listeners, listener{secure, &open, config, s})
 	}
 	server := &http.Server{
 		Handler:           http.HandlerFunc(s.handle),

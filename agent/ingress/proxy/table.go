@@ -13,6 +13,12 @@ type Table struct {
 	Routes     []Route `json:"routes,omitempty"`
 	// Backends are the ready copies, by Route.Target.
 	Backends map[string][]Backend `json:"backends,omitempty"`
+
+	// These are as in intent.Ingress.
+	HealthPath         string `json:"health_path,omitempty"`
+	DefaultCertificate string `json:"default_certificate,omitempty"`
+	ProxyProtocol      bool   `json:"proxy_protocol,omitempty"`
+	AccessLog          bool   `json:"access_log,omitempty"`
 }
 
 // Route sends the requests for a name and a path to a port of an app.
@@ -27,10 +33,28 @@ type Route struct {
 	Asleep   bool `json:"asleep,omitempty"`   // the app has a count of 0, which a request may raise
 	Selected bool `json:"selected,omitempty"` // a check selects the copies, and the streams of a copy end with its role
 	Down     bool `json:"down,omitempty"`     // the mesh holds the hosts of all its backends for failed
+
+	Guard    *Guard `json:"guard,omitempty"`
+	Redirect string `json:"redirect,omitempty"` // these two are as in intent.Route
+	Sticky   bool   `json:"sticky,omitempty"`
+}
+
+// Guard limits the clients of a route. Its Port stands in place of the route's, so that a process of
+// an earlier release finds no copy.
+type Guard struct {
+	Port    string         `json:"port"`
+	Clients []netip.Prefix `json:"clients"`
+}
+
+func (r Route) target() appPort {
+	if r.Guard != nil {
+		return appPort{r.App, r.Guard.Port}
+	}
+	return appPort{r.App, r.Port}
 }
 
 // Target returns the key of the route's copies in Table.Backends.
-func (r Route) Target() string { return r.App + ":" + r.Port }
+func (r Route) Target() string { return r.App + ":" + r.target().port }
 
 // Backend is the port of one ready copy.
 type Backend struct {

@@ -65,6 +65,12 @@ func certificateEnd(r topology.RouteStatus) string {
 func printRoutes(out io.Writer, st topology.AppStatus) {
 	for _, r := range st.Routes {
 		line := fmt.Sprintf("Route: %s to port %s", r.URL, r.Port)
+		if r.Redirect != "" {
+			line = fmt.Sprintf("Route: %s redirects to %s", r.URL, r.Redirect)
+		}
+		if r.Clients != "" {
+			line += ", only for " + string(r.Clients)
+		}
 		if r.Until != 0 {
 			line += "; certificate until " + certificateEnd(r)
 		} else if r.TLS != intent.TLSOff {
