@@ -3,7 +3,9 @@ package agent
 import (
 	"context"
 	"net"
+	"net/netip"
 
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
@@ -18,3 +20,32 @@ type Network interface {
 
 // GossipTransport replaces the gossip port in such tests.
 type GossipTransport = gossip.Transport
+
+// meshDialer returns the network for the calls of an agent whose mesh port is port.
+func (c *Config) meshDialer(port int) Network {
+	advertised, err := netip.ParseAddr(c.Advertise)
+	if err != nil || c.roams || c.Seams.Network != nil { // an address that roams may pass to another host
+		return c.network()
+	}
+	bind, _ := netip.ParseAddr(c.Bind)
+	return selfDialer{c.network(), netip.AddrPortFrom(advertised, uint16(port)), bind}
+}
+
+// selfDialer reaches the agent's own mesh port locally. Behind 1:1 NAT, only other hosts reach the
+// advertised address.
+type selfDialer struct {
+	Network
+	self netip.AddrPort
+	bind netip.Addr
+}
+
+func (d selfDialer) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if to, _ := netip.ParseAddrPort(addr); to == d.self {
+		local := d.bind
+		if !local.IsValid() || local.IsUnspecified() {
+			local = kernel.LocalAddr(to.Addr())
+		}
+		addr = netip.AddrPortFrom(local, to.Port()).String()
+	}
+	return d.Network.Dial(ctx, addr)
+}

@@ -44,7 +44,7 @@ func (m *member) openPorts(opened *closers) error {
 	if err != nil {
 		return err
 	}
-	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.network())
+	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
 	m.links.Slowdown = m.load.Slowdown
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	if m.cfg.Version != "" {

@@ -30,6 +30,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/pairs", "TestHistoriesOnRealAgents", "takes minutes: make pairs runs it"},
 	{"integration", "TestBudgetOnIslands", "takes minutes: make safeguards runs it"},
 	{"integration", "TestFreezeAndGateHoldTheHerd", "takes minutes: make safeguards runs it"},
+	{"integration", "TestGuestsOnABridgeStayConnected", "needs the module br_netfilter"},
 	{"workload/output", "TestRotateWithoutRoom", "needs an ordinary user"},
 	{"reflexes/senses", "TestUnits", "needs systemd as PID 1: integration/nspawn runs these tests on a booted host"},
 	{"reflexes/senses", "TestPressureOfTheCPU", "needs a kernel that knows pressure, and one that tells of it"},

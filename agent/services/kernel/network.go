@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
@@ -154,7 +155,11 @@ func (r *ruleset) addAdmission() {
 func (r *ruleset) addForward() {
 	var leaving [][]expr.Any
 	for _, name := range r.network.uplinks {
-		leaving = append(leaving, slices.Concat(link(expr.MetaKeyIIFNAME, expr.CmpOpEq, name), translated(expr.CmpOpEq), drop()))
+		from := link(expr.MetaKeyIIFNAME, expr.CmpOpEq, name)
+		if l, err := netlink.LinkByName(name); err == nil && l.Type() == "bridge" { // br_netfilter shows its frames here
+			from = append(from, link(expr.MetaKeyOIFNAME, expr.CmpOpNeq, name)...)
+		}
+		leaving = append(leaving, slices.Concat(from, translated(expr.CmpOpEq), drop()))
 	}
 	r.regular("leaving", leaving...)
 	r.regular("clamp",
