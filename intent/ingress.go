@@ -75,7 +75,7 @@ func (in Ingress) RunsOn(host string) bool {
 }
 
 // Trusted returns the valid entries of TrustedProxies.
-func (in Ingress) Trusted() []netip.Prefix { return parseNetworks(in.TrustedProxies) }
+func (in Ingress) Trusted() (list []netip.Prefix) { return parseNetworks(in.TrustedProxies) }
 
 func parseNetworks(texts []string) (list []netip.Prefix) {
 	for _, s := range texts {
