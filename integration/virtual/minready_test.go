@@ -147,3 +147,19 @@ func TestSelectedCopyIsUpdatedLast(t *testing.T) {
 		}
 	})
 }
+
+func TestNewSecretKeepsMinReady(t *testing.T) {
+	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.setSecret("old")
+		db := twoOfThree("1")
+		db.Secrets = map[string]intent.Secret{"pw": {}}
+		m.Apply(db)
+		m.awaitValue("db", 3, "old", topology.OutcomeDone)
+		m.setSecret("new")
+		m.awaitValue("db", 3, "new", topology.OutcomeDone)
+		if ended := keptTwo(t, m, 0); len(ended) != 3 {
+			t.Errorf("the processes that ended are %v", ended)
+		}
+	})
+}

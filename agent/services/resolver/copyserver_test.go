@@ -63,6 +63,31 @@ func TestAnswersForCopies(t *testing.T) {
 	}
 }
 
+func TestNamesOfPeers(t *testing.T) {
+	table := names.Table{Range: netip.MustParsePrefix("198.19.0.0/17"), Apps: map[string]names.App{
+		"shop-db": {Slot: 1, Reach: names.Reach{Set: "shop", Service: "db"}}, "shop-db.0": {Slot: 2}, "shop-db.1": {Slot: 3}, "blog": {Slot: 4},
+	}}
+	zone := Zone{Name: "main.internal", View: table.View(names.Observer{})}
+	for question, want := range map[string]string{
+		"shop-db A 1.copies.db.":                 "NOERROR 198.19.0.3",
+		"blog A 1.copies.db.":                    "REFUSED",
+		"blog A shop-db.1.":                      "REFUSED",
+		"blog A 1.copies.shop-db.main.internal.": "NOERROR 198.19.0.3",
+		"blog A 2.copies.shop-db.main.internal.": "NXDOMAIN in main.internal.",
+		"blog A peers.shop-db.main.internal.":    "NOERROR 198.19.0.2 198.19.0.3",
+		"blog PTR 2.0.19.198.in-addr.arpa.":      "NOERROR 0.copies.shop-db.main.internal.",
+	} {
+		q := strings.Fields(question)
+		m := (&copyNames{zone, NewSets(zone.Name, table, zone.View)}).answerCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		if got := summary(m); got != want {
+			t.Errorf("%s: got %s, want %s", question, got, want)
+		}
+	}
+	if left := withBlock(zone.HostsBlock(), nil); len(left) > 0 {
+		t.Errorf("the hosts file keeps %q", left)
+	}
+}
+
 // mockServer serves one protocol on loopback.
 func mockServer(t *testing.T, network string, h dns.HandlerFunc) netip.AddrPort {
 	udp, udpErr := net.ListenPacket("udp", "127.0.0.1:0")
