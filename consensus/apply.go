@@ -75,9 +75,15 @@ func (n *Node) call(ctx context.Context, do func(*raft.Raft) error) error {
 		return ErrStopped
 	}
 	done := make(chan error, 1)
+	ended := n.Working()
 	go func() {
-		defer n.calls.leave()
-		done <- do(r)
+		err := do(r)
+		if err != nil && r.State() == raft.Leader {
+			n.work.fail()
+		}
+		ended()
+		n.calls.leave() // first, or the caller's next read would need a barrier
+		done <- err
 	}()
 	select {
 	case err := <-done:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -25,7 +26,12 @@ type barrier struct {
 	next  *round
 	ended bool
 	kick  chan struct{}
+
+	passed atomic.Pointer[position] // of the last round that succeeded
 }
+
+// position identifies an entry of the log.
+type position struct{ term, index uint64 }
 
 type round struct {
 	done chan struct{}
@@ -60,9 +66,8 @@ func (b *barrier) take() *round {
 
 // Barrier returns once State contains every write that was acknowledged
 // before Barrier was called, anywhere in the mesh: it commits an entry in the
-// leader's own term, which a deposed leader cannot. (Raft's cheaper
-// VerifyLeader can be fooled by an answer to an older question, as after a
-// pause of the process.) Readers that come within a few milliseconds share an
+// leader's own term, which a deposed leader cannot. Reads call Settle, which
+// spares the disks. Callers that come within a few milliseconds share an
 // entry. Errors: *NotLeaderError, ErrStopped, that of ctx, or a deadline's.
 func (n *Node) Barrier(ctx context.Context) error {
 	if n.raft.Load() == nil {
@@ -121,7 +126,13 @@ func endedRound() *round {
 func (n *Node) oneBarrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
-	err := n.call(ctx, func(r *raft.Raft) error { return r.Barrier(barrierTimeout).Error() })
+	err := n.call(ctx, func(r *raft.Raft) error {
+		term, f := r.CurrentTerm(), r.Barrier(barrierTimeout)
+		if entry, ok := f.(raft.IndexFuture); f.Error() == nil && ok && r.CurrentTerm() == term {
+			n.barrier.passed.Store(&position{term, entry.Index()})
+		}
+		return f.Error()
+	})
 	if err == nil {
 		// Raft takes entries off a halted state machine as if it applied them.
 		return n.fatal.get()

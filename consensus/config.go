@@ -12,7 +12,7 @@ import (
 
 // Limits and defaults of Config.
 const (
-	defaultHeartbeat  = 2 * time.Second
+	defaultHeartbeat  = 5 * time.Minute
 	defaultStuck      = 10 * time.Second
 	defaultStability  = 10 * time.Second
 	defaultLowSpace   = 64 << 20
@@ -78,7 +78,7 @@ type Config struct {
 	Slowdown func() int
 
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
-	HeartbeatEvery time.Duration // how often a leader proves that its log commits; default 2 s
+	HeartbeatEvery time.Duration // how often a leader proves that its log commits while nothing waits; default 5 min
 	StuckAfter     time.Duration // how long that proof may take before Run gives up; default 10 s
 	Stability      time.Duration // how long a server must be lost or steady before it is replaced or replaces; default 10 s
 	LowSpace       int64         // bytes free below which this server gives leadership away; default 64 MiB, negative: never
@@ -148,8 +148,8 @@ func (c *Config) raftConfig(id string) *raft.Config {
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // of beats that are paced; see link.pace
 	// Raft repeats its last append after CommitTimeout, needed or not. The default of 50 ms costs an
-	// idle leader more than all its other work. Here the next proof of the log comes first, and
-	// watchLog brings it forward for a follower that is behind.
+	// idle leader more than all its other work. A follower that is behind does not wait for the
+	// repeat: watchLog commits an entry for it.
 	rc.CommitTimeout = commitTimeout
 	rc.TrailingLogs = trailingLogs
 	rc.ShutdownOnRemove = false

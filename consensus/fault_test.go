@@ -14,16 +14,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The disk hangs at each moment between two proofs. The worst is right after one.
+// A write, or other work, begins to wait at each moment between two ticks.
 func TestLeaderWithHungDiskGivesUp(t *testing.T) {
-	for offset := time.Duration(0); offset < defaultHeartbeat; offset += defaultHeartbeat / 20 {
+	for i := range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
 			leader := r.mesh(3)
-			time.Sleep(offset)
+			time.Sleep(5*time.Second + time.Duration(i)*watchdogTick/20)
 			hung := time.Now()
-			resume := leader.store.Hang()
-			defer resume()
+			defer leader.store.Hang()()
+			if i%2 == 0 {
+				defer leader.node.Working()()
+			} else { // its client does not wait for long
+				_ = within(t, time.Millisecond, func(ctx context.Context) error { return put(ctx, leader.node, "k", "lost") })
+			}
 			err := <-leader.done
 			leader.done <- nil
 			if !errors.Is(err, ErrStuckDisk) || !errors.Is(err, ErrFatal) {
@@ -38,11 +42,23 @@ func TestLeaderWithHungDiskGivesUp(t *testing.T) {
 			if took := time.Since(hung); took > 15*time.Second || took > noticed+beatEvery {
 				t.Errorf("the leader gave up after %v, and changes went on only after %v", noticed, took)
 			}
-			if err := within(t, time.Second, old.Barrier); !errors.Is(err, ErrStopped) {
+			if err := within(t, time.Second, old.Settle); !errors.Is(err, ErrStopped) {
 				t.Errorf("a read on the one that gave up: %v", err)
 			}
 		})
 	}
+}
+
+func TestIdleLeaderFindsItsHungDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newRig(t).mesh(3)
+		time.Sleep(5 * time.Second)
+		defer leader.store.Hang()()
+		time.Sleep(defaultHeartbeat + defaultStuck)
+		if err := leader.end(); !errors.Is(err, ErrStuckDisk) {
+			t.Errorf("run said %v", err)
+		}
+	})
 }
 
 func TestHeartbeatsKeepAHealthyLeader(t *testing.T) {

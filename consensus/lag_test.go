@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// atEachPhase runs f on a mesh of three, at each moment between two proofs of the log.
+// atEachPhase runs f on a mesh of three, at each moment between two repeats of an append.
 func atEachPhase(t *testing.T, f func(t *testing.T, r *rig, leader, follower *rigHost)) {
-	for offset := time.Duration(0); offset < defaultHeartbeat; offset += defaultHeartbeat / 10 {
+	for offset := time.Duration(0); offset < commitTimeout; offset += commitTimeout / 12 {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
 			leader := r.mesh(3)
@@ -48,8 +48,7 @@ func TestIdleLeaderCallsEachFollowerOnceABeat(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		before := r.net.Calls()
 		time.Sleep(time.Minute)
-		// A proof and a heartbeat are due at the same moment, and in virtual time both may go out.
-		if calls, most := r.net.Calls()-before, 2*int(time.Minute/beatEvery+time.Minute/defaultHeartbeat); calls > most {
+		if calls, most := r.net.Calls()-before, 2*int(time.Minute/beatEvery+time.Minute/commitTimeout); calls > most {
 			t.Errorf("%d calls in a minute, want at most %d", calls, most)
 		}
 	})

@@ -119,6 +119,13 @@ func (c *calls) leave() {
 	}
 }
 
+// active reports whether a call is in progress.
+func (c *calls) active() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.n > 0
+}
+
 func (c *calls) wait(limit time.Duration) {
 	c.mu.Lock()
 	idle := c.idle

@@ -3,7 +3,7 @@
 //
 // A Node is one server. It is voter, non-voter, or not yet in any
 // configuration; hosts that carry no voter run no Node at all. Reads of State
-// are local and free; Barrier makes them linearizable; Apply changes the
+// are local and free; Settle makes them linearizable; Apply changes the
 // state, on the leader only. Tend, on the leader, keeps the right number of
 // voters.
 package consensus
@@ -47,6 +47,7 @@ type Node struct {
 	disk     *diskGuard
 	changes  *edge
 	calls    *calls
+	work     work
 
 	founded   *topology.State // see Founded
 	watermark watermark       // as on disk; belongs to keepWatermark once the node runs
@@ -291,7 +292,7 @@ func (n *Node) teardown(r *raft.Raft, l *link, wg *sync.WaitGroup) error {
 }
 
 // State is the state as this server has it: immutable, never nil, possibly
-// behind. Call Barrier first for one that is not.
+// behind. Call Settle first for one that is not.
 func (n *Node) State() *topology.State { return n.machine.state.Load() }
 
 // Changed returns a channel that is closed once State's revision is above rev.

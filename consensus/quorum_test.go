@@ -161,14 +161,14 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 		// Heartbeats and barriers wake nobody.
 		quiet := n.Changed(n.State().Revision())
 		index := n.Status().Index
-		time.Sleep(30 * time.Second)
+		time.Sleep(2 * defaultHeartbeat)
 		select {
 		case <-quiet:
 			t.Error("it woke with nothing changed")
 		default:
 		}
 		if n.Status().Index <= index {
-			t.Error("no heartbeat was committed in 30 s")
+			t.Error("no heartbeat was committed")
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Status is a server's view of the quorum. It is local: a deposed leader may still believe
-// that it leads for a moment, so confirm it by Barrier or Apply before acting on it.
+// that it leads for a moment, so call Settle or Apply before acting on it.
 type Status struct {
 	ID          string
 	Leader      bool // this server believes that it leads

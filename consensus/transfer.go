@@ -92,9 +92,7 @@ func (n *Node) resign(r *raft.Raft, l *link) {
 	if !ok {
 		return
 	}
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.id), Addr: l.EncodePeer(l.id, l.LocalAddr()),
-	}}
+	req := &raft.TimeoutNowRequest{RPCHeader: l.header()}
 	if err := l.TimeoutNow(successor.ID, successor.Address, req, &raft.TimeoutNowResponse{}); err != nil {
 		n.log.Warn("consensus: leadership was not handed over; the others will elect", "error", err)
 	}

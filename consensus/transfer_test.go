@@ -100,9 +100,9 @@ func TestVigil(t *testing.T) {
 		"refused during a transfer":  {answer: func(tick int) (error, bool) { return map[bool]error{true: refusal}[tick%10 < 4], true }},
 		"a large entry is under way": {slow: func(tick int) bool { return tick < 60 }, over: 69},
 	} {
-		v, over := commitWatchdog{every: 2, limit: 10}, 0
+		v, over := commitWatchdog{every: 300, limit: 10}, 0
 		for tick := 1; tick <= 100 && over == 0; tick++ {
-			if _, gone := v.tick(7, c.slow != nil && c.slow(tick)); gone {
+			if _, gone := v.tick(7, tick%2 == 0, c.slow != nil && c.slow(tick)); gone {
 				over = tick
 			}
 			if v.proving && c.answer != nil {

@@ -32,8 +32,9 @@ type link struct {
 	progress *progress
 	beat     time.Duration // a follower hears from its leader at least so often
 	applied  *published
-	lagging  chan struct{} // cap 1: a follower is behind, though it has had no append for a beat
+	lagging  chan struct{} // cap 1: a follower needs an append: it has been behind for a beat, or knows a later term
 	sends    sends
+	polls    *polls
 	closed   atomic.Bool
 }
 
@@ -50,7 +51,7 @@ type identified interface{ Identify(raft.ServerID) }
 func (n *Node) newLink() (*link, error) {
 	l := &link{
 		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, beat: n.cfg.beat(),
-		applied: n.machine.published, lagging: make(chan struct{}, 1),
+		applied: n.machine.published, lagging: make(chan struct{}, 1), polls: newPolls(),
 	}
 	if n.cfg.Transport != nil {
 		l.Transport = n.cfg.Transport
@@ -101,6 +102,11 @@ func (l *link) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
 	return l.Transport.EncodePeer(id, addr)
 }
 
+// header returns the header of a call that bypasses raft.
+func (l *link) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id), Addr: l.EncodePeer(l.id, l.LocalAddr())}
+}
+
 // hangUp closes all connections. The next calls make new ones.
 func (l *link) hangUp() {
 	if l.streams != nil {
@@ -129,7 +135,7 @@ func (l *link) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.
 		size += len(e.Data)
 	}
 	defer l.sends.begin(int64(size))()
-	err := l.Transport.AppendEntries(id, l.route(id, to), req, resp)
+	err := l.send(id, to, req, resp)
 	if err != nil {
 		l.progress.unanswered(id)
 		return err

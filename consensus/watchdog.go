@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -15,25 +16,68 @@ import (
 // it slept through, and does not take its own pause for a hung disk.
 const watchdogTick = time.Second
 
+// slowWrite is the duration from which a write is the fault of the disk, whatever else is slow.
+const slowWrite = 2 * time.Second
+
+// Working announces work that may wait for this host's disk; the caller calls ended after it. If the
+// work lasts for more than a second, a leader proves its disk, and gives up if the disk hangs.
+func (n *Node) Working() (ended func()) {
+	n.work.add(1)
+	return func() { n.work.add(-1) }
+}
+
+// work tracks whether anything waits for the disk. The zero value is ready.
+type work struct {
+	mu     sync.Mutex
+	open   int
+	steady bool // open has not been zero since the last tick
+	failed bool // a write has failed since the last tick
+}
+
+func (w *work) add(n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.open += n
+	w.steady = w.steady && w.open > 0
+}
+
+func (w *work) fail() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.failed = true
+}
+
+// tick reports whether work has failed since the last tick, or has lasted all that time.
+func (w *work) tick() (waits bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	waits = w.steady || w.failed
+	w.steady, w.failed = w.open > 0, false
+	return waits
+}
+
 // commitWatchdog decides when a leader must prove that its log commits, and when it has failed to
 // for too long. It is pure: its clock is the calls of tick.
 type commitWatchdog struct {
-	every   int    // ticks between a proof and the next
+	every   int    // ticks between a proof and the next, while nothing waits
 	limit   int    // ticks that a proof may take
 	term    uint64 // in which this server leads
-	silent  int    // ticks since the last proof, or since the term began
+	silent  int    // ticks since the last proof; a proof is due from every on
 	proving bool
 	refused error // of the last attempt, if it was not even proposed
 }
 
-// tick counts one tick of a leader of term. With slow, the size of the data in flight to
-// followers or a lack of CPU time explains why nothing commits, and the tick does not count.
-func (v *commitWatchdog) tick(term uint64, slow bool) (prove, over bool) {
+// tick counts one tick of a leader of term. With waits, a proof is due now. With slow, the size of the
+// data in flight to followers or a lack of CPU time explains why nothing commits, and the tick does not count.
+func (v *commitWatchdog) tick(term uint64, waits, slow bool) (prove, over bool) {
 	if term != v.term {
 		*v = commitWatchdog{every: v.every, limit: v.limit, term: term}
 	}
 	if !slow || v.silent < v.every {
 		v.silent++
+	}
+	if waits {
+		v.silent = max(v.silent, v.every)
 	}
 	prove = !v.proving && v.silent >= v.every
 	v.proving = v.proving || prove
@@ -81,8 +125,8 @@ func (n *Node) watchLog(ctx context.Context, l *link) {
 			if !st.Leader {
 				continue
 			}
-			slow := (l.sends.slow() || n.cfg.Slowdown() > 1) && st.Writing < n.cfg.HeartbeatEvery // and not the disk
-			prove, over := v.tick(st.Term, slow)
+			slow := (l.sends.slow() || n.cfg.Slowdown() > 1) && st.Writing < slowWrite // and not the disk
+			prove, over := v.tick(st.Term, n.work.tick(), slow)
 			if over {
 				n.fatal.set(n.stuck(v.refused, st.Writing))
 				return

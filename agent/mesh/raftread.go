@@ -38,7 +38,7 @@ func (s *RaftSlot) Settled(ctx context.Context) (*topology.State, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if err := node.Barrier(ctx); err != nil {
+	if err := node.Settle(ctx); err != nil {
 		return nil, err
 	}
 	return node.State(), nil

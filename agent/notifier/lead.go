@@ -79,7 +79,7 @@ func alarmsFor(spec intent.Notify, v health.Verdict, state *topology.State) heal
 // beat is serve for a heartbeat. Its alerts are stored, so that a new leader does not call during a trouble.
 func (n *Notifier) beat(ctx context.Context, node *consensus.Node, x topology.Notify, t *alerts.Tracker, next []topology.Alert) {
 	failure, now := x.Failure, time.Now()
-	if t.Beats(now, x.Spec.Heartbeat.Std(), next) && node.Barrier(ctx) == nil { // a leader that cannot commit is not alive
+	if t.Beats(now, x.Spec.Heartbeat.Std(), next) && node.Settle(ctx) == nil { // a leader without a majority is not alive
 		state := node.State()
 		err := n.post(ctx, state, x.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
 		if t.Posted(now, 0, err == nil); err == nil {
