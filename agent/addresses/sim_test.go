@@ -69,8 +69,9 @@ type event struct {
 
 // waiting is a renewal that waits for its commit.
 type waiting struct {
-	ref topology.LeaseRef
-	ack func()
+	ref      topology.LeaseRef
+	ack      func()
+	inMemory bool // it waits only for the majority
 }
 
 var owners = []Owner{{Rule: "vip", Target: reflexes.Host()}, {Rule: "vip2", Target: reflexes.Host()}}
@@ -241,7 +242,9 @@ func (s *sim) elect() {
 
 func refs(batch []waiting) (out []topology.LeaseRef) {
 	for _, r := range batch {
-		out = append(out, r.ref)
+		if !r.inMemory {
+			out = append(out, r.ref)
+		}
 	}
 	return out
 }

@@ -197,7 +197,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer over()
 	l.reports.takeOffice(time.Now())
 	l.reports.inherited.Store(node.State().Revision())
-	l.lessor.takeOffice()
+	l.lessor.takeOffice(term, node.Status().LogEnd)
 	l.lender.takeOffice()
 	l.ages.takeOffice()
 	l.taken.takeOffice(time.Now())
@@ -218,8 +218,10 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		l.cfg.OnLead(true)
 		defer l.cfg.OnLead(false)
 	}
+	ended := node.Working()
 	l.publisher.elected(term, node.State().Revision(), node.Vacant())
 	l.log.Info("leading", "term", term)
+	ended()
 	for ctx.Err() == nil {
 		moved := node.Leadership()
 		st := node.Status()
@@ -228,6 +230,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 			l.log.Info("no longer leading", "term", term)
 			return
 		}
+		ended = node.Working() // a hung disk can stop a step at an event, before it proposes anything
 		gossiped, reported, froze := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
@@ -237,6 +240,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
 			l.log.Warn("advance the rotation of the gossip key", "error", err)
 		}
+		ended()
 		due := time.After(wake)
 		pause.For(ctx, rest)
 		select {

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/leases"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus"
+	"github.com/ganglion-mesh/ganglion/consensus/planner"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
@@ -18,18 +19,20 @@ import (
 // All leases of the mesh share one entry.
 const renewEvery = 500 * time.Millisecond
 
-// lessor is a leader's side of singleton leases: it commits renewals, in
-// batches, and knows since when each lease has not been renewed. On hosts that do
+// lessor is a leader's side of singleton leases: it renews them, and knows since when each
+// has not been renewed. Most renewals stay in its memory; it commits the others in batches. On hosts that do
 // not lead it does nothing. It is safe for concurrent use.
 type lessor struct {
 	raft   *mesh.RaftSlot
 	clock  func() (boot string, up time.Duration)
 	timers topology.Timers
 
-	mu   sync.Mutex
-	book leases.Book
-	next *renewals // the open batch; nil: none
-	kick chan struct{}
+	mu        sync.Mutex
+	book      leases.Book
+	term      uint64    // of the book
+	inherited uint64    // the end of the log when the book began
+	next      *renewals // the open batch; nil: none
+	kick      chan struct{}
 }
 
 // renewals is a batch that one log entry commits.
@@ -46,10 +49,11 @@ func newLessor(raft *mesh.RaftSlot, clock func() (string, time.Duration), timers
 
 // takeOffice makes every lease count as renewed now. A new leader calls it after
 // its barrier.
-func (l *lessor) takeOffice() {
+func (l *lessor) takeOffice(term, logEnd uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.book.TakeOffice()
+	l.term, l.inherited = term, logEnd
 }
 
 // ages returns the time since each lease was last renewed.
@@ -130,8 +134,8 @@ func (l *lessor) commit(ctx context.Context) {
 	}
 }
 
-// renew renews leases of a host and returns those that are good now, by a log
-// entry committed after the request came.
+// renew renews leases of a host and returns those that are good now. A majority has
+// followed this leader after the request came, so the grace of any later leader begins later.
 func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]topology.LeaseRef, error) {
 	node := l.raft.Node()
 	if node == nil {
@@ -148,6 +152,12 @@ func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]
 	if len(asked) == 0 {
 		return nil, nil
 	}
+	if term, ok := l.extend(before, asked); ok && term == node.Term() {
+		if err := node.Confirm(ctx, term); err != nil {
+			return nil, err
+		}
+		return current(node.State(), asked), nil
+	}
 	r := l.join(asked)
 	select {
 	case <-r.done:
@@ -157,13 +167,31 @@ func (l *lessor) renew(ctx context.Context, req api.LeaseRequest, id string) ([]
 	if r.err != nil {
 		return nil, r.err
 	}
-	var good []topology.LeaseRef
-	for _, ref := range asked {
-		if lease, ok := r.state.Lease(ref.App); ok && lease.Token == ref.Token && !lease.Over {
+	return current(r.state, asked), nil
+}
+
+// current returns the leases among refs that have neither ended nor been granted anew.
+func current(state *topology.State, refs []topology.LeaseRef) (good []topology.LeaseRef) {
+	for _, ref := range refs {
+		if lease, ok := state.Lease(ref.App); ok && lease.Token == ref.Token && !lease.Over {
 			good = append(good, ref)
 		}
 	}
-	return good, nil
+	return good
+}
+
+// extend renews leases in the book of term. It reports false if one of them needs a log entry.
+func (l *lessor) extend(state *topology.State, refs []topology.LeaseRef) (term uint64, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, now := l.clock()
+	for _, ref := range refs {
+		lease, _ := state.Lease(ref.App)
+		if !l.book.Extend(lease, l.inherited, planner.RenewedAtPrecision(state, ref.App), now) {
+			return 0, false
+		}
+	}
+	return l.term, true
 }
 
 // join adds to the batch that has not been proposed yet: an entry from before the request would

@@ -4,6 +4,7 @@
 package leases
 
 import (
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -19,7 +20,8 @@ type Book struct {
 
 type renewal struct {
 	token, index uint64
-	at           time.Duration
+	logged       time.Duration // when the leader learned of the entry at index
+	at           time.Duration // likewise, or of a later Extend
 }
 
 // TakeOffice makes every lease count as renewed now. A leader calls it after its first barrier
@@ -33,13 +35,29 @@ func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topol
 	for _, l := range leases {
 		r, ok := b.seen[l.App]
 		if !ok || r.token != l.Token || r.index < l.Renewed {
-			r = renewal{l.Token, l.Renewed, now}
+			r = renewal{l.Token, l.Renewed, now, now}
 		}
 		seen[l.App] = r
 		obs[l.App] = topology.LeaseObs{Token: l.Token, Renewed: r.index, Age: now - r.at}
 	}
 	b.seen = seen
 	return obs
+}
+
+// Extend renews a lease without a log entry. The leader then confirms its term, and answers.
+// Inherited is the end of the log when it took office.
+//
+// Extend reports false where a grant to another host may be on its way, which only an entry
+// defeats: after the grace, and before the first renewal of this term. It also does so if the
+// last entry is older than logEvery, unless that is 0.
+func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Duration) bool {
+	r := b.seen[l.App]
+	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.logged >= logEvery {
+		return false
+	}
+	r.at = now
+	b.seen[l.App] = r
+	return true
 }
 
 // MaxGap is the longest time between two ticks of a holder. A longer gap means a pause, which
@@ -49,7 +67,7 @@ const MaxGap = 2 * time.Second
 // tick is the longest interval at which a holder reads its clock.
 const tick = 500 * time.Millisecond
 
-// Holder decides when a host renews its leases. It is not safe for concurrent use.
+// Holder decides when a host renews its leases: all in one request, as soon as one is due. It is not safe for concurrent use.
 type Holder struct {
 	began bool
 	last  time.Duration // of the last tick
@@ -96,15 +114,18 @@ func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
 	}
 	out := Tick{Sent: Sent{now, h.life}, Next: tick}
 	next := make(map[string]asked, len(held))
-	for _, l := range held {
-		every := l.Hold / 3
+	due := slices.ContainsFunc(held, func(l topology.HeldLease) bool {
 		a, ok := h.asked[l.App]
-		if !ok || a.token != l.Token || now-a.at >= every {
+		return !ok || a.token != l.Token || now-a.at >= l.Hold/3
+	})
+	for _, l := range held {
+		a := h.asked[l.App]
+		if due {
 			a = asked{l.Token, now}
 			out.Ask = append(out.Ask, topology.LeaseRef{App: l.App, Token: l.Token})
 		}
 		next[l.App] = a
-		out.Next = min(out.Next, a.at+every-now)
+		out.Next = min(out.Next, a.at+l.Hold/3-now)
 	}
 	h.asked = next
 	return out

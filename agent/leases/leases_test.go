@@ -47,6 +47,28 @@ func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
 	}
 }
 
+func TestWhichRenewalsNeedTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		renewed, inherited uint64
+		logEvery, after    time.Duration
+		inMemory           bool
+	}{
+		"the usual one":        {renewed: 9, inherited: 8, after: 19 * s, inMemory: true},
+		"the first of a lease": {renewed: 7, inherited: 3, after: s},
+		"the first of a term":  {renewed: 9, inherited: 9, after: s},
+		"after the grace":      {renewed: 9, inherited: 8, after: 20 * s},
+		"for a mirror":         {renewed: 9, inherited: 8, logEvery: 5 * s, after: 5 * s},
+	} {
+		var b Book
+		all := []topology.Lease{{App: "db", Token: 7, Renewed: c.renewed, Timers: topology.DefaultTimers()}}
+		b.Look(all, 100*s)
+		got := b.Extend(all[0], c.inherited, c.logEvery, 100*s+c.after)
+		if age := b.Look(all, 100*s+c.after)["db"].Age; got != c.inMemory || (age == 0) != got {
+			t.Errorf("%s: renewed in memory: %v, and the age is %s", name, got, age)
+		}
+	}
+}
+
 func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 3 * s}, {App: "mq", Token: 8, Hold: 30 * s}}
@@ -61,8 +83,8 @@ func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 		}
 		now += tick.Next
 	}
-	if len(asked["db"]) != 30 || len(asked["mq"]) != 3 {
-		t.Errorf("in 30 s renewed %d and %d times, want 30 and 3", len(asked["db"]), len(asked["mq"]))
+	if len(asked["db"]) != 30 || len(asked["mq"]) != 30 {
+		t.Errorf("in 30 s renewed %d and %d times, want both on the beat of the shorter hold", len(asked["db"]), len(asked["mq"]))
 	}
 	held[1].Token = 9 // granted anew
 	if tick := h.Tick(130*s, held); len(tick.Ask) < 1 || tick.Ask[len(tick.Ask)-1].Token != 9 {

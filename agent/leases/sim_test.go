@@ -96,8 +96,9 @@ type message struct {
 
 // waiting is a renewal that waits for its commit.
 type waiting struct {
-	ref topology.LeaseRef
-	ack func()
+	ref      topology.LeaseRef
+	ack      func()
+	inMemory bool // it waits only for the majority
 }
 
 func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
@@ -242,7 +243,9 @@ func (s *sim) elect() {
 
 func refs(batch []waiting) (out []topology.LeaseRef) {
 	for _, r := range batch {
-		out = append(out, r.ref)
+		if !r.inMemory {
+			out = append(out, r.ref)
+		}
 	}
 	return out
 }
@@ -425,7 +428,7 @@ func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent 
 		if !ok || now.Token != ref.Token || now.Host != h.name || now.Boot != boot {
 			return
 		}
-		s.batch = append(s.batch, waiting{ref: ref, ack: func() {
+		s.batch = append(s.batch, waiting{ref: ref, inMemory: s.book.Extend(now, s.inherited, 0, s.clock(s.leader)), ack: func() {
 			s.msgs = append(s.msgs, message{at: s.now + s.delay(), to: h, do: func() { s.acked(h, life, l, sent) }})
 		}})
 	}})

@@ -106,6 +106,17 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 	return ""
 }
 
+// RenewedAtPrecision returns how far Lease.RenewedAt of an app may lag behind its last renewal, or 0
+// if no decision reads it. That is a tenth of the age up to which a failover takes a mirror.
+func RenewedAtPrecision(state *topology.State, app string) time.Duration {
+	if a, ok := state.AppEntry(app); ok {
+		if m, ok := a.Spec.Mirror(); ok {
+			return cmp.Or(m.MaxAge.Std(), lateAge(m, topology.MirrorObs{})) / 10
+		}
+	}
+	return 0
+}
+
 // lastWrite returns about the last time at which a singleton could write at its lost home.
 func (v *meshView) lastWrite(a *appPlan, h topology.Home) time.Time {
 	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {

@@ -19,8 +19,8 @@ type Lease struct {
 	// is on the boot clock.
 	Boot  string `json:"boot"`
 	Token uint64 `json:"token"` // the index of the grant
-	// Renewed is the index of the grant or of the last renewal. It changes neither the
-	// revision nor any assignments.
+	// Renewed is the index of the grant or of the last renewal in the log; most renewals stay in
+	// the leader's memory. It changes neither the revision nor any assignments.
 	Renewed uint64 `json:"renewed"`
 	// RenewedAt is the time of that entry, like Older.At. It says until when a lost copy may have
 	// written, and has no part in the expiry.
@@ -46,7 +46,7 @@ type HeldLease struct {
 type Timers struct {
 	Hold  time.Duration `json:"hold"`  // L_h: how long a holder may run from when it sent the renewal
 	Kill  time.Duration `json:"kill"`  // K: the copy is dead this long after the deadline
-	Grace time.Duration `json:"grace"` // L_g: how long a leader waits from when it applied the last renewal
+	Grace time.Duration `json:"grace"` // L_g: how long a leader waits from the last renewal
 }
 
 // DefaultTimers returns the timers of a mesh that configures none.
@@ -139,7 +139,7 @@ type EndLease struct {
 type LeaseObs struct {
 	Token   uint64        // of the lease it is about
 	Renewed uint64        // likewise
-	Age     time.Duration // since the leader saw that renewal applied, or took office, on its boot clock
+	Age     time.Duration // since the leader last renewed it, or took office, on its boot clock
 	Ended   bool          // the holder says that its copy has ended and that it starts none under this token
 }
 
