@@ -12,22 +12,26 @@ const (
 	cursorSlot = 16 // seq, checksum of seq, format
 	// cursorFormat is in bytes that the first release leaves 0 and does not read.
 	cursorFormat = 1
+	// idleLag is how many vitals the file may lack. A write for each would nearly double an idle host's writes.
+	idleLag = 10
 )
 
 // cursor is the seq up to which events have been published, on disk. Two slots
 // are written in turn, so that a torn write costs one step back, which only
 // means duplicates. It is not fsynced, for the same reason.
 type cursor struct {
-	path string
-	seq  uint64
-	turn int64
+	path  string
+	seq   uint64
+	saved uint64 // the seq of the last write
+	turn  int64
 
 	failing bool // the last write failed, and the publisher has logged it
 }
 
 // openCursor reads the cursor of a ring's directory; 0 if there is none.
 func openCursor(dir string) *cursor {
-	return &cursor{path: filepath.Join(dir, cursorName), seq: readCursor(dir)}
+	seq := readCursor(dir)
+	return &cursor{path: filepath.Join(dir, cursorName), seq: seq, saved: seq}
 }
 
 // readCursor is the largest seq in the good slots of the cursor's file. A slot of a later
@@ -50,7 +54,7 @@ func readCursor(dir string) (seq uint64) {
 
 // set moves the cursor, on disk too.
 func (c *cursor) set(seq uint64) error {
-	c.seq = seq
+	c.seq, c.saved = seq, seq
 	f, err := os.OpenFile(c.path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

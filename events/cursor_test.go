@@ -33,9 +33,22 @@ func TestUnwritableCursorIsLoggedOnce(t *testing.T) {
 	var log strings.Builder
 	p := &Publisher{ledger: &ledger{}, cursor: openCursor(t.TempDir() + "/missing")}
 	p.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	p.confirm(1, 1)
-	p.confirm(2, 2)
+	p.confirm(1, 1, false)
+	p.confirm(2, 2, false)
 	if strings.Count(log.String(), "\n") != 1 {
 		t.Errorf("want one line:\n%s", &log)
+	}
+}
+
+func TestVitalsSeldomWriteTheCursor(t *testing.T) {
+	dir := t.TempDir()
+	p := &Publisher{ledger: &ledger{}, cursor: openCursor(dir)}
+	for _, step := range []struct {
+		seq, want uint64
+		idle      bool
+	}{{1, 0, true}, {2, 2, false}, {11, 2, true}, {12, 12, true}} {
+		if p.confirm(step.seq, step.seq, step.idle); readCursor(dir) != step.want || p.Confirmed() != step.seq {
+			t.Errorf("%+v: the file has %d, and %d is confirmed", step, readCursor(dir), p.Confirmed())
+		}
 	}
 }

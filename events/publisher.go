@@ -188,6 +188,7 @@ func (p *Publisher) session(ctx context.Context) error {
 		return errors.Join(err, context.Cause(ctx))
 	}
 	s := &sender{Publisher: p, nc: nc, refused: refused, speed: newPace(time.Since(began)), next: p.resume()}
+	defer p.saveCursor()
 	defer p.saveLedger()
 	p.cutOff = false
 	if len(p.ledger.Held) > 0 {
@@ -204,19 +205,22 @@ func (p *Publisher) session(ctx context.Context) error {
 	return errors.Join(err, context.Cause(ctx))
 }
 
-// confirm notes that the events from first to seq were taken by a server, or are held.
-func (p *Publisher) confirm(first, seq uint64) {
+// confirm notes that the events from first to seq were taken by a server, or are held. With idle, they are all vitals.
+func (p *Publisher) confirm(first, seq uint64, idle bool) {
 	p.trail.confirmed(first, time.Now())
 	defer p.showConfirmed()
 	if p.unsaved {
 		p.saveLedger()
 	}
-	switch {
-	case seq <= p.cursor.seq: // sent again after a reconnection
-	case p.unsaved:
-		p.cursor.seq = seq
-	default:
-		p.logWrite(&p.cursor.failing, p.cursor.set(seq))
+	p.cursor.seq = max(p.cursor.seq, seq) // events are sent again after a reconnection
+	if !idle || p.cursor.seq >= p.cursor.saved+idleLag {
+		p.saveCursor()
+	}
+}
+
+func (p *Publisher) saveCursor() {
+	if !p.unsaved && p.cursor.seq > p.cursor.saved {
+		p.logWrite(&p.cursor.failing, p.cursor.set(p.cursor.seq))
 	}
 }
 

@@ -74,10 +74,14 @@ func (s *sender) askAfter(batch []outgoing) {
 		return
 	}
 	delay := askDelayIdle
-	if slices.ContainsFunc(batch, func(o outgoing) bool { return o.kind != HostVitals{}.EventType() }) {
+	if !onlyVitals(batch) {
 		delay = askDelay
 	}
 	s.repeater.askDue.within(delay)
+}
+
+func onlyVitals(batch []outgoing) bool {
+	return !slices.ContainsFunc(batch, func(o outgoing) bool { return o.kind != HostVitals{}.EventType() })
 }
 
 // ask requests a receipt from every server.

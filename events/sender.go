@@ -75,7 +75,7 @@ func (s *sender) sendNew(ctx context.Context) error {
 	}
 	s.hold(batch)
 	s.askAfter(batch)
-	s.confirm(s.next, last)
+	s.confirm(s.next, last, onlyVitals(batch))
 	s.next = last + 1
 	return nil
 }

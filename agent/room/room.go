@@ -18,8 +18,11 @@ import (
 const (
 	lookEvery = 2 * time.Second
 	// tryEvery is how often a write is tried on a disk that seems well: no figure of the
-	// file system shows a quota.
-	tryEvery = time.Minute
+	// file system shows a quota. A disk whose free space has changed by less than restBytes
+	// is idle, and is tried after restFor.
+	tryEvery  = time.Minute
+	restFor   = time.Hour
+	restBytes = 1 << 20
 	// sparesFrom is how much must be free for spare files to be made.
 	sparesFrom = 32 << 20
 	growth     = 4 << 20 // bytes by which each of Config.Grows can grow on a full disk
@@ -48,6 +51,10 @@ type Watch struct {
 	cfg   Config
 	doubt chan struct{} // cap 1: a write was refused
 	why   atomic.Pointer[string]
+
+	// The last test write; they belong to Run.
+	wrote time.Time
+	free  int64
 }
 
 // New returns a Watch, which does nothing before Run.
@@ -93,7 +100,7 @@ func (w *Watch) Run(ctx context.Context) error {
 		why := f.short(before != "")
 		if why == "" && (doubted || before != "" || time.Since(tried) >= tryEvery) {
 			tried = time.Now()
-			why = w.try(f)
+			why = w.try(f, doubted || before != "")
 		}
 		if why != before {
 			w.why.Store(&why)
@@ -119,10 +126,14 @@ func (w *Watch) Run(ctx context.Context) error {
 	}
 }
 
-// try makes a test write and, if that succeeds, provides the spare files. It returns why the
-// disk refused the write.
-func (w *Watch) try(f figures) string {
-	err := w.cfg.try(w.cfg.Dir)
+// try makes a test write, unless the disk is idle and not doubted, and then provides the spare
+// files. It returns why the disk refused the write.
+func (w *Watch) try(f figures, doubted bool) string {
+	var err error
+	if doubted || time.Since(w.wrote) >= restFor || max(f.free-w.free, w.free-f.free) >= restBytes {
+		w.wrote, w.free = time.Now(), f.free
+		err = w.cfg.try(w.cfg.Dir)
+	}
 	if errors.Is(err, unix.ENOSPC) && f.files > 0 && f.filesFree == 0 {
 		return durable.NoInodes
 	}

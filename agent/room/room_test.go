@@ -61,7 +61,7 @@ func TestWatch(t *testing.T) {
 		}
 		time.Sleep(10 * time.Minute)
 		expect("a disk that is well", "")
-		if tries > 12 {
+		if tries > 1 {
 			t.Errorf("%d writes were tried within 10 minutes", tries)
 		}
 		locked(func() { refusal = &os.PathError{Op: "write", Path: "x", Err: syscall.EDQUOT} })
@@ -85,6 +85,9 @@ func TestWatch(t *testing.T) {
 		w.Refused(os.ErrNotExist)
 		time.Sleep(lookEvery)
 		expect("an error that says nothing of the disk", "")
+		locked(func() { f.free, refusal = f.free-restBytes, syscall.EDQUOT })
+		time.Sleep(tryEvery)
+		expect("a quota that a copy has filled", "disk quota exceeded", "disk quota exceeded 0s")
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)

@@ -386,3 +386,23 @@ func TestOutputGoesOnAfterItsDirectoryIsRemoved(t *testing.T) {
 		t.Errorf("read %q", got)
 	}
 }
+
+func TestPingLeavesTheDiskAlone(t *testing.T) {
+	l := &link{cfg: Config{Dir: t.TempDir()}}
+	path, long := filepath.Join(l.cfg.Dir, controlPipe), time.Unix(1e9, 0)
+	if err := errors.Join(l.connect(false), os.Chtimes(path, long, long)); err != nil {
+		t.Fatal(err)
+	}
+	defer l.close()
+	reader, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	if l.ping(); l.ping() {
+		t.Error("an unread ping counts as answered")
+	}
+	if info, err := reader.Stat(); err != nil || !info.ModTime().Equal(long) {
+		t.Errorf("a ping changed the inode of the pipe: %v", err)
+	}
+}

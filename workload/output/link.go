@@ -32,6 +32,9 @@ const (
 // pingTicks is the number of intervals within which the collector must read a line.
 const pingTicks = 10
 
+// emptyLine is a ping. The pipe refers to this memory until the collector reads it.
+var emptyLine byte = '\n'
+
 // link is the store's side of the collector.
 type link struct {
 	cfg Config
@@ -131,7 +134,12 @@ func (l *link) runs() (runs bool) {
 func (l *link) ping() (answered bool) {
 	l.use(func(fd int) {
 		answered = !l.missed && l.sent-unread(fd) >= l.pinged
-		l.send(fd, "")
+		// A write would change the pipe's time of modification, and keep an idle disk busy.
+		if n, err := unix.Vmsplice(fd, []unix.Iovec{{Base: &emptyLine, Len: 1}}, unix.SPLICE_F_NONBLOCK); err == nil {
+			l.sent += int64(n)
+		} else {
+			l.send(fd, "")
+		}
 		l.pinged, l.missed = l.sent, false
 	})
 	return answered
