@@ -65,7 +65,7 @@ func BenchmarkApply100(b *testing.B) {
 	b.ReportMetric(median(ready)/median(bare), "ready/forkexec")
 }
 
-func awaitAllVoters(b *testing.B, r *rig.Rig) {
+func awaitAllVoters(b testing.TB, r *rig.Rig) {
 	rig.Await(b, func() error { return hasVoters(r.Hosts[0], 3) })
 }
 

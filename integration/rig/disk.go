@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -62,6 +63,24 @@ func (d *Disk) CutPower() {
 	d.run("cp", "--sparse=always", d.image, d.image+".next")
 	d.must(os.Rename(d.image+".next", d.image))
 	d.mount()
+}
+
+// Written returns the bytes and the flushes that the block device has taken so far.
+func (d *Disk) Written() (bytes, flushes int64) {
+	var st unix.Stat_t
+	d.must(unix.Stat(d.host.DataDir(), &st))
+	raw, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
+	d.must(err)
+	fields := strings.Fields(string(raw))
+	_, err = fmt.Sscan(fields[6]+" "+fields[15], &bytes, &flushes)
+	d.must(err)
+	return bytes * 512, flushes
+}
+
+// Hang makes every write wait until the end of the test.
+func (d *Disk) Hang() {
+	d.run("fsfreeze", "--freeze", d.host.DataDir())
+	d.host.rig.t.Cleanup(func() { d.run("fsfreeze", "--unfreeze", d.host.DataDir()) })
 }
 
 // LeaveRoom fills the disk up to so many free bytes. A negative number frees that room again.
