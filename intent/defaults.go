@@ -71,7 +71,10 @@ func (a App) WithDefaults() App {
 		a.Checks[i] = a.Checks[i].withDefaults(onlyPort(a.ListenPorts()))
 	}
 	a.Run, a.Ports, a.Volumes = a.Run.normal(), normalPorts(a.Ports), normalVolumes(a.Volumes)
-	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) { orElse(&s.OnChange, OnChangeRestart) })
+	a.Secrets = mapSecrets(a.Secrets, func(s *Secret) {
+		orElse(&s.OnChange, OnChangeRestart)
+		s.Certificate = normalDNSName(s.Certificate)
+	})
 	if a.Restart.On == RestartOnExit || a.Restart.On == RestartOnFailure && (a.Once || a.Schedule != "") {
 		a.Restart.On = "" // the default of its kind, which must not change the version
 	}

@@ -12,6 +12,9 @@ type Secret struct {
 	OnChange string `json:"on_change,omitempty"` // default restart
 	// Version is the version of the value. The leader sets it at each apply.
 	Version int `json:"version,omitempty" hcl:",derived"`
+	// Certificate is the name of a route of the app. The value is then the chain and the key that the
+	// mesh gets for that name, as PEM, and the key in App.Secrets only names the file.
+	Certificate string `json:"certificate,omitempty"`
 }
 
 // How a running copy gets a new value: it restarts, or its file is replaced with or without a
@@ -85,6 +88,9 @@ func (a App) checkSecrets(f field) {
 		s, at := a.Secrets[name], secrets.key(name)
 		at.failIf(CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
+		if s.Certificate != "" { // the mesh checks the route, which a rollback may leave out
+			at.at("certificate").failIf(checkDNSName(strings.TrimPrefix(s.Certificate, "*.")))
+		}
 		if env := at.at("env"); s.Env != "" && env.envName(s.Env, a.Run) && taken[s.Env] != "" {
 			env.fail("%s is set by %s too; keep one", quote(s.Env), taken[s.Env])
 		}

@@ -15,7 +15,7 @@ func UsedSecrets(in intent.Intents, values map[string][]byte) (used map[string][
 		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
 			value, given := values[name]
 			switch {
-			case !given:
+			case !given, app.Secrets[name].Certificate != "":
 				continue
 			case len(value) == 0:
 				return nil, Invalidf("apply secret %s: its value is empty; give it one, or remove it from app %s", name, app.Name)

@@ -144,7 +144,7 @@ func (k *keeper) take(o outcome) {
 	}
 }
 
-// step commits keys or outcomes, or else begins the due attempts. It returns the time of the next step.
+// step commits keys or outcomes, or else begins the due attempts and rollouts. It returns the time of the next step.
 func (k *keeper) step(ctx context.Context, state *topology.State) (next time.Time, _ error) {
 	needs, now := needsOf(state), time.Now()
 	k.forget(needs)
@@ -189,6 +189,9 @@ func (k *keeper) step(ctx context.Context, state *topology.State) (next time.Tim
 		if next.IsZero() || at.Before(next) {
 			next = at
 		}
+	}
+	if rollout := topology.NextPairRollout(state, now.Unix()); rollout != nil {
+		return now, k.apply(ctx, topology.PutCertificates{Rollout: rollout})
 	}
 	return next, nil
 }

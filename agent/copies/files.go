@@ -65,7 +65,7 @@ func (f *filler) files() {
 			if !ok {
 				return f.value(name)
 			}
-			value, _ := f.cfg.Secrets.Get(secret, o.app.Secrets[secret].Version) // secrets has noted a missing one
+			value, _ := f.secretValue(secret) // secrets has noted a missing one
 			if size += len(value); size > maxFilled {
 				return "", fmt.Errorf("the values of secrets exceed %v", intent.Bytes(maxFilled))
 			}

@@ -17,7 +17,7 @@ import (
 // variables, which drivers record.
 func (f *filler) secretMark(name string) (string, error) {
 	version := f.o.app.Secrets[name].Version
-	if value, _ := f.cfg.Secrets.Get(name, version); !fitsEnv(value) { // secrets reports a missing one
+	if value, _ := f.secretValue(name); !fitsEnv(value) { // secrets reports a missing one
 		return "", fmt.Errorf("v%d is not plain text of at most %d bytes; use its file, %s", version, intent.MaxWord, intent.SecretPath(name))
 	}
 	return workload.SecretMark(name), nil

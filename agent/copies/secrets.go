@@ -12,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -45,6 +46,12 @@ func (f *filler) secretsDir() (string, error) {
 	return d.SecretFiles().Dir(f.o.id)
 }
 
+// secretValue is Secrets.Get for a key of the app's secrets.
+func (f *filler) secretValue(name string) ([]byte, error) {
+	use := f.o.app.Secrets[name]
+	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
+}
+
 // secrets adds the app's secrets to the order's spec, as far as the host has them.
 func (f *filler) secrets() {
 	o := f.o
@@ -59,12 +66,12 @@ func (f *filler) secrets() {
 	defer hideVariables(&o.spec)
 	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
 		use := o.app.Secrets[name]
-		value, err := f.cfg.Secrets.Get(name, use.Version)
+		value, err := f.secretValue(name)
 		switch {
 		case err != nil:
 			o.unfilled, o.lost = err.Error(), true
 		case value == nil:
-			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", name, use.Version))
+			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
 		case use.Env != "" && !fitsEnv(value):
 			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file", name, use.Version, use.Env, intent.MaxWord))
 		default:

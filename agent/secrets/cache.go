@@ -96,7 +96,8 @@ func (c *Cache) Want(s topology.HostAssignments) {
 	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
 		for _, a := range s.Assignments {
-			if app := a.Placement.App; a.Spec.Secrets[ref.Name].Version == ref.Version && !slices.Contains(byApp[app], ref) {
+			version, _ := topology.BoundSecret(a.Spec, ref.Name)
+			if app := a.Placement.App; version == ref.Version && !slices.Contains(byApp[app], ref) {
 				byApp[app], specs[app] = append(byApp[app], ref), a.Spec
 			}
 		}

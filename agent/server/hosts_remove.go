@@ -193,8 +193,8 @@ func addSeenSecrets(out *api.Removal, state *topology.State) {
 		}
 	}
 	for a := range state.AppEntries() {
-		for name := range a.Spec.Secrets { // order does not matter
-			if a.KeepsData() && slices.Contains(r.Secrets, name) {
+		for name, use := range a.Spec.Secrets { // order does not matter
+			if a.KeepsData() && use.Certificate == "" && slices.Contains(r.Secrets, name) {
 				out.WithData[name] = append(out.WithData[name], a.Spec.Name)
 			}
 		}

@@ -148,10 +148,14 @@ func checkSecretsOf(r *http.Request, state *topology.State, stored topology.App,
 
 // newSecret returns a secret of a version that neither the declared nor the stable version of the
 // app has, and that the operator does not own. The app could print the value.
+//
+// No operator owns a certificate: a route proves no right to a name, because the DNS hook and the
+// mesh's authority also certify names that others serve.
 func newSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
-	for name := range next.Secrets {
-		_, declared := stored.Spec.Secrets[name]
-		if _, stable := stored.Versions[stored.Stable].Secrets[name]; !declared && !stable && !owns(name) {
+	for name, use := range next.Secrets {
+		name = topology.StoredSecret(name, use)
+		_, declared := topology.BoundSecret(stored.Spec, name)
+		if _, stable := topology.BoundSecret(stored.Versions[stored.Stable], name); !declared && !stable && (topology.OwnSecret(name) || !owns(name)) {
 			return name, true
 		}
 	}

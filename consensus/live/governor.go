@@ -243,7 +243,7 @@ func roughly(d time.Duration) string {
 func withStoredSecrets(spec, stored intent.App) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
 	for name, use := range spec.Secrets { // order does not matter
-		if old, ok := stored.Secrets[name]; ok {
+		if old, ok := stored.Secrets[name]; ok && old.Certificate == use.Certificate {
 			use.Version = old.Version
 			spec.Secrets[name] = use
 		}

@@ -8,12 +8,16 @@ import (
 )
 
 // findAwaitedJob sets a.awaited if the app's version is new and a one-shot in its after list has
-// not succeeded. The wait passes along chains of after, so that a release starts in order.
+// not succeeded, or its certificate is not issued. The wait passes along chains of after,
+// so that a release starts in order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
 	if a.afterRead || a.Version == a.Stable || a.Rollout.Back {
 		return
 	}
 	a.afterRead = true
+	if a.uncertified = topology.LackedCertificate(v.state, a.Spec); a.uncertified != "" {
+		a.awaited = a
+	}
 	for _, name := range a.Spec.After {
 		i, ok := slices.BinarySearchFunc(v.apps, name, func(o *appPlan, name string) int { return strings.Compare(o.Spec.Name, name) })
 		if !ok {
@@ -32,13 +36,17 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 }
 
 // needsUser reports whether a one-shot that has not succeeded will not do so by itself.
-func (a *appPlan) needsUser() bool { return a.Stopped || !a.toBegin() && !a.Job.Active() }
+func (a *appPlan) needsUser() bool {
+	return a.uncertified == "" && (a.Stopped || !a.toBegin() && !a.Job.Active())
+}
 
-// awaitedWhy returns the reason shown for a version that waits for a job.
+// awaitedWhy returns the reason shown for a version that waits for a job or a certificate.
 func (a *appPlan) awaitedWhy() string {
 	job := a.awaited
 	why := "version " + a.Version + " waits for job " + job.Spec.Name
 	switch {
+	case job.uncertified != "":
+		return "version " + a.Version + " waits for the certificate of " + job.uncertified
 	case job.Stopped:
 		return why + ", which is stopped (ganglion start " + job.Spec.Name + ")"
 	case job.needsUser():
@@ -47,12 +55,14 @@ func (a *appPlan) awaitedWhy() string {
 	return why + " to succeed"
 }
 
-// markAwaited marks the status of an app whose version waits for a job.
+// markAwaited marks the status of an app whose version waits for a job or a certificate.
 func (a *appPlan) markAwaited(st *topology.AppStatus) {
 	if a.awaited == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
 		return
 	}
-	st.AwaitedJob, st.Why = a.awaited.Spec.Name, a.awaitedWhy()
+	if st.Why = a.awaitedWhy(); a.awaited.uncertified == "" {
+		st.AwaitedJob = a.awaited.Spec.Name
+	}
 	if a.awaited.needsUser() {
 		st.State = topology.AppHeld
 	}

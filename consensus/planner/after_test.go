@@ -145,3 +145,28 @@ func TestPlanAssumesThatJobsSucceed(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+func TestVersionWaitsForItsCertificate(t *testing.T) {
+	const name = "web.example.com"
+	r := newReleaseSim(t)
+	r.settle(r.apply(Command{SetLevel: &SetLevel{Level: Level}}))
+	r.settle(r.suppose(release("v1", func(a *intent.App) { a.Singleton = true })))
+	r.end("mig", RunDone)
+	before := r.state.PlacementsOf("web")[0]
+	r.settle(r.suppose(release("v2", func(a *intent.App) {
+		a.Singleton, a.Ports, a.Routes = true, map[string]intent.Port{"http": {}}, []intent.Route{{Name: name}}
+		a.Secrets = map[string]intent.Secret{"tls": {Certificate: name, Version: 1}}
+	})))
+	r.end("mig", RunDone)
+	if now := r.state.PlacementsOf("web")[0]; now.Generation != before.Generation || now.Leaving != "" {
+		t.Fatalf("the earlier copy is %+v", now)
+	}
+	for _, st := range Status(r.state, r.obs)[1:] {
+		if st.State != AppRolling || !strings.Contains(st.Why, "waits for the certificate of "+name) {
+			t.Errorf("%s is %s: %s", st.App, st.State, st.Why)
+		}
+	}
+	pair := PutCertificate{Record: Certificate{Name: name}, Value: &SecretValue{Version: 1, ID: "first"}}
+	r.settle(r.apply(Command{PutCertificates: &PutCertificates{List: []PutCertificate{pair}}}))
+	r.expect(AppSteady, "v2", "web", "proxy")
+}

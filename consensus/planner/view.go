@@ -76,8 +76,9 @@ type appPlan struct {
 
 	traffic *trialTraffic // nil: max_error_rate does not apply now
 
-	awaited   *appPlan // the job that must succeed before any copy gets the version
-	afterRead bool     // findAwaitedJob has seen the app
+	awaited     *appPlan // the job that must succeed, or the app that must get a certificate, before any copy gets the version
+	uncertified string   // the name whose certificate the version lacks
+	afterRead   bool     // findAwaitedJob has seen the app
 
 	unplaceable    int               // copies without a placement that no host takes; see findPlaceless
 	unplaceableWhy string            // the reason for unplaceable

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 )
 
@@ -298,6 +299,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.programs.set(*c.SetProgram)
 	case c.DeleteTarget != nil:
 		return ed.targets.delete(*c.DeleteTarget)
+	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
+		return cmp.Or(ed.apps.compare(c.PutCertificates.Rollout.Expect), ed.secrets.rollOut(*c.PutCertificates.Rollout))
 	case c.PutCertificates != nil:
 		return ed.certificates.put(*c.PutCertificates)
 	case c.DeleteIngress != nil:

@@ -33,6 +33,9 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		if r := ed.state.secrets.checkBound(spec); r != nil {
 			return r
 		}
+		if r := checkPairRoutes("declare", spec); r != nil {
+			return r
+		}
 		if r := ed.homes.checkSpec(spec); r != nil {
 			return r
 		}

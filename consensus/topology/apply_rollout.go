@@ -127,6 +127,9 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		next.History = withOutcome(e.History, e.Version, OutcomeRolledBack, reason)
 	} else {
 		next = next.withVersion(to, ed.tx.index)
+		if r := checkPairRoutes("roll back", next.Spec); r != nil {
+			return r
+		}
 		next.Rollout = Rollout{Version: to, Started: ed.tx.index, Back: true}
 	}
 	next.History = withEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, By: ed.tx.historyBy(), Back: true})
@@ -136,13 +139,13 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 }
 
 // Earlier returns the default target of a rollback: the stable version during a trial,
-// otherwise the last other version that was proved. It is empty if there is none.
+// otherwise the last other version that was proved, apart from renewals. It is empty if there is none.
 func (a App) Earlier() string {
 	if a.OnTrial() {
 		return a.Stable
 	}
 	for _, h := range slices.Backward(a.History) {
-		if h.Outcome == OutcomeDone && h.Version != a.Version {
+		if h.Outcome == OutcomeDone && h.Version != a.Version && !a.renewalOf(h.Version) {
 			return h.Version
 		}
 	}

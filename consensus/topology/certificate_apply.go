@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 )
@@ -15,6 +16,8 @@ type PutCertificates struct {
 	List      []PutCertificate   `json:"list,omitempty"`
 	Account   *PutCertificateKey `json:"account,omitempty"`
 	Authority *PutCertificateKey `json:"authority,omitempty"`
+	// Rollout stands alone. It selects a kept value of a PairSecret for apps; see NextPairRollout.
+	Rollout *PutSecret `json:"rollout,omitempty"`
 }
 
 // PutCertificate replaces a record. Record.Modified is that of the record that the writer saw.
@@ -98,6 +101,7 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 		ed.save(next)
 		if next.Pair != old.Pair {
 			reaches = true
+			ed.wakeCopies(next)
 			ed.tx.note(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
 		}
 		if f := next.Failure; f.Why != "" && f.Why != old.Failure.Why {
@@ -138,12 +142,15 @@ func (ed *certificateEditor) putKey(key *CertificateKey, secret string, c *PutCe
 	return r
 }
 
-// putSecret replaces the only value of a secret of the mesh.
+// putSecret replaces the value of a secret of the mesh. Earlier pairs stay until sweepPairs.
 func (ed *certificateEditor) putSecret(name string, v SecretValue) (SecretRef, *Rejected) {
 	if v.Version != ed.state.secrets.NextVersion(name) {
 		return SecretRef{}, reject(RejectConflict, "set secret %s: it was changed meanwhile; try again", Clip(name))
 	}
 	x := Secret{Name: name, Current: v.Version, Last: v.Version, Values: []SecretValue{v}}
+	if old, _ := ed.state.secrets.Get(name); strings.HasPrefix(name, PairSecrets) {
+		x.Values = slices.Concat(old.Values, x.Values)
+	}
 	if err := x.check(); err != nil {
 		return SecretRef{}, reject(RejectInvalid, "set secret %s: %v", Clip(name), err)
 	}
@@ -151,11 +158,7 @@ func (ed *certificateEditor) putSecret(name string, v SecretValue) (SecretRef, *
 	return SecretRef{name, v.Version, v.ID}, nil
 }
 
-// save stores a record, and deletes the PairSecret if the record has another pair.
 func (ed *certificateEditor) save(c Certificate) {
-	if !OwnSecret(c.Pair.Name) {
-		ed.state.secrets.tree = remove(ed.state.secrets.tree, PairSecret(c.Name))
-	}
 	ed.state.certificates.tree, ed.tx.changed = insert(ed.state.certificates.tree, c.Name, &c), true
 }
 
@@ -163,7 +166,7 @@ func (ed *certificateEditor) save(c Certificate) {
 // for some days, because authorities limit how often they issue one name.
 func (ed *certificateEditor) follow(c Command) {
 	set := &ed.state.certificates
-	if set.tree.Len() == 0 || len(ed.tx.dirty) == 0 && c.PutCertificates == nil && c.Restore == nil {
+	if len(ed.tx.dirty) == 0 && c.PutCertificates == nil && c.Restore == nil {
 		return
 	}
 	now := ed.tx.at / 1000
@@ -174,9 +177,40 @@ func (ed *certificateEditor) follow(c Command) {
 		}
 		switch {
 		case next.Forget != 0 && (next.Forget <= now || !OwnSecret(c.Pair.Name) || set.tree.Len() > maxCertificates):
-			set.tree, ed.state.secrets.tree = remove(set.tree, c.Name), remove(ed.state.secrets.tree, PairSecret(c.Name))
+			set.tree = remove(set.tree, c.Name)
 		case next.Forget != c.Forget:
 			ed.save(next)
+		}
+	}
+	ed.sweepPairs()
+}
+
+// sweepPairs deletes the issued pairs that neither a record nor an app has.
+func (ed *certificateEditor) sweepPairs() {
+	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
+	ed.state.secrets.tree.Root().WalkPrefix([]byte(PairSecrets), func(_ []byte, x *Secret) bool {
+		switch c, _ := CertificateOf(ed.state, strings.TrimPrefix(x.Name, PairSecrets)); {
+		case c.Pair.Name != x.Name && len(uses()[x.Name]) == 0:
+			ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
+		case len(x.Values) > 1:
+			next := *x
+			next.Values = slices.DeleteFunc(slices.Clone(x.Values), func(v SecretValue) bool {
+				return v.Version != x.Current && !slices.ContainsFunc(uses()[x.Name], func(u SecretUse) bool { return u.Version == v.Version })
+			})
+			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
+		}
+		return false
+	})
+}
+
+// wakeCopies notifies the hosts of the copies that were placed before their pair was issued.
+func (ed *certificateEditor) wakeCopies(c Certificate) {
+	for _, r := range RoutesNamed(ed.state, c.Name) {
+		a, _ := ed.state.App(r.App)
+		if version, ok := BoundSecret(a.Spec, PairSecret(c.Name)); ok && version == c.Pair.Version {
+			for p := range prefixed(ed.state.copies, r.App) {
+				ed.tx.touched[p.Host] = true
+			}
 		}
 	}
 }
@@ -204,13 +238,6 @@ func (ed *certificateEditor) restore(saved *Certificates) {
 			next := *c
 			next.Modified, next.Failure = ed.tx.index, CertificateFailure{}
 			ed.save(next)
-		}
-	}
-	for x := range values(ed.state.secrets.tree) {
-		if name, ok := strings.CutPrefix(x.Name, PairSecrets); ok {
-			if c, _ := CertificateOf(ed.state, name); c.Pair.Name != x.Name {
-				ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
-			}
 		}
 	}
 }

@@ -144,6 +144,8 @@ func (fb *factBuilder) record(c Command) {
 		fb.recordIntents(c.Restore.Differs, nil)
 	case c.PutSecret != nil:
 		fb.recordIntents(c.PutSecret.differs(), nil)
+	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
+		fb.recordIntents(c.PutCertificates.Rollout.differs(), nil)
 	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil:
 		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:

@@ -272,6 +272,10 @@ var features = []Feature{
 	{Level: LineageLevel, Name: "public_port, health_path, default_certificate, proxy_protocol or access_log", Fields: []string{
 		"intent.Ingress.PublicPort", "intent.Ingress.HealthPath", "intent.Ingress.DefaultCertificate", "intent.Ingress.ProxyProtocol", "intent.Ingress.AccessLog",
 	}},
+	{
+		Level: LineageLevel, Name: "certificate of a secret", Fields: []string{"intent.Secret.Certificate", "topology.PutCertificates.Rollout"},
+		usedBy: func(a intent.App) bool { return len(pairsOf(a)) > 0 },
+	},
 	{Level: LineageLevel, Name: "run.pull", Fields: []string{"intent.Run.Pull"}},
 	{Level: LineageLevel, Name: "place.holders", Fields: []string{"intent.Place.Holders"}},
 	{Level: LineageLevel, Name: "level, heartbeat, body or allow_http of a notify", Fields: []string{

@@ -157,7 +157,7 @@ type Host struct {
 	// host has run a Raft server while secrets existed.
 	Secrets      []SecretRef `json:"secrets,omitempty"`
 	HadSecretKey bool        `json:"had_secret_key,omitempty"`
-	// HadPairs is set once the host has got a PairSecret. Secrets does not list those.
+	// HadPairs is set once the host's ingress has got a PairSecret. Secrets does not list those.
 	HadPairs bool `json:"had_pairs,omitempty"`
 	// Block is the number of the host's /24 in copy_range, from 1; 0: it has none. LinkKey is its
 	// public WireGuard key.

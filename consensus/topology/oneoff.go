@@ -145,6 +145,7 @@ func (s *State) oneOffSecrets(host string) (list []SecretRef) {
 	for _, p := range s.oneOffsOn(host) {
 		app, _ := s.App(p.App)
 		for name, use := range app.Versions[p.Version].Secrets {
+			name = StoredSecret(name, use)
 			if v, ok := s.secrets.Value(name, use.Version); ok {
 				list = append(list, SecretRef{name, v.Version, v.ID})
 			}

@@ -26,16 +26,19 @@ func reloadOf(a App, old, next Placement) Reload {
 		return Reload{}
 	}
 	r := Reload{Since: cmp.Or(old.Reload.Since, old.Generation), Signal: old.Reload.Signal}
-	reloaded := bound(a.assigned(old.Version), func(name string, version int) int {
+	reloaded := a.assigned(old.Version)
+	reloaded.Secrets = maps.Clone(reloaded.Secrets)
+	for name, was := range reloaded.Secrets { // order does not matter
 		use := to.Secrets[name]
 		switch {
-		case use.Version == version || use.OnChange == intent.OnChangeRestart:
-			return version
+		case use.Version == was.Version || use.OnChange == intent.OnChangeRestart:
+			continue
 		case use.OnChange == intent.OnChangeSignal || signalsFor(to.Files, name):
 			r.Signal = next.Generation
 		}
-		return use.Version
-	})
+		was.Version = use.Version
+		reloaded.Secrets[name] = was
+	}
 	reloaded.Files = maps.Clone(reloaded.Files)
 	for key, was := range reloaded.Files { // order does not matter
 		f := to.Files[key]

@@ -168,12 +168,19 @@ func (x Secrets) Keys() (ids []string) {
 func (x Secrets) Bind(in intent.Intents) intent.Intents {
 	in.Apps = slices.Clone(in.Apps)
 	for i, spec := range in.Apps {
-		in.Apps[i] = bound(spec, func(name string, _ int) int {
-			secret, _ := x.Get(name)
-			return secret.Current
-		})
+		in.Apps[i] = bound(spec, func(name string, _ int) int { return x.toBind(name) })
 	}
 	return in
+}
+
+// toBind returns the current version of a secret. For a pair that is not issued yet it returns the
+// version that will come, so that its arrival changes no app.
+func (x Secrets) toBind(name string) int {
+	secret, ok := x.Get(name)
+	if !ok && strings.HasPrefix(name, PairSecrets) {
+		return x.NextVersion(name)
+	}
+	return secret.Current
 }
 
 // WithCurrentSecrets returns the apps that lack the current version of any named secret, with
@@ -195,11 +202,12 @@ func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejecte
 	return in, nil
 }
 
-// bound returns spec with the version of each secret replaced by the result of to.
+// bound returns spec with the version of each secret replaced by the result of to, which gets its
+// StoredSecret.
 func bound(spec intent.App, to func(name string, version int) int) intent.App {
 	spec.Secrets = maps.Clone(spec.Secrets)
 	for name, use := range spec.Secrets { // order does not matter
-		use.Version = to(name, use.Version)
+		use.Version = to(StoredSecret(name, use), use.Version)
 		spec.Secrets[name] = use
 	}
 	return spec
@@ -208,6 +216,9 @@ func bound(spec intent.App, to func(name string, version int) int) intent.App {
 // checkBound rejects an app that names a value which is not kept.
 func (x Secrets) checkBound(spec intent.App) *Rejected {
 	for _, name := range sortedKeys(spec.Secrets) {
+		if spec.Secrets[name].Certificate != "" { // NextPairRollout mends its version
+			continue
+		}
 		secret, ok := x.Get(name)
 		if !ok || OwnSecret(name) {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
@@ -222,11 +233,12 @@ func (x Secrets) checkBound(spec intent.App) *Rejected {
 // seenBy returns the secrets with a live value that a host could read.
 func (x Secrets) seenBy(h Host) (names []string) {
 	for secret := range values(x.tree) {
+		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) })
 		if strings.HasPrefix(secret.Name, PairSecrets) {
-			if (h.HadSecretKey || h.HadPairs) && !slices.Contains(names, PairSecrets) {
+			if (seen || h.HadPairs) && !slices.Contains(names, PairSecrets) {
 				names = append(names, PairSecrets)
 			}
-		} else if h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) }) {
+		} else if seen {
 			names = append(names, secret.Name)
 		}
 	}
@@ -261,6 +273,7 @@ func assignedSecrets(s *State, host string, list []SecretRef) []SecretRef {
 	for p := range prefixed(s.onHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
 		for name, use := range app.Versions[p.Version].Secrets {
+			name = StoredSecret(name, use)
 			if v, ok := s.secrets.Value(name, use.Version); ok && !app.Spent(*p) {
 				list = append(list, SecretRef{name, v.Version, v.ID})
 			}
@@ -307,6 +320,7 @@ func SecretUses(s *State) map[string][]SecretUse {
 	for e := range values(s.apps) {
 		for _, version := range liveVersions(s, e.App) {
 			for name, use := range e.Versions[version].Secrets {
+				name = StoredSecret(name, use)
 				uses[name] = append(uses[name], SecretUse{e.Spec.Name, use.Version})
 			}
 		}

@@ -25,7 +25,7 @@ type PutSecret struct {
 func NewPutSecret(s *State, name string, value SecretValue) PutSecret {
 	c := PutSecret{Name: name, Value: value, Apps: map[string]string{}, Expect: map[string]uint64{}}
 	for e := range values(s.apps) {
-		if use, ok := e.Spec.Secrets[name]; ok && use.Version != value.Version {
+		if version, ok := BoundSecret(e.Spec, name); ok && version != value.Version {
 			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.rebound(e.Spec)), e.Modified
 		}
 	}
@@ -94,6 +94,11 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 	if r := cmp.Or(ed.apps.compare(c.Expect), ed.store(next), ed.targets.checkSecret(c.Name)); r != nil {
 		return r
 	}
+	return ed.rollOut(c)
+}
+
+// rollOut gives the apps of c their versions with its value.
+func (ed *secretEditor) rollOut(c PutSecret) *Rejected {
 	for _, name := range sortedKeys(c.Apps) {
 		e, ok := ed.state.apps.Get([]byte(name))
 		if version := c.Apps[name]; !ok || version == "" || len(version) > MaxID {
@@ -242,8 +247,8 @@ func (x Secrets) withKept(a App, version string) (spec intent.App, replaced bool
 // inUse returns the version of a secret that an app has now, or else the current one. The two
 // differ after a value has failed.
 func (x Secrets) inUse(a App, name string) int {
-	secret, _ := x.Get(name)
-	return cmp.Or(a.Spec.Secrets[name].Version, secret.Current)
+	version, _ := BoundSecret(a.Spec, name)
+	return cmp.Or(version, x.toBind(name))
 }
 
 // proposedRollback names the version that results if the target has deleted values.

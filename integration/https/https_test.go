@@ -26,6 +26,9 @@ import (
 // TestMain is also the app of the tests, which answers with its greeting and the name of its copy.
 func TestMain(m *testing.M) {
 	if greeting := os.Getenv("HTTPS_TEST_GREETING"); greeting != "" {
+		if port := os.Getenv("PORT_IMAPS"); port != "" {
+			serveTLS(port, os.Getenv("CREDENTIALS_DIRECTORY")+"/tls")
+		}
 		panic(http.ListenAndServe(":"+os.Getenv("PORT_HTTP"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			if greeting == broken && r.URL.Path == "/page" {

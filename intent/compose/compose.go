@@ -127,7 +127,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	// A step needs the results of the steps before it for all services.
 	p.each(readImage, readNetworkMode, readService, readPortsAndChecks, readDependencies, readRun, finishLife, readVolumesFrom)
 	p.declareMounts()
-	p.each(finishNetwork, readRoutes)
+	p.each(finishNetwork, readRoutes, readSecretBlocks)
 	p.readDeclarations()
 	p.declareProtection()
 	p.each(readUpdate, readOrder, readPlace)

@@ -102,6 +102,15 @@ func readPlace(s *service) {
 	s.extend(n, func(a *intent.App) { a.Place = place })
 }
 
+// readSecretBlocks declares x-ganglion.secret.
+func readSecretBlocks(s *service) {
+	for _, n := range s.source.Get(model.Extension, "secret").All() {
+		if use := s.app.Secrets[n.Key]; decode(s.project, n, &use) {
+			s.extend(n, func(a *intent.App) { put(&a.Secrets, n.Key, use) })
+		}
+	}
+}
+
 // extend applies the change of a block below x-ganglion, or refuses the project.
 func (s *service) extend(n *model.Node, change func(*intent.App)) {
 	if invalid, ok := errors.AsType[*intent.ValidationError](s.change(change)); ok {

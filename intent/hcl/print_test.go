@@ -271,8 +271,9 @@ app "db" {
   }
   volume "state" {}
   secret "pw" {
-    env       = "PASSWORD"
-    on_change = "none"
+    env         = "PASSWORD"
+    on_change   = "none"
+    certificate = "example.org"
   }
 }
 

@@ -39,6 +39,7 @@ func newExtensions() extensions {
 	project["backup_target"] = namedOf(blockOf(reflect.TypeFor[intent.BackupTarget]()))
 	project["notify"] = namedOf(blockOf(reflect.TypeFor[intent.Notify]()))
 	service["route"] = &shape{kind: anything}
+	service["secret"] = namedOf(blockOf(reflect.TypeFor[intent.Secret]()))
 	check := blockOf(reflect.TypeFor[intent.Check]())
 	check.fields["type"] = &shape{}
 	service["port"], service["check"] = namedOf(blockOf(reflect.TypeFor[intent.Port]())), listOf(check).whole()

@@ -199,7 +199,8 @@ func isIdle(a intent.App) bool { return a.Count != nil && *a.Count == 0 }
 // withoutCopies returns an app that starts nothing, and takes no port and no name from others.
 func withoutCopies(a intent.App) intent.App {
 	a.Count, a.Once, a.PerHost, a.Restart.Never, a.Routes = new(0), false, false, false, nil
-	a.Ports = maps.Clone(a.Ports)
+	a.Ports, a.Secrets = maps.Clone(a.Ports), maps.Clone(a.Secrets)
+	maps.DeleteFunc(a.Secrets, func(_ string, s intent.Secret) bool { return s.Certificate != "" })
 	for name, p := range a.Ports {
 		p.Publish, p.Count, p.Local = "", 0, false
 		a.Ports[name] = p
