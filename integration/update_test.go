@@ -38,3 +38,17 @@ func TestSharedVolumeIsUpdatedWithoutAGap(t *testing.T) {
 		t.Errorf("a surge copy has left data:\n%s", list)
 	}
 }
+
+// Each old copy spends its stop.delay while a new one proves itself, and then stops at once.
+func TestWithdrawnCopiesLoseNoRequest(t *testing.T) {
+	r := rig.New(t, 3)
+	r.Start()
+	h := r.Hosts[0]
+	release := func(version string) string {
+		return h.File("web.hcl", strings.Replace(echoApp("web", "VERSION = "+version, "count = 3"), `"300ms"`, `"1500ms"`, 1))
+	}
+	h.Must("apply", release("1"))
+	client := startClient(t, h, awaitBackends(t, h, "web", 3))
+	h.Must("apply", release("2"))
+	client.judge(t, "update", nil)
+}

@@ -23,6 +23,8 @@ type Services interface {
 	// Place returns where an app's copies with their own network get their addresses, or else what
 	// they wait for.
 	Place(app string, refers ...intent.Reference) (at netns.Place, waits string)
+	// Withdrawn returns for how long a copy had got no new connections when it was given a generation.
+	Withdrawn(id workload.CopyID, generation uint64) time.Duration
 	// Changed returns a channel that is closed when an answer may have changed.
 	Changed() <-chan struct{}
 }
@@ -36,7 +38,8 @@ func (noServices) Up(string) bool                               { return false }
 func (noServices) Place(string, ...intent.Reference) (netns.Place, string) {
 	return netns.Place{}, "waits for a network"
 }
-func (noServices) Changed() <-chan struct{} { return nil }
+func (noServices) Withdrawn(workload.CopyID, uint64) time.Duration { return 0 }
+func (noServices) Changed() <-chan struct{}                        { return nil }
 
 // startOrder tracks the wait of one generation for the apps in its after list. It belongs to the
 // runner's goroutine.

@@ -17,6 +17,8 @@ import (
 
 // otherApps knows the apps that a test says it knows.
 type otherApps struct {
+	noServices
+
 	mu      sync.Mutex
 	addr    netip.AddrPort // of every reference; invalid: none is known
 	up      string

@@ -25,7 +25,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 		return workload.StopEnded{}
 	}
 	// The copy is now reported as not ready. Other hosts need a moment to stop sending to it.
-	if delay := r.order.app.StopDelay(); served && delay > 0 && !pause.For(ctx, delay.Std()) {
+	if served && !r.awaitDelay(ctx) {
 		return workload.StopEnded{Err: ctx.Err()}
 	}
 	begun := time.Now()
@@ -40,6 +40,27 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.flushData()
 	r.finishLoad()
 	return workload.StopEnded{Exit: exit}
+}
+
+// awaitDelay waits for stop.delay, less the time for which the leader had withdrawn the copy. That
+// news may arrive after the order. It returns false if ctx ends first.
+func (r *runner) awaitDelay(ctx context.Context) bool {
+	services, end := r.m.cfg.Services, time.Now().Add(r.order.app.StopDelay().Std())
+	var passed time.Duration
+	for {
+		changed := services.Changed()
+		passed = max(passed, services.Withdrawn(r.id, r.order.target.Generation))
+		left := time.Until(end) - passed
+		if left <= 0 {
+			return true
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-changed:
+		case <-time.After(left):
+		}
+	}
 }
 
 // flushData makes the volumes of the copy and its lenders durable before the mesh learns of a stop, of a job's end,

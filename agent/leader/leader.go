@@ -196,6 +196,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.ports.calls.Wait()
 	defer over()
 	l.reports.takeOffice(time.Now())
+	l.reports.setWithdrawn(nil)
 	l.reports.inherited.Store(node.State().Revision())
 	l.lessor.takeOffice(term, node.Status().LogEnd)
 	l.lender.takeOffice()
@@ -280,6 +281,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.publisher.suspects(obs, l.reports, state.Revision())
 	setNetwork := l.links.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
+	l.reports.setWithdrawn(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
 	l.updateGate(d.GateShut, d.Calm, state, obs, now)
 	// Every new leader holds until the hosts have reported, which needs no warning.
 	if before := l.last.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {

@@ -60,6 +60,7 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 			if table = names.Build(state, n.reports.ready(state), table); table.DropSilent(n.silent(state)) {
 				again = time.After(n.pace.Heartbeat()) // no report announces a silence
 			}
+			table.Withdraw(n.reports.Withdrawn())
 		})
 		changed := n.update(func() bool {
 			if n.journal != nil {
@@ -125,6 +126,25 @@ func (n *NamesTable) After(ctx context.Context, read names.Read, wait time.Durat
 			late = true
 		case <-changed:
 		}
+	}
+}
+
+// Withdrawn returns the copies that get no new connections. The caller must not modify the result.
+func (o *HostReports) Withdrawn() names.Withdrawals {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.withdrawn
+}
+
+// setWithdrawn announces a change like a report, so that the table and readers of endpoints follow.
+func (o *HostReports) setWithdrawn(w names.Withdrawals) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !maps.Equal(o.withdrawn, w) {
+		o.withdrawn = w
+		o.seen++
+		close(o.fresh)
+		o.fresh = make(chan struct{})
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
@@ -51,7 +52,8 @@ type HostReports struct {
 	seen   uint64               // counts reports
 	fresh  chan struct{}        // closed at the next report
 
-	selected selections
+	selected  selections
+	withdrawn names.Withdrawals
 }
 
 type received struct {

@@ -43,7 +43,7 @@ type Trial struct {
 	Started uint64 `json:"started"` // of the rollout
 }
 
-// Copy is a placed copy. Only a ready or an Unready copy has Addr and Listening.
+// Copy is a placed copy. Only a ready, Withdrawn or Unready copy has Addr and Listening.
 type Copy struct {
 	N     int        `json:"n"`
 	Host  string     `json:"host"`
@@ -51,6 +51,10 @@ type Copy struct {
 	Addr  netip.Addr `json:"addr,omitzero"`
 	// Version is that of the process, which lags behind the placement in an update. See App.Routed.
 	Version string `json:"version,omitempty"`
+	// Withdrawn marks a ready copy that gets new connections only if no other is up. Ready is not set
+	// then, so that a host of an earlier release passes the copy over too.
+	Withdrawn bool   `json:"withdrawn,omitempty"`
+	Credit    Credit `json:"credit,omitzero"`
 	Listening
 }
 
@@ -91,7 +95,8 @@ func (a App) equal(o App) bool {
 }
 
 func (c Copy) same(o Copy) bool {
-	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.Version == o.Version && c.equal(o.Listening)
+	return c.N == o.N && c.Host == o.Host && c.Ready == o.Ready && c.Addr == o.Addr && c.Version == o.Version &&
+		c.Withdrawn == o.Withdrawn && c.Credit == o.Credit && c.equal(o.Listening)
 }
 
 // Copy returns the entry of a copy, if the table has the copy on that host.
@@ -197,7 +202,8 @@ func placed(p topology.Placement, routed bool, reports map[string]Reported, prev
 		}
 		return c
 	}
-	if c, ok := previous.Copy(p.Key(), p.Host); ok && (c.Ready || c.Unready) && !reported {
+	if c, ok := previous.Copy(p.Key(), p.Host); ok && (c.Ready || c.Withdrawn || c.Unready) && !reported {
+		c.Ready, c.Withdrawn, c.Credit = c.Ready || c.Withdrawn, false, Credit{}
 		c.Assumed = true
 		return c
 	}

@@ -196,6 +196,7 @@ func (o Observer) port(p topology.ServicePort, copies []Copy) Port {
 func (o Observer) running(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
+		c.Ready = c.Ready || c.Withdrawn
 		if c.Host == o.Name {
 			key := topology.CopyKey{App: name, N: c.N}
 			c.Addr = o.Addr
@@ -228,16 +229,21 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 // backends returns the copies that get new connections, among those with a valid address.
 func (o Observer) backends(ready []Copy, address func(Copy) netip.AddrPort) []Backend {
 	up, down := make([]Backend, 0, len(ready)), []Backend{}
+	var withdrawn []Backend
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
-		if !b.Addr.IsValid() {
-			continue
-		}
-		if c.Host != o.Name && o.Down(c.Host) {
+		switch {
+		case !b.Addr.IsValid():
+		case c.Host != o.Name && o.Down(c.Host):
 			down = append(down, b)
-		} else {
+		case c.Withdrawn:
+			withdrawn = append(withdrawn, b)
+		default:
 			up = append(up, b)
 		}
+	}
+	if len(up) == 0 {
+		up = withdrawn
 	}
 	if len(up) == 0 {
 		up = down

@@ -128,6 +128,8 @@ type HostReports interface {
 	LastSelected(app, port string) time.Time
 	// Complete applies changes of size bytes. It reports false if the host has to send a complete report.
 	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
+	// Withdrawn returns the ready copies that get no new connections.
+	Withdrawn() names.Withdrawals
 	// News returns a channel that is closed when Version rises.
 	News() <-chan struct{}
 	Version() uint64

@@ -209,6 +209,9 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	for key := range s.reports.Withdrawn() {
+		st.Copies = slices.DeleteFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == key.String() })
+	}
 	out := []api.Endpoint{}
 	for _, c := range st.Copies {
 		e := endpointOf(c, st.Service)

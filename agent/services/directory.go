@@ -3,11 +3,14 @@ package services
 import (
 	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/resolver"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload"
 )
 
 // snapshot is the result of one step of the Keeper. It is not modified once it is published.
@@ -55,7 +58,7 @@ func (d *Directory) View() (names.View, bool) {
 	return s.view, s.view.Services != nil
 }
 
-// Changed returns a channel that is closed when View, Addr, Fault or Up may answer differently.
+// Changed returns a channel that is closed when View, Addr, Fault, Up or Withdrawn may answer differently.
 func (d *Directory) Changed() <-chan struct{} {
 	_, changed := d.watch()
 	return changed
@@ -83,4 +86,14 @@ func (d *Directory) Fault() error {
 func (d *Directory) Up(app string) bool {
 	s, _ := d.watch()
 	return s.table.Up(app, s.observer, s.current)
+}
+
+// Withdrawn returns for how long a copy of this host had got no new connections when it was given a
+// generation; see names.Credit.
+func (d *Directory) Withdrawn(id workload.CopyID, generation uint64) time.Duration {
+	s, _ := d.watch()
+	if c, _ := s.table.Copy(topology.CopyKey(id), s.observer.Name); s.current && s.err == nil && c.Credit.Generation == generation {
+		return c.Credit.Passed
+	}
+	return 0
 }

@@ -52,7 +52,7 @@ func (o *ownCopies) ready(running []copies.CopyReport, index uint64) (out []name
 	table := o.replica.Table()
 	assume := func(key topology.CopyKey) bool {
 		c, _ := table.Copy(key, o.self.Name)
-		if c.Assumed = c.Ready || c.Unready; c.Assumed {
+		if c.Assumed = c.Ready || c.Withdrawn || c.Unready; c.Assumed {
 			out = append(out, names.Ready{Copy: key, Listening: c.Listening})
 		}
 		return c.Assumed

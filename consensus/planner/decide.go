@@ -153,4 +153,6 @@ type Decision struct {
 	Wake     time.Duration       // decide again after this delay even if nothing changes; 0: no need
 
 	Rounds map[string][]topology.CopyRest // the last rounds that each holder is to fetch
+
+	Withdrawn []topology.CopyKey // ready copies that are about to be changed, and should get no new connections
 }

@@ -14,6 +14,7 @@ func (p *rolloutPlanner) step(a *appPlan) {
 	if !a.mayProceed() || a.halted || a.Stopped || a.usesSecondSet() {
 		return
 	}
+	p.withdraw(a)
 	for _, turn := range []turn{turnBroken, turnUnready, turnReady} {
 		for _, c := range a.selectedLast(a.inOrder()) {
 			if c.turn() == turn && c.canChange() && !c.idle() {

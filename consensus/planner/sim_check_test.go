@@ -33,6 +33,7 @@ func (s *sim) checkDecision(d Decision, obs Observations) {
 		s.mistake("an unsettled leader decided")
 	}
 	obs.GateShut = d.GateShut
+	s.checkWithdrawn(d, obs)
 	for _, c := range d.Commands {
 		if c.Place != nil {
 			if why := PortConflict(s.State, obs, c); why != "" {

@@ -1,0 +1,66 @@
+package names
+
+import (
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// stopPatience is how long a copy stays withdrawn after its placement has changed. If its host takes
+// longer to stop it, as during a fetch, it serves again and gets its whole stop.delay.
+const stopPatience = 2 * time.Second
+
+// Credit is the part of stop.delay that had passed when a copy got the order of Generation.
+type Credit struct {
+	Generation uint64        `json:"generation"`
+	Passed     time.Duration `json:"passed"`
+}
+
+// Withdrawals holds the ready copies that get no new connections, because an update is about to change
+// them. A new leader begins with none.
+type Withdrawals map[topology.CopyKey]withdrawal
+
+type withdrawal struct {
+	since      time.Time
+	generation uint64 // of the running process
+	credit     Credit // zero until the placement changes
+}
+
+// Next returns the withdrawals after a decision that wants some copies withdrawn. A copy whose
+// placement has changed stays withdrawn until its host has replaced it.
+func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) Withdrawals {
+	next := Withdrawals{}
+	for _, key := range wanted {
+		p, _ := state.Placement(key)
+		if next[key] = w[key]; w[key].generation != p.Generation {
+			next[key] = withdrawal{since: now, generation: p.Generation}
+		}
+	}
+	for key, x := range w {
+		p, placed := state.Placement(key)
+		if !placed || p.Generation == x.generation || obs.Hosts[p.Host].Copies[key].Generation != x.generation {
+			continue
+		}
+		if x.credit.Generation == 0 {
+			x.credit = Credit{p.Generation, now.Sub(x.since)}
+		}
+		if now.Sub(x.since) < x.credit.Passed+stopPatience {
+			next[key] = x
+		}
+	}
+	return next
+}
+
+// Withdraw marks the copies of w. It modifies t, which must come straight from Build. It leaves out
+// an app that listens on loopback, because its copies cannot stand in for each other.
+func (t Table) Withdraw(w Withdrawals) {
+	for key, x := range w {
+		copies := t.Apps[key.App].Copies
+		i := slices.IndexFunc(copies, func(c Copy) bool { return c.N == key.N })
+		if i >= 0 && !slices.ContainsFunc(copies, func(c Copy) bool { return len(c.Loopback) > 0 }) {
+			c := &copies[i]
+			c.Ready, c.Withdrawn, c.Credit = false, c.Ready, x.credit
+		}
+	}
+}

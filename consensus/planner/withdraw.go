@@ -1,0 +1,58 @@
+package planner
+
+import (
+	"maps"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// withdraw lists the old copies that the rollout will change within stop.delay, unless a new copy
+// fails. They get no new connections from now on, so that their delay runs during the new copy's
+// healthy_for. The full count goes on serving, with at least one healthy copy.
+func (p *rolloutPlanner) withdraw(a *appPlan) {
+	delay := a.Spec.StopDelay().Std()
+	if delay == 0 || !a.mayWithdraw() {
+		return
+	}
+	healthy, soon, late := 0, 0, 0
+	for _, c := range a.all() {
+		switch {
+		case c.settled && c.staysReady():
+			healthy++
+		case c.settlesWithin(delay):
+			soon++
+		default:
+			if late++; c.ready {
+				p.draft.wake(a.healthy - delay - c.obs.ReadyFor)
+			}
+		}
+	}
+	spare := min(healthy+soon-a.want, a.parallel-late, healthy-1)
+	for _, c := range a.copies {
+		if spare > 0 && c.ready && c.Version != a.Version && c.canChange() {
+			if spare--; c.servedByOthers() && c.refits(a.Version) {
+				p.draft.out.Withdrawn = append(p.draft.out.Withdrawn, c.Key())
+			}
+		}
+	}
+}
+
+// mayWithdraw reports whether healthy_for alone sets the pace of a rolling update with surge copies.
+func (a *appPlan) mayWithdraw() bool {
+	return a.trialActive() && a.Rollout.Phase == topology.PhaseRolling && a.Rollout.Reason == "" &&
+		len(a.surge) > 0 && !a.Spec.PerHost && a.traffic == nil && a.minReady == 0 && !a.ranked
+}
+
+// settlesWithin reports whether a copy is about to become healthy at its first attempt.
+func (c *copyPlan) settlesWithin(d time.Duration) bool {
+	return c.staysReady() && c.obs.Restarts == 0 && c.obs.BestReady <= c.obs.ReadyFor && c.obs.ReadyFor+d >= c.app.healthy
+}
+
+// servedByOthers reports whether a new copy on any host can take all connections of an old one.
+func (c *copyPlan) servedByOthers() bool {
+	old, next := c.app.Versions[c.Version], c.app.Spec
+	return old.Run.Network == next.Run.Network &&
+		maps.EqualFunc(old.Ports, next.Ports, func(was, now intent.Port) bool { return was == now && !now.Local })
+}
