@@ -71,6 +71,9 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err := cmp.Or(checkSecretsOf(r, state, before, made), checkTiesOf(r, state, before, made)); err != nil && kept {
 		return nil, err
 	}
+	if err := before.CheckRollback(cmp.Or(req.To, before.Earlier())); err != nil && kept {
+		return nil, api.Errorf(api.CodeRejected, "%v", err)
+	}
 	if err := s.packages.checkRollback(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
 		return nil, err
 	}

@@ -317,8 +317,11 @@ func (v *meshView) groupsTogether(apps []*appPlan) []*appPlan {
 	return order
 }
 
-// revertRefusal returns why the group of an app does not allow its stable version back, or "".
+// revertRefusal returns why the settings or the group of an app do not allow its stable version back, or "".
 func (v *meshView) revertRefusal(a *appPlan) string {
+	if err := a.CheckRollback(a.Stable); err != nil {
+		return err.Error()
+	}
 	if a.group == nil {
 		return ""
 	}

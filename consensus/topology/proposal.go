@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -66,4 +68,24 @@ func (s *State) VersionOf(spec intent.App) string {
 		}
 	}
 	return name
+}
+
+// CheckRollback returns an error if a kept version is invalid with the fields that a rollback leaves as
+// they are. Only a proposer may ask, because releases disagree on validity. For that reason it also
+// ignores the problems that either specification has by itself.
+func (a App) CheckRollback(version string) error {
+	accepted := slices.Concat(problemsOf(a.Spec), problemsOf(a.Versions[version]))
+	for _, p := range problemsOf(a.specAt(version)) {
+		if !slices.Contains(accepted, p) {
+			return fmt.Errorf("roll back app %s: version %s does not fit the settings applied since (%s); apply the earlier declaration instead", a.Spec.Name, version, p)
+		}
+	}
+	return nil
+}
+
+func problemsOf(spec intent.App) []intent.Problem {
+	if invalid, ok := errors.AsType[*intent.ValidationError](spec.Validate()); ok {
+		return invalid.Problems
+	}
+	return nil
 }
