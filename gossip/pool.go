@@ -272,6 +272,7 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	mc.SuspicionMaxTimeoutMult = 3
 	mc.DeadNodeReclaimTime = 10 * time.Second // then a dead host may return elsewhere
 	mc.HandoffQueueDepth = 4096
+	mc.UDPBufferSize = packetRoom
 	mc.EnableCompression = false // costs 80 kB of garbage a packet and adds no capacity
 	mc.Logger = newLogBridge(c.Logger)
 	mc.LogOutput = nil

@@ -18,6 +18,10 @@ const (
 	maxPacket  = 64 << 10
 	maxStreams = 256 // from others at once; memberlist bounds exchanges at 128
 	recvBuffer = 2 << 20
+
+	// packetRoom keeps packets whole in a VPN with an MTU of 1280, because firewalls drop fragments.
+	// IPv6 and UDP take 48 bytes, and memberlist exceeds its limit by up to 7.
+	packetRoom = 1280 - 48 - 7
 )
 
 // netTransport carries gossip over UDP and TCP on one port. Unlike memberlist's own, it
