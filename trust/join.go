@@ -120,6 +120,10 @@ func JoinVia(ctx context.Context, dial func(context.Context, string) (net.Conn, 
 	conn := tls.Client(raw, joinTLS(t))
 	defer conn.Close()
 	if err := conn.HandshakeContext(ctx); err != nil {
+		if errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) { // the handshake has the first full packets
+			err = fmt.Errorf("connected, but the TLS handshake got no answer (%w); check that the seed's agent is not overloaded, "+
+				"and that no VPN on the way silently drops packets above its MTU", err)
+		}
 		return JoinResponse{}, fmt.Errorf("join through %s: %w", addr, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })

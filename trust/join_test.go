@@ -278,6 +278,24 @@ func TestJoinHonoursItsContext(t *testing.T) {
 	}
 }
 
+// A seed that never gets the large first message closes the connection.
+func TestUnansweredJoinNamesTheMTU(t *testing.T) {
+	tok, err := NewToken(newMesh(t, "mesh-a").auth.CertPEM, RoleAgent)
+	must(t, err)
+	csr, _, err := NewCSR("h2")
+	must(t, err)
+	host, seed := net.Pipe()
+	go func() {
+		_, _ = seed.Read(make([]byte, 1<<16))
+		seed.Close()
+	}()
+	dial := func(context.Context, string) (net.Conn, error) { return host, nil }
+	_, err = JoinVia(t.Context(), dial, "seed", tok, JoinRequest{Host: "h2", HostID: "x", CSR: csr})
+	if err == nil || !strings.Contains(err.Error(), "MTU") {
+		t.Errorf("err = %v", err)
+	}
+}
+
 func FuzzJoinRequest(f *testing.F) {
 	good, err := json.Marshal(JoinRequest{TokenID: "x", Secret: strings.Repeat("a", secretChars), Host: "h", HostID: "i", CSR: []byte("c")})
 	if err != nil {
