@@ -150,17 +150,17 @@ func setUp(dev netlink.Link, mtu int, c Config) (err error) {
 	return err
 }
 
-// wantedMTU returns the MTU of the uplink less the overhead, within the setting of the mesh.
+// wantedMTU returns the MTU of the smallest uplink less the overhead, within the setting of the mesh.
 func wantedMTU(c Config) int {
-	mtu := c.Network.MTU
+	mtu, seen := c.Network.MTU, map[int]bool{}
 	for _, p := range c.peers() {
 		routes, err := netlink.RouteGet(p.Addr.AsSlice())
-		if err != nil || len(routes) == 0 {
+		if err != nil || len(routes) == 0 || seen[routes[0].LinkIndex] {
 			continue
 		}
+		seen[routes[0].LinkIndex] = true
 		if uplink, err := netlink.LinkByIndex(routes[0].LinkIndex); err == nil {
 			mtu = min(mtu, uplink.Attrs().MTU-overhead)
-			break
 		}
 	}
 	return max(mtu, topology.MinLinkMTU)

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	headers     = 28 // of IPv4 and UDP; the nonce follows them
+	ipHeader    = 20
+	headers     = ipHeader + 8 // of IPv4 and UDP; the nonce follows them
 	smallest    = headers + 4
 	discardPort = 9
 	sizeStep    = 10
@@ -136,7 +137,8 @@ func (l *Listener) read() {
 				// The link's own datagrams reach this socket too, if the firewall passes them.
 				l.arrived.Port = l.arrived.Port || binary.BigEndian.Uint16(packet[22:]) != discardPort
 			default:
-				l.arrived.Largest = max(l.arrived.Largest, int(binary.BigEndian.Uint16(packet[2:])))
+				// The length of UDP, not of IP: a sender that knows the MTU of the path splits the datagram.
+				l.arrived.Largest = max(l.arrived.Largest, ipHeader+int(binary.BigEndian.Uint16(packet[ipHeader+4:])))
 			}
 		}
 	}
