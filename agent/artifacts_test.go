@@ -58,6 +58,29 @@ func packaged(name string, count int, digest string) intent.App {
 	return app
 }
 
+// Any voter may be the last one, and have to start the app from its mirror.
+func TestEachVoterStoresThePackageOfAMirroredApp(t *testing.T) {
+	hosts := startMesh(t, 3)
+	awaitVoters(t, hosts[0], 3)
+	const apps = 8 // so many that the shares of the voters do not cover them by chance
+	for i := range apps {
+		name := fmt.Sprint("db", i)
+		data, digest := makePackage(t, map[string]string{"run": "#!/bin/sh\n# " + name})
+		if err := hosts[0].PutArtifact(t.Context(), digest, name, bytes.NewReader(data), int64(len(data))); err != nil {
+			t.Fatal(err)
+		}
+		app := packaged(name, 1, digest)
+		app.Place.Host, app.Volumes = "absent", map[string]intent.Volume{"data": {Mirror: &intent.Mirror{}}}
+		hosts[0].apply(t, app)
+	}
+	for _, h := range hosts {
+		waittest.Until(t, h.cfg.Name+" has all packages", func() bool {
+			var list []api.LocalArtifact
+			return h.Get(t.Context(), "/v1/local/artifacts", nil, &list) == nil && len(list) == apps
+		})
+	}
+}
+
 // TestPackagesOfAMesh: a package that is pushed to one host runs on all. It is kept while an app
 // names it, and can be removed afterwards.
 func TestPackagesOfAMesh(t *testing.T) {

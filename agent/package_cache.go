@@ -143,8 +143,14 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 	}
 	var all []topology.Package
 	state := node.State()
+	mirrored := map[topology.Package]bool{} // on every voter, since any may be the last
 	for _, app := range state.Apps() {
-		all = append(all, app.Packages()...)
+		list := app.Packages()
+		if all = append(all, list...); hasMirror(state, app) {
+			for _, p := range list {
+				mirrored[p] = true
+			}
+		}
 	}
 	all = append(all, state.StandingPackages()...)
 	for _, p := range state.Programs() { // every voter, so that a new leader fetches nothing
@@ -170,6 +176,8 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 		}
 		w.Pinned[ref.Digest] = true
 		switch share := packages.Share(ref.Digest, voters); {
+		case mirrored[p] && !earlier[ref.Digest]:
+			w.Stored = append(w.Stored, ref)
 		case !slices.Contains(share[:min(packages.Holders, len(share))], node.ServerID()):
 		case earlier[ref.Digest]:
 			w.Spare = append(w.Spare, ref)
@@ -177,6 +185,19 @@ func (k *packageCache) wantShare(w *packages.Wanted) {
 			w.Stored = append(w.Stored, ref)
 		}
 	}
+}
+
+// hasMirror reports whether an app, or a member of its group, has a mirror.
+func hasMirror(state *topology.State, app topology.App) bool {
+	members := []string{app.Spec.Name}
+	if group := state.Group(app.Spec.Name); group != nil {
+		members = group.Apps
+	}
+	return slices.ContainsFunc(members, func(name string) bool {
+		member, _ := state.App(name)
+		_, ok := member.Spec.Mirror()
+		return ok
+	})
 }
 
 // run keeps the wanted packages up to date until ctx ends.
