@@ -1,0 +1,3 @@
+// Package sites follows docs/sites.md with real agents in two sites that WireGuard joins.
+// Run it with make sites.
+package sites
