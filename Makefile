@@ -120,6 +120,11 @@ address: deps
 firewalls: deps
 	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
 
+# The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
+sites: deps
+	@packaging/test-deps.sh sites
+	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
+
 # Singletons under 200 pairs of faults; make test takes each of the 36 combinations once.
 singletons: deps
 	$(GO) test -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200

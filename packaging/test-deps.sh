@@ -18,6 +18,8 @@ if [ "${1-}" = bench ]; then
 	want="$want runsv:runit s6-supervise:s6 supervisord:supervisor monit:monit crun:crun rsync:rsync nginx:nginx-light caddy:caddy"
 elif [ "${1-}" = docker ] || [ "${1-}" = compose ]; then
 	want="$want dockerd:docker.io"
+elif [ "${1-}" = sites ]; then
+	want="$want wireguard-go:wireguard-go wg:wireguard-tools"
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
 fi

@@ -46,6 +46,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/projects", "TestWordPressMovesInAndBack", "takes minutes: make movein runs it"},
 	{"integration/projects", "TestEachEngineGivesItsVolumes", "takes minutes: make movein runs it"},
 	{"integration/projects", "TestLifeBesideCompose", "needs dockerd and docker compose: make life runs it"},
+	{"integration/sites", "", "takes minutes: make sites runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
 	{"integration", "TestBuildReleases", noHistory},
