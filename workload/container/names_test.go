@@ -4,6 +4,7 @@ package container
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
@@ -86,6 +88,34 @@ func TestNameFilesOfACopysOwn(t *testing.T) {
 	says(t, n, showHosts, later)
 	n.Close()
 	says(t, namespace(t, p), showHosts, later) // as a launcher mounts it, without an agent
+}
+
+func TestStartDoesNotWaitForTheNamesOfAllCopies(t *testing.T) {
+	const copies = 100
+	h := NewHost(t.TempDir())
+	start := func(n int, names Names) error {
+		return h.prepareNames(&Plan{Scratch: filepath.Join(h.dir, fmt.Sprint("web.", n), "key"), Names: names})
+	}
+	for n := range copies {
+		must(t, start(n, ownNames))
+	}
+	started, finish := context.WithCancelCause(t.Context())
+	defer finish(nil)
+	begin := sync.OnceFunc(func() { go func() { finish(start(copies, Names{})) }() })
+	waited := 0
+	h.SetNeighbours(func(string, bool) map[string]netip.Addr {
+		begin()
+		select {
+		case <-started.Done():
+		case <-time.After(100 * time.Millisecond): // as with very many apps
+			waited++
+		}
+		return nil
+	})
+	must(t, h.updateAllNames())
+	if <-started.Done(); waited == copies || !errors.Is(context.Cause(started), context.Canceled) {
+		t.Errorf("the start waited for %d copies: %v", waited, context.Cause(started))
+	}
 }
 
 func TestNameFilesOfAReadOnlyCopyWithoutANetwork(t *testing.T) {

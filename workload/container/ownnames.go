@@ -163,7 +163,7 @@ func (h *Host) prepareNames(p *Plan) error {
 	if err := replaceFile(filepath.Join(dir, fileAbout), about); err != nil {
 		return fmt.Errorf("make the name files: %w", err)
 	}
-	if h.updateNames(dir, p.Names, h.hostEntries()) != nil {
+	if h.updateNames(dir, p.Names) != nil {
 		notify.Send(h.renamed) // FollowNames reports it, and tries again
 	}
 	return nil
@@ -172,7 +172,7 @@ func (h *Host) prepareNames(p *Plan) error {
 // createNames makes the directory with all its files in one step.
 func (h *Host) createNames(dir string, n Names) error {
 	about, _ := json.Marshal(n) // strings and an address
-	_, hosts := editHosts(nil, n.entries(h.hostEntries(), h.neighbours.Load()))
+	_, hosts := editHosts(nil, n.entries(h.hostEntries(n), h.neighbours.Load()))
 	files := map[string]string{fileAbout: string(about), "hosts": hosts}
 	if n.Own {
 		ofHost, _ := os.ReadFile(filepath.Join(h.etc, "resolv.conf"))
@@ -193,42 +193,52 @@ func (h *Host) createNames(dir string, n Names) error {
 	return os.Rename(half, dir)
 }
 
-func (h *Host) hostEntries() []string {
+// hostEntries returns the entries of the host that a copy gets.
+func (h *Host) hostEntries(n Names) []string {
+	if n.Own {
+		return nil
+	}
 	text, _ := os.ReadFile(filepath.Join(h.dir, namesDir, "hosts"))
 	return hostsEntries(text)
 }
 
 // updateNames updates the hosts file in dir. An adopted copy keeps its names until the agent knows
 // the current ones.
-func (h *Host) updateNames(dir string, n Names, ofHost []string) error {
+func (h *Host) updateNames(dir string, n Names) error {
 	of := h.neighbours.Load()
 	if n.Addr.IsValid() && of == nil {
 		return nil
 	}
-	return updateHosts(filepath.Join(dir, "hosts"), n.entries(ofHost, of))
+	return updateHosts(filepath.Join(dir, "hosts"), n.entries(h.hostEntries(n), of))
 }
 
-// updateAllNames updates the hosts files of all copies, and returns the first error.
+// updateAllNames updates the hosts files of all copies, and returns the first error. It takes mu
+// for one copy at a time, so that a start does not wait for all.
 func (h *Host) updateAllNames() (first error) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	_ = h.copyNames() // the next start reports it
-	ofHost := h.hostEntries()
+	h.mu.Unlock()
 	found, _ := fs.Glob(os.DirFS(h.dir), "*/*/"+dirNames+"/"+fileAbout)
 	for _, path := range found {
-		var n Names
-		about, err := os.ReadFile(filepath.Join(h.dir, path))
-		if err == nil {
-			err = json.Unmarshal(about, &n)
-		}
-		if err == nil {
-			err = h.updateNames(filepath.Join(h.dir, filepath.Dir(path)), n, ofHost)
-		}
-		if !errors.Is(err, fs.ErrNotExist) { // the copy was removed meanwhile
+		if err := h.updateStoredNames(filepath.Join(h.dir, filepath.Dir(path))); !errors.Is(err, fs.ErrNotExist) { // the copy was removed meanwhile
 			first = cmp.Or(first, err)
 		}
 	}
 	return first
+}
+
+func (h *Host) updateStoredNames(dir string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	about, err := os.ReadFile(filepath.Join(dir, fileAbout))
+	if err != nil {
+		return err
+	}
+	var n Names
+	if err := json.Unmarshal(about, &n); err != nil {
+		return err
+	}
+	return h.updateNames(dir, n)
 }
 
 // takeNames takes the name files that a copy does not share. A copy of an earlier release has none.
