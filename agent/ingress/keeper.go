@@ -201,7 +201,7 @@ func (k *Keeper) step() bool {
 	}
 	now := shown{wanted: true, runs: true}
 	if k.cfg.Bind == "" {
-		now.public = publicAddr()
+		now.public = k.state().nextPublic(order.Routes, publicAddr)
 	}
 	if known {
 		now.fault = k.keep(order, appOnPorts(portsOf(order), a.Assignments, view))

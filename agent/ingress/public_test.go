@@ -1,0 +1,23 @@
+package ingress
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+func TestAddressesAreListedAgainOnlyForAnOpenPrivateRoute(t *testing.T) {
+	known, found := netip.MustParseAddr("203.0.113.1"), netip.MustParseAddr("203.0.113.2")
+	find := func() netip.Addr { return found }
+	for route, want := range map[intent.Route]netip.Addr{
+		{Name: "example.com"}: known, {Name: "a.lan", Clients: "10.0.0.0/8"}: known, {Name: "a.lan"}: found,
+	} {
+		routes := []topology.AppRoute{{Route: route}}
+		first, later := shown{}.nextPublic(routes, find), shown{wanted: true, public: known}.nextPublic(routes, find)
+		if first != found || later != want {
+			t.Errorf("%v: first %s, later %s", route, first, later)
+		}
+	}
+}
