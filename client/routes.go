@@ -20,6 +20,7 @@ const routesPatience = 20 * time.Second
 // certificate or a reason why not. It returns the latest status of those apps. The error says why no
 // ingress runs.
 func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStatus, fault error) {
+	c.warnOfServiceNames(apps)
 	apps = slices.DeleteFunc(slices.Clone(apps), func(st AppStatus) bool { return len(st.Routes) == 0 })
 	if len(apps) == 0 {
 		return nil, nil
@@ -56,6 +57,22 @@ func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
 		if at >= 0 && i >= 0 {
 			c.notifyf(NoticeWarning, "%s also answers at %s, a public address of host %s, unless a firewall closes it; list your networks in clients of the route",
 				st.Routes[i].Route, hosts[at].Ingress.Public, hosts[at].Name)
+		}
+	}
+}
+
+// warnOfServiceNames names the apps whose service has the name of a route of apps.
+func (c *Client) warnOfServiceNames(apps []AppStatus) {
+	routed := map[string]bool{}
+	for _, st := range apps {
+		for _, r := range st.Routes {
+			routed[r.Name] = true
+		}
+	}
+	for _, st := range apps {
+		if st.Service != nil && routed[st.Service.Name] {
+			c.notifyf(NoticeWarning, "on the hosts and in copies, %s leads to the service address of %s, not to the ingress; to use the route there, give it a name that no app has",
+				st.Service.Name, st.App)
 		}
 	}
 }

@@ -28,11 +28,15 @@ func TestIngressBehindABalancer(t *testing.T) {
   access_log          = true
 }
 `, h2.Addr)+serverApp("web", image, "host", ":9090", fmt.Sprintf(`route "shop.test.internal" { sticky = true }
+  route "web.test.internal" {}
   route "www.test.internal" { redirect = "shop.test.internal" }
   route "office.test.internal" { clients = [%q] }`, lan.Addr)))
 	out, warnings, code := h1.CLI("apply", file)
 	if code != 0 || !strings.Contains(warnings, "shop.test.internal also answers at 203.0.113.1") || strings.Contains(warnings, "office") || strings.Contains(out, "internal:8443") {
 		t.Fatalf("apply: exit %d\n%s%s", code, out, warnings)
+	}
+	if !strings.Contains(warnings, "web.test.internal leads to the service address of web") {
+		t.Errorf("apply does not warn of a route with the name of a service:\n%s", warnings)
 	}
 	h1.Must("plan", file)                                          // nothing would change
 	plain, secure := "http://"+h1.Addr, "https://"+h1.Addr+":8443" // an address gives no SNI
