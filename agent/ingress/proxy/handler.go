@@ -24,6 +24,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	defer x.client.end()
 	w = &x.client
 
+	r.URL.RawPath = escapeRest(r.URL.RawPath)
 	name, path := hostName(r.Host), r.URL.EscapedPath()
 	if x.table.HealthPath != "" && path == x.table.HealthPath {
 		fmt.Fprintln(w, "ok")

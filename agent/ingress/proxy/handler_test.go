@@ -151,3 +151,10 @@ func TestCertificates(t *testing.T) {
 	want(t, "an unchanged PEM is reused", r.certificates.Load().names["*.web.test"] == parsed, true)
 	want(t, "PEMs that are kept", len(r.certificates.Load().parsed), 2)
 }
+
+func TestEscapedSlashStaysBesideUnescapedCharacters(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) { fmt.Fprint(w, req.RequestURI) })))
+		want(t, "target", readAnswer(r.open("GET /a%2fb|ü[1] HTTP/1.1\r\nHost: web.test\r\n\r\n")).body, "/a%2fb%7C%C3%BC[1]")
+	})
+}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 )
@@ -91,6 +92,20 @@ func climbs(path string) bool {
 		}
 	}
 	return false
+}
+
+// escapeRest escapes the bytes that a client should have escaped. With one of them in a path, net/url
+// would escape the decoded path anew, and so turn "%2f" into "/".
+func escapeRest(path string) string {
+	var escaped []byte
+	for _, c := range []byte(path) {
+		if notBase64URL(rune(c)) && !strings.ContainsRune("/%.~!$&'()*+,;=:@[]", rune(c)) {
+			escaped = fmt.Appendf(escaped, "%%%02X", c)
+		} else {
+			escaped = append(escaped, c)
+		}
+	}
+	return string(escaped)
 }
 
 func unescape(s string) string {
