@@ -61,9 +61,12 @@ func (c *client) end() {
 	}
 	c.mu.Lock()
 	c.ended = true
-	left := c.bodyLeft
+	left, failed := c.bodyLeft, c.bodyErr != nil
 	c.mu.Unlock()
 	if left && c.request.ProtoMajor == 1 {
+		if conn, ok := c.request.Context().Value(connKey{}).(*conn); ok && !failed && c.Header().Get("Connection") == "close" {
+			conn.sending.Store(true)
+		}
 		// If net/http finds a read waiting, it clears the deadline before it discards the rest.
 		_ = c.control().SetReadDeadline(past)
 		c.reading.Lock()

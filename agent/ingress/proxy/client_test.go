@@ -90,7 +90,7 @@ func TestSilentUploadHoldsNoConnection(t *testing.T) {
 			host, path string
 			code       int
 		}{{"other.test", "/", 421}, {"web.test", "/early", 413}, {"web.test", "/die", 502}} {
-			conn := r.open("PUT " + c.path + " HTTP/1.1\r\nHost: " + c.host + "\r\nContent-Length: 1000\r\n\r\nsome")
+			conn := r.open("PUT " + c.path + " HTTP/1.1\r\nHost: " + c.host + "\r\nContent-Length: 100000000\r\n\r\nsome")
 			a := readAnswer(conn)
 			want(t, c.host+c.path, a.code, c.code)
 			between(t, c.host+c.path, a.took, 0, 2*time.Second)

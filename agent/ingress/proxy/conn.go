@@ -57,7 +57,7 @@ func (cs *connections) closeAll() {
 	open := slices.Collect(maps.Keys(cs.open))
 	cs.mu.Unlock()
 	for _, c := range open {
-		c.Close()
+		_ = c.abort() // it may be closed already
 	}
 }
 
@@ -77,7 +77,7 @@ func (l listener) Accept() (net.Conn, error) {
 		accepted = l.server.newProxied(accepted)
 	}
 	c := &conn{Conn: accepted, open: l.open}
-	c.stalled = time.AfterFunc(writeTime, func() { c.Close() })
+	c.stalled = time.AfterFunc(writeTime, func() { _ = c.abort() })
 	c.stalled.Stop()
 	l.open.add(c)
 	if l.tls == nil {
@@ -95,6 +95,17 @@ type conn struct {
 	open     *connections
 	stalled  *time.Timer
 	unshaken atomic.Pointer[tls.Conn] // set until the handshake begins
+	sending  atomic.Bool              // the client has its last answer, and may still send the body
+}
+
+type connKey struct{}
+
+// withConn lets a request find its conn.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	if secure, ok := c.(*tls.Conn); ok {
+		c = secure.NetConn()
+	}
+	return context.WithValue(ctx, connKey{}, c)
 }
 
 // RemoteAddr is the first call in the goroutine that net/http starts for a connection. It runs
@@ -120,7 +131,22 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// Close first discards the rest of a body, of which net/http reads only 256 KiB. Many clients read
+// no answer before they have sent all.
 func (c *conn) Close() error {
+	if c.sending.Swap(false) && c.CloseWrite() == nil {
+		buffer := buffers{}.Get()
+		defer buffers{}.Put(buffer)
+		for begun := time.Now(); time.Since(begun) < bodyTime && c.SetReadDeadline(time.Now().Add(lingerTime)) == nil; {
+			if _, err := c.Read(buffer); err != nil {
+				break
+			}
+		}
+	}
+	return c.abort()
+}
+
+func (c *conn) abort() error {
 	defer c.open.remove(c)
 	return c.Conn.Close()
 }

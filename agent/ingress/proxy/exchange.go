@@ -35,6 +35,9 @@ type exchange struct {
 	table  *routing
 	begun  time.Time
 
+	upload   *upload   // nil without a body, and for gRPC
+	buffered time.Time // when the wait for a copy began
+
 	target  appPort
 	grpc    bool
 	sticky  bool
@@ -83,10 +86,19 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 // RoundTrip chooses a copy and holds the request while there is none. After a failed dial any
 // request goes to the next copy. A GET or HEAD that was sent is repeated once.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
+	if x.buffered = x.begun; r.Body != nil && !x.grpc {
+		x.upload = &upload{rest: &body{client: &x.client, limited: true}, all: &x.server.buffered}
+		r.Body = x.upload
+		if err := x.upload.buffer(r); err != nil {
+			return nil, err
+		}
+		x.buffered = time.Now()
+	}
 	var tried []*endpoint
 	failure := errNoCopy
 	repeatable := r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
-	for table := x.table; ; table = x.server.routing.Load() {
+	for {
+		table := x.server.routing.Load()
 		b := x.pick(table.pools[x.target], tried)
 		if b == nil {
 			if !x.hold(table, len(tried) > 0) {
@@ -96,7 +108,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 		x.asked = b
-		resp, err := x.send(r, b, repeatable && len(table.pools[x.target].backends) > 1)
+		resp, err := x.send(r, b, attempt{repeatable: repeatable, impatient: repeatable && len(table.pools[x.target].backends) > 1})
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
 		}
@@ -128,7 +140,7 @@ func (x *exchange) retry(r *http.Request, tried []*endpoint, failure error) (*ht
 		if b == nil {
 			b = first
 		}
-		resp, err := x.send(r, b, false)
+		resp, err := x.send(r, b, attempt{})
 		if !isDialError(err) {
 			x.asked = b
 			return resp, err
@@ -147,11 +159,11 @@ func isDialError(err error) bool {
 
 // hold waits for the next table, or for the time to dial again. It reports whether to go on.
 func (x *exchange) hold(table *routing, redial bool) bool {
-	wait := holdTime - time.Since(x.begun)
+	wait := holdTime - time.Since(x.buffered)
 	if p := table.pools[x.target]; p != nil {
 		wait = max(wait, time.Until(p.waking))
 		if x.backlog && !p.down && len(p.backends) > 0 {
-			wait = backlogTime - time.Since(x.begun)
+			wait = backlogTime - time.Since(x.buffered)
 		}
 	}
 	if wait <= 0 {
@@ -169,19 +181,17 @@ func (x *exchange) hold(table *routing, redial bool) bool {
 	return true
 }
 
-func (x *exchange) send(r *http.Request, b *backend, impatient bool) (*http.Response, error) {
+func (x *exchange) send(r *http.Request, b *backend, a attempt) (*http.Response, error) {
 	if x.grpc {
 		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
 		r.Body = &body{client: &x.client}
 		return b.sendGRPC(r)
 	}
-	if r.Body != nil {
-		r.Body = &body{client: &x.client, limited: true}
-	} else { // an upload may take any time
+	if r.Body == nil { // an upload may take any time
 		b.counter.wait(x, true)
 		defer b.counter.wait(x, false)
 	}
-	return b.send(r, impatient)
+	return b.send(r, a)
 }
 
 // answered runs when the header of the copy's answer has arrived.
@@ -250,6 +260,10 @@ func (x *exchange) failed(w http.ResponseWriter, _ *http.Request, err error) {
 // finish counts an answer that was passed on. One that the copy broke off counts as 502.
 func (x *exchange) finish() {
 	defer x.endOpen()
+	if x.upload != nil {
+		x.upload.Close()
+		x.upload.release()
+	}
 	if x.endWatch != nil {
 		x.endWatch()
 	}

@@ -210,7 +210,7 @@ func TestClientThatLeavesIsNoErrorOfTheCopy(t *testing.T) {
 		for _, req := range []*http.Request{
 			request("GET", "http://web.test/", nil), request("GET", "http://web.test/begun", nil), request("PUT", "http://web.test/", upload),
 		} {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), pieceTime+time.Second)
 			if req.Body != nil {
 				context.AfterFunc(ctx, func() { more.CloseWithError(ctx.Err()) })
 			}
@@ -233,7 +233,7 @@ func TestBadRequestIsNoErrorOfTheCopy(t *testing.T) {
 		a := ask(r.client(2), request("POST", "http://web.test/", strings.NewReader("x"), "Content-Type", "application/grpc"))
 		want(t, "gRPC to an app without it", a.body, errNoGRPC.Error()+"\n")
 		want(t, "gRPC-Web", ask(r.client(2), request("POST", "http://web.test/", nil, "Content-Type", "application/grpc-web")).code, 200)
-		want(t, "counts", r.counted(), "web/ map[400:1 502:1], web/v1 map[200:1 400:1]")
+		want(t, "counts", r.counted(), "web/ map[400:2 502:1], web/v1 map[200:1]")
 	})
 }
 
@@ -270,7 +270,7 @@ func TestConnectionsToACopyThatLeftAreClosed(t *testing.T) {
 		c := r.client(1)
 		for range 3 {
 			r.SetTable(web(b))
-			post(c)
+			get(c)
 		}
 		want(t, "dials over three tables", r.dialsOf(b.Addr), 1)
 		r.SetTable(web())

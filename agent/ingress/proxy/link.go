@@ -77,6 +77,14 @@ func (l *link) silent() bool {
 	return l.raw.Control(func(fd uintptr) { _, err = unix.Read(int(fd), make([]byte, 1)) }) == nil && errors.Is(err, unix.EAGAIN)
 }
 
+// reset closes an idle link without TIME_WAIT, in which 500 requests a second would use up the ports.
+func (l *link) reset() {
+	if s, ok := l.conn.(*socket); ok {
+		_ = s.SetLinger(0) // fails only for a closed socket
+	}
+	l.conn.Close()
+}
+
 // roundTrip sends r once. The link is closed when the context of r ends, unless the answer was
 // read to its end before: then keep gets the link, if it can take another request.
 func (l *link) roundTrip(r *http.Request, keep *links) (*http.Response, error) {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/netutil"
+
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
@@ -78,7 +80,7 @@ func TestLinkIsKeptOnlyAfterACleanAnswer(t *testing.T) {
 			}
 			a := ask(client, request(c.method, "http://web.test/raw", body))
 			want(t, name, strings.TrimSuffix(fmt.Sprint(a.code, " ", a.body), " the app did not answer\n"), c.answer)
-			want(t, name+", then", post(client).body, "hello")
+			want(t, name+", then", get(client).body, "hello")
 			want(t, name+", dials", r.dialsOf(b.Addr), c.dials)
 		})
 	}
@@ -89,12 +91,12 @@ func TestIdleLinksExpire(t *testing.T) {
 		b, c := r.copy("v1", echo), r.client(1)
 		r.SetTable(web(b))
 		for range 5 {
-			post(c)
+			get(c)
 			time.Sleep(keepTime - time.Millisecond)
 		}
 		want(t, "dials within the time", r.dialsOf(b.Addr), 1)
 		time.Sleep(2 * time.Millisecond)
-		post(c)
+		get(c)
 		want(t, "dials after it", r.dialsOf(b.Addr), 2)
 	})
 }
@@ -115,21 +117,25 @@ func TestPostAvoidsALinkThatTheCopyHasClosed(t *testing.T) {
 	}
 }
 
-func TestEachPieceOfAnUploadArrivesAtOnce(t *testing.T) {
-	for _, length := range []int64{3, -1} {
-		inVirtualTime(t, func(t *testing.T, r *rig) {
-			r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
-				begun := time.Now()
-				req.Body.Read(make([]byte, 1))
-				first := time.Since(begun)
-				io.Copy(io.Discard, req.Body)
-				fmt.Fprint(w, first)
-			})))
-			body, w := io.Pipe()
-			go func() { trickle(w, 1, 3); w.Close() }()
-			req := request("PUT", "http://web.test/", body)
-			req.ContentLength = length
-			want(t, "the first byte arrives after", ask(r.client(2), req).body, "1s")
-		})
-	}
+// uWSGI closes each connection after one answer, and does not announce it.
+func TestNoRequestIsLostToAClosingLink(t *testing.T) {
+	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
+		r.SetTable(web(r.rawCopy(hello, true)))
+		for _, method := range []string{"GET", "POST", "DELETE", "GET"} {
+			want(t, method, ask(c, request(method, "http://web.test/raw", nil)).body, "hello")
+		}
+	})
+}
+
+// A worker of Apache's prefork serves one connection until that is closed.
+func TestKeptLinkMakesRoomForAPost(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		l, s, c := r.listen(), &http.Server{Handler: http.HandlerFunc(echo)}, r.client(1)
+		go s.Serve(netutil.LimitListener(l, 1))
+		defer s.Close()
+		r.SetTable(web(Backend{netip.MustParseAddrPort(l.Addr().String()), "v1"}))
+		get(c)
+		a := post(c)
+		want(t, "POST", fmt.Sprint(a.code, a.took), "200 0s")
+	})
 }

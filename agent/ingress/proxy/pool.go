@@ -17,8 +17,7 @@ const (
 	// avoidTime is how long a copy gets no requests after a failed dial, if others can take them.
 	// It exceeds dialTime, so that only one request at a time waits for a dead host.
 	avoidTime = 3 * time.Second
-	// keepTime is how long an idle connection to a copy is kept. A POST fails if the copy closes
-	// the connection at that moment, and common servers close theirs after 2 s or more.
+	// keepTime is how long an idle connection to a copy is kept. Common servers close theirs after 2 s or more.
 	keepTime = 1500 * time.Millisecond
 )
 
@@ -140,11 +139,22 @@ func (e *endpoint) dial() (net.Conn, error) {
 	return e.sockets.watch(c), nil
 }
 
-// send sends r once over HTTP/1. For impatient, see socket.
-func (e *endpoint) send(r *http.Request, impatient bool) (*http.Response, error) {
+// attempt says what may follow if one try of a request fails.
+type attempt struct {
+	repeatable bool // the request may be sent again
+	impatient  bool // see socket
+}
+
+// send sends r once over HTTP/1. Only a repeatable request takes a kept link: a copy may close one
+// at any moment, and then nobody knows whether the request has run.
+func (e *endpoint) send(r *http.Request, a attempt) (*http.Response, error) {
 	l := e.idle.take()
 	for ; l != nil && !l.silent(); l = e.idle.take() {
 		l.conn.Close()
+	}
+	if l != nil && !a.repeatable { // the new link replaces it, because it may occupy a worker
+		l.reset()
+		l = nil
 	}
 	if l == nil {
 		conn, err := e.dial()
@@ -155,7 +165,7 @@ func (e *endpoint) send(r *http.Request, impatient bool) (*http.Response, error)
 	}
 	s, watched := l.conn.(*socket)
 	if watched {
-		s.impatient.Store(impatient)
+		s.impatient.Store(a.impatient)
 		defer s.impatient.Store(false)
 	}
 	resp, err := l.roundTrip(r, &e.idle)

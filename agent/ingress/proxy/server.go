@@ -56,6 +56,8 @@ type Server struct {
 	counters  counters
 	endpoints map[netip.AddrPort]*endpoint
 
+	buffered atomic.Int64 // bytes that uploads hold
+
 	ending     atomic.Bool
 	streams    context.Context // ends when streams are to be cut
 	cutStreams context.CancelFunc
@@ -133,6 +135,7 @@ func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 	}
 	server := &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
+		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTime,
 		IdleTimeout:       idleTime,
 		MaxHeaderBytes:    maxHeaderBytes,
