@@ -1,0 +1,1 @@
+persistent_timeout 1

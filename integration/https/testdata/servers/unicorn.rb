@@ -1,0 +1,2 @@
+worker_processes 2
+listen ENV["PORT_HTTP"].to_i, backlog: 4
