@@ -141,6 +141,11 @@ cuts:
 ingress: deps
 	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
 
+# The same requests through nginx and through the ingress, to Debian's application servers.
+servers:
+	@packaging/test-deps.sh servers
+	$(GO) test -count=1 -v -run '^TestServersBesideNginx$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
+
 # The shop on examples/postgres, through faults and changes. STEPS is an expression that chooses steps.
 replicas: deps
 	$(GO) test -count=1 -v -run '^TestShopOnReplicas$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'

@@ -20,6 +20,10 @@ elif [ "${1-}" = docker ] || [ "${1-}" = compose ]; then
 	want="$want dockerd:docker.io"
 elif [ "${1-}" = sites ]; then
 	want="$want wireguard-go:wireguard-go wg:wireguard-tools"
+elif [ "${1-}" = servers ]; then # nginx, and the application servers behind it
+	want="$want nginx:nginx-light gunicorn:gunicorn uwsgi_python3:uwsgi-plugin-python3 php:php-cli apache2ctl:apache2 puma:puma unicorn:unicorn node:nodejs"
+	/usr/bin/python3 -c 'import uvicorn, wsproto' 2>/dev/null || want="$want python3-uvicorn:python3-uvicorn python3-wsproto:python3-wsproto"
+	ls /etc/apache2/mods-available/php*.load >/dev/null 2>&1 || want="$want libapache2-mod-php:libapache2-mod-php"
 elif [ "${1-}" = qemu ]; then
 	want="$want qemu-system-x86_64:qemu-system-x86"
 fi

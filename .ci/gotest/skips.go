@@ -41,6 +41,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestOwnNetworksBesideFirewalls", "takes minutes: make firewalls runs it"},
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
+	{"integration/https", "TestServersBesideNginx", "takes minutes: make servers runs it"},
 	{"integration/install", "TestShopOnReplicas", "takes minutes: make replicas runs it"},
 	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
 	{"integration/projects", "TestWordPressMovesInAndBack", "takes minutes: make movein runs it"},
