@@ -19,8 +19,8 @@ import (
 
 const (
 	maxAnswerHeaderBytes = 1 << 20
-	// sentTime is how long a complete answer waits for the end of its request, so that the link
-	// can be kept.
+	// sentTime is how long a complete answer waits for the end of its request, and how long the
+	// copy then has to close the link.
 	sentTime = 50 * time.Millisecond
 )
 
@@ -90,6 +90,7 @@ func (l *link) reset() {
 func (l *link) roundTrip(r *http.Request, keep *links) (*http.Response, error) {
 	t := &trip{link: l, keep: keep, unwatch: context.AfterFunc(r.Context(), func() { l.conn.Close() })}
 	if r.Body != nil { // a copy may answer before it has read the body
+		r.Close = true // or a worker may wait for the rest of the body, and then for the next request
 		t.sent = make(chan error, 1)
 		go func() { t.sent <- l.send(r) }()
 	} else if err := l.send(r); err != nil {
@@ -103,7 +104,7 @@ func (l *link) roundTrip(r *http.Request, keep *links) (*http.Response, error) {
 	case resp.StatusCode == http.StatusSwitchingProtocols:
 		resp.Body = upgraded{l.conn, l.r}
 	default:
-		t.body, t.last, resp.Body = resp.Body, resp.Close, t
+		t.body, t.last, resp.Body = resp.Body, resp.Close && t.sent == nil, t
 	}
 	return resp, err
 }
@@ -151,7 +152,7 @@ type trip struct {
 	unwatch func() bool
 	sent    chan error // nil if the request has no body
 	body    io.Reader
-	last    bool // the copy closes the link after this answer
+	last    bool // close the link at once after this answer
 	ended   atomic.Bool
 }
 
@@ -181,13 +182,16 @@ func (t *trip) Close() error {
 	return nil
 }
 
-func (t *trip) end(reusable bool) {
+func (t *trip) end(clean bool) {
 	if t.ended.Swap(true) {
 		return
 	}
-	if t.unwatch() && reusable {
-		t.keep.put(t.link)
-	} else {
+	switch {
+	case !t.unwatch() || !clean:
 		t.link.conn.Close()
+	case t.sent != nil: // the side that closes first has TIME_WAIT, which here would take a port
+		time.AfterFunc(sentTime, func() { t.link.conn.Close() })
+	default:
+		t.keep.put(t.link)
 	}
 }

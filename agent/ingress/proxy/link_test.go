@@ -54,11 +54,12 @@ func TestLinkIsKeptOnlyAfterACleanAnswer(t *testing.T) {
 		answer       string
 		dials        int
 	}{
-		"with a length":       {"POST", hello, false, "200 hello", 1},
+		"with a length":       {"GET", hello, false, "200 hello", 1},
+		"to a body":           {"POST", hello, false, "200 hello", 2},
 		"in chunks":           {"GET", ok + "Transfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\nSum: 1\r\n\r\n", false, "200 hi", 1},
 		"to HEAD":             {"HEAD", ok + "Content-Length: 5\r\n\r\n", false, "200 ", 1},
 		"without content":     {"GET", "HTTP/1.1 204 No Content\r\n\r\n", false, "204 ", 1},
-		"after an interim":    {"POST", "HTTP/1.1 100 Continue\r\n\r\n" + hello, false, "200 hello", 1},
+		"after an interim":    {"POST", "HTTP/1.1 100 Continue\r\n\r\n" + hello, false, "200 hello", 2},
 		"until the end":       {"GET", "HTTP/1.0 200 OK\r\n\r\nold", true, "200 old", 2},
 		"the last":            {"GET", ok + "Connection: close\r\nContent-Length: 0\r\n\r\n", false, "200 ", 2},
 		"with a second":       {"GET", hello + ok + "Content-Length: 5\r\n\r\nstray", false, "200 hello", 2},
