@@ -118,7 +118,7 @@ func (f *addressFollower) run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		if err := (vip.Kernel{}).Watch(ctx, func() { notify.Send(news) }); err != nil {
+		if err := (vip.Kernel{}).Watch(ctx, func() { notify.Send(news); f.reflexes.Addresses().Recheck() }); err != nil {
 			f.log.Warn("cannot watch addresses; polling every minute instead", "error", err)
 		}
 	})

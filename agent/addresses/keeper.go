@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -67,6 +68,8 @@ type Keeper struct {
 	log  *slog.Logger
 	bell chan struct{} // cap 1: Step has something to do
 	news chan struct{} // cap 1: the host's report may have changed
+
+	recheck atomic.Bool // the addresses of the host have changed since the last Step
 
 	work sync.Mutex // held while the kernel and the disk are updated; taken before state.mu
 
@@ -138,6 +141,15 @@ func (k *Keeper) Halt() {
 	k.state.halted, k.state.away = true, true
 	ring(k.bell)
 	ring(k.news)
+}
+
+// Recheck makes the next Step put back the addresses that another program has removed, as network
+// managers do when they configure an interface. It does not block.
+func (k *Keeper) Recheck() {
+	if k.Any() {
+		k.recheck.Store(true)
+		ring(k.bell)
+	}
 }
 
 // Want records that a rule wants an address and lacks only its lease. It does not block.

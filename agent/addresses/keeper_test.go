@@ -470,3 +470,28 @@ func TestHaltGivesTheAddressBack(t *testing.T) {
 		t.Errorf("on %t, ended %v, renewed %v, wants %v", h.on(), h.Ended(), h.Leases(), h.Wants())
 	}
 }
+
+func TestRemovedAddressReturnsBeforeTheNextRenewal(t *testing.T) {
+	h := newHost(t)
+	h.claim(7)
+	end, own := h.now+10*s, vip.Present{Device: "eth0", Address: netip.MustParsePrefix("10.0.0.1/24")}
+	expect := func(when string, on bool) {
+		t.Helper()
+		h.Recheck()
+		if h.Step(); h.on() != on {
+			t.Fatalf("%s: on the interface: %v", when, !on)
+		}
+	}
+	h.now += 3 * s
+	clear(h.kernel.has)
+	expect("before the interface's own address", false)
+	h.kernel.has[own] = 0
+	expect("after it", true)
+	if h.now = end; h.on() {
+		t.Fatal("the address has outlasted its lease")
+	}
+	expect("after the lease", false)
+	h.renew()
+	h.Fence()
+	expect("after a pause of the host", false)
+}

@@ -22,9 +22,9 @@ const (
 func (k *Keeper) Step() time.Duration {
 	k.work.Lock()
 	defer k.work.Unlock()
-	wake := min(k.tendIngress(), k.check())
+	wake, recheck := min(k.tendIngress(), k.check()), k.recheck.Swap(false)
 	for _, h := range k.state.all() {
-		if !k.tend(h) {
+		if !k.tend(h) || recheck && !k.restore(h) {
 			continue
 		}
 		_, now := k.cfg.Clock()
@@ -92,6 +92,19 @@ func (k *Keeper) tend(h *holding) bool {
 		}
 	}
 	return false
+}
+
+// restore puts a removed address back for the rest of its lease, and returns false if that fails.
+// It waits for the interface's own address, which has to stay the primary one.
+func (k *Keeper) restore(h *holding) bool {
+	if h.off != 0 || k.network.free(h.Device, h.Address, k.state.has) != nil {
+		return true
+	}
+	err := k.refresh(h)
+	if err != nil {
+		k.log.Warn("cannot put a removed address back", "address", h.Address, "error", err)
+	}
+	return err == nil
 }
 
 // lingers reports whether an address stays a moment longer on a host that is away. Its removal
