@@ -99,6 +99,9 @@ func (b *Balancer) Close() {
 // after another program has changed it; replaced reports that.
 func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err error) {
 	network, want := layoutOf(view, b.uplinks), elementsOf(view)
+	if network.sources, err = listSources(network.copies); err != nil {
+		return false, err
+	}
 	replaced = b.damaged.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
 	before, had := b.written, b.elements
 	err = b.commit(func(c *nftables.Conn) error {
@@ -117,7 +120,7 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 		return replaced, fmt.Errorf("write nftables table %s: %w", tableName, err)
 	}
 	if replaced { // only now: with a route and no table, connections would hang
-		if err := errors.Join(replaceRoutes(view.Range, self, view.Range != b.written.Range), replaceGuards(network.copies)); err != nil {
+		if err := errors.Join(replaceRoutes(view.Range, self, view.Range != b.written.Range), replaceRules(view.Range, network)); err != nil {
 			b.written = names.View{}
 			return true, err
 		}
@@ -138,16 +141,13 @@ func (b *Balancer) Mend() (err error) {
 	if !routed(b.written.Range, b.self) {
 		err = replaceRoutes(b.written.Range, b.self, false)
 	}
-	if b.network.copies.IsValid() {
-		err = errors.Join(err, replaceGuards(b.network.copies))
-	}
-	return err
+	return errors.Join(err, replaceRules(b.written.Range, b.network))
 }
 
 // Remove removes the table and the routes, also those of an earlier agent.
 func (b *Balancer) Remove() error {
 	b.written = names.View{}
-	err := errors.Join(removeRoutes(netip.Prefix{}), replaceGuards(netip.Prefix{}), b.commit(func(c *nftables.Conn) error {
+	err := errors.Join(removeRoutes(netip.Prefix{}), replaceRules(netip.Prefix{}, layout{}), b.commit(func(c *nftables.Conn) error {
 		deleteTables(c)
 		return nil
 	}))

@@ -1,10 +1,7 @@
 package kernel
 
 import (
-	"errors"
-	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -22,9 +19,7 @@ func guards(copies netip.Prefix) []netlink.Rule {
 	}
 	rules := make([]netlink.Rule, 4)
 	for i := range rules {
-		r := netlink.NewRule()
-		r.Family, r.Dst, r.Priority, r.Protocol = unix.AF_INET, rtnl.IPNet(copies), firstGuard+i, routeProtocol
-		rules[i] = *r
+		rules[i] = ruleTo(copies, firstGuard+i)
 	}
 	rules[0].Mark, rules[0].Mask, rules[0].Table = passMark, new(uint32(passMark)), unix.RT_TABLE_MAIN
 	rules[1].Src, rules[1].Type = rtnl.IPNet(loopbackRange), unix.FR_ACT_PROHIBIT
@@ -35,29 +30,3 @@ func guards(copies netip.Prefix) []netlink.Rule {
 
 // firstGuard is the priority of the first of the guards. The last one comes right before rulePriority.
 const firstGuard = rulePriority - 4
-
-// replaceGuards adds the guards of a range that are missing, and removes those of other ranges.
-func replaceGuards(copies netip.Prefix) error {
-	present, err := netlink.RuleList(netlink.FAMILY_V4)
-	if withoutRules(err) && !copies.IsValid() {
-		return nil
-	}
-	errs := []error{rtnl.Uninterrupted(err)}
-	present = slices.DeleteFunc(present, func(r netlink.Rule) bool {
-		return r.Protocol != routeProtocol || r.Priority < firstGuard || r.Priority >= rulePriority
-	})
-	for _, want := range guards(copies) {
-		if !slices.ContainsFunc(present, func(r netlink.Rule) bool { return r.Priority == want.Priority && rtnl.Prefix(r.Dst) == copies }) {
-			errs = append(errs, netlink.RuleAdd(&want))
-		}
-	}
-	for _, r := range present {
-		if rtnl.Prefix(r.Dst) != copies {
-			errs = append(errs, netlink.RuleDel(&guards(rtnl.Prefix(r.Dst))[r.Priority-firstGuard]))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("write the routing rules that isolate copies: %w", err)
-	}
-	return nil
-}

@@ -95,6 +95,9 @@ func newHost(t testing.TB, self, prefix string) *host {
 		if left := h.sh("nft list tables; ip route show table all; ip rule; ip -6 rule"); strings.Contains(left, tableName) || strings.Contains(left, fmt.Sprint("proto ", routeProtocol)) {
 			t.Errorf("left after Remove:\n%s", left)
 		}
+		if left := h.sh("ip rule; ip -6 rule"); strings.Contains(left, " to ") || strings.Contains(left, "fwmark") {
+			t.Errorf("left after Remove:\n%s", left)
+		}
 		h.sh("ip link del eth0; nft flush ruleset")
 		if err := netlink.ConntrackTableFlush(netlink.ConntrackTable); err != nil { // the next test has the same namespace
 			t.Error(err)

@@ -39,18 +39,19 @@ type layout struct {
 	port    int  // of the link between hosts
 	plain   bool // the link does not authenticate its packets
 	uplinks []string
-	final   bool // chains may use markFinal
+	final   bool           // chains may use markFinal
+	sources []netip.Prefix // see listSources
 }
 
 func layoutOf(view names.View, uplinks []string) layout {
 	if view.Network == nil {
 		return layout{final: slices.ContainsFunc(view.Services, names.Service.IsPeer)}
 	}
-	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true}
+	return layout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil}
 }
 
 func (l layout) equal(o layout) bool {
-	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && l.final == o.final && slices.Equal(l.uplinks, o.uplinks)
+	return l.copies == o.copies && l.block == o.block && l.port == o.port && l.plain == o.plain && l.final == o.final && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
 func (l layout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -141,12 +142,12 @@ func fromInternal() []expr.Any {
 
 // addAdmission sets passMark; see guards.
 func (r *ruleset) addAdmission() {
-	r.base("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit,
+	r.base("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.markSources(),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), markPacket(), accept()),
 		slices.Concat(ourLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
 		// An app on the host's loopback could not answer.
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, loopbackRange), ctState(expr.CtStateBitNEW), goTo(chainRefuse)),
-		markPacket())
+		markPacket())...)
 	r.base("admit-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityIsolate,
 		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, loopbackRange), translated(expr.CmpOpNeq), markPacket()))
 }
@@ -230,8 +231,12 @@ func loadProtoPort(into uint32) []expr.Any {
 }
 
 func addrIn(offset uint32, op expr.CmpOp, prefix netip.Prefix) []expr.Any {
+	return append(one(loadAddr(reg, offset)), inPrefix(op, prefix)...)
+}
+
+// inPrefix compares the network of the IPv4 address in reg.
+func inPrefix(op expr.CmpOp, prefix netip.Prefix) []expr.Any {
 	return []expr.Any{
-		loadAddr(reg, offset),
 		&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: net.IPv4len, Mask: net.CIDRMask(prefix.Bits(), 32), Xor: word(0)},
 		&expr.Cmp{Op: op, Register: reg, Data: prefix.Addr().AsSlice()},
 	}

@@ -75,6 +75,8 @@ func TestChangesOfTheNetworkEqualANewTable(t *testing.T) {
 		}
 		return replaced
 	}
+	h.sh("ip rule add from 10.77.0.0/24 table 7 pref 6000")
+	defer h.sh("ip rule del from 10.77.0.0/24")
 	var last names.View
 	for range 40 {
 		view := h.randomView(r)
@@ -86,7 +88,7 @@ func TestChangesOfTheNetworkEqualANewTable(t *testing.T) {
 		if write(view); h.listing() != changed {
 			t.Fatalf("after a change:\n%s\nwritten anew:\n%s", changed, h.listing())
 		}
-		if guards := strings.Count(h.sh("ip rule"), "10.198.0.0/16"); (guards == 4) != (view.Network != nil) || guards%4 != 0 {
+		if guards := strings.Count(h.sh("ip rule"), "to 10.198.0.0/16"); (guards == 4) != (view.Network != nil) || guards%4 != 0 {
 			t.Fatalf("network %v, rules:\n%s", view.Network, h.sh("ip rule"))
 		}
 		if last = view; view.Network == nil {

@@ -13,11 +13,9 @@ import (
 )
 
 const (
-	// routeProtocol marks the routes and the rule of this package. No routing daemon uses it.
+	// routeProtocol marks the routes of this package. No routing daemon uses it.
 	routeProtocol = 71
-	// rulePriority comes before the rules by which a VPN sends everything to its own table.
-	rulePriority = 5000
-	loopback     = 1 // index of lo
+	loopback      = 1 // index of lo
 
 	metricWithSource = 100
 	metricFallback   = 1000
@@ -36,20 +34,10 @@ func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) erro
 	if err := netlink.RouteReplace(&route); err != nil && !errors.Is(err, unix.EINVAL) { // EINVAL: the address is gone
 		return fmt.Errorf("add route %s from %s: %w", prefix, self, err)
 	}
-	rule := netlink.NewRule()
-	rule.Dst, rule.Table, rule.Priority, rule.Protocol = rtnl.IPNet(prefix), unix.RT_TABLE_MAIN, rulePriority, routeProtocol
-	if err := netlink.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) && !withoutRules(err) {
-		return fmt.Errorf("add routing rule for %s: %w", prefix, err)
-	}
 	if removeOthers {
 		return removeRoutes(prefix)
 	}
 	return nil
-}
-
-// withoutRules reports whether err means that the kernel has no policy routing.
-func withoutRules(err error) bool {
-	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT)
 }
 
 // routed reports whether connections to the range take the route with the source self.
@@ -58,22 +46,13 @@ func routed(prefix netip.Prefix, self netip.Addr) bool {
 	return err == nil && len(found) == 1 && found[0].LinkIndex == loopback && rtnl.Addr(found[0].Src) == self
 }
 
-// removeRoutes removes the routes and rules of this package, except those of keep.
+// removeRoutes removes the routes of this package, except those of keep.
 func removeRoutes(keep netip.Prefix) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopback}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
 	errs := []error{rtnl.Uninterrupted(err)}
 	for _, r := range routes {
 		if rtnl.Prefix(r.Dst) != keep {
 			errs = append(errs, netlink.RouteDel(&r))
-		}
-	}
-	rules, err := netlink.RuleList(netlink.FAMILY_ALL)
-	if !withoutRules(err) {
-		errs = append(errs, rtnl.Uninterrupted(err))
-	}
-	for _, r := range rules {
-		if r.Protocol == routeProtocol && r.Priority == rulePriority && rtnl.Prefix(r.Dst) != keep {
-			errs = append(errs, netlink.RuleDel(&r))
 		}
 	}
 	return errors.Join(errs...)

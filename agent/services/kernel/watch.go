@@ -33,8 +33,8 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 	})
 }
 
-// WatchAddrs calls changed whenever the host gains or loses an IP address, loses a route of the
-// service range or a routing rule, or changes the forwarding of a link, until ctx ends.
+// WatchAddrs calls changed whenever the host gains or loses an IP address or a routing rule, loses
+// a route of the service range, or changes the forwarding of a link, until ctx ends.
 func WatchAddrs(ctx context.Context, changed func()) error {
 	const groups = unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE |
 		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1) | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
@@ -55,7 +55,7 @@ func concernsServices(m netlink.Message) bool {
 	if m.Header.Type == unix.RTM_DELROUTE {
 		return len(m.Data) > protocolOffset && m.Data[protocolOffset] == routeProtocol
 	}
-	return m.Header.Type != unix.RTM_NEWROUTE && m.Header.Type != unix.RTM_NEWRULE
+	return m.Header.Type != unix.RTM_NEWROUTE
 }
 
 // receive passes the notifications of conn to handle until ctx ends. lost means that the socket

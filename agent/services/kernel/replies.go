@@ -1,0 +1,98 @@
+package kernel
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
+)
+
+// A host with several uplinks chooses one by rules such as "from ADDR lookup 7". A reply from a
+// published port misses them, because it gets ADDR only after routing. So the table marks its
+// connection's packets with the number of that source, and a twin of each rule matches the mark.
+const (
+	sourceMarks = 0xf0
+	sourceShift = 4
+	maxSources  = sourceMarks >> sourceShift
+)
+
+func sourceMark(i int) uint32 { return uint32(i+1) << sourceShift }
+
+// sourceOf returns the source of another program's rule that chooses a table by addresses alone.
+// For other rules it returns the zero Prefix.
+func sourceOf(r netlink.Rule) netip.Prefix {
+	if r.Family != unix.AF_INET || r.Table == 0 || r.Invert || r.Mask != nil || r.Tos != 0 || r.IifName != "" || r.OifName != "" ||
+		r.IPProto != 0 || r.Sport != nil || r.Dport != nil || r.UIDRange != nil {
+		return netip.Prefix{}
+	}
+	return rtnl.Prefix(r.Src).Masked()
+}
+
+// listSources returns the sources that the host routes apart, the narrowest first. It leaves out those
+// that overlap the range of copies: their rules see the replies already.
+func listSources(copies netip.Prefix) (sources []netip.Prefix, err error) {
+	if !copies.IsValid() {
+		return nil, nil
+	}
+	rules, err := listRules()
+	for _, r := range rules {
+		if s := sourceOf(r); s.IsValid() && !s.Overlaps(copies) && len(sources) < maxSources && !slices.Contains(sources, s) {
+			sources = append(sources, s)
+		}
+	}
+	slices.SortFunc(sources, func(a, b netip.Prefix) int { return cmp.Or(b.Bits()-a.Bits(), a.Addr().Compare(b.Addr())) })
+	return sources, err
+}
+
+// replyRules returns the twins of the host's rules. A rule before the guards would also send
+// packets for copies to its uplink, so these skip it.
+func replyRules(present []netlink.Rule, network layout) (rules []netlink.Rule) {
+	for _, r := range present {
+		from := sourceOf(r)
+		if !slices.Contains(network.sources, from) {
+			continue
+		}
+		if r.Priority > 0 && r.Priority < firstGuard {
+			skip := ruleTo(network.copies, r.Priority-1)
+			skip.Src, skip.Goto = r.Src, firstGuard
+			rules = append(rules, skip)
+		}
+		for i, s := range network.sources {
+			if from.Bits() <= s.Bits() && from.Overlaps(s) {
+				r.Src, r.Mark, r.Mask, r.Protocol = rtnl.IPNet(network.copies), passMark|sourceMark(i), new(uint32(passMark|sourceMarks)), ruleProtocol
+				rules = append(rules, r)
+			}
+		}
+	}
+	return rules
+}
+
+// markSources adds the chain that marks the connections from outside to published ports, and returns
+// the rules that lead there. It marks both directions, for the sake of a strict rp_filter.
+func (r *ruleset) markSources() [][]expr.Any {
+	if len(r.network.sources) == 0 {
+		return nil
+	}
+	original := func(addr expr.CtKey, op expr.CmpOp, p netip.Prefix) []expr.Any {
+		return append(one(&expr.Ct{Key: addr, Register: reg}), inPrefix(op, p)...)
+	}
+	var rules [][]expr.Any
+	for i, s := range r.network.sources {
+		rules = append(rules, append(original(expr.CtKeyDST, expr.CmpOpEq, s),
+			&expr.Meta{Key: expr.MetaKeyMARK, Register: reg},
+			&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: word(^uint32(sourceMarks)), Xor: word(sourceMark(i))},
+			&expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true},
+			&expr.Verdict{Kind: expr.VerdictReturn}))
+	}
+	r.regular("sources", rules...)
+	fromOutside := append(original(expr.CtKeySRC, expr.CmpOpNeq, r.network.copies), jump("sources")...)
+	return [][]expr.Any{
+		append(addrIn(daddrOffset, expr.CmpOpEq, r.network.copies), fromOutside...),
+		append(addrIn(saddrOffset, expr.CmpOpEq, r.network.copies), fromOutside...),
+	}
+}
