@@ -47,6 +47,8 @@ func TestOwnNetworks(t *testing.T) {
 	}
 	expect("with agents", n.Open(), n.Closed())
 	reachesAppsOfHosts(t, h1, n, image)
+	n.OverSecondUplinks(t)
+	n.BesideLaterRoutes(t, func() string { out, why, _ := h1.CLI("hosts"); return out + why }, func() { h1.StopAgent(); h1.StartAgent() })
 
 	h1.StopAgent()
 	h2.Kill()

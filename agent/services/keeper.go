@@ -187,6 +187,8 @@ func (s *snapshot) note() string {
 		return "service addresses are out of date: " + s.err.Error()
 	case s.unrouted != nil:
 		return "this host does not route for copies with their own network: " + s.unrouted.Error()
+	case s.overlap != nil:
+		return lateOverlap + s.overlap.Error()
 	case s.view.Foreign != "":
 		return "service addresses here leave out the copies on host " + s.view.Foreign + ", which advertises an address of the other IP family; set advertise so that all hosts use one"
 	}

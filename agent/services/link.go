@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/names"
+	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/agent/services/link"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
@@ -36,7 +38,7 @@ type meshLink struct {
 	installed  bool
 	applied    link.Config
 	at         time.Time // of the last write; zero: the next step writes
-	free       bool      // the range overlaps no network of this host
+	free       bool      // this host may use the range
 	generation uint64    // of applied.Key
 	status     atomic.Pointer[api.LinkReport]
 }
@@ -69,9 +71,9 @@ func (l *meshLink) report(mode string) api.LinkReport {
 
 // provide makes the network of the table take effect. It returns that network, or nil if this host
 // must leave the range alone.
-func (l *meshLink) provide(s *snapshot, kernel bool) *names.Network {
+func (l *meshLink) provide(s *snapshot, inKernel bool) *names.Network {
 	next := link.Config{Network: s.table.Network, Host: s.observer.Name, Local: s.observer.Addr, Key: l.applied.Key}
-	if !kernel {
+	if !inKernel {
 		next.Network = nil
 	}
 	if !next.Network.Equal(l.applied.Network) || next.Local != l.applied.Local || time.Since(l.at) >= mendEvery/2 {
@@ -100,7 +102,13 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	if !status.WireGuard && (n.Link == topology.LinkWireGuard || n.Link == "" && !n.Equal(l.applied.Network)) {
 		status.WireGuard = link.HasWireGuard()
 	}
-	err := l.check(*c, actual)
+	note, err := "", checkBlock(*c)
+	if err == nil && actual {
+		// Running copies keep their range, unless that cuts the host itself off.
+		if err = link.CheckFree(n); err != nil && l.uses(n.Range) && !n.Range.Contains(c.Local) {
+			note, err = lateOverlap+err.Error(), nil
+		}
+	}
 	if l.free = err == nil; !l.free {
 		l.uninstall()
 	} else if err = l.loadKey(c, status.WireGuard); err == nil && actual {
@@ -109,7 +117,6 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	if c.Key != (link.Key{}) {
 		status.Key = c.Key.Public()
 	}
-	note := ""
 	if err != nil {
 		status.Why = err.Error()
 		note = `this host takes no copies with network = "own": ` + status.Why
@@ -118,8 +125,13 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 	return status
 }
 
-// check returns why this host cannot have a part of the network.
-func (l *meshLink) check(c link.Config, actual bool) error {
+// uses reports whether this agent, or an earlier one since the boot, has set up a range.
+func (l *meshLink) uses(copies netip.Prefix) bool {
+	return l.installed && (l.applied.Network != nil && l.applied.Network.Range == copies || kernel.InUse(copies))
+}
+
+// checkBlock returns why this host cannot have a part of the network.
+func checkBlock(c link.Config) error {
 	n := c.Network
 	if !c.Local.Is4() {
 		return errors.New("it advertises an IPv6 address, and the network of copies needs IPv4")
@@ -130,10 +142,7 @@ func (l *meshLink) check(c link.Config, actual bool) error {
 		}
 		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
 	}
-	if !actual || l.free && l.applied.Network != nil && l.applied.Network.Range == n.Range {
-		return nil
-	}
-	return link.CheckFree(n)
+	return nil
 }
 
 func (l *meshLink) install(c link.Config) error {

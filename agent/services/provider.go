@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
@@ -26,6 +27,9 @@ import (
 // agent removes the changes, so a mesh for play beside it cannot.
 const installedFile = "services.installed"
 
+// lateOverlap begins the note about a network that has appeared within a range in use.
+const lateOverlap = "apps hide a network from this host, and may lose their addresses at its next boot: "
+
 func isInstalled(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, installedFile))
 	return err == nil
@@ -41,6 +45,7 @@ type provided struct {
 
 	unpublished []api.Note // the published ports that this host cannot provide
 	unrouted    error      // why the host does not forward for copies with their own network
+	overlap     error      // a network of the host has appeared within the service range
 }
 
 // provider writes views into the kernel, or else into the forwarder. It belongs to the Keeper's
@@ -53,7 +58,9 @@ type provider struct {
 	why       string           // why not
 	installed bool             // the kernel may have a table of this agent or an earlier one
 	checked   netip.Prefix     // the last range that was checked for overlaps
-	refusal   string           // why the kernel does not get that range
+	checkedAt time.Time
+	overlap   error  // see provided
+	refusal   string // why the kernel does not get that range
 	replaced  int
 	held      heldPorts
 	unrouted  error
@@ -121,7 +128,7 @@ func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, runni
 	unpublished := p.held.hold(s.view)
 	err := p.balance(s)
 	out := p.idle()
-	out.unpublished, out.unrouted = unpublished, p.unrouted
+	out.unpublished, out.unrouted, out.overlap = unpublished, p.unrouted, p.overlap
 	// Copies that started with a forwarder keep using it after the host has got its table.
 	if p.inherited = p.inherited && p.forwarder.Running(); out.mode == api.ServicesForward || p.inherited {
 		out.forwarded, out.err = p.forward(s.view, assigned, running)
@@ -133,12 +140,7 @@ func (p *provider) provide(s *snapshot, assigned topology.HostAssignments, runni
 // balance writes the view into the kernel. A host without services has no table, which would
 // turn on connection tracking for nothing.
 func (p *provider) balance(s *snapshot) error {
-	if p.balancer != nil && len(s.view.Services) > 0 && s.view.Range != p.checked {
-		p.checked, p.refusal = s.view.Range, ""
-		if err := kernel.CheckFree(s.view.Range, topology.SpareAddr(s.table.Range)); err != nil {
-			p.refusal = err.Error()
-		}
-	}
+	p.checkRange(s)
 	if p.idle().mode != api.ServicesKernel || len(s.view.Services) == 0 {
 		p.uninstall()
 		return nil
@@ -162,6 +164,24 @@ func (p *provider) balance(s *snapshot) error {
 		return err
 	}
 	return p.balancer.Mend()
+}
+
+// checkRange refuses a new service range that overlaps a network of the host. A range in use stays,
+// because running copies hold its addresses.
+func (p *provider) checkRange(s *snapshot) {
+	if p.balancer == nil || len(s.view.Services) == 0 {
+		p.overlap, p.checkedAt = nil, time.Time{}
+		return
+	}
+	if s.view.Range == p.checked && (p.refusal != "" || time.Since(p.checkedAt) < mendEvery/2) {
+		return
+	}
+	known := s.view.Range == p.checked
+	p.checked, p.checkedAt, p.refusal = s.view.Range, time.Now(), ""
+	p.overlap = kernel.CheckFree(p.checked, topology.SpareAddr(s.table.Range))
+	if p.overlap != nil && (!p.installed || !known && !kernel.InUse(p.checked) || p.checked.Contains(s.observer.Addr)) {
+		p.refusal, p.overlap = p.overlap.Error(), nil
+	}
 }
 
 // apply writes the table. Links forward for copies only while the table confines them. A failure of

@@ -186,7 +186,7 @@ func CheckFree(n *names.Network) error {
 		to := rtnl.Prefix(r.Dst)
 		inside := to.Bits() >= n.Range.Bits() && n.Range.Contains(to.Addr())
 		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(n.Range)
-		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return rtnl.Prefix(a.IPNet) == to }) {
+		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return rtnl.Prefix(a.IPNet) == to || a.IP.Equal(r.Src) }) {
 			continue
 		}
 		dev, err := netlink.LinkByIndex(r.LinkIndex)
