@@ -28,6 +28,23 @@ contents:
   - {dst: /usr/share/fish, type: dir, packager: rpm, file_info: {mode: 0755}}
   - {dst: /usr/share/fish/vendor_completions.d, type: dir, packager: rpm, file_info: {mode: 0755}}
   - {dst: /usr/share/zsh/site-functions, type: dir, packager: rpm, file_info: {mode: 0755}}
+  - {dst: /etc/needrestart, type: dir, packager: rpm, file_info: {mode: 0755}}
+  - {dst: /etc/needrestart/conf.d, type: dir, packager: rpm, file_info: {mode: 0755}}
+  - {dst: /usr/lib/NetworkManager, type: dir, packager: rpm, file_info: {mode: 0755}}
+  - {dst: /usr/lib/NetworkManager/conf.d, type: dir, packager: rpm, file_info: {mode: 0755}}
+  - src: packaging/neighbours/needrestart.conf
+    dst: /etc/needrestart/conf.d/50-ganglion.conf
+    type: config|noreplace
+    file_info: {mode: 0644}
+  - src: packaging/neighbours/networkd.network
+    dst: /usr/lib/systemd/network/00-ganglion.network
+    file_info: {mode: 0644}
+  - src: packaging/neighbours/NetworkManager.conf
+    dst: /usr/lib/NetworkManager/conf.d/50-ganglion.conf
+    file_info: {mode: 0644}
+  - src: packaging/lib/reload-managers.sh
+    dst: /usr/lib/ganglion/reload-managers
+    file_info: {mode: 0755}
   - src: packaging/lib/stop-copies.sh
     dst: /usr/lib/ganglion/stop-copies
     file_info: {mode: 0755}
@@ -48,7 +65,7 @@ contents:
   - src: packaging/systemd/ganglion.tmpfiles
     dst: /usr/lib/tmpfiles.d/ganglion.conf
     file_info: {mode: 0644}
-  # The deb brings no configuration file: dpkg would ask about one that the
+  # The deb brings no agent.hcl: dpkg would ask about one that the
   # administrator wrote before the installation, and stop where nobody answers.
   # rpm never asks.
   - src: packaging/agent.hcl

@@ -114,6 +114,7 @@ func (d *deb) install() {
 			d.Errorf("version: %s", got)
 		}
 		h.must("test", "-s", "/usr/share/doc/ganglion/agent.md") // agent.hcl points there
+		h.must("ls", "/etc/needrestart/conf.d/50-ganglion.conf", "/usr/lib/systemd/network/00-ganglion.network", "/usr/lib/NetworkManager/conf.d/50-ganglion.conf")
 		// systemd's exposure score, out of 100; a unit without a sandbox has 96.
 		h.must("systemd-analyze", "security", "--no-pager", "--threshold=72", "ganglion.service")
 		if _, err := h.try("ganglion", "mesh"); err == nil || !strings.Contains(err.Error(), "ganglion init") {

@@ -21,6 +21,7 @@ else
 	deb-systemd-helper update-state ganglion.service >/dev/null || true
 fi
 if [ -d /run/systemd/system ]; then
+	[ "$1" != configure ] || [ -n "$2" ] || /usr/lib/ganglion/reload-managers || true
 	systemctl --system daemon-reload >/dev/null || true
 	deb-systemd-invoke restart ganglion.service >/dev/null ||
 		echo "ganglion: the agent does not run; see journalctl -u ganglion" >&2

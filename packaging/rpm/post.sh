@@ -12,6 +12,7 @@ running() { [ -d /run/systemd/system ]; }
 ! running || systemctl daemon-reload || :
 if [ "$1" -eq 1 ]; then
 	systemctl enable ganglion.service >/dev/null 2>&1 || :
+	! running || /usr/lib/ganglion/reload-managers || :
 	! running || systemctl start ganglion.service ||
 		echo "ganglion: the agent does not run; see journalctl -u ganglion" >&2
 	echo "ganglion init                             # next, on the first host: prints the join command"
