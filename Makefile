@@ -124,6 +124,9 @@ firewalls: deps
 sites: deps
 	@packaging/test-deps.sh sites
 	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
+# The deb beside networkd, NetworkManager, resolved and needrestart. The first run installs them into an image.
+neighbours: deps
+	$(GO) test -count=1 -v -run '^TestBesideTheProgramsOfAHost$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
 
 # Singletons under 200 pairs of faults; make test takes each of the 36 combinations once.
 singletons: deps

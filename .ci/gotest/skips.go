@@ -39,6 +39,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"reflexes/senses", "TestOOMByTheLog", "needs a kernel log that may be read: containers have none"},
 	{"workload/process", "TestBesideDocker", "needs dockerd: make docker runs it"},
 	{"integration/install", "TestOwnNetworksBesideFirewalls", "takes minutes: make firewalls runs it"},
+	{"integration/install", "TestBesideTheProgramsOfAHost", "takes minutes: make neighbours runs it"},
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
 	{"integration/https", "TestServersBesideNginx", "takes minutes: make servers runs it"},
