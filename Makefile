@@ -16,12 +16,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress replicas projects movein firewalls address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
+TRIALS   ?= ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
@@ -124,6 +124,7 @@ firewalls: deps
 sites: deps
 	@packaging/test-deps.sh sites
 	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
+
 # The deb beside networkd, NetworkManager, resolved and needrestart. The first run installs them into an image.
 neighbours: deps
 	$(GO) test -count=1 -v -run '^TestBesideTheProgramsOfAHost$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
