@@ -200,6 +200,11 @@ life: deps
 	@packaging/test-deps.sh compose
 	$(GO) test -count=1 -v -run '^TestLifeBesideCompose$$' -timeout 0 ./integration/projects -compose $(abspath bin/docker-compose/bin/docker-compose)
 
+# The table of docs/scale.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
+peers:
+	@packaging/test-deps.sh peers
+	$(GO) test -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
+
 # Limits under cgroup version 2, on a Debian kernel in an emulator.
 qemu:
 	@packaging/test-deps.sh qemu

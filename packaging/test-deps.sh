@@ -53,6 +53,8 @@ if [ $# = 0 ]; then
 	tool nats v0.5.0 from_go github.com/nats-io/natscli/nats
 elif [ "$1" = compose ]; then # Debian 12 has only the Compose of Python
 	tool docker-compose any from_conda docker-compose
+elif [ "$1" = peers ]; then # its hosts get dockerd in their image
+	tool nomad any from_conda nomad
 fi
 missing=
 for pair in $want; do
