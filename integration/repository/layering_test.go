@@ -178,7 +178,7 @@ func sources(t *testing.T) map[string][]*ast.File {
 			return err
 		}
 		if d.IsDir() {
-			if name := d.Name(); p != "." && (strings.HasPrefix(name, ".") || name == "testdata") {
+			if name := d.Name(); p != "." && (strings.HasPrefix(name, ".") || name == "testdata" || p == "bin") {
 				return filepath.SkipDir
 			}
 			return nil

@@ -3,13 +3,16 @@
 package agentcmd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -20,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
-// probeFile is written and flushed in data_dir before the watchdog is fed.
+// probeFile is written and flushed in data_dir at the start, and whenever the agent waits for a disk.
 const probeFile = "watchdog"
 
 // notifySystemd notifies systemd, if it started this process, when the agent is ready. It
@@ -58,15 +61,16 @@ func notify(log *slog.Logger, state string) {
 }
 
 // watchdog checks that the agent makes progress: its socket answers, its copy manager
-// answers, and its disk takes a write. A hung disk hangs the probe, so that systemd's
+// answers, and a disk that it waits for takes a write. A hung disk hangs the probe, so that systemd's
 // watchdog is not fed. The leader and the network are not checked, because a restart would
 // not repair them.
 type watchdog struct {
 	socket, dir string
 	timeout     time.Duration
+	proved      bool // the last write was answered
 }
 
-func (w watchdog) probe(ctx context.Context) error {
+func (w *watchdog) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	own := client.New(client.Config{Addr: "unix:" + w.socket})
@@ -80,12 +84,26 @@ func (w watchdog) probe(ctx context.Context) error {
 			return fmt.Errorf("look at copies: %w", err)
 		}
 	}
-	return w.probeDisk()
+	if !w.proved || waitsForDisk(os.DirFS("/proc/self/task")) {
+		err = w.probeDisk()
+		w.proved = err == nil
+	}
+	return err
+}
+
+// waitsForDisk reports whether one of the threads is in uninterruptible sleep. An idle agent
+// records its vitals each minute, so it meets a hung disk by then.
+func waitsForDisk(threads fs.FS) bool {
+	all, _ := fs.ReadDir(threads, ".")
+	return len(all) == 0 || slices.ContainsFunc(all, func(thread fs.DirEntry) bool {
+		stat, _ := fs.ReadFile(threads, thread.Name()+"/stat") // the thread may have ended
+		return bytes.Contains(stat, []byte(") D "))
+	})
 }
 
 // probeDisk fails if the disk does not answer. A refused write counts as an answer,
 // because a restart of the agent would not help.
-func (w watchdog) probeDisk() error {
+func (w *watchdog) probeDisk() error {
 	f, err := os.OpenFile(filepath.Join(w.dir, probeFile), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err == nil {
 		_, err = f.WriteString(time.Now().UTC().Format(time.RFC3339) + "\n")

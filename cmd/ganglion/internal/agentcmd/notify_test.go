@@ -9,7 +9,10 @@ import (
 	"net/http/httptest"
 	"os"
 	"testing"
+	"testing/fstest"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
 )
 
 // TestWatchdogNeedsProgress: the probe fails if any of its checks of progress fails.
@@ -49,6 +52,19 @@ func TestWatchdogNeedsProgress(t *testing.T) {
 		if err := w.probe(t.Context()); (err == nil) != fed {
 			t.Errorf("with %q broken: %v", broken, err)
 		}
+		if broken == "" {
+			w.dir = dir + "/gone"
+			waittest.For(t, "a probe without a write", func() error { again := w; return again.probe(t.Context()) })
+		}
 		srv.Close()
+	}
+}
+
+func TestThreadThatWaitsForADisk(t *testing.T) {
+	for state, want := range map[string]bool{"R": false, "S": false, "D": true} {
+		threads := fstest.MapFS{"7/stat": {Data: []byte("7 (ganglion) S 1 7")}, "8/stat": {Data: []byte("8 (ganglion) " + state + " 1 7")}}
+		if waitsForDisk(threads) != want {
+			t.Errorf("state %s: want %v", state, want)
+		}
 	}
 }
