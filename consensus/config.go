@@ -12,7 +12,7 @@ import (
 
 // Limits and defaults of Config.
 const (
-	defaultHeartbeat  = 5 * time.Minute
+	defaultHeartbeat  = 10 * time.Minute
 	defaultStuck      = 10 * time.Second
 	defaultStability  = 10 * time.Second
 	defaultLowSpace   = 64 << 20
@@ -78,7 +78,7 @@ type Config struct {
 	Slowdown func() int
 
 	Timing         int           // multiplies Raft's timeouts, 1 to 10; default 1, for a LAN
-	HeartbeatEvery time.Duration // how often a leader proves that its log commits while nothing waits; default 5 min
+	HeartbeatEvery time.Duration // how often a leader proves that its log commits while nothing waits; default 10 min
 	StuckAfter     time.Duration // how long that proof may take before Run gives up; default 10 s
 	Stability      time.Duration // how long a server must be lost or steady before it is replaced or replaces; default 10 s
 	LowSpace       int64         // bytes free below which this server gives leadership away; default 64 MiB, negative: never

@@ -3,7 +3,6 @@ package events
 import (
 	"bufio"
 	"io"
-	"os"
 	"sort"
 )
 
@@ -67,7 +66,7 @@ func (r *ring) read(from uint64, fn func(record) bool) error {
 
 // scan calls fn for each good record of a view until fn returns false.
 func (r *ring) scan(v view, fn func(record) bool) error {
-	f, err := os.Open(v.path)
+	f, err := openUnseen(v.path)
 	if err != nil {
 		return err
 	}

@@ -68,29 +68,32 @@ func BenchmarkIdleDisks(b *testing.B) {
 		meshes[i], disks[i] = votersOnDisks(b, singletons)
 	}
 	meshes[3].Hosts[0].Must("apply", meshes[3].Hosts[0].File("site.hcl", idleSite))
-	for b.Loop() {
-		time.Sleep(settle) // the kernel writes back what the start has left
-		bytes, flushes := map[*rig.Disk]int64{}, map[*rig.Disk]int64{}
+	written := func() map[*rig.Disk]int64 {
+		bytes := map[*rig.Disk]int64{}
 		for _, d := range slices.Concat(disks...) {
-			bytes[d], flushes[d] = d.Written()
+			bytes[d] = d.Written()
 		}
-		began := time.Now()
-		for ; time.Since(began) < window; time.Sleep(2 * time.Second) {
+		return bytes
+	}
+	for b.Loop() {
+		time.Sleep(settle) // the work of the start ends
+		before, began := written(), time.Now()
+		for i := 1; time.Since(began) < window; i++ {
 			for _, r := range meshes {
 				r.Hosts[1].Must("status")
 			}
-		}
-		days := time.Since(began).Hours() / 24
-		for i, name := range names {
-			var mb, count float64
-			for _, d := range disks[i] {
-				written, flushed := d.Written()
-				mb, count = max(mb, float64(written-bytes[d])/1e6/days), max(count, float64(flushed-flushes[d])/days)
+			if time.Sleep(2 * time.Second); i%15 == 0 {
+				written() // writes back as often as a kernel with default settings
 			}
-			b.ReportMetric(mb, name+"-MB/day")
-			b.ReportMetric(count, name+"-flushes/day")
-			if mb > mostMB {
-				b.Errorf("%s: a voter writes %.0f MB a day in %.0f flushes, want at most %d MB", name, mb, count, mostMB)
+		}
+		after, days := written(), time.Since(began).Hours()/24
+		for i, name := range names {
+			var mb float64
+			for _, d := range disks[i] {
+				mb = max(mb, float64(after[d]-before[d])/1e6/days)
+			}
+			if b.ReportMetric(mb, name+"-MB/day"); mb > mostMB {
+				b.Errorf("%s: a voter writes %.0f MB a day, want at most %d", name, mb, mostMB)
 			}
 		}
 	}

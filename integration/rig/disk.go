@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -65,16 +66,16 @@ func (d *Disk) CutPower() {
 	d.mount()
 }
 
-// Written returns the bytes and the flushes that the block device has taken so far.
-func (d *Disk) Written() (bytes, flushes int64) {
+// Written writes dirty pages back, and returns the bytes that the block device has taken so far.
+func (d *Disk) Written() int64 {
+	d.run("sync", "--file-system", d.host.DataDir())
 	var st unix.Stat_t
 	d.must(unix.Stat(d.host.DataDir(), &st))
 	raw, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(st.Dev), unix.Minor(st.Dev)))
 	d.must(err)
-	fields := strings.Fields(string(raw))
-	_, err = fmt.Sscan(fields[6]+" "+fields[15], &bytes, &flushes)
+	sectors, err := strconv.ParseInt(strings.Fields(string(raw))[6], 10, 64)
 	d.must(err)
-	return bytes * 512, flushes
+	return sectors * 512
 }
 
 // Hang makes every write wait until the end of the test.
