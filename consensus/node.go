@@ -209,6 +209,7 @@ func (n *Node) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { n.watchLeadership(loops, r) })
 	wg.Go(func() { n.watchLog(loops, l) })
+	wg.Go(func() { n.compactByAge(loops, r) })
 	for _, loop := range []func(context.Context){n.watchDisk, n.keepWatermark, n.serveBarriers} {
 		wg.Go(func() { loop(loops) })
 	}
