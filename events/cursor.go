@@ -13,7 +13,7 @@ const (
 	// cursorFormat is in bytes that the first release leaves 0 and does not read.
 	cursorFormat = 1
 	// idleLag is how many vitals the file may lack. A write for each would nearly double an idle host's writes.
-	idleLag = 10
+	idleLag = 60
 )
 
 // cursor is the seq up to which events have been published, on disk. Two slots

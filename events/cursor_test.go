@@ -46,7 +46,7 @@ func TestVitalsSeldomWriteTheCursor(t *testing.T) {
 	for _, step := range []struct {
 		seq, want uint64
 		idle      bool
-	}{{1, 0, true}, {2, 2, false}, {11, 2, true}, {12, 12, true}} {
+	}{{1, 0, true}, {2, 2, false}, {1 + idleLag, 2, true}, {2 + idleLag, 2 + idleLag, true}} {
 		if p.confirm(step.seq, step.seq, step.idle); readCursor(dir) != step.want || p.Confirmed() != step.seq {
 			t.Errorf("%+v: the file has %d, and %d is confirmed", step, readCursor(dir), p.Confirmed())
 		}

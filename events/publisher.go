@@ -82,16 +82,17 @@ func orDefault(d *time.Duration, def time.Duration) {
 // Unconfirmed events are sent again, also after a restart. It sends only fsynced events,
 // so that a published seq is never reused.
 type Publisher struct {
-	cfg       PublisherConfig
-	cursor    *cursor // owned by Run, as the next four are
-	trail     trail
-	ledger    *ledger
-	unsaved   bool // the cursor on disk must not move before the ledger is saved
-	cutOff    bool // the server of the connection reaches no majority of the mesh's servers
-	confirmed atomic.Uint64
-	delivered atomic.Uint64
-	connected atomic.Bool
-	retarget  atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
+	cfg        PublisherConfig
+	cursor     *cursor // owned by Run, as the next five are
+	trail      trail
+	ledger     *ledger
+	unsaved    bool   // the cursor on disk must not move before the ledger is saved
+	cutOff     bool   // the server of the connection reaches no majority of the mesh's servers
+	savedFloor uint64 // that of the ledger on disk
+	confirmed  atomic.Uint64
+	delivered  atomic.Uint64
+	connected  atomic.Bool
+	retarget   atomic.Pointer[context.CancelCauseFunc] // ends the present round of Run
 }
 
 // quietAttempts is how often a publisher finds no server before it warns: for 4 to 15 s by
@@ -218,6 +219,11 @@ func (p *Publisher) confirm(first, seq uint64, idle bool) {
 	}
 }
 
+// idle reports whether the saved ledger lacks only vitals that the saved cursor lacks too.
+func (p *Publisher) idle() bool {
+	return p.cursor.saved < p.cursor.seq && p.cursor.saved <= p.savedFloor
+}
+
 func (p *Publisher) saveCursor() {
 	if !p.unsaved && p.cursor.seq > p.cursor.saved {
 		p.logWrite(&p.cursor.failing, p.cursor.set(p.cursor.seq))
@@ -243,6 +249,9 @@ func (p *Publisher) saveLedger() {
 		p.ledger.Floor = p.cursor.seq
 	}
 	err := p.ledger.save()
+	if err == nil {
+		p.savedFloor = p.ledger.Floor
+	}
 	p.unsaved = p.unsaved && err != nil
 	p.logWrite(&p.ledger.failing, err)
 }

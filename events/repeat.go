@@ -108,7 +108,7 @@ func (s *sender) hear(m *nats.Msg) {
 	if r.spread.hear(got, s.next-1, time.Now()) {
 		r.askDue.within(askDelay)
 		s.planRepeat()
-	} else if r.spread.answered(got.Ask.Seq) {
+	} else if r.spread.answered(got.Ask.Seq) && !s.idle() {
 		s.saveLedger()
 	}
 }
