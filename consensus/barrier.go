@@ -12,8 +12,7 @@ import (
 )
 
 const (
-	// barrierWindow is how long the first reader waits for others to share its
-	// log entry.
+	// barrierWindow is how long the first reader waits for others to share its round.
 	barrierWindow = 3 * time.Millisecond
 	// barrierTimeout bounds one round, whose readers may have longer deadlines.
 	barrierTimeout = 10 * time.Second
@@ -34,13 +33,14 @@ type barrier struct {
 type position struct{ term, index uint64 }
 
 type round struct {
-	done chan struct{}
-	err  error // valid once done
+	done  chan struct{}
+	err   error // valid once done
+	write bool  // a caller needs a log entry
 }
 
 func newBarrier() *barrier { return &barrier{kick: make(chan struct{}, 1)} }
 
-func (b *barrier) join() *round {
+func (b *barrier) join(write bool) *round {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ended {
@@ -53,6 +53,7 @@ func (b *barrier) join() *round {
 		default:
 		}
 	}
+	b.next.write = b.next.write || write
 	return b.next
 }
 
@@ -69,11 +70,17 @@ func (b *barrier) take() *round {
 // leader's own term, which a deposed leader cannot. Reads call Settle, which
 // spares the disks. Callers that come within a few milliseconds share an
 // entry. Errors: *NotLeaderError, ErrStopped, that of ctx, or a deadline's.
-func (n *Node) Barrier(ctx context.Context) error {
+func (n *Node) Barrier(ctx context.Context) error { return n.awaitRound(ctx, true) }
+
+// Settle gives the guarantee of Barrier and has its errors. It writes no entry if this leader has
+// passed a barrier in its term and has applied all that was proposed.
+func (n *Node) Settle(ctx context.Context) error { return n.awaitRound(ctx, false) }
+
+func (n *Node) awaitRound(ctx context.Context, write bool) error {
 	if n.raft.Load() == nil {
 		return fmt.Errorf("barrier: %w", ErrStopped)
 	}
-	r := n.barrier.join()
+	r := n.barrier.join(write)
 	select {
 	case <-r.done:
 		return r.err
@@ -101,7 +108,7 @@ func (n *Node) serveBarriers(ctx context.Context) {
 		case <-window.C:
 		}
 		r := n.barrier.take()
-		r.err = n.oneBarrier(ctx)
+		r.err = n.oneRound(ctx, r.write)
 		close(r.done)
 	}
 }
@@ -123,9 +130,25 @@ func endedRound() *round {
 	return r
 }
 
-func (n *Node) oneBarrier(ctx context.Context) error {
+// caughtUp reports whether this server has passed a barrier in the present term, and has applied
+// every proposal since.
+func (n *Node) caughtUp() (term uint64, ok bool) {
+	r, passed := n.raft.Load(), n.barrier.passed.Load()
+	if r == nil || passed == nil || passed.term != r.CurrentTerm() || n.calls.active() {
+		return 0, false
+	}
+	return passed.term, r.LastIndex() <= max(passed.index, n.machine.index.Load(), n.machine.conf.Load())
+}
+
+func (n *Node) oneRound(ctx context.Context, write bool) error {
 	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
+	if term, ok := n.caughtUp(); ok && !write {
+		if err := n.Confirm(ctx, term); !errors.Is(err, context.Canceled) {
+			return err
+		}
+		return fmt.Errorf("barrier: %w", ErrStopped)
+	}
 	err := n.call(ctx, func(r *raft.Raft) error {
 		term, f := r.CurrentTerm(), r.Barrier(barrierTimeout)
 		if entry, ok := f.(raft.IndexFuture); f.Error() == nil && ok && r.CurrentTerm() == term {

@@ -10,17 +10,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 )
 
-// Settle gives the guarantee of Barrier and has its errors. It writes no entry if this leader has
-// passed a barrier in its term and has applied all that was proposed.
-func (n *Node) Settle(ctx context.Context) error {
-	r, passed := n.raft.Load(), n.barrier.passed.Load()
-	if r == nil || passed == nil || passed.term != r.CurrentTerm() || n.calls.active() ||
-		r.LastIndex() > max(passed.index, n.machine.index.Load(), n.machine.conf.Load()) {
-		return n.Barrier(ctx)
-	}
-	return n.Confirm(ctx, passed.term)
-}
-
 // Confirm returns nil if no leader of a later term was elected before the call. It uses no
 // disk: a majority answers a heartbeat that was sent after the call. (Raft's VerifyLeader also
 // counts answers to older heartbeats, as after a pause of the process.) Errors are those of Barrier.
