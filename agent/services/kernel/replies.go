@@ -59,7 +59,7 @@ func replyRules(present []netlink.Rule, network layout) (rules []netlink.Rule) {
 		}
 		if r.Priority > 0 && r.Priority < firstGuard {
 			skip := ruleTo(network.copies, r.Priority-1)
-			skip.Src, skip.Goto = r.Src, firstGuard
+			skip.Goto = firstGuard // with the same source, "ip rule del from" would delete it in place of the user's
 			rules = append(rules, skip)
 		}
 		for i, s := range network.sources {

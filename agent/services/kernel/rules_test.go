@@ -25,7 +25,7 @@ func TestRoutingRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `0: from all lookup local proto kernel
-		99: from 10.77.0.0/24 to 10.198.0.0/16 goto 4996 proto kernel
+		99: from all to 10.198.0.0/16 goto 4996 proto kernel
 		100: from 10.77.0.0/24 lookup 1000 proto unspec
 		100: from 10.198.0.0/16 fwmark 0x1010/0x10f0 lookup 1000 proto kernel
 		100: from 10.198.0.0/16 fwmark 0x1020/0x10f0 lookup 1000 proto kernel
