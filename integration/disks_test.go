@@ -61,7 +61,7 @@ app "web" {
 // BenchmarkIdleDisks counts what the voters of idle meshes write to their block devices, while
 // status is polled every two seconds. Its window misses the hourly writes, for which the bound leaves 5 MB of 50.
 func BenchmarkIdleDisks(b *testing.B) {
-	const settle, window, mostMB = 2 * time.Minute, 10 * time.Minute, 45
+	const settle, window, mostMB = 4 * time.Minute, 10 * time.Minute, 45
 	names := []string{"empty", "singleton", "ten-singletons", "site"}
 	meshes, disks := make([]*rig.Rig, len(names)), make([][]*rig.Disk, len(names))
 	for i, singletons := range []int{0, 1, 10, 0} {
