@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -49,7 +50,7 @@ func (s *Store) Collect(k Keep) ([]Info, error) {
 			gone = append(gone, i)
 		}
 	}
-	return gone, errors.Join(append(errs, s.saveOrder(), s.parts.dropUnwanted(k.Pinned))...)
+	return gone, errors.Join(append(errs, s.saveOrder(k.Pinned), s.parts.dropUnwanted(k.Pinned))...)
 }
 
 // InUseError is a package that cannot be removed because a process runs from it.
@@ -144,9 +145,15 @@ func (s *Store) loadOrder() {
 	}
 }
 
-func (s *Store) saveOrder() error {
+// saveOrder counts all pinned packages as just used, so that their use rewrites nothing on an idle host.
+func (s *Store) saveOrder(pinned map[Digest]bool) error {
 	list := s.List()
-	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Used, b.Used) })
+	for i := range list {
+		if pinned[list[i].Digest] {
+			list[i].Used = math.MaxInt64
+		}
+	}
+	slices.SortFunc(list, func(a, b Info) int { return cmp.Or(cmp.Compare(a.Used, b.Used), cmp.Compare(a.Digest, b.Digest)) })
 	order := make([]Digest, len(list))
 	for i, info := range list {
 		order[i] = info.Digest

@@ -250,3 +250,19 @@ func TestModesOfTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestUseOfPinnedPackagesKeepsTheSavedOrder(t *testing.T) {
+	s := newStore(t)
+	a, b := put(t, s, noise(1, 10)), put(t, s, noise(2, 10))
+	var saved [2][2]Digest
+	for i, d := range []Digest{a, b} {
+		s.use(d)
+		_, err := s.Collect(Keep{Pinned: map[Digest]bool{a: true, b: true}})
+		if err := errors.Join(err, readJSON(s.disk.path(fileOrder), &saved[i])); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if saved[0] != saved[1] {
+		t.Errorf("the file changed: %v", saved)
+	}
+}
