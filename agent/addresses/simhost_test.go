@@ -413,7 +413,7 @@ func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent lease
 		if !ok || now.Token != ref.Token || now.Host != h.name || now.Boot != boot {
 			return
 		}
-		h.batch = append(h.batch, waiting{ref: ref, inMemory: h.book.Extend(now, h.inherited, 0, h.leader.clock()), ack: func() {
+		h.batch = append(h.batch, waiting{ref: ref, inMemory: h.leader != nil && h.book.Extend(now, h.inherited, 0, h.leader.clock()), ack: func() {
 			d := h.delay()
 			if h.now < h.slow {
 				d += time.Duration(1500+h.rnd.IntN(5000)) * time.Millisecond
