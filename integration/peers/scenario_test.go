@@ -142,7 +142,9 @@ func (s scenario) idle() {
 	}
 	s.note(idleLeader, 100*median(leader))
 	s.note(idleFollower, 100*median(follower))
-	s.note(idleWrites, 24*median(writes))
+	if *idleSpan >= 3*time.Minute { // in shorter spans the hosts still write for the deploy
+		s.note(idleWrites, 24*median(writes))
+	}
 	s.weigh(idleMemory)
 }
 
