@@ -66,11 +66,11 @@ func Cached(t testing.TB, name string, build func(path string) error) string {
 }
 
 // Program is Built for a main package, given by its directory in the module, such as "cmd/ganglion".
-// It leaves out debug information, with which ganglion is too large to be the demo's live program.
+// It strips the program as a release does; unstripped, ganglion is too large to be the demo's live program.
 func Program(t testing.TB, dir string) string {
 	t.Helper()
 	return Built(t, strings.ReplaceAll(dir, "/", "-"), func(path string) error {
-		return Run(Root(t), "go", "build", "-trimpath", "-ldflags=-w", "-o", path, "./"+dir)
+		return Run(Root(t), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", path, "./"+dir)
 	})
 }
 
