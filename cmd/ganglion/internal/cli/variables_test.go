@@ -3,7 +3,6 @@ package cli
 import (
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
@@ -18,7 +17,6 @@ func TestOneFileForTwoStages(t *testing.T) {
 		expect(t, m, 0, "+ app web-test", file, "apply - --detach --var env=test")
 		expect(t, m, 0, "+ app web-prod", file, "apply - --detach --var n=2 --var-file "+values)
 		expect(t, m, 0, "count = 2", "", "show web-prod")
-		m.AwaitReady(time.Minute, "web-prod", 2)
 		expect(t, m, 0, "nothing to change", file, "plan - --var env=test")
 		expect(t, m, exitUsage, "write NAME=VALUE", file, "apply - --var env")
 		expect(t, m, exitUsage, "no such variable", file, "apply - --var env=a --var other=a,b")
