@@ -74,7 +74,7 @@ func (f *front) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// probe is a request to an app in testdata/servers, which answers with what it has received.
+// probe is a request to an app in testdata/servers. The answer describes the received request.
 type probe struct {
 	method, target  string
 	size, cookie    int // bytes
