@@ -135,13 +135,14 @@ func TestExternalNATSWithAuthorityAndCredentials(t *testing.T) {
 // Files that cannot be used are refused when the agent starts, in one line.
 func TestFilesForExternalNATSAreChecked(t *testing.T) {
 	text := writeFile(t, "text", []byte("nothing of use\n"))
+	missing := text + ".missing"
 	servers := []string{"nats://nats.example:4222"}
 	for want, cfg := range map[string]Config{
-		"nats_ca: open /nonexistent":    {NATS: servers, NATSCA: "/nonexistent"},
-		"it holds no certificate":       {NATS: servers, NATSCA: text},
-		"nats_creds: open /nonexistent": {NATS: servers, NATSCreds: "/nonexistent"},
-		"it holds no NATS credentials":  {NATS: servers, NATSCreds: text},
-		"are for existing servers":      {NATSCA: text},
+		"nats_ca: open " + missing:     {NATS: servers, NATSCA: missing},
+		"it holds no certificate":      {NATS: servers, NATSCA: text},
+		"nats_creds: open " + missing:  {NATS: servers, NATSCreds: missing},
+		"it holds no NATS credentials": {NATS: servers, NATSCreds: text},
+		"are for existing servers":     {NATSCA: text},
 	} {
 		if err := cfg.checkNATS(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%v, want %q", err, want)

@@ -46,7 +46,7 @@ func TestNotifySendsAFailingApp(t *testing.T) {
 	h, c := targetHost(t, hook.URL+"/private")
 	notify := intent.Intents{Notifies: []intent.Notify{{Name: "ops", URLSecret: "pw", After: intent.Second}}}
 	in, broken := notify, sleeper("web", 1)
-	broken.Run.Command = []string{"/nonexistent"}
+	broken.Run.Command = []string{"/no/such/program"}
 	in.Apps = []intent.App{broken}
 	if err := h.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestNotifySendsAFailingApp(t *testing.T) {
 	}
 
 	setPassword(t, c, strings.Replace(hook.URL, "//", "//me:hunter2@", 1)+"/private")
-	await("/nonexistent")
+	await("/no/such/program")
 	if _, err := c.Delete(t.Context(), "web"); err != nil {
 		t.Fatal(err)
 	}

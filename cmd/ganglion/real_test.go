@@ -70,7 +70,7 @@ func TestDemo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), rig.Binary(t), "demo")
 			cmd.Dir = "/"
-			cmd.Env = append(demo.PlainEnv(), "HOME=/nonexistent", "TMPDIR=/tmp")
+			cmd.Env = append(demo.PlainEnv(), "HOME=/proc/no-home", "TMPDIR=/tmp") // not even root can create it
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
 			out, err := cmd.CombinedOutput()
 			if err != nil {
