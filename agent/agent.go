@@ -91,15 +91,15 @@ func New(cfg Config) (_ *Agent, err error) {
 	}
 	// Read the identity before the socket opens: init and join change it on disk.
 	if a.known, err = a.enrolled(); err == nil {
+		a.takeSettings()
 		a.driver, err = openDriver(&a.cfg)
 	}
 	if err == nil {
 		opened.add(a.driver.close)
+		err = a.openHTTP()
 	}
-	if err == nil && cfg.HTTP != "" {
-		if a.monitor, err = openMonitor(&a.cfg, &a.member); err == nil {
-			opened.add(a.monitor.listener.Close)
-		}
+	if a.monitor != nil {
+		opened.add(a.monitor.listener.Close)
 	}
 	if err == nil {
 		a.local, err = openLocal(&a.cfg)

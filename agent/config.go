@@ -58,6 +58,10 @@ type Config struct {
 	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// AllowReboot and AllowUpgrade are the consent of this host to ganglion reboot and ganglion upgrade.
 	AllowReboot, AllowUpgrade bool
+	// AllowHostBlocks lets the mesh's host blocks set the keys that this Config leaves zero, except for
+	// those in OwnKeys, which has names as in agent.hcl. Run then may return ErrSettings.
+	AllowHostBlocks bool
+	OwnKeys         []string
 	// HostPaths are the paths at and below which copies may mount: /srv/music, or /mnt/media:ro for
 	// read-only mounts.
 	HostPaths []string
@@ -88,6 +92,8 @@ type Config struct {
 	natsTLS *tls.Config    // from NATSCA
 	keptLog *debuginfo.Log // the last lines of Logger
 	helpers helperProgram
+
+	declared declared
 }
 
 // Ports of the agent. Zero means any free one, chosen once and kept.
@@ -210,7 +216,7 @@ func (c *Config) validate() error {
 			return err
 		}
 	}
-	if err := cmp.Or(c.checkNATS(), c.checkStream()); err != nil {
+	if err := cmp.Or(c.checkNATS(), new(*c).checkStream()); err != nil { // a host block may yet set the bounds
 		return err
 	}
 	if err := reflexer.CheckUnits(c.ReflexUnits); err != nil {

@@ -28,7 +28,7 @@ func (m *member) newPathGuard() *hostpaths.Guard {
 	}
 	socket, _ := filepath.Abs(m.cfg.Socket) // the agent has opened it
 	return hostpaths.New(hostpaths.Config{
-		Host: m.self.Name, Allowed: m.cfg.HostPaths, Closed: closed, Socket: socket, Changed: func() { notify.Send(m.reportNow) },
+		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.declared.report(0), Closed: closed, Socket: socket, Changed: func() { notify.Send(m.reportNow) },
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pid1"
 )
@@ -28,10 +29,10 @@ type hostStep struct {
 	refusal string // why the host refuses the step; empty: it consents
 }
 
-// consent returns the step that the key of agent.hcl allows.
-func consent(key string, allowed bool, step hostStep) hostStep {
+// consent returns the step that a key allows. The refusal is the same on all hosts, so that one line names them.
+func (c *Config) consent(key string, allowed bool, step hostStep) hostStep {
 	if !allowed {
-		return hostStep{refusal: "the host has not consented; add the line " + key + " = true to its /etc/ganglion/agent.hcl, and restart its agent (systemctl restart ganglion)"}
+		return hostStep{refusal: "the host has not consented; " + c.declared.source.Advice(intent.AllHosts, key, "true")}
 	}
 	return step
 }
@@ -86,8 +87,8 @@ func newMaintainer(m *member) *maintainer {
 	upgrader := newUpgrader(m)
 	return &maintainer{
 		boot: hostBoot(m.cfg), raft: m.raft, assignments: m.assignments, upgrader: upgrader, log: m.log,
-		reboot:    consent("allow_reboot", m.cfg.AllowReboot, rebootStep(m.cfg)),
-		upgrade:   consent("allow_upgrade", m.cfg.AllowUpgrade, upgrader.step()),
+		reboot:    m.cfg.consent("allow_reboot", m.cfg.AllowReboot, rebootStep(m.cfg)),
+		upgrade:   m.cfg.consent("allow_upgrade", m.cfg.AllowUpgrade, upgrader.step()),
 		reportNow: m.reportNow, kick: make(chan struct{}, 1),
 	}
 }

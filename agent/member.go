@@ -196,9 +196,14 @@ func (m *member) run(ctx context.Context) error {
 		self: m.self, links: m.links, log: m.log, listener: m.mux.Listener(trust.ALPNJoin),
 		shared: &sharedAddresses{self: m.self, cfg: m.cfg, raft: m.raft, store: m.store, follower: address, gossipPort: m.ports.Gossip},
 	}
+	settings := &settingsWatch{declared: m.cfg.declared, assignments: m.assignments, reportNow: m.reportNow, log: m.log, confirmed: make(chan struct{}, 1)}
 	watch := &assignmentWatch{
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments, onConfirm: m.maintainer.confirmed,
+		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
+		onConfirm: func() {
+			m.maintainer.confirmed()
+			notify.Send(settings.confirmed)
+		},
 	}
 	m.keys = newKeyKeeper(m, watch.accept)
 	down := &shutdown{
@@ -211,7 +216,7 @@ func (m *member) run(ctx context.Context) error {
 		survey: &hostSurvey{
 			self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 			reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing, data: m.data, mirrors: m.mirrors, stored: m.stored, paths: m.paths,
-			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, memory: totalMemory(),
+			driver: m.driver, decommission: m.decommission, maintainer: m.maintainer, room: m.events.room, shutdown: down, settings: settings, memory: totalMemory(),
 		},
 	}
 	load := &loadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
@@ -268,6 +273,10 @@ func (m *member) run(ctx context.Context) error {
 	}
 	if !m.cfg.Seams.NoWatch || m.cfg.Seams.WatchDisk {
 		parts = append(parts, service{"room on the disk", m.events.room.Run})
+	}
+	if m.cfg.AllowHostBlocks {
+		m.notes.Set(health.HostFault, "host blocks", m.cfg.declared.fault)
+		parts = append(parts, service{"host blocks", settings.run})
 	}
 	if !m.cfg.Seams.NoNATS {
 		parts = append(parts, service{"publisher", m.publisher.Run})

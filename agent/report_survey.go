@@ -47,6 +47,7 @@ type hostSurvey struct {
 	maintainer   *maintainer
 	room         *room.Watch
 	shutdown     *shutdown
+	settings     *settingsWatch
 
 	memory  int64
 	restic  resticProbe
@@ -86,6 +87,9 @@ func (r *hostSurvey) report() api.Report {
 		rep.Rests = r.mirrors.Rests(func(id workload.CopyID) (uint64, bool) { return r.copies.WritersStopped(all, id) })
 	}
 	rep.HostPaths, rep.Paths = r.cfg.HostPaths, r.paths.Report()
+	if own := r.cfg.declared.own; own != nil { // the leader adds the declared labels
+		rep.Labels, rep.Settings = own.Labels, r.cfg.declared.report(r.settings.given.Load())
+	}
 	rep.Maintenance = r.maintainer.report()
 	rep.Ingress, rep.Trials, rep.Failing = r.ingress.Report(), r.trials.Reports(), r.failing.Reports()
 	rep.Reach = new(r.prober.Result())

@@ -20,6 +20,9 @@ func (c *Client) Apply(ctx context.Context, d Declaration) (*Change[api.ApplyRes
 		return nil, err
 	}
 	defer dep.Close()
+	if err := dep.ApplyHosts(ctx, 0); err != nil {
+		return nil, err
+	}
 	return dep.Apply(ctx)
 }
 
@@ -34,6 +37,8 @@ type Deployment struct {
 
 	engines    engines
 	leavesData bool
+
+	hostChanges []intent.Change // that ApplyHosts has committed
 }
 
 // Prepare packs the local packages of a declaration, and builds and resolves its images. It changes
@@ -127,7 +132,7 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	if err == nil {
 		err = dep.copyData(ctx, data)
 	}
-	resp.KeptImages = dep.images.kept()
+	resp.KeptImages, resp.Changes = dep.images.kept(), append(resp.Changes, dep.hostChanges...)
 	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
 

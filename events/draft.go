@@ -89,7 +89,13 @@ func ReflexSubject(rule, host string) string { return "reflex/" + rule + "/" + h
 func LeaderSubject(host string) string { return "leader/" + host }
 
 // IntentSubject is the subject of intent.* events.
-func IntentSubject(name string) string { return "intent/" + name }
+// The host block "*" is called all, because NATS reads a star as a wildcard.
+func IntentSubject(name string) string {
+	if name == "*" {
+		name = "all"
+	}
+	return "intent/" + name
+}
 
 // MeshSubject is the subject of mesh.* events: one setting.
 func MeshSubject(setting string) string { return "mesh/" + setting }

@@ -67,6 +67,9 @@ type HostBooted struct {
 	SilentMS int64  `json:"silent_ms"`        // time since the last event that the host has on disk
 }
 
+// HostConfigured: the host has taken its changed host blocks.
+type HostConfigured struct{}
+
 // HostMaintenance: the reboot or upgrade of the host has entered a phase.
 type HostMaintenance struct {
 	Step  string `json:"step"`         // reboot or upgrade

@@ -81,7 +81,7 @@ func aspectOf(e Event) string {
 		return ""
 	case "host.booted":
 		return "boot"
-	case "host.maintenance", "host.maintenance_failed":
+	case "host.maintenance", "host.maintenance_failed", "host.configured":
 		return "maintenance"
 	case "intent.applied":
 		if isOperation(e) {

@@ -21,6 +21,7 @@ func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
 func (HostDiskRecovered) EventType() string { return "host.disk_recovered" }
 
 func (HostCertificateRenewed) EventType() string { return "host.certificate_renewed" }
+func (HostConfigured) EventType() string         { return "host.configured" }
 func (HostMaintenance) EventType() string        { return "host.maintenance" }
 func (HostMaintenanceFailed) EventType() string  { return "host.maintenance_failed" }
 

@@ -90,7 +90,7 @@ func publishRights(mesh, host string, voter bool) []string {
 	}
 	if voter {
 		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"intent.*.*", p+"mesh.*.*")
-		for _, what := range []string{"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed", "maintenance", "maintenance_failed"} {
+		for _, what := range []string{"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed", "maintenance", "maintenance_failed", "configured"} {
 			allow = append(allow, p+"host.*."+what)
 		}
 	}

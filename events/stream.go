@@ -10,6 +10,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 )
 
 const (
@@ -50,9 +52,9 @@ func (b *StreamBounds) Check() error {
 		b.Bytes = 256 << 20
 	}
 	switch {
-	case b.Age < time.Minute:
+	case b.Age < hostconfig.MinStreamAge:
 		return fmt.Errorf("nats_stream_age %s: want at least 1m", b.Age)
-	case b.Bytes < 1<<20:
+	case b.Bytes < hostconfig.MinStreamSize:
 		return fmt.Errorf("nats_stream_size of %d bytes: want at least 1MiB", b.Bytes)
 	}
 	return nil

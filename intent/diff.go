@@ -22,6 +22,7 @@ const (
 
 	ChangeBackupTarget = "backup_target"
 	ChangeNotify       = "notify"
+	ChangeHost         = "host"
 	ChangeIngress      = "ingress" // its name is IngressName
 	ChangeSecret       = "secret"  // a secret that travels with an apply; it has no fields
 )
@@ -41,7 +42,7 @@ type FieldChange struct {
 	To   any    `json:"to"`
 }
 
-// Diff lists the changes from old to new: apps, reflexes, senses, backup targets and notifies,
+// Diff lists the changes from old to new: apps, reflexes, senses, backup targets, notifies and hosts,
 // each by name, and the ingress. Both sides are compared with their defaults filled, so that writing a default
 // out changes nothing.
 func Diff(old, new Intents) []Change {

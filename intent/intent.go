@@ -9,6 +9,7 @@ type Intents struct {
 	BackupTargets []BackupTarget `json:"backup_targets,omitempty" hcl:"backup_target"`
 	Ingress       *Ingress       `json:"ingress,omitempty"`
 	Notifies      []Notify       `json:"notifies,omitempty" hcl:"notify"`
+	Hosts         []Host         `json:"hosts,omitempty" hcl:"host"`
 }
 
 // Empty reports whether in declares nothing.

@@ -42,6 +42,10 @@ var kinds = []kind{
 		kind: ChangeNotify, path: "notifies", list: func(in *Intents) *[]Notify { return &in.Notifies }, name: func(n Notify) string { return n.Name },
 		normal: Notify.withDefaults, plain: Notify.withoutDefaults, blank: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
 	},
+	kindOf[Host]{
+		kind: ChangeHost, path: "hosts", list: func(in *Intents) *[]Host { return &in.Hosts }, name: func(h Host) string { return h.Name },
+		normal: func(h Host) Host { return h }, plain: func(h Host) Host { return h }, blank: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
+	},
 	kindOf[Ingress]{
 		kind: ChangeIngress, only: func(in *Intents) **Ingress { return &in.Ingress }, name: func(Ingress) string { return IngressName },
 		normal: Ingress.WithDefaults, plain: Ingress.withoutDefaults, blank: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,

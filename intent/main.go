@@ -52,6 +52,9 @@ func (m *Mesh) BackupTarget(t BackupTarget) { m.in.BackupTargets = append(m.in.B
 // Notify declares a webhook for critical troubles. A live program cannot.
 func (m *Mesh) Notify(n Notify) { m.in.Notifies = append(m.in.Notifies, n) }
 
+// Host declares keys of one host's agent, or with the name AllHosts of all. A live program cannot.
+func (m *Mesh) Host(h Host) { m.in.Hosts = append(m.in.Hosts, h) }
+
 // Ingress declares the settings of the ingress. A live program cannot.
 func (m *Mesh) Ingress(in Ingress) { m.in.Ingress = &in }
 

@@ -31,7 +31,7 @@ func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) 
 		}
 		out = append(out, fmt.Sprintf("%s: no host has the label %q, so it counts as empty; %s", path, label, otherwise))
 	}
-	const set = "set it in labels of agent.hcl"
+	const set = "set it in labels of a host block or of agent.hcl"
 	seen := map[string]bool{}
 	for _, e := range in.Expressions() {
 		if !e.Placement || seen[e.Source] {

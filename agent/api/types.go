@@ -153,12 +153,23 @@ type Host struct {
 	Notes []Note `json:"notes,omitempty"`
 	// Maintenance is set while a reboot or an upgrade is at this host, or has failed there.
 	Maintenance *topology.MaintenanceStatus `json:"maintenance,omitempty"`
+	// Settings is set for a host that takes host blocks.
+	Settings *HostSettings `json:"settings,omitempty"`
 	// Ingress is set for the hosts that are to run the ingress.
 	Ingress *IngressReport `json:"ingress,omitempty"`
 	// Data lists the data of apps on the host; only with ?data=true.
 	Data []topology.AppData `json:"data,omitempty"`
 
 	Stale bool `json:"stale,omitempty"` // no leader gave this answer; see Leaderless
+}
+
+// HostSettings says where a host has the keys from that a host block can set.
+type HostSettings struct {
+	Declared []string `json:"declared,omitempty"` // from host blocks
+	Own      []string `json:"own,omitempty"`      // from agent.hcl, a flag or a variable
+	// Waits says why the host has yet to take a change of its blocks. Turn is set while it does.
+	Waits string `json:"waits,omitempty"`
+	Turn  bool   `json:"turn,omitempty"`
 }
 
 // Alive counts the hosts that are alive and have no Note.
@@ -232,6 +243,8 @@ type ApplyResponse struct {
 	// UnknownLabels describes the labels that the apps name and no host has, and likewise the hosts
 	// and apps of their place blocks.
 	UnknownLabels []string `json:"unknown_labels,omitempty"`
+	// HostWarnings are about host blocks that have no effect, or that take a path from a copy.
+	HostWarnings []string `json:"host_warnings,omitempty"`
 	// BackupWarnings are about the passwords of backup targets, hosts without restic, and data that loses a mirror or backups.
 	BackupWarnings []string `json:"backup_warnings,omitempty"`
 	// EarlierData names the copies that begin empty while a host keeps data of their name.
@@ -473,6 +486,8 @@ type Report struct {
 	Vitals  Vitals `json:"vitals,omitzero"`    // in a large mesh, where gossip carries them seldom
 
 	Maintenance *topology.MaintenanceReport `json:"maintenance,omitempty"` // null: the agent can neither reboot nor upgrade its host
+
+	Settings *topology.SettingsReport `json:"settings,omitempty"` // null: the host takes no host blocks
 
 	Keys *KeysReport `json:"keys,omitempty"` // null: the agent neither renews its certificate nor changes its gossip key
 }

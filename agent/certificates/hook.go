@@ -43,7 +43,7 @@ func (cfg Config) newHook(ctx context.Context, state *topology.State, spec *inte
 	case spec == nil:
 		return nil, errors.New("a wildcard needs a DNS hook; declare dns_hook in the ingress block")
 	case !cfg.AllowRun:
-		return nil, fmt.Errorf("the leader %s may not run the DNS hook; set allow_run = true in the agent's configuration on all voters", cfg.Host)
+		return nil, fmt.Errorf("the leader %s may not run the DNS hook; set allow_run = true on all voters, in agent.hcl or by host \"*\" { allow_run = true }", cfg.Host)
 	}
 	h := &dnsHook{cfg: cfg, spec: *spec, values: map[string]string{}}
 	for _, variable := range slices.Sorted(maps.Keys(spec.Secrets)) {

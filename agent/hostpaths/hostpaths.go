@@ -29,8 +29,9 @@ const lookEvery = 5 * time.Second
 
 // Config of a Guard.
 type Config struct {
-	Host    string
-	Allowed topology.HostPaths
+	Host     string
+	Allowed  topology.HostPaths
+	Settings *topology.SettingsReport // for the advice in a refusal
 	// Closed has the directories of the agent, which no copy may see. A directory with a mode is made
 	// before it is hidden, because it could appear later.
 	Closed map[string]fs.FileMode
@@ -105,7 +106,7 @@ func (g *Guard) Run(ctx context.Context) error {
 func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	rules := g.resolveRules()
 	p, real := rules.look(m.Host)
-	paths := topology.HostPathsObs{Allowed: g.cfg.Allowed, Found: []topology.HostPath{p}}
+	paths := topology.HostPathsObs{Allowed: g.cfg.Allowed, Found: []topology.HostPath{p}, Settings: g.cfg.Settings}
 	if why := paths.Refuses(g.cfg.Host, map[string]intent.Mount{"": m}); why.Text != "" {
 		return b, false, errors.New(why.Sentence())
 	}

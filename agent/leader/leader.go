@@ -291,6 +291,9 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	if set := planner.Maintain(state, obs).Set; set != nil { // first, or a busy mesh would always overtake it
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
 	}
+	if give := planner.RollSettings(state, obs, l.Voters).Give; give != nil {
+		commands = append(commands, topology.Command{GiveSettings: give})
+	}
 	if setNetwork != nil { // last, or it would overtake the decision
 		commands = append(commands, topology.Command{SetNetwork: setNetwork})
 	}

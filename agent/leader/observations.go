@@ -21,6 +21,7 @@ func (l *Leader) Observations(state *topology.State) topology.Observations {
 // freeze. Decisions, status and plans all use it, so they agree.
 func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.View, now time.Time) topology.Observations {
 	obs := l.reports.observe(state.Hosts(), members, now)
+	topology.DeclareLabels(state, obs)
 	topology.ConfineWorkers(state, obs)
 	obs.GateShut, obs.CalmFor = l.readGate(now)
 	l.lessor.observe(&obs, state, l.reports)

@@ -125,6 +125,8 @@ func (t *publisher) hostEvent(f topology.Fact) events.Payload {
 		return events.HostDraining{By: f.By, Copies: f.Host.Copies}
 	case topology.HostDrained:
 		return events.HostDrained{TookMS: t.took(drain, f.At)}
+	case topology.HostConfigured:
+		return events.HostConfigured{}
 	case topology.HostUndrained:
 		delete(t.begun, drain)
 		return events.HostUndrained{By: f.By}

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,7 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 )
 
 const (
@@ -134,12 +133,8 @@ func (e *Exporter) getTargets(w http.ResponseWriter, _ *http.Request) {
 
 // CheckAddr returns an error unless addr is IP:PORT or :PORT.
 func CheckAddr(addr string) error {
-	full := addr
-	if addr != "" && addr[0] == ':' {
-		full = "0.0.0.0" + addr
-	}
-	if at, err := netip.ParseAddrPort(full); err != nil || at.Addr().Zone() != "" {
-		return fmt.Errorf("http %q: want an IP address and a port, such as 127.0.0.1:7980 or [::]:7980", clip.Text(addr))
+	if _, err := hostconfig.HTTPPort(addr); err != nil {
+		return fmt.Errorf("http %w", err)
 	}
 	return nil
 }

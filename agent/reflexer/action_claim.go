@@ -6,14 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"regexp"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/addresses"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/pause"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -27,23 +26,9 @@ const (
 	addressRecheck = 5 * time.Second
 )
 
-// deviceRE is the name of a network interface.
-var deviceRE = regexp.MustCompile(`^[^\s/:]{1,15}$`)
-
 // CheckAddresses validates the networks in which reflexes may claim addresses.
 func CheckAddresses(list map[string]string) error {
-	for network, device := range list {
-		p, err := netip.ParsePrefix(network)
-		switch {
-		case err != nil:
-			return fmt.Errorf("reflex_addresses: %q: want a network, such as 10.0.0.0/24", clip.Text(network))
-		case p != p.Masked():
-			return fmt.Errorf("reflex_addresses: %s is an address; its network is %s", p, p.Masked())
-		case !deviceRE.MatchString(device):
-			return fmt.Errorf("reflex_addresses: %s = %q: want the name of an interface, such as eth0", p, clip.Text(device))
-		}
-	}
-	return nil
+	return hostconfig.Named("reflex_addresses", hostconfig.CheckAddresses(list))
 }
 
 // addressClaims takes addresses over for claim actions, and gives them up when their incident ends.
@@ -56,6 +41,7 @@ type addressClaims struct {
 	staging     *staging
 	log         *slog.Logger
 
+	source    hostconfig.Source
 	networks  map[string]string // see Config.Networks
 	changed   func()            // see Config.AddressesChanged
 	since     reflexes.Boot     // when the agent started
@@ -72,7 +58,8 @@ func (c *addressClaims) addressDevice(addr netip.Addr) (string, error) {
 		}
 	}
 	if device == "" {
-		return "", fmt.Errorf("this host does not let reflexes take over %s: no network of reflex_addresses of its agent's configuration has it", addr)
+		return "", fmt.Errorf("this host does not let reflexes take over %s: no network of reflex_addresses has it; %s", addr,
+			c.source.Advice("*", "reflex_addresses", fmt.Sprintf(`{ "%s/%d" = "INTERFACE" }`, addr, addr.BitLen())))
 	}
 	return device, nil
 }

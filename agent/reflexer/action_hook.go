@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
@@ -29,14 +30,17 @@ const (
 	hookOutput = 2 << 10
 )
 
-// errNoRun is why a host runs no commands of reflexes.
-var errNoRun = errors.New("this host runs no commands of reflexes: allow_run is off in its agent's configuration")
+// noRun returns why a host runs no commands of reflexes.
+func noRun(source hostconfig.Source) error {
+	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.Advice("*", "allow_run", "true"))
+}
 
 // hooks runs the commands of run actions.
 type hooks struct {
 	self     *mesh.Self
 	freeze   Freeze
 	allowRun bool
+	source   hostconfig.Source
 	hookTag  string
 	requests *leaderRequests
 
@@ -46,7 +50,7 @@ type hooks struct {
 
 func (x *hooks) check(*reflexes.Rule, intent.Action) error {
 	if !x.allowRun {
-		return errNoRun
+		return noRun(x.source)
 	}
 	return nil
 }
@@ -54,7 +58,7 @@ func (x *hooks) check(*reflexes.Rule, intent.Action) error {
 // run runs the command of a run action and returns its output. The action's record is already on disk.
 func (x *hooks) run(ctx context.Context, o Order) (said string, err error) {
 	if !x.allowRun {
-		return "", errNoRun
+		return "", noRun(x.source)
 	}
 	h, err := o.Do.Hook()
 	if err != nil {

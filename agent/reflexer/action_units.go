@@ -3,13 +3,12 @@ package reflexer
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
@@ -19,20 +18,9 @@ import (
 // with the unit's own timeouts.
 const unitPatience = 2 * time.Minute
 
-// unitRE matches the full name of a unit that reflexes can act on.
-var unitRE = regexp.MustCompile(`^[A-Za-z0-9:_.@\\-]{1,240}\.(service|socket|timer|mount|path)$`)
-
 // CheckUnits validates the units on which reflexes may act.
 func CheckUnits(units []string) error {
-	for _, u := range units {
-		switch {
-		case !unitRE.MatchString(u):
-			return fmt.Errorf("reflex_units: %q: want the whole name of a unit, such as nginx.service", clip.Text(u))
-		case strings.HasPrefix(u, "ganglion-"), strings.HasPrefix(u, "ganglion."):
-			return fmt.Errorf("reflex_units: %s is ganglion's own; reflexes restart copies by restart(\"APP\")", clip.Text(u))
-		}
-	}
-	return nil
+	return hostconfig.Named("reflex_units", hostconfig.CheckUnits(units))
 }
 
 // unitActions acts on systemd units of this host that are not copies.
@@ -41,12 +29,13 @@ type unitActions struct {
 	throttles *throttles
 
 	allowed []string
+	source  hostconfig.Source
 }
 
 // mayOnUnit returns why reflexes may not do something to a unit of this host, or nil.
 func (u *unitActions) mayOnUnit(op, unit string) error {
 	if !slices.Contains(u.allowed, unit) {
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units of its agent's configuration", op, unit)
+		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.Advice("*", "reflex_units", fmt.Sprintf("[%q]", unit)))
 	}
 	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
 		return fmt.Errorf("%s %s: only a service has processes of its own", op, unit)

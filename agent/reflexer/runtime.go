@@ -19,6 +19,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 	"github.com/ganglion-mesh/ganglion/internal/notify"
 	"github.com/ganglion-mesh/ganglion/internal/panics"
 	"github.com/ganglion-mesh/ganglion/reflexes"
@@ -57,6 +58,7 @@ type Config struct {
 	AllowRun bool              // whether hooks and senses may run commands
 	Units    []string          // systemd units on which reflexes may act
 	Networks map[string]string // networks of which reflexes may claim addresses, with the interface
+	Source   hostconfig.Source // of these four
 
 	Interfaces addresses.Kernel // in place of those of the kernel
 }
@@ -151,7 +153,7 @@ func (r *Runtime) openSenses(cfg *Config) error {
 		return err
 	}
 	r.userSenses = &userSenses{
-		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, hookTag: hookTag(cfg.DataDir), log: cfg.Logger,
+		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookTag(cfg.DataDir), log: cfg.Logger,
 		own: own, listener: listener, heard: map[string]*senses.Events{},
 	}
 	r.copySense = &copySense{
@@ -177,7 +179,7 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 	r.claims = &addressClaims{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules, staging: r.staging,
 		log:      cfg.Logger,
-		networks: cfg.Networks, changed: cfg.AddressesChanged, since: r.throttles.since, bell: make(chan struct{}, 1),
+		networks: cfg.Networks, source: cfg.Source, changed: cfg.AddressesChanged, since: r.throttles.since, bell: make(chan struct{}, 1),
 	}
 	if err := r.claims.open(filepath.Join(cfg.DataDir, Dir, AddressesFile), cfg.Interfaces); err != nil {
 		return err
@@ -194,9 +196,9 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 	onCopies := &copyActions{
 		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
-	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units}
+	onUnits := &unitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, source: cfg.Source}
 	hooks := &hooks{
-		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, hookTag: hookTag(cfg.DataDir), requests: requests,
+		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookTag(cfg.DataDir), requests: requests,
 		slots: make(chan struct{}, hooksAtOnce),
 	}
 	r.actions = &actions{

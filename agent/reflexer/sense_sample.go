@@ -33,7 +33,7 @@ func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.Sens
 		switch of := facts[spec.Name]; {
 		case of == nil || len(spec.Command) == 0:
 		case !r.cfg.AllowRun:
-			out[spec.Name] = api.SenseSample{Failed: errNoRun.Error()}
+			out[spec.Name] = api.SenseSample{Failed: noRun(r.cfg.Source).Error()}
 		default:
 			began := r.rules.request(r.userSenses.own, spec, now, min(keep, maxKeep))
 			if s, ok := sampleOf(spec, of, now, began); ok {

@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
@@ -23,6 +24,7 @@ const senseOutput = 4 << 10
 type userSenses struct {
 	self     *mesh.Self
 	allowRun bool
+	source   hostconfig.Source
 	hookTag  string
 	log      *slog.Logger
 
@@ -84,7 +86,7 @@ func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 		return u.newEvents(s)
 	}
 	if !u.allowRun {
-		return nil, errNoRun
+		return nil, noRun(u.source)
 	}
 	command := hook.Command{
 		Name: u.hookTag, Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutput, Strict: true,

@@ -73,7 +73,8 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	if err := cmp.Or(checkDeclaration(r, state, req, in), checkTaking(state, req), checkMeshBackups(r, state, in.BackupTargets), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
-	if _, err := s.view.checkMounts(r.Context(), state, in); err != nil {
+	next := withHostBlocks(state, req, in)
+	if _, err := s.view.checkMounts(r.Context(), state, next, in); err != nil {
 		return nil, err
 	}
 	warnings, err := api.Warnings(in, state.Declared(""))
@@ -96,8 +97,12 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 		return nil, mesh.Rejection(why)
 	}
 	changes := append([]intent.Change{}, topology.Changes(state, put)...)
+	if err := checkHostBlocks(r, changes); err != nil {
+		return nil, err
+	}
 	resp := api.ApplyResponse{Revision: state.Revision(), Changes: changes, Versions: map[string]string{}, Warnings: warnings}
-	obs := s.view.leader.Observations(state)
+	obs := topology.SupposeSettings(next, s.view.leader.Observations(state))
+	resp.HostWarnings = hostWarnings(r, in, next, obs)
 	resp.BackupWarnings = api.BackupWarnings(in, state, obs)
 	resp.EarlierData = planner.EarlierData(state, obs, in)
 	resp.Ready = planner.StayReady(state, obs, topology.WhatIf{Put: &put})
@@ -229,7 +234,8 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err := cmp.Or(checkPlan(r, state, req, in), CheckPublished(state, s.view.pool.Members, in)); err != nil {
 		return nil, err
 	}
-	if waited, err := s.view.checkMounts(r.Context(), state, in); err != nil {
+	next := withHostBlocks(state, req, in)
+	if waited, err := s.view.checkMounts(r.Context(), state, next, in); err != nil {
 		return nil, err
 	} else if waited {
 		obs = s.view.leader.Observations(state)
@@ -249,7 +255,8 @@ func (s *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = s.view.removedData(state, preview.Changes), s.view.leftBy(state, preview)
-	preview.Warnings = slices.Concat(preview.Warnings, planner.EarlierData(state, obs, in), uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
+	obs = topology.SupposeSettings(next, obs)
+	preview.Warnings = slices.Concat(preview.Warnings, hostWarnings(r, in, next, obs), planner.EarlierData(state, obs, in), uncompared, api.UnknownLabels(in, obs), api.UnknownPlaces(in, state), api.BackupWarnings(in, state, obs), api.LinkWarnings(in, state))
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")
@@ -319,7 +326,7 @@ func (s *appsAPI) postScale(r *http.Request, body []byte) (any, error) {
 }
 
 // getIntents returns the intents in the form that apply takes. ?set= selects a set, and ?name=
-// one app, reflex/NAME, sense/NAME, backup_target/NAME or notify/NAME. ?version= picks a version from the history of that app.
+// one app, or KIND/NAME such as reflex/NAME. ?version= picks a version from the history of that app.
 func (s *appsAPI) getIntents(r *http.Request, _ []byte) (any, error) {
 	state, err := s.raft.Settled(r.Context())
 	if err != nil {
@@ -351,6 +358,8 @@ func intentsIn(r *http.Request, state *topology.State) (any, error) {
 			return nil, api.Errorf(api.CodeNotFound, "find sense %q: no such sense in mesh %s", own, state.MeshName())
 		case kind == intent.ChangeBackupTarget:
 			return nil, mesh.Rejection(topology.UnknownBackupTarget("find", own))
+		case kind == intent.ChangeHost:
+			return nil, mesh.Rejection(topology.UnknownHostBlock("find", own))
 		case kind == intent.ChangeNotify:
 			return nil, mesh.Rejection(topology.UnknownNotify("find", own))
 		}

@@ -149,7 +149,7 @@ func stateForReport(s *topology.State) map[string]any {
 		"era": s.Era(), "revision": s.Revision(), "level": s.Level(),
 		"hosts": s.Hosts(), "apps": s.Apps(), "placements": s.Placements(), "leases": s.Leases(), "orphans": s.Orphans(), "transfers": s.Transfers(),
 		"reflexes": s.Reflexes(), "senses": s.Senses(), "stages": s.Stages(), "programs": s.Programs(), "backup_targets": s.BackupTargets(),
-		"ingress": topology.IngressOf(s), "notifies": topology.NotifiesOf(s),
+		"ingress": topology.IngressOf(s), "notifies": topology.NotifiesOf(s), "host_blocks": topology.HostBlocksOf(s),
 	}
 }
 

@@ -55,6 +55,7 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 	all := s.pool.Members()
 	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
 	maintenance := planner.DescribeMaintenance(state, obs)
+	waits := planner.RollSettings(state, obs, s.leader.Voters).Waits
 	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
 		line := s.hostLine(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
@@ -62,6 +63,10 @@ func (s *hostsAPI) list(r *http.Request, state *topology.State) []api.Host {
 			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
 		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
+		line.Settings = settingsOf(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
+		if waits[h.Name] != "" && rightsOf(r).Scoped() {
+			line.Settings.Waits = "it is not its turn, or its agent restarts" // the reason may name other apps
+		}
 		if _, is := slices.BinarySearch(ingress, h.Name); is {
 			line.Ingress = s.ingressAt(h.Name, line.Status == statusJoining, now)
 		}
@@ -136,8 +141,8 @@ func (s *hostsAPI) hostLine(state *topology.State, h topology.Host, m gossip.Mem
 	switch {
 	case ok && r.HostID != h.ID:
 		note(health.HostIdentity, "another host reports under this name")
-	case ok && r.Labels != nil:
-		line.Labels = r.Labels
+	case o.Labels != nil:
+		line.Labels = o.Labels
 	}
 	if h.Worker {
 		if line = asWorker(line); o.Labels != nil {

@@ -114,6 +114,9 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	}
 	cmd := topology.Command{Restore: new(req.Restore.Trimmed(state, obs))}
 	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
+	if err := checkHostBlocks(r, resp.Changes); err != nil {
+		return nil, err
+	}
 	resp.Data = s.view.removedData(state, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version
@@ -141,6 +144,9 @@ func checkSaved(c topology.Restore) error {
 	var in intent.Intents
 	for _, a := range c.Apps {
 		in.Apps = append(in.Apps, a.Spec)
+	}
+	for _, b := range c.HostBlocks {
+		in.Hosts = append(in.Hosts, b.Spec)
 	}
 	if _, err := api.CheckIntents(in); err != nil {
 		return api.Errorf(api.CodeOf(err), "restore: the snapshot has intents that this version refuses: %s", strings.TrimSpace(err.Error()))

@@ -17,8 +17,8 @@ import (
 const pathsPatience = 4 * time.Second
 
 // checkMounts has the hosts look for the paths and devices that apps newly use, and refuses apps whose
-// mounts no host allows. It reports whether it has waited for reports.
-func (s *leaderView) checkMounts(ctx context.Context, state *topology.State, in intent.Intents) (waited bool, err error) {
+// mounts no host allows. next has the host blocks that count. It reports whether it has waited for reports.
+func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.State, in intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
 	for _, app := range in.Apps {
@@ -38,12 +38,12 @@ func (s *leaderView) checkMounts(ctx context.Context, state *topology.State, in 
 	for ; ; waited = true {
 		news := s.reports.News()
 		if obs := s.leader.Observations(state); !awaitsPaths(obs, paths) {
-			return waited, refuseMounts(obs, apps)
+			return waited, refuseMounts(topology.SupposeSettings(next, obs), apps)
 		}
 		select {
 		case <-news:
 		case <-ctx.Done(): // the other copies wait for a host that answers
-			return true, refuseMounts(s.leader.Observations(state), apps)
+			return true, refuseMounts(topology.SupposeSettings(next, s.leader.Observations(state)), apps)
 		}
 	}
 }
@@ -64,8 +64,8 @@ func awaitsPaths(obs topology.Observations, paths []string) bool {
 	return false
 }
 
-// refuseMounts returns an error if every host forbids a mount of an app. Its line for each host's
-// agent.hcl covers all such apps.
+// refuseMounts returns an error if every host forbids a mount of an app. Its advice for each host
+// covers all such apps.
 func refuseMounts(obs topology.Observations, apps []intent.App) error {
 	const most = 5 // hosts that the error names
 	hosts := slices.Sorted(maps.Keys(obs.Hosts))

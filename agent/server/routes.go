@@ -119,6 +119,7 @@ func (s *Server) routeMesh(cfg *Config, to *dispatcher, view *leaderView, secret
 	s.mux.HandleFunc("GET /v1/hosts", readAny, s.stale.or(hosts.getHosts, s.stale.getHosts))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, to.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, to.atLeader(hosts.postDrain))
+	s.mux.HandleFunc("DELETE /v1/host-blocks/{name}", asAdmin, to.atLeader(hosts.deleteBlock))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, to.atLeader(hosts.postRemove))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, to.here(hosts.postRetire))
 

@@ -79,10 +79,12 @@ func mayPrune(op api.Operator, state *topology.State, set string, stay []string)
 }
 
 // repeated returns the keys of the backup targets and notifications that the operator's set has
-// exactly as in declares them. So a pipeline can apply the file that an administrator has applied first.
+// exactly as in declares them, and of such host blocks of any set.
+// So a pipeline can apply the file that an administrator has applied first.
 func repeated(op api.Operator, state *topology.State, set string, in intent.Intents) (keys []string) {
+	keys = topology.RepeatedHostBlocks(state, in)
 	if len(in.BackupTargets)+len(in.Notifies) == 0 || set != op.Set && !ownsSet(op, state, set) {
-		return nil
+		return keys
 	}
 	add := func(one intent.Intents) {
 		key := topology.KeysOf(one)[0]

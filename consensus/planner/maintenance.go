@@ -156,12 +156,23 @@ func (v *meshView) quorumRisk(host string) string {
 	return fmt.Sprintf("without it only %d of %d voters would answer, which is no quorum (ganglion peers)", others, len(voters))
 }
 
-// busy names a change that the step would disturb, or returns "".
-func (p *maintenancePlanner) busy() string {
-	for _, x := range p.view.state.Transfers() {
-		if x.From == p.m.Host || x.To == p.m.Host || x.Source.Holder.Host == p.m.Host {
+// movesData names a transfer that a host takes part in, or returns "".
+func (v *meshView) movesData(host string) string {
+	for _, x := range v.state.Transfers() {
+		if x.From == host || x.To == host || x.Source.Holder.Host == host {
 			return "the data of " + x.Key().String() + " is being moved"
 		}
+	}
+	return ""
+}
+
+// busy names a change that the step would disturb, or returns "".
+func (p *maintenancePlanner) busy() string {
+	if why := p.view.movesData(p.m.Host); why != "" {
+		return why
+	}
+	if h := p.view.byName[topology.SettingsTurn(p.view.state)]; h != nil && h.fresh {
+		return "the agent of " + h.Name + " restarts for its host blocks"
 	}
 	for _, c := range p.view.copiesOn(p.host) {
 		if a := c.app; a.changing() && !a.IsJob() && !a.Stopped {

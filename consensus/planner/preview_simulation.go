@@ -98,7 +98,9 @@ func (sim *simulation) remove(hosts []string) *topology.Rejected {
 func (sim *simulation) apply(c topology.Command) *topology.Rejected {
 	sim.index++
 	next, result := sim.state.Apply(sim.index, c)
-	sim.state = next
+	if sim.state = next; c.PutIntents != nil {
+		sim.obs = topology.SupposeSettings(next, sim.obs)
+	}
 	return result.Err
 }
 

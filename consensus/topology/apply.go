@@ -313,6 +313,10 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.targets.record(*c.RecordChore)
 	case c.RecordLabels != nil:
 		return ed.hosts.recordLabels(*c.RecordLabels)
+	case c.DeleteHostBlock != nil:
+		return hostBlockEditor{ed.state, ed.tx}.delete(c.DeleteHostBlock.Name)
+	case c.GiveSettings != nil:
+		return ed.hosts.giveSettings(*c.GiveSettings)
 	case c.RecordRepository != nil:
 		return ed.targets.recordRepository(*c.RecordRepository)
 	case c.BeginMaintenance != nil:

@@ -56,6 +56,9 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := (notifyEditor{ed.state, ed.tx}).store(c); r != nil {
 		return r
 	}
+	if r := (hostBlockEditor{ed.state, ed.tx}).store(c); r != nil {
+		return r
+	}
 	if r := ed.reflexes.store(c); r != nil {
 		return r
 	}

@@ -67,6 +67,8 @@ type HostAssignments struct {
 
 	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while it is this host's turn
 
+	Settings *HostSettings `json:"settings,omitempty"`
+
 	Removing bool        `json:"removing,omitempty"` // Host.Removing
 	Revoked  []string    `json:"revoked,omitempty"`  // ids of hosts that are to be refused, sorted
 	Gone     *Revocation `json:"gone,omitempty"`     // set if this host was removed: it must clean up and forget the mesh
@@ -83,6 +85,7 @@ func (s *State) AssignmentsOf(host string) HostAssignments {
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
 		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stages()
+		out.Settings = e.Settings
 	}
 	m := s.Maintenance()
 	if out.Maintenance = m.orderFor(host); m.Vacates(host) && out.Drain == DrainNone {

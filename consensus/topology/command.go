@@ -70,6 +70,8 @@ type Command struct {
 	RecordAlerts     *RecordAlerts     `json:"record_alerts,omitempty"`
 	RecordRepository *RecordRepository `json:"record_repository,omitempty"`
 	RecordLabels     *RecordLabels     `json:"record_labels,omitempty"`
+	DeleteHostBlock  *DeleteHostBlock  `json:"delete_host_block,omitempty"`
+	GiveSettings     *GiveSettings     `json:"give_settings,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

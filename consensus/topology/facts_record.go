@@ -52,13 +52,14 @@ type IntentFact struct {
 
 // Values of HostFact.What.
 const (
-	HostJoined    = "joined"
-	HostDraining  = "draining"
-	HostDrained   = "drained"
-	HostUndrained = "undrained"
+	HostJoined     = "joined"
+	HostDraining   = "draining"
+	HostDrained    = "drained"
+	HostUndrained  = "undrained"
+	HostConfigured = "configured"
 )
 
-// HostFact records that a host joined, is draining or is drained.
+// HostFact records that a host joined, is draining, is drained or has taken its host blocks.
 type HostFact struct {
 	Name   string `json:"name"`
 	What   string `json:"what"`             // one of the Host… names
@@ -146,7 +147,7 @@ func (fb *factBuilder) record(c Command) {
 		fb.recordIntents(c.PutSecret.differs(), nil)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
 		fb.recordIntents(c.PutCertificates.Rollout.differs(), nil)
-	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil:
+	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil || c.DeleteHostBlock != nil:
 		fb.recordIntents(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		fb.recordRequest(OpStop, c.SetRunning.App, c.SetRunning.N)

@@ -8,10 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
 )
 
 // HostPaths is host_paths of a host's agent: the paths at and below which copies may mount. An entry
@@ -19,7 +18,7 @@ import (
 type HostPaths []string
 
 // MaxHostPaths is how many entries host_paths may have.
-const MaxHostPaths = 64
+const MaxHostPaths = hostconfig.MaxPaths
 
 const readOnlySuffix = ":ro"
 
@@ -41,17 +40,7 @@ func JoinHostPath(dir string, readOnly bool) string {
 }
 
 // Check returns why an agent cannot use h, or nil.
-func (h HostPaths) Check() error {
-	if len(h) > MaxHostPaths {
-		return fmt.Errorf("host_paths: %d entries; at most %d are allowed; name a directory above several of them", len(h), MaxHostPaths)
-	}
-	for _, entry := range h {
-		if !path.IsAbs(entry) || len(entry) > intent.MaxText || !utf8.ValidString(entry) || strings.ContainsFunc(entry, unicode.IsControl) {
-			return fmt.Errorf("host_paths: %.80q: want an absolute path, as in /srv/music or /mnt/media:ro", entry)
-		}
-	}
-	return nil
-}
+func (h HostPaths) Check() error { return hostconfig.Named("host_paths", hostconfig.CheckPaths(h)) }
 
 // WithDefaults returns h with the paths that every host allows.
 func (h HostPaths) WithDefaults() HostPaths {
@@ -90,6 +79,10 @@ type HostPath struct {
 type HostPathsObs struct {
 	Allowed HostPaths
 	Found   []HostPath // sorted by Path
+
+	Settings *SettingsReport // of the host
+	// Supposed reports whether the host has yet to get Allowed. Its paths then count as present.
+	Supposed bool
 }
 
 // Find returns the report on a path. known is false if the host has yet to give one, or o is nil.
@@ -140,6 +133,7 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 			deny(m.Host, m.Host, m.ReadOnly)
 		case !allowed.Allows(m.Host, m.ReadOnly):
 			deny(m.Host+" for writing", m.Host, false)
+		case o.Supposed && !p.Missing:
 		case !known:
 			why = cmp.Or(why, MountRefusal{Text: "yet to report on " + m.Host, Pending: true})
 		case !p.Readable || !p.Writable && !m.ReadOnly:
@@ -153,7 +147,7 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	}
 	switch {
 	case len(add) > 0:
-		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (write this into agent.hcl of %s, and restart its agent: %s)", denied, host, slices.Concat(o.Allowed, add).line())}
+		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).Advice(host, "host_paths", slices.Concat(o.Allowed, add).hcl()))}
 	case why.Text != "", len(missing) == 0:
 		return why
 	case len(missing) == 1:
@@ -162,13 +156,13 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	return MountRefusal{Text: fmt.Sprintf("without %s (they do not exist on %s; create them)", strings.Join(missing, ", "), host)}
 }
 
-// line returns h as a line of agent.hcl.
-func (h HostPaths) line() string {
+// hcl returns h as a list in HCL.
+func (h HostPaths) hcl() string {
 	quoted := make([]string, len(h))
 	for i, entry := range h {
 		quoted[i] = strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(entry))
 	}
-	return "host_paths = [" + strings.Join(quoted, ", ") + "]"
+	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
 // PathsOf returns the paths of hosts that an app mounts, and those of its devices, sorted.

@@ -61,6 +61,9 @@ var kinds = []kind{
 	kindOf(intent.ChangeNotify, false, NotifiesOf, NotifyOf, func(c Restore) []Notify { return c.Notifies }, func(n *Notify) declaration {
 		return declaration{name: n.Spec.Name, set: n.Set, modified: n.Modified, addTo: func(in *intent.Intents) { in.Notifies = append(in.Notifies, n.Spec) }}
 	}),
+	kindOf(intent.ChangeHost, false, HostBlocksOf, hostBlockOf, func(c Restore) []HostBlock { return c.HostBlocks }, func(b *HostBlock) declaration {
+		return declaration{name: b.Spec.Name, set: b.Set, modified: b.Modified, addTo: func(in *intent.Intents) { in.Hosts = append(in.Hosts, b.Spec) }}
+	}),
 	kindOf(intent.ChangeIngress, false, func(s *State) []Ingress { return s.ingress.listed() }, findIngress, func(c Restore) []Ingress { return c.Ingress.listed() }, func(x *Ingress) declaration {
 		return declaration{name: intent.IngressName, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Ingress = x.spec() }}
 	}),

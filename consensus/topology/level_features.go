@@ -286,6 +286,10 @@ var features = []Feature{
 	{Level: LineageLevel, Name: "the id of a repository", Fields: []string{"topology.Command.RecordRepository", "topology.BackupTarget.RepositoryID", "topology.BackupTarget.Existed"}},
 	{Level: LineageLevel, Name: "the limit LowerWithVolumes", Fields: []string{"intent.LiveLimits.LowerWithVolumes"}},
 	{Level: LineageLevel, Fields: []string{"topology.Command.RecordLabels", "topology.Host.Labels"}},
+	{Level: LineageLevel, Name: "a host block", Fields: []string{
+		"intent.Intents.Hosts", "topology.Restore.HostBlocks", "topology.Command.DeleteHostBlock", "topology.Command.GiveSettings",
+		"topology.image.HostBlocks", "topology.image.SettingsTurn", "topology.Host.Settings",
+	}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{

@@ -168,6 +168,8 @@ type Host struct {
 	// Labels are those that the host last reported while a live program read labels; nil: unknown.
 	// Only the view of a lost host uses them.
 	Labels map[string]string `json:"labels,omitzero"`
+	// Settings is nil until the host is given some.
+	Settings *HostSettings `json:"settings,omitempty"`
 }
 
 // Trust holds the mesh's secrets. CAKey and GossipKey leave the voters in the clear only in a

@@ -91,6 +91,9 @@ type HostObs struct {
 	NoNetwork NoNetwork `json:"-"`
 	// Paths says which of its paths copies may mount; nil: unknown, as in a snapshot file.
 	Paths *HostPathsObs `json:"-"`
+	// Settings is nil for a host that takes no host blocks. OwnLabels are Labels without the declared ones.
+	Settings  *SettingsReport   `json:"-"`
+	OwnLabels map[string]string `json:"-"`
 	// Restic reports whether restic is installed, which backups need.
 	Restic bool `json:"-"`
 	// Maintenance is nil for an agent of an earlier release.

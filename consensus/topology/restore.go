@@ -39,11 +39,12 @@ type Restore struct {
 	Ingress       *Ingress       `json:"ingress,omitempty"`
 	Certificates  *Certificates  `json:"certificates,omitempty"`
 	Notifies      []Notify       `json:"notifies,omitempty"`
+	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
 }
 
 // Restoration returns the command that takes a mesh back to s.
 func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved(), Notifies: s.notifies}
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.saved(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s)}
 }
 
 // Trimmed returns c without the placements of apps that exist in present, which Apply would
@@ -174,6 +175,9 @@ func (ed *restorer) restore(c Restore) *Rejected {
 		return r
 	}
 	if r := (notifyEditor{ed.state, ed.tx}).replace(c.Notifies, everyNotify); r != nil {
+		return r
+	}
+	if r := (hostBlockEditor{ed.state, ed.tx}).restore(c.HostBlocks); r != nil {
 		return r
 	}
 	if r := ed.programs.restore(c.Programs); r != nil {

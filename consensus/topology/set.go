@@ -16,8 +16,9 @@ func (c PutIntents) Prunes(set, app string) bool {
 // CheckTaking refuses an apply of a set that declares intents of another set. The proposer calls
 // it. Apply does not, because logs of earlier releases have such commands.
 func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
+	same := RepeatedHostBlocks(s, in)
 	for _, key := range KeysOf(in) {
-		if owner, _ := s.SetOf(key); set != "" && owner != "" && owner != set {
+		if owner, _ := s.SetOf(key); set != "" && owner != "" && owner != set && !slices.Contains(same, key) {
 			return Taking(set, owner, key)
 		}
 	}
@@ -26,6 +27,9 @@ func (s *State) CheckTaking(set string, in intent.Intents) *Rejected {
 
 // Taking is the refusal of an apply of set that declares the intent key of the set owner.
 func Taking(set, owner, key string) *Rejected {
+	if name, ok := strings.CutPrefix(key, intent.ChangeHost+"/"); ok {
+		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; change the block there, or say --take to replace it and move it to %[1]s", Clip(set), owner, name)
+	}
 	what := "app " + key
 	if kind, name, ok := strings.Cut(key, "/"); ok {
 		what = kind + " " + name

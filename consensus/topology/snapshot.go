@@ -65,6 +65,8 @@ type image struct {
 	Ingress       *Ingress       `json:"ingress,omitempty"`
 	Certificates  *Certificates  `json:"certificates,omitempty"`
 	Notifies      []Notify       `json:"notifies,omitempty"`
+	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
+	SettingsTurn  string         `json:"settings_turn,omitempty"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -125,7 +127,7 @@ func (s *State) image() image {
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
-		Notifies: s.notifies,
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -246,6 +248,10 @@ func (im image) state() (*State, error) {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
 	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
+	s.settingsTurn = im.SettingsTurn
+	for _, b := range im.HostBlocks {
+		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
+	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {
 		s.keyring.signatures, _, _ = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)

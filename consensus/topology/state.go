@@ -65,6 +65,9 @@ type State struct {
 	certificates certificateSet
 	notifies     notifySet
 
+	hostBlocks   *iradix.Tree[*HostBlock]
+	settingsTurn string
+
 	keyring keyring
 	secrets Secrets
 	images  Images
@@ -96,27 +99,28 @@ type remembered struct {
 // New returns the empty state before any command.
 func New() *State {
 	return &State{
-		apps:      iradix.New[*AppEntry](),
-		hosts:     iradix.New[*hostEntry](),
-		copies:    iradix.New[*Placement](),
-		onHost:    iradix.New[*Placement](),
-		orphans:   orphanSet{iradix.New[*Orphan]()},
-		transfers: iradix.New[*AppTransfer](),
-		mirrors:   mirrorIndex{iradix.New[*MirrorOrder]()},
-		tokens:    iradix.New[PutToken](),
-		leases:    iradix.New[*Lease](),
-		revoked:   iradix.New[Revocation](),
-		reflexes:  iradix.New[*Reflex](),
-		senses:    iradix.New[*Sense](),
-		programs:  iradix.New[*Program](),
-		targets:   iradix.New[*BackupTarget](),
-		stages:    iradix.New[*Stage](),
-		services:  iradix.New[*Service](),
-		keyring:   keyring{signatures: iradix.New[*Signature]()},
-		secrets:   Secrets{iradix.New[*Secret]()},
-		requests:  iradix.New[remembered](),
-		replay:    iradix.New[string](),
-		outbox:    outbox{batches: iradix.New[[]Fact]()},
+		apps:       iradix.New[*AppEntry](),
+		hosts:      iradix.New[*hostEntry](),
+		copies:     iradix.New[*Placement](),
+		onHost:     iradix.New[*Placement](),
+		orphans:    orphanSet{iradix.New[*Orphan]()},
+		transfers:  iradix.New[*AppTransfer](),
+		mirrors:    mirrorIndex{iradix.New[*MirrorOrder]()},
+		tokens:     iradix.New[PutToken](),
+		leases:     iradix.New[*Lease](),
+		revoked:    iradix.New[Revocation](),
+		reflexes:   iradix.New[*Reflex](),
+		senses:     iradix.New[*Sense](),
+		programs:   iradix.New[*Program](),
+		targets:    iradix.New[*BackupTarget](),
+		hostBlocks: iradix.New[*HostBlock](),
+		stages:     iradix.New[*Stage](),
+		services:   iradix.New[*Service](),
+		keyring:    keyring{signatures: iradix.New[*Signature]()},
+		secrets:    Secrets{iradix.New[*Secret]()},
+		requests:   iradix.New[remembered](),
+		replay:     iradix.New[string](),
+		outbox:     outbox{batches: iradix.New[[]Fact]()},
 
 		certificates: loadCertificates(nil),
 	}

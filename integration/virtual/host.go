@@ -63,6 +63,8 @@ type life struct {
 	asked  bool          // the agent was asked to stop
 	mu     sync.Mutex
 
+	restarts atomic.Bool // it has ended for its host blocks
+
 	silence agent.GossipTransport // at the address of a host that is off
 }
 
@@ -85,6 +87,9 @@ func (h *Host) Up() bool {
 	defer h.life.mu.Unlock()
 	return !h.life.asked
 }
+
+// Restarts reports whether the agent has ended for its host blocks. The test then has to start it.
+func (h *Host) Restarts() bool { return h.On() && h.life.restarts.Load() }
 
 // On reports whether the host is switched on.
 func (h *Host) On() bool { return h.kernel != nil }
@@ -131,6 +136,10 @@ func (h *Host) Start() {
 		}
 		if errors.Is(err, agent.ErrIdentity) && l.ask() {
 			return // Renewed waits for it
+		}
+		if errors.Is(err, agent.ErrSettings) {
+			l.restarts.Store(l.ask())
+			return
 		}
 		if early := l.ask(); early && !h.removed || err != nil && !errors.Is(err, agent.ErrLeft) {
 			t.Errorf("%s: agent of %s ended: %v", h.mesh.ledger.now(), h.Name, err)
@@ -245,7 +254,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
 		Seeds: h.seeds, Voter: h.voter, TokenFile: cmp.Or(h.token, "none"),
 		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease, HostPaths: h.mesh.cfg.HostPaths[h.Name],
-		ReflexAddresses: h.mesh.cfg.ReflexAddresses,
+		ReflexAddresses: h.mesh.cfg.ReflexAddresses, AllowHostBlocks: slices.Index(h.mesh.Hosts, h) < h.mesh.cfg.HostBlocks,
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),

@@ -56,6 +56,8 @@ type Config struct {
 	Uncounted bool
 	WatchDisk bool // agents notice a full disk
 
+	HostBlocks int // the first so many of Hosts take host blocks; see Host.Restarts
+
 	Workers int // the last so many of Hosts join as workers
 
 	CertificateLife time.Duration // of hosts; default 90 days

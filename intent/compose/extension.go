@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// readDeclarations declares the backup targets and the notifications of the project. Their names
-// begin with the project's, so that one file serves several projects.
+// readDeclarations declares the backup targets, notifications and host blocks of the project. The
+// names of the first two begin with the project's, so that one file serves several projects.
 func (p *project) readDeclarations() {
 	own := p.model.Root.Get(model.Extension)
 	for _, n := range own.Get("backup_target").All() {
@@ -25,6 +25,13 @@ func (p *project) readDeclarations() {
 			hook.Name = p.declaredName(n.Key)
 			p.declared.Notifies = append(p.declared.Notifies, hook)
 			p.failIf(n, hook.Validate())
+		}
+	}
+	for _, n := range own.Get("host").All() {
+		if h := (intent.Host{}); decode(p, n, &h) {
+			h.Name = n.Key
+			p.declared.Hosts = append(p.declared.Hosts, h)
+			p.failIf(n, h.Validate())
 		}
 	}
 }

@@ -172,3 +172,14 @@ func TestBackupNamesTheDirectoriesOfTheHostThatItLacks(t *testing.T) {
 		t.Errorf("%s; %s", notes, protectionOf(r))
 	}
 }
+
+func TestExtensionDeclaresHostBlocks(t *testing.T) {
+	got := must(t, shopWith(places{"project": `{host: {"*": {allow_reboot: yes, host_paths: "/srv:ro"}, h2: {allow_reboot: false, labels: [site=lyon]}}}`}), Options{})
+	want := []intent.Host{
+		{Name: "*", AllowReboot: new(true), HostPaths: []string{"/srv:ro"}},
+		{Name: "h2", AllowReboot: new(false), Labels: map[string]string{"site": "lyon"}},
+	}
+	if diff := intent.Diff(intent.Intents{Hosts: want}, intent.Intents{Hosts: got.Intents.Hosts}); len(diff) > 0 {
+		t.Errorf("%+v", diff)
+	}
+}

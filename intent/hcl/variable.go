@@ -196,7 +196,7 @@ type filler struct {
 
 // renamable are the blocks that take their name from a name attribute with a variable, because HCL
 // allows none in a label.
-var renamable = []string{"app", "reflex", "sense", "backup_target", "notify", "secret", "route"}
+var renamable = []string{"app", "reflex", "sense", "backup_target", "notify", "host", "secret", "route"}
 
 // rename gives the blocks of a body their names, and notes them in renamed.
 func (r *filler) rename(body *hclsyntax.Body) {

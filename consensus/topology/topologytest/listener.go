@@ -51,7 +51,7 @@ func (st *Listener) Differs(s *topology.State) string {
 	if len(st.hosts) != len(s.Hosts()) {
 		return fmt.Sprintf("hosts %v, there are %d", st.hosts, len(s.Hosts()))
 	}
-	n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets()) + len(topology.NotifiesOf(s))
+	n := len(s.Apps()) + len(s.Reflexes()) + len(s.Senses()) + len(s.BackupTargets()) + len(topology.NotifiesOf(s)) + len(topology.HostBlocksOf(s))
 	if _, declared := s.SetOf(topology.IngressKey); declared {
 		n++
 	}

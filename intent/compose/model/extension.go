@@ -38,6 +38,7 @@ func newExtensions() extensions {
 	project, service := app(), app()
 	project["backup_target"] = namedOf(blockOf(reflect.TypeFor[intent.BackupTarget]()))
 	project["notify"] = namedOf(blockOf(reflect.TypeFor[intent.Notify]()))
+	project["host"] = namedOf(blockOf(reflect.TypeFor[intent.Host]()))
 	service["route"] = &shape{kind: anything}
 	service["secret"] = namedOf(blockOf(reflect.TypeFor[intent.Secret]()))
 	check := blockOf(reflect.TypeFor[intent.Check]())

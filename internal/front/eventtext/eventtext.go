@@ -72,6 +72,7 @@ var phrases = map[string]string{
 	"mesh.missed":         "The events of ${decisions} decisions are lost",
 
 	"host.certificate_renewed": "Host ${it} renewed its certificate, which now ends at ${ends}",
+	"host.configured":          "Host ${it} has taken its host blocks",
 	"host.maintenance":         "The ${step} of host ${it}: ${phase}",
 	"host.maintenance_failed":  "The ${step} stopped at host ${it}",
 	"mesh.certificate_issued":  "${name} has a new certificate, which ends at ${until}",

@@ -154,6 +154,9 @@ func (v values) config() (agent.Config, error) {
 		ReflexAddresses: v["reflex_addresses"].pairs,
 		NATSCA:          v["nats_ca"].text, NATSCreds: v["nats_creds"].text, NATSStream: v["nats_stream"].on,
 	}
+	if cfg.AllowHostBlocks = v["allow_host_blocks"].on; cfg.AllowHostBlocks {
+		cfg.OwnKeys = slices.Sorted(maps.Keys(v))
+	}
 	if addr := v["http"].text; addr != "off" {
 		cfg.HTTP = addr
 	}
@@ -264,7 +267,7 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	})
 	for {
 		err := runOnce(ctx, cfg)
-		if errors.Is(err, agent.ErrIdentity) && ctx.Err() == nil {
+		if (errors.Is(err, agent.ErrIdentity) || errors.Is(err, agent.ErrSettings)) && ctx.Err() == nil {
 			continue
 		}
 		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {

@@ -110,18 +110,33 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 	if err := a.confirmData(ctx, dep); err != nil {
 		return err
 	}
-	change, err := dep.Apply(ctx)
+	change, err := a.commit(ctx, dep)
 	if err != nil {
 		return err
 	}
 	if err := a.printCommitted(ctx, dep.Intents(), change.Response); err != nil {
 		return err
 	}
+	if !a.detach && client.ChangesHosts(change.Response.Changes) {
+		if err := a.cli.mesh().AwaitHostBlocks(ctx, a.timeout); err != nil {
+			return fmt.Errorf("apply: %w", err)
+		}
+	}
 	if err := a.startStopped(ctx, change.Response.Versions); err != nil || a.detach || len(change.Response.Versions) == 0 {
 		return err
 	}
 	defer a.warnOfChosenLink(ctx, change.Response)
 	return a.settle(ctx, change, d.Intents)
+}
+
+// commit applies the host blocks first, unless the command must not wait.
+func (a *applyCmd) commit(ctx context.Context, dep *client.Deployment) (*client.Change[api.ApplyResponse], error) {
+	if !a.detach {
+		if err := dep.ApplyHosts(ctx, a.timeout); err != nil {
+			return nil, err
+		}
+	}
+	return dep.Apply(ctx)
 }
 
 // warnOfChosenLink says so if this apply has made the mesh choose a link without encryption.
@@ -145,6 +160,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 		printWarnings(a.cli, api.WarningText(f))
 	}
 	printWarnings(a.cli, resp.UnknownLabels...)
+	printWarnings(a.cli, resp.HostWarnings...)
 	printWarnings(a.cli, resp.EarlierData...)
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)

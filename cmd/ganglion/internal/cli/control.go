@@ -139,7 +139,7 @@ func (a *controlCmd) done() string {
 func deleteCommand(c *cli) *cobra.Command {
 	var yes, detach, onlyApp bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | ingress/default", Short: "Remove an intent or a project; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an intent or a project; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&onlyApp, "app", false, "the name is that of an app, and of no project or service")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")
@@ -157,6 +157,9 @@ func deleteCommand(c *cli) *cobra.Command {
 		}
 		if name, ok := strings.CutPrefix(app, "notify/"); ok {
 			return deleteRule(cmd.Context(), c, "notify", c.mesh().DeleteNotify, name, yes)
+		}
+		if name, ok := strings.CutPrefix(app, "host/"); ok {
+			return deleteHostBlock(cmd.Context(), c, name, yes, detach, timeout)
 		}
 		if name, ok := strings.CutPrefix(app, "ingress/"); ok {
 			return deleteIngress(cmd.Context(), c, name, yes)

@@ -233,6 +233,7 @@ func hostsCommand(c *cli) *cobra.Command {
 			if h.Maintenance != nil {
 				printMaintenance(c, *h.Maintenance)
 			}
+			printSettings(c, h, f.wide())
 		}
 		if hint := fewVoters(hosts); hint != "" && reads.Leaderless == nil {
 			fmt.Fprintln(c.errs, c.colour(c.errTerm, dim, hint))

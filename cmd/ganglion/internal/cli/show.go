@@ -26,7 +26,7 @@ type showCmd struct {
 func showCommand(c *cli) *cobra.Command {
 	s := &showCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "show [APP | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME]", Short: "Print declarations as a file that apply accepts",
+		Use: "show [APP | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME]", Short: "Print declarations as a file that apply accepts",
 		Long: `Prints the present declaration of an app, a sense, a backup target, or a reflex
 outside of apps. Without a name it prints all declarations. The output is HCL, or JSON
 with -o json, and apply accepts it unchanged. Fields with default values and comments
@@ -83,7 +83,10 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 // find resolves an app, and checks the name of another intent, such as reflex/NAME. For a project it
 // selects the set, and returns no name.
 func (s *showCmd) find(ctx context.Context, name string) (string, error) {
-	for _, kind := range []string{"reflex/", "sense/", "backup_target/", "notify/", "ingress/"} {
+	if name == "host/"+intent.AllHosts {
+		return name, nil
+	}
+	for _, kind := range []string{"host/", "reflex/", "sense/", "backup_target/", "notify/", "ingress/"} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
 			return name, checkName("show", rest)
 		}

@@ -58,6 +58,7 @@ func countOf(in intent.Intents) string {
 	add(len(in.Senses), "sense", "senses")
 	add(len(in.BackupTargets), "backup target", "backup targets")
 	add(len(in.Notifies), "notify declaration", "notify declarations")
+	add(len(in.Hosts), "host block", "host blocks")
 	if in.Ingress != nil {
 		parts = append(parts, "the ingress")
 	}

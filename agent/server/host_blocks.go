@@ -1,0 +1,111 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/clip"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
+)
+
+func isHostBlock(ch intent.Change) bool { return ch.Kind == intent.ChangeHost }
+
+// checkHostBlocks refuses the change of a host block to all but administrators.
+func checkHostBlocks(r *http.Request, changes []intent.Change) error {
+	i := slices.IndexFunc(changes, isHostBlock)
+	if i < 0 {
+		return nil
+	}
+	c, err := callerOf(r)
+	if _, token := operatorOf(r); err != nil || !token && c.governs() {
+		return err
+	}
+	return api.Errorf(api.CodeDenied, "%s host block %q: only administrators may; %s", changes[i].Op, clip.Text(changes[i].Name), asAdmin.remedy())
+}
+
+func (s *hostsAPI) deleteBlock(r *http.Request, _ []byte) (any, error) {
+	name := r.PathValue("name")
+	res, err := commit(r, s.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
+}
+
+// withHostBlocks returns state with the host blocks that a request would leave.
+func withHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
+	return topology.WithHostBlocks(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune})
+}
+
+// hostWarnings names the hosts on which the blocks of in have no effect, and the apps that lose a
+// path. next has the blocks, and obs comes from topology.SupposeSettings.
+func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs topology.Observations) (out []string) {
+	for _, block := range in.Hosts {
+		hosts := next.Hosts
+		if h, ok := next.Host(block.Name); ok {
+			hosts = func() []topology.Host { return []topology.Host{h} }
+		} else if block.Name != intent.AllHosts {
+			out = append(out, fmt.Sprintf("host %q: the mesh has no such host; the block takes effect when it joins", block.Name))
+			continue
+		}
+		out = append(out, ignoredKeys(block, hosts(), obs)...)
+	}
+	for h := range next.EachHost() {
+		paths := obs.Hosts[h.Name].Paths
+		if paths == nil || !paths.Supposed {
+			continue
+		}
+		for p := range next.EachPlacementOn(h.Name) {
+			if app, _ := next.App(p.App); rightsOf(r).Covers(p.App) && paths.Refuses(h.Name, app.Versions[p.Version].Mounts).Forbidden {
+				out = append(out, fmt.Sprintf("%s mounts a path that is no longer in host_paths of %s, so its present version cannot start there again", p.Key(), h.Name))
+			}
+		}
+	}
+	return out
+}
+
+func ignoredKeys(block intent.Host, hosts []topology.Host, obs topology.Observations) (out []string) {
+	var deaf []string
+	own, keys := map[string][]string{}, topology.KeysSetIn(block)
+	for _, h := range hosts {
+		o := obs.Hosts[h.Name]
+		if o.Settings == nil {
+			if o.Reported {
+				deaf = append(deaf, h.Name)
+			}
+			continue
+		}
+		for _, key := range keys {
+			if slices.Contains(o.Settings.Own, key) {
+				own[key] = append(own[key], h.Name)
+			}
+		}
+		for name, value := range block.Labels { // order does not matter
+			if has, ok := o.OwnLabels[name]; ok && has != value {
+				own["the label "+name] = append(own["the label "+name], h.Name)
+			}
+		}
+	}
+	for key, names := range own {
+		out = append(out, fmt.Sprintf("host %q: agent.hcl sets %s on %s, and wins", block.Name, key, phrase.List(names)))
+	}
+	slices.Sort(out)
+	if len(deaf) > 0 {
+		out = append(out, fmt.Sprintf("host %q has no effect on %s; write allow_host_blocks = true into agent.hcl there and restart the agent, or run ganglion add HOST", block.Name, phrase.List(deaf)))
+	}
+	return out
+}
+
+// settingsOf describes where a host has its keys from. It returns nil for one that takes no blocks.
+func settingsOf(h topology.Host, o topology.HostObs, waits, turn string) *api.HostSettings {
+	if o.Settings == nil && waits == "" {
+		return nil
+	}
+	own := topology.SourceOf(o.Settings).Own
+	declared := slices.DeleteFunc(topology.KeysSetIn(h.Settings.Get().Spec), func(key string) bool { return slices.Contains(own, key) })
+	if len(o.OwnLabels) > 0 {
+		own = append([]string{"labels"}, own...)
+	}
+	return &api.HostSettings{Declared: declared, Own: own, Waits: waits, Turn: turn == h.Name}
+}

@@ -1,0 +1,153 @@
+package topology
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/fields"
+	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+)
+
+// HostSettings are the host blocks as one host has been given them.
+type HostSettings struct {
+	Spec  intent.Host `json:"spec"`  // see DeclaredSettings
+	Given uint64      `json:"given"` // the index of the GiveSettings
+}
+
+// GiveSettings gives a host its DeclaredSettings, and begins its turn. With Done it ends the turn.
+type GiveSettings struct {
+	Host string `json:"host"`
+	Done bool   `json:"done,omitempty"`
+}
+
+// SettingsReport is the report of a host that takes host blocks.
+type SettingsReport struct {
+	Given uint64   `json:"given,omitempty"` // of the HostSettings with which its agent has come to rest
+	Own   []string `json:"own,omitempty"`   // the keys that its agent.hcl sets, except labels
+}
+
+// SourceOf returns where a host with a report, which may be nil, takes its keys from.
+func SourceOf(r *SettingsReport) hostconfig.Source {
+	if r == nil {
+		return hostconfig.Source{}
+	}
+	return hostconfig.Source{Blocks: true, Own: r.Own}
+}
+
+// Get returns the settings. s may be nil.
+func (s *HostSettings) Get() HostSettings {
+	if s == nil {
+		return HostSettings{}
+	}
+	return *s
+}
+
+// DeclaredSettings merges the blocks that hold for a host. The result has no name.
+func DeclaredSettings(s *State, host string) intent.Host {
+	common, _ := hostBlockOf(s, intent.AllHosts)
+	named, _ := hostBlockOf(s, host)
+	h, own := common.Spec, named.Spec
+	h.Name, h.HTTP = "", cmp.Or(own.HTTP, h.HTTP)
+	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(own.AllowRun, h.AllowRun), cmp.Or(own.AllowReboot, h.AllowReboot), cmp.Or(own.AllowUpgrade, h.AllowUpgrade)
+	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, own.Labels), Overlaid(h.ReflexAddresses, own.ReflexAddresses)
+	h.HostPaths, h.ReflexUnits = united(h.HostPaths, own.HostPaths), united(h.ReflexUnits, own.ReflexUnits)
+	return h
+}
+
+// Overlaid returns the entries of both maps, and changes neither. Those of over win.
+func Overlaid(base, over map[string]string) map[string]string {
+	switch {
+	case len(base) == 0:
+		return over
+	case len(over) == 0:
+		return base
+	}
+	both := maps.Clone(base)
+	maps.Copy(both, over)
+	return both
+}
+
+func united(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// KeysSetIn returns the keys that a block sets.
+func KeysSetIn(h intent.Host) (keys []string) {
+	for _, f := range fields.Of(reflect.TypeOf(h)) {
+		if !f.Label && f.IsSet(reflect.ValueOf(h)) {
+			keys = append(keys, f.Key)
+		}
+	}
+	return keys
+}
+
+// SettingsDue reports whether a host that takes host blocks has yet to be given the present ones.
+func SettingsDue(s *State, h *Host) bool {
+	if h.Settings == nil && s.hostBlocks.Len() == 0 {
+		return false
+	}
+	return !sameStored(DeclaredSettings(s, h.Name), h.Settings.Get().Spec)
+}
+
+// SettingsTurn returns the host that has been given settings and has yet to be well with them, or "".
+func SettingsTurn(s *State) string {
+	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // it was removed
+		return ""
+	}
+	return s.settingsTurn
+}
+
+// DeclareLabels adds the declared labels to those of the hosts in obs. They count for all hosts at
+// once: host by host, a renamed label would drive copies to the hosts that still have it.
+func DeclareLabels(s *State, obs Observations) {
+	common, _ := hostBlockOf(s, intent.AllHosts)
+	for name, o := range obs.Hosts { // order does not matter
+		if o.Settings == nil {
+			continue
+		}
+		named, _ := hostBlockOf(s, name)
+		o.Labels = Overlaid(Overlaid(common.Spec.Labels, named.Spec.Labels), o.OwnLabels)
+		if h, _ := s.Host(name); h.Worker {
+			o.Labels = Overlaid(o.Labels, map[string]string{LabelWorker: "true"})
+		}
+		obs.Hosts[name] = o
+	}
+}
+
+// SupposeSettings returns obs with the labels and host_paths that hosts have once they have taken the
+// blocks of s.
+func SupposeSettings(s *State, obs Observations) Observations {
+	obs.Hosts = maps.Clone(obs.Hosts)
+	DeclareLabels(s, obs)
+	for name, o := range obs.Hosts { // order does not matter
+		if o.Settings == nil || o.Paths == nil || slices.Contains(o.Settings.Own, "host_paths") {
+			continue
+		}
+		if allowed := HostPaths(DeclaredSettings(s, name).HostPaths); !slices.Equal(allowed, o.Paths.Allowed) {
+			o.Paths = &HostPathsObs{Allowed: allowed, Found: o.Paths.Found, Settings: o.Settings, Supposed: true}
+			obs.Hosts[name] = o
+		}
+	}
+	return obs
+}
+
+func (ed *hostEditor) giveSettings(c GiveSettings) *Rejected {
+	e, ok := found(ed.state.hosts, c.Host)
+	switch turn := SettingsTurn(ed.state); {
+	case !ok:
+		return UnknownHost("configure", c.Host)
+	case turn != c.Host && (turn != "" || c.Done):
+		return reject(RejectConflict, "configure host %s: it is not its turn", c.Host)
+	case c.Done:
+		ed.state.settingsTurn = ""
+		ed.tx.note(Fact{Host: &HostFact{Name: c.Host, What: HostConfigured}})
+	default:
+		e.Settings = &HostSettings{Spec: DeclaredSettings(ed.state, c.Host), Given: ed.tx.index}
+		ed.state.hosts, ed.state.settingsTurn, ed.tx.touched[c.Host] = insert(ed.state.hosts, c.Host, &e), c.Host, true
+	}
+	ed.tx.changed = true
+	return nil
+}
