@@ -497,7 +497,7 @@ func TestPromptResetsOnlyBrokenConnections(t *testing.T) {
 
 // The kernel translates tracked connections as long as any table has a NAT chain.
 func TestConnectionsSurviveAFirewallWithANATChain(t *testing.T) {
-	docs, err := os.ReadFile("../../../docs/services.md")
+	docs, err := os.ReadFile("../../../docs/firewalls.md")
 	lines := regexp.MustCompile(`(?s)table inet keep-nat \{.*?\n    \}`).Find(docs)
 	if lines == nil {
 		t.Fatalf("the documented table is not found: %v", err)
