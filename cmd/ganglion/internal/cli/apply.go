@@ -39,15 +39,16 @@ type applyCmd struct {
 func applyCommand(c *cli) *cobra.Command {
 	a := &applyCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "apply PATH…", Short: "Declare intents and wait until they run",
-		Long: `Declares the intents in PATH: an HCL file, a directory of *.hcl, a directory with a
+		Use: "apply PATH…", Short: "Deploy the declarations in a file, and wait until the apps run",
+		Long: `Applies the declarations in PATH: an HCL file, a directory of *.hcl, a directory with a
 Go program that calls intent.Main, a Compose file, or - for HCL, Compose, or the JSON
 that such a program prints.
 
-Apply is additive: it changes only the intents in PATH. With --prune --set NAME it
-also removes the intents of that set that PATH no longer has. It exits with 0 only
+Apply is additive: it changes only the declarations in PATH. With --prune --set NAME it
+also removes those of that set that PATH no longer has. It exits with 0 only
 when every declared app runs and passes its checks. Copies that wait for a host
-that is off or drained do not count.
+that is off or drained do not count. Without --timeout, it gives up after no progress
+for update.deadline plus update.healthy_for; the largest sum among the apps counts.
 
 A run.artifact that is a local file or directory, relative to PATH, is packed and
 pushed first. The committed app names it by the digest of its content. Signatures
@@ -60,13 +61,15 @@ upgrades an app with data, unless run.pull, pull_policy or --pull decides.
 
 A Compose project is a set, named as Compose names it, and --prune needs no --set.
 Several Compose files are merged. No apply takes an app of another set without --take.
+With --file, no override file is read by itself. --prune keeps the services of inactive
+profiles. If --copy-data is interrupted, the apps stay stopped: repeat the command.
 
 With --live, PATH is a Go program that calls intent.Live, or a static executable. The
 mesh stores it, and the leader applies its output whenever what it reads changes.`,
 		Args: a.source.arguments,
 	}
 	a.source.addForApply(cmd)
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the intents that the set no longer has")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --set or a Compose project: remove the declarations that the set no longer has")
 	cmd.Flags().BoolVar(&a.live, "live", false, "declare PATH as the live program of the set; the default of --set is the name of PATH")
 	cmd.Flags().BoolVar(&a.yes, "yes", false, "agree to remove a volume with files, and with --prune or --live an app with volumes")
 	cmd.Flags().BoolVar(&a.start, "start", false, "also start the apps that are stopped, as docker compose up does")

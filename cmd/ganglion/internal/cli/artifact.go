@@ -14,7 +14,7 @@ import (
 
 func artifactCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "artifact", Short: "Push, list, remove and sign packages",
+		Use: "artifact", Aliases: []string{"package"}, Short: "Push, list, remove and sign packages (also: ganglion package)",
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usagef("ganglion artifact: unknown command %q; there are push, list, remove, prune, sign, trust, distrust and policy", args[0])

@@ -16,7 +16,7 @@ the current directory.
 
 Everything that is left out is a comment above its app, and a line on standard error.
 apply, plan and validate also take a Compose file as it is. Convert it to add what
-Compose cannot say, such as backups and reflexes.
+Compose cannot say, such as reflexes.
 
 Variables come from the environment, .env and env_file. Values from there that look
 like passwords become secrets that you have to set, unless you give --secrets.`

@@ -61,6 +61,14 @@ func controlCommand(c *cli, verb string) *cobra.Command {
 		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project", "restart": "Restart an app by its update rule, a copy or a project",
 	}[verb]
 	cmd := &cobra.Command{Use: verb + " APP[/COPY] | PROJECT", Short: short, Args: args(cobra.ExactArgs(1))}
+	cmd.Long = short + `.
+
+In a project, stop takes each app before those that it needs. restart goes the other
+way, and runs no job again. restart of a job begins a run, waits for its end, and exits
+with 1 if the run fails.
+
+With --local, start and restart fail if no copy starts, and a stop holds until the
+mesh decides something new about the copy.`
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
@@ -139,7 +147,7 @@ func (a *controlCmd) done() string {
 func deleteCommand(c *cli) *cobra.Command {
 	var yes, detach, onlyApp bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an intent or a project; its copies stop by their stop rule", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an app, a project or another declaration", Args: args(cobra.ExactArgs(1))}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&onlyApp, "app", false, "the name is that of an app, and of no project or service")
 	cmd.Flags().BoolVar(&detach, "detach", false, "return when the change is committed")

@@ -28,7 +28,7 @@ of its page and how to talk to it, and runs until it is interrupted. Then it end
 every copy and agent and removes every file.`,
 		Args: args(cobra.NoArgs),
 	}
-	cmd.Flags().IntVar(&hosts, "hosts", 3, "number of hosts")
+	cmd.Flags().IntVar(&hosts, "hosts", 3, "number of hosts, 1 to 20")
 	cmd.Flags().BoolVar(&stream, "stream", false, "keep events in a JetStream stream")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if hosts < 1 || hosts > maxDevHosts {

@@ -20,7 +20,8 @@ taken on every other host, per_host, place.require. On a terminal, drain asks wh
 stop them there; --yes agrees. They run again after ganglion undrain. In a script
 without --yes, drain moves the other copies and exits with 1 if a copy has to stay.
 
-Copies of apps with volumes stay with their data. --move-data takes both to other hosts.`
+Copies of apps with volumes stay with their data. --move-data takes both to other hosts.
+After --timeout the command prints what is left and exits with 1; the drain goes on.`
 
 // drainCmd is one drain command.
 type drainCmd struct {
@@ -90,7 +91,7 @@ func (d *drainCmd) run(ctx context.Context) error {
 }
 
 func undrainCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "undrain HOST", Short: "Allow copies on a drained host again", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "undrain HOST", Short: "End a drain, or a removal that is not complete", Args: args(cobra.ExactArgs(1))}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkName("undrain", args[0]); err != nil {
 			return err

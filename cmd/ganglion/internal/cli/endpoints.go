@@ -14,7 +14,7 @@ import (
 func endpointsCommand(c *cli) *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
-		Use: "endpoints APP [-f]", Short: "List host:port of the ready copies, and whether they answer other hosts", Args: args(cobra.ExactArgs(1)),
+		Use: "endpoints APP [-f]", Short: "List the addresses of ready copies, and test them", Args: args(cobra.ExactArgs(1)),
 		Long: `Lists the address and the ports of each ready copy. Another host connects to each
 TCP port once, and the column ANSWERS gives the result. With -f no port is tried.`,
 	}

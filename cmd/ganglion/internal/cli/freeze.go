@@ -14,7 +14,7 @@ import (
 func freezeCommand(c *cli) *cobra.Command {
 	var req api.FreezeRequest
 	cmd := &cobra.Command{
-		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps, with no leader", Args: args(cobra.NoArgs),
+		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps", Args: args(cobra.NoArgs),
 		Long: `Stop all automatic action: rollouts, drains and balancing pause between steps,
 the copies of lost hosts stay where they are, schedules begin no run, a copy that
 is unhealthy is left alone. A copy that has ended is restarted where it is, unless

@@ -10,7 +10,7 @@ import (
 )
 
 func historyCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "history APP", Short: "Show the versions of an app and their outcomes", Args: args(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{Use: "history APP", Short: "Show the last 10 versions of an app and their outcomes", Args: args(cobra.ExactArgs(1))}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		app, err := c.findApp(cmd.Context(), "history", args[0])

@@ -20,11 +20,14 @@ func (c *cli) agentProcess(command func(agentcmd.Process) *cobra.Command) *cobra
 
 func demoCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
-		Use: "demo", Short: "Put a 3-host mesh on this machine to the test, with measured times",
+		Use: "demo", Short: "Break a mesh on this machine, and time each recovery",
 		Long: `Starts a mesh of three hosts on loopback, each its own process, declares two
 apps that talk to each other, kills a copy, the leader and a whole host, ships a
 bad version, and prints how the mesh reacted and how long it took. It exits with 0
-only if every step passed, and leaves nothing behind.`,
+only if every step passed, and leaves nothing behind.
+
+In the last step a live program makes workers follow a queue. That needs a static,
+stripped binary, as in the packages, or Go and the source in the working directory.`,
 		Args: args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			paint := func(code string) func(string) string {

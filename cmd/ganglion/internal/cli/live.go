@@ -19,7 +19,7 @@ import (
 
 func liveCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "live", Short: "Programs that follow the mesh: list, show, replay, view, approve, pause, resume, delete",
+		Use: "live", Short: "Inspect and control live programs, which follow the mesh",
 		Args: cobra.ArbitraryArgs, RunE: helpOrUnknown,
 	}
 	cmd.AddCommand(

@@ -47,6 +47,8 @@ func logsCommand(c *cli) *cobra.Command {
 		Use: "logs APP[/COPY] | PROJECT [-f]", Short: "Print the output of copies, wherever they run",
 		Long: `Prints the stdout and stderr of an app's copies, in the order of writing, also from
 hosts that they have left. A line on stderr marks each start and end of a copy.
+-f follows copies that move, and new ones; with --local it follows one copy.
+One line stands for a run of NUL bytes.
 
 --runs lists the runs of a job, or the placements of another app's copies, with
 time, host and exit code. --run N prints the output of one of them.`,

@@ -87,7 +87,8 @@ const joinLong = `Enrol this host through any member of a mesh.
 
 A machine that was copied with its data_dir has the identity of the original. It
 runs nothing and says so. There, ganglion join --name NEW-NAME makes it a host of
-its own in the same mesh, and needs neither seed nor token.`
+its own in the same mesh, and needs neither seed nor token. With its old name, it takes
+the old identity back, if no other machine still uses that.`
 
 // joinAs gives a copy of another machine an identity of its own.
 func joinAs(ctx context.Context, c *cli, name string, f *format) error {
@@ -166,7 +167,7 @@ func awaitForgotten(ctx context.Context, c *cli) {
 }
 
 func meshCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh: id, name, revision, leader, voters; change its settings", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "mesh", Short: "Show the mesh's leader, voters and settings", Args: args(cobra.NoArgs)}
 	cmd.AddCommand(meshSetCommand(c))
 	f := formatFlag(cmd)
 	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
@@ -314,7 +315,7 @@ func fewVoters(hosts []api.Host) string {
 }
 
 func peersCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "peers", Short: "List the Raft servers of the mesh", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "peers", Short: "List the voters as Raft sees them", Args: args(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = c.staleCommand(func(ctx context.Context, reads *client.Stale) error {
 		peers, err := reads.Peers(ctx)

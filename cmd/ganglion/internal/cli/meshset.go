@@ -15,17 +15,18 @@ import (
 
 func meshSetCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set KEY=VALUE", Short: "Change a setting of the mesh: rebalance, reflex_stage, service_range, image_root, copy_range, link", Args: args(cobra.ExactArgs(1)),
+		Use: "set KEY=VALUE", Short: "Change a setting of the mesh", Args: args(cobra.ExactArgs(1)),
 		Long: `Change a setting of the mesh.
 
 rebalance=10/10m   after a host has joined or come back, move healthy copies
                    onto it, to spread them evenly: one at a time, at most 10 in
                    any 10 minutes, each begun on its new host before the old one
                    stops. on stands for ` + topology.DefaultRebalance().String() + `; off is the default.
+                   The bounds are 1 to 1000 copies within 1s to 24h.
 
 reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its host
                    is in force on one host first, then on those of its zone, then on
-                   all, each after this long without trouble.
+                   all, each after this long without trouble: 1s to 24h.
                    off puts it in force on all at once. on is the
                    default, ` + topology.ReflexStage{}.String() + `.
 
@@ -45,7 +46,9 @@ link=wireguard     what carries the traffic of these copies between hosts: wireg
                    or vxlan, which is not encrypted. If it is not set at the first
                    need, the mesh takes wireguard if all kernels have it.
 link_port=7949     the link's UDP port on all hosts.
-link_mtu=1420      the highest MTU of the link. Lower it if ganglion hosts says so.`,
+link_mtu=1420      the highest MTU of the link, from 576. A host takes at most the
+                   MTU of its smallest link to other hosts, less 80. Lower it if
+                   ganglion hosts says so.`,
 	}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

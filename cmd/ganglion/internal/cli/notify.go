@@ -37,7 +37,7 @@ func notifyCommand(c *cli) *cobra.Command {
 		}
 		return failWithAll(c, failures)
 	}
-	cmd := &cobra.Command{Use: "notify", Short: "Test the webhooks that get critical troubles", Args: cobra.ArbitraryArgs}
+	cmd := &cobra.Command{Use: "notify", Short: "Test the webhooks that get troubles", Args: cobra.ArbitraryArgs}
 	cmd.RunE = func(*cobra.Command, []string) error {
 		return usagef("notify: say what to do: ganglion notify test; ganglion status lists the declarations")
 	}

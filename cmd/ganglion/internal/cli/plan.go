@@ -30,7 +30,7 @@ func planCommand(c *cli) *cobra.Command {
 effect of losing or draining hosts: the copies that would move, find no place or
 be down, and the capacity left on each host. PATH and these flags can be
 combined. Nothing in the mesh is changed. An image with run.build is built on this
-machine, to see whether it differs.
+machine, to see whether it differs. -o wide lists the capacity of unchanged hosts too.
 
 With --lose it also says how much each copy with volumes would lose, and how it
 would start again from its mirror or its backup.

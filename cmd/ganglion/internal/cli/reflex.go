@@ -18,7 +18,7 @@ import (
 
 func reflexCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reflex", Short: "Rules that hosts run by themselves: list, show, vars, history, test, mute, reset",
+		Use: "reflex", Short: "Inspect, test and mute the rules that hosts run by themselves",
 		Args: cobra.ArbitraryArgs,
 		RunE: helpOrUnknown,
 	}
@@ -239,7 +239,7 @@ func reflexHistoryCommand(c *cli) *cobra.Command {
 	var follow bool
 	var since time.Duration
 	cmd := &cobra.Command{
-		Use: "history [NAME]", Short: "Show the taken and suppressed actions of reflexes on all hosts, with reasons",
+		Use: "history [NAME]", Short: "Show the taken and suppressed actions of reflexes",
 		Long: `Prints the events of a reflex, or of all, from the recorders of the hosts:
 actions and their outcomes, actions that a rule in observe mode would have taken,
 suppressed actions with their reasons, and incidents that have ended.`,

@@ -29,7 +29,7 @@ type rollbackCmd struct {
 func rollbackCommand(c *cli) *cobra.Command {
 	b := &rollbackCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "rollback APP | PROJECT", Short: "Take an app back to an earlier version, or undo the last apply of a project",
+		Use: "rollback APP | PROJECT", Short: "Take an app or a project back to an earlier version",
 		Long: `Takes an app back to the last version that was proved, or with --to to another
 one of its history. These fields go back: run, ports, resources, checks, secrets and
 the volumes with a path. count, place, update and the like stay as they were last applied.

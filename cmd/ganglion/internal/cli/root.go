@@ -11,14 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The groups of commands in the help text.
-const (
-	groupTry  = "try"
-	groupHost = "host"
-	groupApps = "apps"
-	groupMesh = "mesh"
-)
-
 func rootCommand(c *cli) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
@@ -41,27 +33,29 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	// Not cobra's flag: its text needs a template, which enlarges the binary by 8 MB.
 	root.Flags().BoolVarP(&showVersion, "version", "v", false, "print the version of this binary")
 	root.SetFlagErrorFunc(c.flagError)
-	root.AddGroup(
-		&cobra.Group{ID: groupTry, Title: "Try it:"},
-		&cobra.Group{ID: groupHost, Title: "This host:"},
-		&cobra.Group{ID: groupApps, Title: "Apps:"},
-		&cobra.Group{ID: groupMesh, Title: "The mesh:"},
-	)
 	add := func(group string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: group, Title: group + ":"})
 		for _, cmd := range commands {
 			cmd.GroupID = group
 			root.AddCommand(cmd)
 		}
 	}
 	root.SuggestionsMinimumDistance = 2
-	add(groupTry, demoCommand(c), devCommand(c))
-	add(groupHost, agentCommand(c), onThisHost(c, initCommand(c)), onThisHost(c, joinCommand(c)), onThisHost(c, leaveCommand(c)))
-	add(groupApps, withVars(c, applyCommand(c)), withVars(c, planCommand(c)), withVars(c, validateCommand(c)), fmtCommand(c), composeCommand(c), deleteCommand(c), statusCommand(c), endpointsCommand(c), servicesCommand(c), routesCommand(c),
-		logsCommand(c), controlCommand(c, "stop"), controlCommand(c, "start"), controlCommand(c, "restart"), scaleCommand(c), execCommand(c), runCommand(c), cpCommand(c), moveCommand(c), volumeCommand(c), backupCommand(c), artifactCommand(c), imageCommand(c),
-		historyCommand(c), showCommand(c), diffCommand(c), rollbackCommand(c), secretCommand(c), reflexCommand(c), liveCommand(c))
-	add(groupMesh, uiCommand(c), topCommand(c), meshCommand(c), hostsCommand(c), peersCommand(c), eventsCommand(c), whyCommand(c), drainCommand(c),
-		undrainCommand(c), rebootCommand(c), upgradeCommand(c), freezeCommand(c), thawCommand(c), removeCommand(c), tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), caCommand(c), certificateCommand(c), notifyCommand(c), snapshotCommand(c), recoverCommand(c), natsCommand(c), debugCommand(c))
-	root.AddCommand(versionCommand(c), releaseCommand(c))
+	keepOrder()
+	add("Try it", demoCommand(c), devCommand(c))
+	add("Deploy", withVars(c, applyCommand(c)), withVars(c, planCommand(c)), secretCommand(c), rollbackCommand(c), deleteCommand(c),
+		withVars(c, validateCommand(c)), fmtCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
+	add("Inspect", statusCommand(c), whyCommand(c), logsCommand(c), uiCommand(c), topCommand(c), eventsCommand(c),
+		routesCommand(c), servicesCommand(c), endpointsCommand(c), showCommand(c), historyCommand(c), diffCommand(c))
+	add("Apps", controlCommand(c, "restart"), controlCommand(c, "stop"), controlCommand(c, "start"), scaleCommand(c), execCommand(c), runCommand(c))
+	add("Data", backupCommand(c), volumeCommand(c), cpCommand(c), moveCommand(c), snapshotCommand(c), recoverCommand(c))
+	add("Hosts", hostsCommand(c), rebootCommand(c), upgradeCommand(c), drainCommand(c), undrainCommand(c), removeCommand(c))
+	add("This host", onThisHost(c, initCommand(c)), onThisHost(c, joinCommand(c)), onThisHost(c, leaveCommand(c)), agentCommand(c))
+	add("Access", tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), certificateCommand(c), caCommand(c))
+	add("Automation", notifyCommand(c), reflexCommand(c), liveCommand(c), freezeCommand(c), thawCommand(c))
+	add("The mesh", meshCommand(c), peersCommand(c), natsCommand(c), debugCommand(c), versionCommand(c))
+	root.AddCommand(releaseCommand(c))
+	addHelp(root)
 	addLoginFlag(c, root)
 	addOtherTools(root)
 	addCompletions(c, root)

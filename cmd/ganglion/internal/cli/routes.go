@@ -21,7 +21,7 @@ type appRoute struct {
 }
 
 func routesCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "routes", Short: "List the URLs that the ingress serves, with their apps and certificates", Args: args(cobra.NoArgs)}
+	cmd := &cobra.Command{Use: "routes", Short: "List the URLs of apps, with their certificates", Args: args(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		apps, _, err := c.mesh().Stale().Apps(cmd.Context(), "")

@@ -23,7 +23,8 @@ func scaleCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "scale APP N", Short: "Change how many copies an app has",
 		Long: `Changes count, and nothing else, of an app that is declared with one. The file that
-declared the app does not change: its next apply shows that it changes count back.`,
+declared the app does not change: its next apply shows that it changes count back.
+An app of a live program cannot be scaled.`,
 		Args: args(cobra.ExactArgs(2)),
 	}
 	cmd.Flags().BoolVar(&s.detach, "detach", false, "return when the change is committed")

@@ -19,7 +19,7 @@ import (
 
 func servicesCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "services [APP]", Short: "List the service addresses on this host, with the copies behind them", Args: args(cobra.MaximumNArgs(1)),
+		Use: "services [APP]", Short: "List the service addresses, with their copies", Args: args(cobra.MaximumNArgs(1)),
 		Long: `Lists the fixed address of each app as this host has it now, and the copies that
 get its new connections. It needs no leader.`,
 	}

@@ -37,7 +37,7 @@ The values of run.env are printed as they were declared; those of secrets never 
 		Args:    args(cobra.MaximumNArgs(1)),
 	}
 	cmd.Flags().StringVar(&s.version, "version", "", "a version of ganglion history APP")
-	cmd.Flags().StringVar(&s.set, "set", "", "only the intents applied with this --set")
+	cmd.Flags().StringVar(&s.set, "set", "", "only the declarations applied with this --set")
 	s.format = formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.readStale(func(reads *client.Stale) error { return s.run(cmd.Context(), reads, strings.Join(args, "")) })

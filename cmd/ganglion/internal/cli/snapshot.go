@@ -72,7 +72,7 @@ func (l snapshotLine) String() string {
 func saveCommand(c *cli) *cobra.Command {
 	var bare bool
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Write intents, placements, roster and keys to a file",
+		Use: "save FILE", Short: "Write declarations, placements and keys to a file, without the data of apps",
 		Long: `Writes the state of the mesh to FILE (mode 0600, replaced as a whole; - is
 standard output, never a terminal), with the leader's observations, so that
 plan --from FILE works with no agent.
@@ -210,7 +210,7 @@ func restoreCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore the declarations in a snapshot",
 		Long: `Restores the declarations in FILE to the mesh that it was saved from, in a new era.
-This works like an apply of all of them, and removes intents declared since. Apps
+This works like an apply of all of them, and removes those added since. Apps
 go back by their own update rules. Copies that already match FILE are not touched.
 Deleted apps return to the hosts they were on.
 

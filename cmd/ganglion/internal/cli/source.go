@@ -33,13 +33,13 @@ func (s *sourceFlags) addTo(cmd *cobra.Command) {
 func (s *sourceFlags) addForApply(cmd *cobra.Command) {
 	s.addTo(cmd)
 	f := cmd.Flags()
-	f.StringVar(&s.Set, "set", "", "name of the set that the intents belong to; it also names a Compose project")
-	f.BoolVar(&s.Take, "take", false, "agree to replace intents of another set, and to move them to this one")
+	f.StringVar(&s.Set, "set", "", "name of the set that the declarations belong to; it also names a Compose project")
+	f.BoolVar(&s.Take, "take", false, "agree to replace declarations of another set, and to move them to this one")
 	f.StringSliceVar(&s.Pull, "pull", nil, "ask the registry only for the images of these services or apps: NAME,NAME; or always, missing or never for all")
 	s.addCopyData(cmd)
 	f.BoolVar(&s.earlier, "earlier", false, "apps with the names of the Compose services are this project's, from an earlier release")
 	f.BoolVar(&s.anew, "new", false, "apps with the names of the Compose services are not this project's; run it beside them")
-	f.BoolVar(&s.convert, "convert", false, "give a Compose project of an earlier release its own network, files and secrets")
+	f.BoolVar(&s.convert, "convert", false, "give a Compose project of an earlier release its own network, files and secrets; names and volumes stay")
 }
 
 func (s *sourceFlags) addCopyData(cmd *cobra.Command) {
@@ -102,7 +102,7 @@ func checkSetName(what, set string) error {
 // checkPrune refuses --prune without a set.
 func checkPrune(what string, d client.Declaration) error {
 	if d.Prune && d.Set == "" {
-		return usagef("%s: --prune needs --set NAME: it removes intents that an earlier apply of that set declared", what)
+		return usagef("%s: --prune needs --set NAME: it removes what an earlier apply of that set declared", what)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ type statusCmd struct {
 
 func statusCommand(c *cli) *cobra.Command {
 	v := &statusCmd{cli: c}
-	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps and their copies: host, state, and the reason if not ready", Args: args(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps, their copies and their troubles", Args: args(cobra.MaximumNArgs(1))}
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
 	cmd.Flags().StringVar(&v.level, "check", "", "print only troubles, and exit with 1 if one has this level or a worse one: critical or warning")

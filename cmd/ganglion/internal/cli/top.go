@@ -8,7 +8,7 @@ import (
 
 func topCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Show the mesh live in this terminal: troubles, apps, hosts, events",
+		Use: "top", Short: "Show the mesh live in this terminal",
 		Long: `Shows the troubles of the mesh, its apps, its hosts and its events, until q.
 Select a row with the arrow keys; l follows its output, w shows why it is so,
 and r restarts it after a question. ? lists all keys.`,

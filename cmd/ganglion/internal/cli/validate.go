@@ -13,8 +13,8 @@ import (
 func validateCommand(c *cli) *cobra.Command {
 	var source sourceFlags
 	cmd := &cobra.Command{
-		Use: "validate PATH…", Short: "Check the intents in PATH, without a mesh",
-		Long: `Checks the intents in PATH as apply does before it asks the mesh: syntax, names,
+		Use: "validate PATH…", Short: "Check the declarations in PATH, without a mesh",
+		Long: `Checks the declarations in PATH as apply does before it asks the mesh: syntax, names,
 values, conditions, schedules, and whether local packages and images are there. No
 agent and no registry is asked. Use ganglion plan to check whether hosts have room.`,
 		Args: source.arguments,

@@ -25,7 +25,7 @@ func listVolumesCommand(c *cli) *cobra.Command {
 	var onlyKept bool
 	cmd := &cobra.Command{
 		Use: "list [APP]", Aliases: []string{"ls"}, Args: args(cobra.MaximumNArgs(1)),
-		Short: "List the copies that have volumes: size, home, mirror and backup; and the data that hosts keep",
+		Short: "List volumes with their mirrors and backups, and kept data",
 	}
 	cmd.Flags().BoolVar(&onlyKept, "kept", false, "list only the kept data; JSON has it only with this flag")
 	f := formatFlag(cmd)
