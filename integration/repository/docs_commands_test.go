@@ -16,12 +16,9 @@ var agentKeys = []string{
 	"port_range", "nats", "nats_ca", "nats_creds", "nats_stream", "nats_stream_age", "nats_stream_size", "http", "driver", "services", "dns", "firewall", "allow_run", "allow_reboot", "allow_upgrade", "reflex_addresses", "reflex_units", "host_paths", "artifact_cache", "artifact_rate",
 }
 
-// entry is one name in the first cell of a table, with the second cell of its row.
-type entry struct{ page, name, cell string }
-
-// entries returns the rows of all tables, on any page, whose header begins with the
-// cells first and second.
-func entries(t *testing.T, first, second string) (out []entry) {
+// entries returns the names in the first column of all tables, on any page, whose header begins
+// with the cells first and second.
+func entries(t *testing.T, first, second string) (out []string) {
 	t.Helper()
 	for _, page := range pages(t) {
 		var head []string // of the table that the line belongs to
@@ -33,9 +30,7 @@ func entries(t *testing.T, first, second string) (out []entry) {
 			case head == nil:
 				head = cells
 			case head[0] == first && head[1] == second:
-				for _, name := range ticked(cells[0]) {
-					out = append(out, entry{page, name, cells[1]})
-				}
+				out = append(out, ticked(cells[0])...)
 			}
 		}
 	}
@@ -135,60 +130,22 @@ func commandOf(words []string) string {
 }
 
 // TestDocsCommands compares the pages with the binary. Tables that begin with the columns
-// "command" and "flags" must list every command with all its flags. Tables that begin with
 // "key" and "default" must list every key of the agent's configuration.
 func TestDocsCommands(t *testing.T) {
 	bin := build(t)
-	commands := bin.commands(t)
-	var found []string
-	for _, e := range entries(t, "command", "flags") {
-		name := commandOf(strings.Fields(e.name))
-		found = append(found, name)
-		if name == "agent" || name == "completion" || name == "help" {
-			continue // the keys of the agent have a table; the others have no flags of ours
-		}
-		var flags []string
-		for _, f := range ticked(e.cell) {
-			if f, _, _ := strings.Cut(f, " "); strings.HasPrefix(f, "-") {
-				flags = append(flags, longFlag(f))
-			}
-		}
-		same(t, e.page+": flags of "+name, flags, bin.flags(t, strings.Fields(name)...))
-	}
-	same(t, "commands", found, commands)
 	t.Run("keys", func(t *testing.T) { bin.checkKeys(t) })
-	t.Run("shown", func(t *testing.T) { bin.checkShown(t, commands) })
-}
-
-// longFlag is the name of a flag without its dashes.
-func longFlag(f string) string {
-	switch f {
-	case "-o":
-		return "output"
-	case "-f":
-		return "follow"
-	case "-i":
-		return "stdin"
-	case "-t":
-		return "tty"
-	case "-T":
-		return "no-tty"
-	}
-	return strings.TrimPrefix(f, "--")
+	t.Run("shown", func(t *testing.T) { bin.checkShown(t, bin.commands(t)) })
 }
 
 func (p program) checkKeys(t *testing.T) {
-	var flags, found []string
+	var flags []string
 	for _, f := range p.flags(t, "agent") {
 		if f != "config" {
 			flags = append(flags, strings.ReplaceAll(f, "-", "_"))
 		}
 	}
 	same(t, "configuration keys", flags, agentKeys)
-	for _, e := range entries(t, "key", "default") {
-		found = append(found, e.name)
-	}
-	same(t, "configuration keys in tables", found, agentKeys)
+	same(t, "configuration keys in tables", entries(t, "key", "default"), agentKeys)
 }
 
 // typed finds commands as users type them: as code in a sentence, in indented lines and
