@@ -15,22 +15,22 @@ type BackupTarget struct {
 	// or swift: and a location.
 	Repository string `json:"repository"`
 	Password   string `json:"password"` // name of the secret with the repository's password
-	// Secrets and Env are variables for restic. The values of Secrets are names of secrets.
+	// Secrets are names of secrets, by variable of restic.
 	Secrets    map[string]string `json:"secrets,omitempty"`
-	Env        map[string]string `json:"env,omitempty"`
+	Env        map[string]string `json:"env,omitempty"`         // more variables of restic
 	SSHKey     string            `json:"ssh_key,omitempty"`     // for sftp: name of the secret with the private key
 	KnownHosts string            `json:"known_hosts,omitempty"` // for sftp: the server's keys, as ssh-keyscan prints them
-	// Check is the schedule on which old backups are removed and the repository is checked. Default daily.
+	// Check is the schedule on which old backups are removed and the repository is checked. Default "37 3 * * *".
 	Check string      `json:"check,omitempty"`
-	Mesh  *MeshBackup `json:"mesh,omitempty"`
+	Mesh  *MeshBackup `json:"mesh,omitempty"` // backs up declarations, secrets and packages
 	// AppendOnly says that the storage refuses removals. The check then removes no backup, whatever keep says.
 	AppendOnly bool `json:"append_only,omitempty"`
 }
 
 // MeshBackup has a target take the mesh's own snapshot, with its keys and the packages in use.
 type MeshBackup struct {
-	Schedule string `json:"schedule,omitempty"` // default @daily
-	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
+	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@daily"
+	Keep     Keep   `json:"keep,omitzero"`      // as that of a volume
 }
 
 const (

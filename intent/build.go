@@ -14,10 +14,10 @@ import (
 type Build struct {
 	Context    string            `json:"context"`              // a local directory, or the URL of a repository or a tar; default "."
 	Dockerfile string            `json:"dockerfile,omitempty"` // relative to Context; default: the builder's
-	Inline     string            `json:"inline,omitempty"`     // the text of a Dockerfile
+	Inline     string            `json:"inline,omitempty"`     // in place of Dockerfile: its text
 	Target     string            `json:"target,omitempty"`     // a stage
-	Args       map[string]string `json:"args,omitempty"`
-	Options    []string          `json:"options,omitempty"` // more words for the builder: --no-cache
+	Args       map[string]string `json:"args,omitempty"`       // values for ARG
+	Options    []string          `json:"options,omitempty"`    // more words for the builder: --no-cache
 }
 
 // maxInline is the size limit of Build.Inline.

@@ -30,8 +30,8 @@ const (
 // Tmpfs is a directory of a copy that lies in memory, and is empty at each start.
 type Tmpfs struct {
 	Path string `json:"path" hcl:",label"`
-	Size Bytes  `json:"size,omitempty"` // 0: the kernel's default, half of the host's memory
-	Mode string `json:"mode,omitempty"` // octal; default 1777
+	Size Bytes  `json:"size,omitempty"` // default: half of the host's memory
+	Mode string `json:"mode,omitempty"` // octal; default "1777"
 	Exec bool   `json:"exec,omitempty"` // programs in it may be executed
 }
 

@@ -56,7 +56,7 @@ func (r Reflex) withDefaults() Reflex {
 	return r
 }
 
-// WithDefaults returns a with every default of docs/apps.md filled. It is
+// WithDefaults returns a with every default of docs/fields.md filled. It is
 // idempotent, and shares no memory that it changes with a.
 func (a App) WithDefaults() App {
 	if a.Kind() == KindReplicated && a.Count == nil {

@@ -6,7 +6,7 @@
 // the replicated topology stores. There is no second set of types.
 //
 // A declaration lives through three steps. Written: fields left out are zero.
-// Normalized: App.WithDefaults fills every default of docs/apps.md. Validated:
+// Normalized: App.WithDefaults fills every default of docs/fields.md. Validated:
 // Intents.Validate reports everything that is wrong, each error with the path of
 // its field. Only normalized, validated intents are stored.
 //

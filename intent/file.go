@@ -20,12 +20,12 @@ type File struct {
 	Source string `json:"source,omitempty"`
 	// Content is the text of a file. It may hold placeholders, and the values of secrets.
 	Content string `json:"content,omitempty"`
-	Mode    string `json:"mode,omitempty"`  // octal; default: that of Source, or 0444
-	Owner   string `json:"owner,omitempty"` // UID or UID:GID
+	Mode    string `json:"mode,omitempty"`  // octal; default: that of Source, or "0444"
+	Owner   string `json:"owner,omitempty"` // UID or UID:GID; default: the copy's user
 	// Writable lets the copy change the file. The changes last until the file's declaration changes,
 	// or the copy leaves its host.
 	Writable bool   `json:"writable,omitempty"`
-	OnChange string `json:"on_change,omitempty"` // as of a Secret; default restart
+	OnChange string `json:"on_change,omitempty"` // as that of a secret; default OnChangeRestart
 }
 
 // MaxFiles is how many files and directories an app may declare.

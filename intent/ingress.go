@@ -20,8 +20,8 @@ const maxIngressList = 128
 
 // Ingress holds the settings of the proxy that serves all routes. Routes work without it.
 type Ingress struct {
-	Address   string   `json:"address,omitempty"`                   // that one working ingress host holds: 10.0.0.10/24
-	Hosts     []string `json:"hosts,omitempty"`                     // default: all
+	Address   string   `json:"address,omitempty"`                   // an IP address that one working ingress host holds: 10.0.0.10/24
+	Hosts     []string `json:"hosts,omitempty"`                     // the hosts that run it; default: all but workers
 	HTTPPort  int      `json:"http_port,omitempty" hcl:",nonzero"`  // default 80
 	HTTPSPort int      `json:"https_port,omitempty" hcl:",nonzero"` // default 443
 	// TrustedProxies lists the addresses and networks whose forwarded headers are passed on.
@@ -34,7 +34,7 @@ type Ingress struct {
 	AuthorityRoot string   `json:"authority_root,omitempty"` // PEM roots for the TLS of Authority; default: the host's
 	DNSHook       *DNSHook `json:"dns_hook,omitempty"`
 
-	PublicPort         int    `json:"public_port,omitempty" hcl:",nonzero"` // at which clients reach HTTPSPort, for redirects and URLs; default: the same
+	PublicPort         int    `json:"public_port,omitempty" hcl:",nonzero"` // the port at which clients reach HTTPSPort, for redirects and URLs; default: the same
 	HealthPath         string `json:"health_path,omitempty"`                // the ingress itself answers it with 200, under any name
 	DefaultCertificate string `json:"default_certificate,omitempty"`        // the name of a route, whose certificate serves all names without one
 	ProxyProtocol      bool   `json:"proxy_protocol,omitempty"`             // the connections of TrustedProxies begin with a PROXY header
@@ -43,7 +43,7 @@ type Ingress struct {
 
 // DNSHook is a program on the voters that sets the DNS records with which the mesh proves a name.
 type DNSHook struct {
-	Command []string          `json:"command"`
+	Command []string          `json:"command"`                       // sets and removes the record of a DNS challenge
 	Secrets map[string]string `json:"secrets,omitempty"`             // names of secrets, by environment variable
 	Wait    Duration          `json:"wait,omitempty" hcl:",nonzero"` // after the command, for the record to spread
 }

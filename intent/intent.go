@@ -20,20 +20,20 @@ func (in Intents) Empty() bool { return in.most() == 0 }
 // set; with none of them, and without Once, one copy runs.
 type App struct {
 	Name string `json:"name" hcl:",label"`
-	// Service is the name of the app within its set: "db" for the app shop-db. Default: Name.
+	// Service is the name of the app within its set: "db" for the app shop-db. Default: the app's name.
 	Service string `json:"service,omitempty"`
 
-	Count     *int   `json:"count,omitempty"`     // copies in the whole mesh; nil means the default
+	Count     *int   `json:"count,omitempty"`     // copies in the whole mesh, 0 to 10000; default 1
 	PerHost   bool   `json:"per_host,omitempty"`  // one copy on every host that satisfies Place
 	Singleton bool   `json:"singleton,omitempty"` // at most one copy, fenced by a lease
-	Schedule  string `json:"schedule,omitempty"`  // cron expression, or @hourly and its like
+	Schedule  string `json:"schedule,omitempty"`  // when a job runs: a cron expression, or "@hourly" and its like
 	Once      bool   `json:"once,omitempty"`      // runs to completion and is not restarted on success
 
-	// TTLAfterFinished deletes a one-shot so long after its run has succeeded. Zero: never.
+	// TTLAfterFinished deletes a job with Once so long after its run has succeeded.
 	TTLAfterFinished Duration `json:"ttl_after_finished,omitempty"`
 
 	After        []string `json:"after,omitempty"`                        // apps that must be ready before a copy first starts
-	AfterTimeout Duration `json:"after_timeout,omitempty" hcl:",nonzero"` // the copy starts anyway after so long; see AfterLimit
+	AfterTimeout Duration `json:"after_timeout,omitempty" hcl:",nonzero"` // the copy starts anyway after so long; default 1m, or half of update.deadline if that is less
 
 	Run        Run               `json:"run"`
 	Ports      map[string]Port   `json:"ports,omitempty" hcl:"port"`
@@ -41,57 +41,57 @@ type App struct {
 	Secrets    map[string]Secret `json:"secrets,omitempty" hcl:"secret"`
 	Resources  Resources         `json:"resources,omitzero"`
 	Place      Place             `json:"place,omitzero"`
-	Checks     []Check           `json:"checks,omitempty" hcl:"check"`
+	Checks     []Check           `json:"checks,omitempty" hcl:"check"` // labelled CheckHTTP, CheckTCP, CheckExec, CheckProcess or CheckSmoke
 	Restart    Restart           `json:"restart,omitzero"`
 	Update     Update            `json:"update,omitzero"`
 	Disconnect Disconnect        `json:"disconnect,omitzero"`
 	Stop       Stop              `json:"stop,omitzero"`
 	Reflexes   []Reflex          `json:"reflexes,omitempty" hcl:"reflex"`
 
-	Files    map[string]File    `json:"files,omitempty" hcl:"file"`       // by the path in the copy
-	Mounts   map[string]Mount   `json:"mounts,omitempty" hcl:"mount"`     // by the path in the copy
-	Networks map[string]Network `json:"networks,omitempty" hcl:"network"` // that it joins, with NetworkOwn; default: DefaultNetwork
-	Routes   []Route            `json:"routes,omitempty" hcl:"route"`
+	Files    map[string]File    `json:"files,omitempty" hcl:"file"`       // labelled with the path in the copy
+	Mounts   map[string]Mount   `json:"mounts,omitempty" hcl:"mount"`     // labelled with the path in the copy
+	Networks map[string]Network `json:"networks,omitempty" hcl:"network"` // the networks that it joins if run.network is NetworkOwn; default DefaultNetwork
+	Routes   []Route            `json:"routes,omitempty" hcl:"route"`     // labelled with a DNS name
 }
 
 // Run is the process of a copy.
 type Run struct {
-	Command  []string          `json:"command"`            // argv, no shell; a relative first word is inside the package
-	Artifact string            `json:"artifact,omitempty"` // a path, sha256:…, or https://… with Digest
+	Command  []string          `json:"command"`            // the program and its arguments, without a shell; required unless there is an Image
+	Artifact string            `json:"artifact,omitempty"` // the package: a local path, sha256:…, or https://… with Digest
 	Digest   string            `json:"digest,omitempty"`   // sha256:… of an https artifact, or of the image as the mesh stores it
-	Env      map[string]string `json:"env,omitempty"`
-	User     string            `json:"user,omitempty"` // empty: a private unprivileged user
-	Dir      string            `json:"dir,omitempty"`  // working directory; empty: the package, else the copy's own directory
+	Env      map[string]string `json:"env,omitempty"`      // environment variables
+	User     string            `json:"user,omitempty"`     // a name or number; a user of the host needs a root agent; default: a private unprivileged user
+	Dir      string            `json:"dir,omitempty"`      // working directory, absolute or in the package; default: the package, else the copy's own directory
 
-	Timeout Duration `json:"timeout,omitempty"` // of a job: a process that runs longer is stopped, and its run has failed; zero: no limit
+	Timeout Duration `json:"timeout,omitempty"` // a job that runs longer is stopped, and its run has failed
 
-	Umask      string `json:"umask,omitempty"`                     // octal; empty: 0077
-	OpenFiles  int    `json:"open_files,omitempty" hcl:",nonzero"` // limit of each process; 0: the host's default
+	Umask      string `json:"umask,omitempty"`                     // octal; default "0077", for an image "0022"
+	OpenFiles  int    `json:"open_files,omitempty" hcl:",nonzero"` // soft and hard limit of each process, 128 to 1048576; default: the host's
 	RuntimeDir string `json:"runtime_dir,omitempty"`               // name of a directory in /run for sockets; may hold ${copy.n}
 
 	// Image is a container image to run instead of a package: a name, a local path or sha256:….
 	// Command then replaces its ENTRYPOINT and CMD, and Args its CMD alone. User and Dir are the image's.
 	Image        string   `json:"image,omitempty"`
-	Args         []string `json:"args,omitempty" hcl:",image"`
+	Args         []string `json:"args,omitempty" hcl:",image"`            // replaces CMD
 	Capabilities []string `json:"capabilities,omitempty" hcl:",image"`    // beyond Docker's default set: NET_ADMIN
 	Devices      []string `json:"devices,omitempty" hcl:",image"`         // of the host: /dev/net/tun, or HOST:COPY
 	Privileged   bool     `json:"privileged,omitempty" hcl:",image"`      // all capabilities and devices
-	PID          string   `json:"pid,omitempty" hcl:",image"`             // PIDOwn or PIDHost; default: own for root and for an init
-	NoExpose     bool     `json:"no_expose,omitempty" hcl:"expose,image"` // the app does not take the image's ports; HCL writes it expose = false
+	PID          string   `json:"pid,omitempty" hcl:",image"`             // PIDOwn or PIDHost; default: own for root, for an init, and off the host's network
+	NoExpose     bool     `json:"no_expose,omitempty" hcl:"expose,image"` // an app takes the image's ports by default; in HCL, expose = false turns that off
 
-	// Network is NetworkHost (the default), NetworkOwn or NetworkNone. With the last two a copy also
-	// has Docker's defaults: PID, IPC, UTS and cgroup namespaces of its own, and a seccomp profile.
+	// Network is NetworkHost (the default), NetworkOwn, NetworkNone, or "app:NAME" for that of another app.
+	// Off the host's network, a copy also has Docker's other namespaces and its seccomp profile.
 	Network  string            `json:"network,omitempty" hcl:",image"`
 	Hostname string            `json:"hostname,omitempty" hcl:",image"`    // may hold ${copy.n}; default APP-N, or the host's on the host's network
 	Init     bool              `json:"init,omitempty" hcl:",image"`        // process 1 is an init that passes signals on and reaps orphans
 	Seccomp  string            `json:"seccomp,omitempty" hcl:",image"`     // SeccompDefault or SeccompUnconfined; the default follows Network
-	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty" hcl:",keyed,image"` // by path
-	ShmSize  Bytes             `json:"shm_size,omitempty" hcl:",image"`    // of /dev/shm
+	Tmpfs    []Tmpfs           `json:"tmpfs,omitempty" hcl:",keyed,image"` // a directory in memory, labelled with its path
+	ShmSize  Bytes             `json:"shm_size,omitempty" hcl:",image"`    // of /dev/shm; default 64MiB, or half of the memory on the host's network
 	Sysctls  map[string]string `json:"sysctls,omitempty" hcl:",image"`     // of the copy's own namespaces: net.core.somaxconn
 	ReadOnly bool              `json:"read_only,omitempty" hcl:",image"`   // the image's files cannot be written
 
-	ExtraHosts       map[string]string `json:"extra_hosts,omitempty"`                    // IP addresses, or HostGateway, by name
-	DNS              []string          `json:"dns,omitempty"`                            // servers for names outside of the mesh
+	ExtraHosts       map[string]string `json:"extra_hosts,omitempty"`                    // for an image: IP addresses, or HostGateway, by name
+	DNS              []string          `json:"dns,omitempty"`                            // if Network is NetworkOwn: servers for names outside of the mesh
 	DropCapabilities []string          `json:"drop_capabilities,omitempty" hcl:",image"` // of Docker's default set, or ALL
 	NoNewPrivileges  bool              `json:"no_new_privileges,omitempty" hcl:",image"` // setuid programs gain no rights
 	Groups           []string          `json:"groups,omitempty" hcl:",image"`            // more groups of the user, by name or number
@@ -116,19 +116,19 @@ const (
 
 // Resources are the needs of a copy. Zero means unstated.
 type Resources struct {
-	CPU    float64 `json:"cpu,omitempty"`    // cores
-	Memory Bytes   `json:"memory,omitempty"` // bytes
+	CPU    float64 `json:"cpu,omitempty"`    // cores that are reserved, and the limit; at most 4096
+	Memory Bytes   `json:"memory,omitempty"` // reserved, and the limit; at least 1MiB
 
-	// CPU and Memory are a reservation and a limit. These set a higher limit, and reserve nothing.
+	// CPULimit is a higher limit than CPU, which reserves nothing.
 	CPULimit    float64 `json:"cpu_limit,omitempty"`
-	MemoryLimit Bytes   `json:"memory_limit,omitempty"`
+	MemoryLimit Bytes   `json:"memory_limit,omitempty"` // likewise for Memory
 }
 
 // Place says where copies may and should run.
 type Place struct {
 	Require []string `json:"require,omitempty" hcl:",expr"` // boolean expressions over labels; all must hold
 	Prefer  []string `json:"prefer,omitempty" hcl:",expr"`  // as Require, but only preferred
-	Spread  string   `json:"spread,omitempty"`              // a label whose values copies spread over
+	Spread  string   `json:"spread,omitempty"`              // a label whose values copies spread over; default: over hosts
 	Host    string   `json:"host,omitempty"`                // the only host for its copies
 	Hosts   []string `json:"hosts,omitempty"`               // as Host, for several
 	Avoid   []string `json:"avoid,omitempty"`               // apps with which it shares no host; binds those apps too
@@ -155,16 +155,16 @@ type Check struct {
 	Type     CheckType `json:"type" hcl:",label"`
 	Path     string    `json:"path,omitempty"`                    // http: request path; default /
 	Port     string    `json:"port,omitempty"`                    // http, tcp: name of a port; default: the only one
-	Command  []string  `json:"command,omitempty"`                 // exec, smoke: argv, no shell
-	Every    Duration  `json:"every,omitempty" hcl:",nonzero"`    // default 5s
-	Timeout  Duration  `json:"timeout,omitempty" hcl:",nonzero"`  // default 1s
-	Grace    Duration  `json:"grace,omitempty" hcl:",nonzero"`    // after a start, failures count only when it has passed; default 10s
+	Command  []string  `json:"command,omitempty"`                 // exec, smoke: the program and its arguments
+	Every    Duration  `json:"every,omitempty" hcl:",nonzero"`    // time between two probes; default 5s
+	Timeout  Duration  `json:"timeout,omitempty" hcl:",nonzero"`  // of one probe; default 1s
+	Grace    Duration  `json:"grace,omitempty" hcl:",nonzero"`    // failures count only so long after a start; default 10s
 	Failures int       `json:"failures,omitempty" hcl:",nonzero"` // consecutive failures that make it unhealthy; default 3
-	Live     *bool     `json:"live,omitempty"`                    // whether unhealthy also restarts; default true
+	Live     *bool     `json:"live,omitempty"`                    // whether an unhealthy copy is restarted; default true
 
-	Scheme  string            `json:"scheme,omitempty"`  // http: SchemeHTTP (default) or SchemeHTTPS
-	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request, Host among them
-	Status  []int             `json:"status,omitempty"`  // http: the status codes that pass; default 200 to 399
+	Scheme  string            `json:"scheme,omitempty"`  // http: SchemeHTTP (the default) or SchemeHTTPS; the certificate is not verified
+	Headers map[string]string `json:"headers,omitempty"` // http: headers of the request; Host is also the TLS server name
+	Status  []int             `json:"status,omitempty"`  // http: the codes that pass; redirects are not followed; default 200 to 399
 
 	// Selects names a port that leads only to the ready copies which pass this check. The check then
 	// does not judge health. One failure ends the selection; a timeout does so after Failures in a row.
@@ -176,11 +176,11 @@ type Check struct {
 type Restart struct {
 	Limit      int      `json:"limit,omitempty"`                      // restarts within Window before an event reports needs_human; default 5
 	Window     Duration `json:"window,omitempty" hcl:",nonzero"`      // default 10m
-	BackoffMax Duration `json:"backoff_max,omitempty" hcl:",nonzero"` // default 60s
+	BackoffMax Duration `json:"backoff_max,omitempty" hcl:",nonzero"` // the longest wait before a restart; default 1m
 	// Never makes a job start at most once in each run: it is not tried again after a failure, a reboot or the
 	// loss of its host. HCL writes it limit = 0.
 	Never bool `json:"never,omitempty" hcl:",derived"`
-	// On is RestartOnExit (the default) or RestartOnFailure.
+	// On is RestartOnExit (the default), or RestartOnFailure: a copy that exits with 0 is done.
 	On string `json:"on,omitempty"`
 }
 
@@ -208,18 +208,18 @@ const (
 
 // Update says how a new version replaces an old one.
 type Update struct {
-	Strategy   string   `json:"strategy,omitempty"`                   // default rolling
+	Strategy   string   `json:"strategy,omitempty"`                   // StrategyRolling (the default) or StrategyBlueGreen
 	Parallel   int      `json:"parallel,omitempty" hcl:",nonzero"`    // copies changed at a time; default 1
-	Canary     int      `json:"canary,omitempty"`                     // default 0
+	Canary     int      `json:"canary,omitempty"`                     // copies that must prove a version before the others get it
 	HealthyFor Duration `json:"healthy_for,omitempty" hcl:",nonzero"` // ready for so long before the next; default 5s
 	Deadline   Duration `json:"deadline,omitempty" hcl:",nonzero"`    // a copy not ready by then has failed; default 2m
-	OnFailure  string   `json:"on_failure,omitempty"`                 // default rollback
+	OnFailure  string   `json:"on_failure,omitempty"`                 // OnFailureRollback (the default), OnFailureHold or OnFailureForward
 	// MaxErrorRate fails a version whose copies answer a higher share of the requests through the
-	// ingress with 5xx: 0.05. Zero: no limit.
+	// ingress with 5xx: 0.05, in HCL also "5%".
 	MaxErrorRate float64 `json:"max_error_rate,omitempty"`
-	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst
+	Order        string  `json:"order,omitempty"` // OrderStartFirst or OrderStopFirst; the default depends on the volumes
 	// MinReady is the fewest ready copies that the mesh leaves when it stops one. Copies on lost
-	// hosts count as down. Zero: no limit.
+	// hosts count as down.
 	MinReady int `json:"min_ready,omitempty"`
 }
 
@@ -231,16 +231,16 @@ const (
 
 // Disconnect is the policy for the copies of a lost host.
 type Disconnect struct {
-	Policy string   `json:"policy,omitempty"`               // default replace
-	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // default 5s
+	Policy string   `json:"policy,omitempty"`               // the copies of a lost host run elsewhere (DisconnectReplace, the default) or wait (DisconnectKeep)
+	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // silence before a host counts as lost; default 5s
 }
 
 // Stop says how a copy is stopped: it leaves the service address, then follow Delay,
 // Signal and Grace, and then the whole group is killed.
 type Stop struct {
-	Signal string   `json:"signal,omitempty"`               // default SIGTERM
-	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // default 10s
-	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // see App.StopDelay
+	Signal string   `json:"signal,omitempty"`               // default SIGTERM, or that of the image
+	Grace  Duration `json:"grace,omitempty" hcl:",nonzero"` // time from the signal to the kill; default 10s
+	Delay  Duration `json:"delay,omitempty" hcl:",nonzero"` // time from leaving the service address to the signal, from 1ms; default 1s with ports, else none
 }
 
 // The modes of a reflex.
@@ -252,16 +252,16 @@ const (
 // Reflex is a rule that a host runs by itself.
 type Reflex struct {
 	Name     string   `json:"name" hcl:",label"`
-	When     string   `json:"when" hcl:",expr"`
-	Clear    string   `json:"clear,omitempty" hcl:",expr"`
-	For      Duration `json:"for,omitempty"`
-	ClearFor Duration `json:"clear_for,omitempty"`
-	MaxAge   Duration `json:"max_age,omitempty"`
-	Act      []Action `json:"act"`
-	Cooldown Duration `json:"cooldown,omitempty"`
-	Limit    string   `json:"limit,omitempty"` // "3/10m"
-	Scope    string   `json:"scope,omitempty"`
-	Mode     string   `json:"mode,omitempty"` // default enforce
+	When     string   `json:"when" hcl:",expr"`            // the condition; required
+	Clear    string   `json:"clear,omitempty" hcl:",expr"` // the condition that ends the incident; default: not When
+	For      Duration `json:"for,omitempty"`               // how long When must hold
+	ClearFor Duration `json:"clear_for,omitempty"`         // how long Clear must hold
+	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
+	Act      []Action `json:"act"`                         // the steps; required
+	Cooldown Duration `json:"cooldown,omitempty"`          // least time between two actions on one target; default 1m, or none for a single event
+	Limit    string   `json:"limit,omitempty"`             // most actions on one host; default "5/10m"
+	Scope    string   `json:"scope,omitempty"`             // the targets; default "copy:APP" in an app, else "host"
+	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 }
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,

@@ -8,23 +8,23 @@ import (
 // Mirror keeps a crash-consistent copy of an app's volumes on other hosts, its holders. One mirror
 // covers all volumes of a copy.
 type Mirror struct {
-	Every Duration `json:"every,omitempty"`                // default 1m
-	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many holders; default 1
+	Every Duration `json:"every,omitempty"`                // time between two rounds, 1s to 24h; default 1m
+	Hosts int      `json:"hosts,omitempty" hcl:",nonzero"` // how many holders, up to 3; default 1
 	// MaxPause is how long the copy may stand still for one round. Default 2s.
 	MaxPause Duration `json:"max_pause,omitempty"`
 	// LostAfter is how long a host must be off before another one takes its place: as a holder, or
-	// as the home with OnLossMirror. Default 10m, which is longer than a reboot.
+	// as the home if on_loss is OnLossMirror. Default 10m, which is longer than a reboot.
 	LostAfter Duration `json:"lost_after,omitempty"`
-	// MaxAge is how old a mirror may have been at the loss of the home, for OnLossMirror to take it.
+	// MaxAge is how old a mirror may have been at the loss of the home, for on_loss to take it.
 	// By default it must not have been late.
 	MaxAge Duration `json:"max_age,omitempty"`
 }
 
 // Backup has restic save an app's volumes, by default from their mirror.
 type Backup struct {
-	To       string `json:"to"`                 // name of a BackupTarget
-	Schedule string `json:"schedule,omitempty"` // default @hourly
-	Keep     Keep   `json:"keep,omitzero"`      // default DefaultKeep
+	To       string `json:"to"`                 // name of a backup target; required
+	Schedule string `json:"schedule,omitempty"` // as that of a job; default "@hourly"
+	Keep     Keep   `json:"keep,omitzero"`      // the backups that stay; the defaults hold only if no field is set
 	// Files has the home save the files while the copy writes to them. It does not suit a database.
 	Files bool `json:"files,omitempty"`
 	// Dump has the home save the output of a command in place of the files.
@@ -45,12 +45,12 @@ func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 // Keep says which backups stay: the last ones, and the newest of so many hours, days, weeks, months
 // and years that have one.
 type Keep struct {
-	Last    int `json:"last,omitempty" hcl:",nonzero"`
-	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`
-	Daily   int `json:"daily,omitempty" hcl:",nonzero"`
-	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`
-	Monthly int `json:"monthly,omitempty" hcl:",nonzero"`
-	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`
+	Last    int `json:"last,omitempty" hcl:",nonzero"`    // so many of the newest; default 10
+	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // one each for so many hours; default 24
+	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // default 14
+	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // default 8
+	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // default 12
+	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // default: none
 }
 
 // DefaultKeep returns the Keep of a backup that states none.

@@ -12,10 +12,10 @@ import (
 // Notify has the mesh send each critical trouble, and its end, to a webhook.
 type Notify struct {
 	Name string `json:"name" hcl:",label"`
-	// URL is the address of the webhook. URLSecret names a secret that holds it instead.
+	// URL is the address of the webhook.
 	URL       string `json:"url,omitempty"`
-	URLSecret string `json:"url_secret,omitempty"`
-	// Format is the form of a message. Without one, the address decides: see FormatFor.
+	URLSecret string `json:"url_secret,omitempty"` // in place of URL: the name of a secret that holds it
+	// Format is the form of a message. By default the address decides.
 	Format NotifyFormat `json:"format,omitempty"`
 	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a trouble lasts before it is sent; default 2m
 	Level  string       `json:"level,omitempty"`                // the lowest that is sent: NotifyCritical (the default) or NotifyWarning
@@ -23,7 +23,7 @@ type Notify struct {
 	// Heartbeat has the mesh call the address at this interval while it has no trouble to send. It
 	// then sends no messages.
 	Heartbeat Duration `json:"heartbeat,omitempty" hcl:",nonzero"`
-	// Body replaces Format. It is JSON or plain text with placeholders; see CheckNotifyPlaceholder.
+	// Body replaces Format. It is JSON or plain text with placeholders.
 	Body      string `json:"body,omitempty"`
 	AllowHTTP bool   `json:"allow_http,omitempty"` // the address may be plain HTTP to another host
 }

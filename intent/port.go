@@ -10,15 +10,15 @@ import (
 
 // Port is a named port of a copy.
 type Port struct {
-	Static   int      `json:"static,omitempty" hcl:",nonzero"`  // the number that the copy listens on; 0: any free one
-	Service  int      `json:"service,omitempty" hcl:",nonzero"` // the number at the app's service address; 0: the mesh chooses
-	Protocol string   `json:"protocol,omitempty"`               // default tcp
-	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics; empty: none
-	Publish  HostPort `json:"publish,omitempty"`                // with NetworkOwn, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
-	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; 0: one
+	Static   int      `json:"static,omitempty" hcl:",nonzero"`  // the number that the copy listens on; default: any free one
+	Service  int      `json:"service,omitempty" hcl:",nonzero"` // the number at the app's service address; default: the mesh chooses
+	Protocol string   `json:"protocol,omitempty"`               // "tcp" (the default), "udp" or "tcp+udp"
+	Scrape   string   `json:"scrape,omitempty"`                 // the HTTP path at which Prometheus reads metrics, without a query
+	Publish  HostPort `json:"publish,omitempty"`                // with an own network, the port of the hosts that leads here: 8080 or 127.0.0.1:8080
+	Count    int      `json:"count,omitempty" hcl:",nonzero"`   // with Publish, so many consecutive ports from Static and Publish on; default 1
 	Local    bool     `json:"local,omitempty"`                  // with Publish, only hosts with a copy answer, so copies see the client's address
 	Peers    bool     `json:"peers,omitempty"`                  // each copy also has an address of its own with this port, which works before the copy is ready
-	Of       string   `json:"of,omitempty"`                     // the port at which the copies take this port's connections; see Check.Selects
+	Of       string   `json:"of,omitempty"`                     // the port at which the copies take this port's connections; a check must select them
 }
 
 // The protocols of a port.

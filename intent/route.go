@@ -28,10 +28,10 @@ type Route struct {
 	Path string `json:"path,omitempty"`    // a prefix of whole segments; default /
 	Port string `json:"port,omitempty"`    // name of a port; default: the only one
 	// TLS is TLSAuto, TLSMesh, TLSOff, or the name of a secret with a certificate chain and its key
-	// in PEM. The default is TLSMesh for a Private name, and else TLSAuto.
+	// in PEM. The default is TLSMesh for a private name, and else TLSAuto.
 	TLS string `json:"tls,omitempty"`
 
-	Clients  Clients `json:"clients,omitempty"`  // others get 403; empty: all
+	Clients  Clients `json:"clients,omitempty"`  // the only addresses and networks that it serves; others get 403
 	Redirect string  `json:"redirect,omitempty"` // a DNS name to which each request is redirected
 	Sticky   bool    `json:"sticky,omitempty"`   // a cookie keeps a client with one copy
 }

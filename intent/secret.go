@@ -9,11 +9,11 @@ import (
 // Its key in App.Secrets is the name of the secret. The value is never part of a declaration.
 type Secret struct {
 	Env      string `json:"env,omitempty"`       // a variable that holds the value too
-	OnChange string `json:"on_change,omitempty"` // default restart
+	OnChange string `json:"on_change,omitempty"` // how a copy gets a new value: OnChangeRestart (the default), OnChangeSignal or OnChangeNone
 	// Version is the version of the value. The leader sets it at each apply.
 	Version int `json:"version,omitempty" hcl:",derived"`
 	// Certificate is the name of a route of the app. The value is then the chain and the key that the
-	// mesh gets for that name, as PEM, and the key in App.Secrets only names the file.
+	// mesh gets for that name, as PEM, and the secret's own name only names the file.
 	Certificate string `json:"certificate,omitempty"`
 }
 

@@ -15,12 +15,12 @@ type Sense struct {
 	Command []string `json:"command,omitempty"`
 	Every   Duration `json:"every,omitempty" hcl:",nonzero"`   // from start to start; default 10s
 	Timeout Duration `json:"timeout,omitempty" hcl:",nonzero"` // default: every, at most 10s
-	User    string   `json:"user,omitempty"`                   // empty: an unprivileged user
+	User    string   `json:"user,omitempty"`                   // default: an unprivileged user
 	// Files are absolute paths of files, and of directories of which every entry
 	// counts. They need not exist.
 	Files []string `json:"files,omitempty"`
-	// Events are patterns of NATS subjects without the prefix ganglion.<mesh>., as in
-	// app.db.*.unhealthy or reflex.backlog.*.fired.
+	// Events are patterns of NATS subjects without the prefix of the mesh, as in
+	// "app.db.*.unhealthy".
 	Events []string `json:"events,omitempty"`
 }
 

@@ -12,10 +12,10 @@ import (
 // Volume is data that a copy of an app writes and needs again. The data stays on the host
 // where the copy first ran, and so does the copy.
 type Volume struct {
-	// Path is the directory under which the copy sees the volume. Empty: the copy's
+	// Path is the directory under which the copy sees the volume. Default: the copy's
 	// STATE_DIR. At most one volume of an app has no path.
 	Path   string `json:"path,omitempty"`
-	OnLoss string `json:"on_loss,omitempty"` // default wait
+	OnLoss string `json:"on_loss,omitempty"` // when its host is lost: OnLossWait (the default), OnLossEmpty or OnLossMirror
 
 	Mirror *Mirror `json:"mirror,omitempty"`
 	Backup *Backup `json:"backup,omitempty"`
@@ -25,8 +25,8 @@ type Volume struct {
 	// From mounts a Shared volume in place of files of its own: "APP" for the volume of the same
 	// name, or "APP:VOLUME". The apps then form a group on one host.
 	From     string `json:"from,omitempty"`
-	Subdir   string `json:"subdir,omitempty"` // with From: a directory in that volume
-	ReadOnly bool   `json:"read_only,omitempty"`
+	Subdir   string `json:"subdir,omitempty"`    // with From: a directory in that volume
+	ReadOnly bool   `json:"read_only,omitempty"` // the copy cannot write there
 	// Source is a local directory with the first files of the volume. A later change of a file there
 	// reaches the volume, unless the app has changed that file. apply replaces Source by sha256:….
 	Source string `json:"source,omitempty"`
@@ -34,10 +34,10 @@ type Volume struct {
 	KeepFirst bool `json:"keep_first,omitempty"`
 	// File is the name of the volume's only file. Source is then a file, and the copy sees it at Path.
 	File string `json:"file,omitempty"`
-	// Owner and Mode are those of a new volume, or of its File. With either, the volume does not begin
-	// with the files of the image. Owner counts only if the copy starts as root.
-	Owner string `json:"owner,omitempty"` // UID or UID:GID
-	Mode  string `json:"mode,omitempty"`  // octal
+	// Owner is the UID or UID:GID of a new volume, or of its File, if the copy starts as root. With Owner
+	// or Mode, the volume does not begin with the files of the image.
+	Owner string `json:"owner,omitempty"`
+	Mode  string `json:"mode,omitempty"` // octal
 }
 
 // What a copy does when the host that has its data is lost: it waits for the host, or it

@@ -58,7 +58,7 @@ type CheckPolicy struct {
 }
 
 // PolicyOf returns the policy of an app. Its Checks line up with Probes(app). Unset values
-// get the defaults of docs/apps.md.
+// get the defaults of docs/fields.md.
 func PolicyOf(app intent.App) (Policy, error) {
 	signal, err := ParseSignal(cmp.Or(app.Stop.Signal, "SIGTERM"))
 	if err != nil {
