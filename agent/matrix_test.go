@@ -27,7 +27,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-var updateMatrix = flag.Bool("update", false, "rewrite the tables of SECURITY.md")
+var updateDocs = flag.Bool("update", false, "rewrite the tables of SECURITY.md and docs/files.md")
 
 // The generated part of SECURITY.md lies between these lines.
 const (
@@ -113,7 +113,7 @@ func comparePublished(t *testing.T, tables string) {
 		t.Fatalf("%s has no generated part: %v", file, err)
 	}
 	switch tables = "\n" + tables + "\n"; {
-	case *updateMatrix:
+	case *updateDocs:
 		if err := os.WriteFile(file, []byte(before+matrixBegin+tables+matrixEnd+after), 0o644); err != nil {
 			t.Fatal(err)
 		}
