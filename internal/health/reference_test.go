@@ -14,18 +14,17 @@ import (
 var update = flag.Bool("update", false, "write the table of docs/troubles.md")
 
 func TestReferenceIsGenerated(t *testing.T) {
-	const file, head = "../../docs/troubles.md", "| kind | level | delay | text | can follow from | remedy |\n|---|---|---|---|---|---|\n"
+	const file, head = "../../docs/troubles.md", "| kind | level | text | remedy |\n---|---|---|---|\n"
 	table := head
 	for _, row := range Table {
-		delay, remedy := "", row.Advice
+		level, remedy := string(row.Level), row.Advice
 		if row.Delay != 0 {
-			delay = intent.Duration(row.Delay).String()
+			level += " after " + intent.Duration(row.Delay).String()
 		}
 		if row.Command != "" {
 			remedy += " `ganglion " + example(row.Command) + "`"
 		}
-		causes := strings.ReplaceAll(strings.Trim(fmt.Sprint(row.Causes), "[]"), " ", ", ")
-		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n", row.Kind, row.Level, delay, example(row.Text), causes, remedy)
+		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", row.Kind, level, example(row.Text), remedy)
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -37,7 +36,7 @@ func TestReferenceIsGenerated(t *testing.T) {
 		err = os.WriteFile(file, text, 0o644)
 	}
 	if err != nil || string(text) != intro+table {
-		t.Errorf("docs/troubles.md is not current (%v); run go test ./internal/health -update", err)
+		t.Errorf("docs/troubles.md is not current (%v); run make docs", err)
 	}
 }
 
