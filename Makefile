@@ -82,6 +82,12 @@ bench:
 demo:
 	$(GO) run ./cmd/ganglion demo
 
+# The generated parts of the manual, EVENTS.md and SECURITY.md.
+.PHONY: docs
+docs:
+	$(GO) test -count=1 -run '^Test(ReferenceIsGenerated|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
+	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/health ./events ./reflexes ./reflexes/senses -update
+
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
 screenshots: deps
 	$(GO) test -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
