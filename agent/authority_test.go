@@ -182,6 +182,7 @@ var endpoints = []struct {
 	{"GET /v1/maintenance", "", nil, anyMember},
 	{"POST /v1/keys/rotate", "", nil, "handed-on operator local"},
 	{"POST /v1/maintenance", "", nil, "handed-on operator local"},
+	{"DELETE /v1/host-blocks/{name}", "/v1/host-blocks/none", nil, "handed-on operator local"},
 	{"POST /v1/maintenance/cancel", "", nil, "handed-on operator local"},
 	{"GET /v1/live", "", nil, anyMember},
 	{"GET /v1/live/{set}", "/v1/live/none", nil, anyMember},

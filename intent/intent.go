@@ -259,7 +259,7 @@ type Reflex struct {
 	MaxAge   Duration `json:"max_age,omitempty"`           // how old a sampled value may be; the default depends on the variable
 	Act      []Action `json:"act"`                         // the steps; required
 	Cooldown Duration `json:"cooldown,omitempty"`          // least time between two actions on one target; default 1m, or none for a single event
-	Limit    string   `json:"limit,omitempty"`             // most actions on one host; default "5/10m"
+	Limit    string   `json:"limit,omitempty"`             // most actions on one host; default "5/10m", and more for rules that only report or that restart exited copies
 	Scope    string   `json:"scope,omitempty"`             // the targets; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 }

@@ -35,7 +35,7 @@ func TestAdmittedFieldsExist(t *testing.T) {
 	}
 	for _, root := range []any{
 		Host{}, gossip.Member{}, consensus.Status{}, copies.CopyReport{}, topology.HostAssignments{}, topology.AppStatus{}, topology.App{}, topology.Host{},
-		topology.Lease{}, topology.Orphan{}, topology.AppTransfer{}, topology.Stage{}, topology.Program{}, topology.Notify{},
+		topology.Lease{}, topology.Orphan{}, topology.AppTransfer{}, topology.Stage{}, topology.Program{}, topology.Notify{}, topology.HostBlock{},
 	} {
 		walk(reflect.TypeOf(root))
 	}

@@ -49,7 +49,7 @@ func TestBind(t *testing.T) {
 		"/srv/absent?":     "left out",
 		"/srv/absent":      "without @/srv/absent (it does not exist on h1",
 		"/srv/loop":        "too many levels of symbolic links",
-		"/srv2:ro":         `agent.hcl of h1, and restart its agent: host_paths = ["@/srv/", "@/media:ro", "@/photos", "@/srv/swapped", "@/var", "@/srv2:ro"]`,
+		"/srv2:ro":         `apply host "h1" { host_paths = ["@/srv/", "@/media:ro", "@/photos", "@/srv/swapped", "@/var", "@/srv2:ro"]`,
 		"/private/absent?": "not allowed to mount @/private/absent (",
 		"/media/films":     "mount @/media/films for writing",
 		"/srv/films":       `"@/var", "@/media/films"]`,

@@ -15,7 +15,7 @@ import (
 // refusedFields holds the fields of a declaration in which a confined token is refused some value,
 // each with such a value; nil stands for any. An entry covers the fields within it.
 var refusedFields = map[string]any{
-	"Reflexes": nil, "Senses": nil, "BackupTargets": nil, "Ingress": nil, "Notifies": nil,
+	"Reflexes": nil, "Senses": nil, "BackupTargets": nil, "Ingress": nil, "Notifies": nil, "Hosts": nil,
 
 	"Apps.Name":    "db",
 	"Apps.Service": nil, "Apps.Networks": nil,

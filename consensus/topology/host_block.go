@@ -18,8 +18,8 @@ type DeleteHostBlock struct {
 	Name string `json:"name"`
 }
 
-// HostBlocksOf returns all host blocks, by name.
-func HostBlocksOf(s *State) []HostBlock { return listed(s.hostBlocks) }
+// HostBlocksOf returns all host blocks, by name. Without any it returns nil, which needs no level.
+func HostBlocksOf(s *State) []HostBlock { return append([]HostBlock(nil), listed(s.hostBlocks)...) }
 
 func hostBlockOf(s *State, name string) (HostBlock, bool) { return found(s.hostBlocks, name) }
 
