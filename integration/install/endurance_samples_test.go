@@ -1,0 +1,116 @@
+//go:build linux
+
+package install
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
+)
+
+// usage is one sample of a host.
+type usage map[gauge]int
+
+func (u usage) gauges() []gauge {
+	return slices.SortedFunc(maps.Keys(u), func(a, b gauge) int { return cmp.Or(cmp.Compare(a.unit, b.unit), cmp.Compare(a.name, b.name)) })
+}
+
+func (u usage) String() string {
+	var text strings.Builder
+	unit := ""
+	for _, g := range u.gauges() {
+		if g.unit != unit {
+			unit = g.unit
+			fmt.Fprintf(&text, "\n%-11s", unit)
+		}
+		fmt.Fprintf(&text, " %s=%d", g.name, u[g])
+	}
+	return text.String()
+}
+
+// sample measures all hosts. It keeps the round's bug report, whose profiles show where an agent leaks.
+func (e *endurance) sample() error {
+	if err := e.script("ganglion debug --cpu 0 --file debug.tar.gz"); err != nil {
+		return err
+	}
+	for _, h := range e.hosts {
+		u, err := e.measure(h)
+		if err != nil {
+			return err
+		}
+		e.samples[h] = append(e.samples[h], u)
+		cpu, _ := h.try("awk", "/^usage_usec/ { print int($2 / 1e6) }", "/sys/fs/cgroup/cpu.stat")
+		e.Logf("round %d, %s, %s s of CPU since its boot:%v", e.round, h.Name, cpu, u)
+	}
+	report, err := os.ReadFile(e.admin.Path(enduranceDir + "/debug.tar.gz"))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(e.ArtifactDir(), fmt.Sprintf("debug-%02d.tar.gz", e.round)), report, 0o600)
+}
+
+func (e *endurance) measure(h *host) (usage, error) {
+	out, err := e.scriptOn(e.admin, "tar -xzOf debug.tar.gz --wildcards '*hosts/"+h.Name+"/host.json'")
+	if err != nil {
+		return nil, err
+	}
+	var agent debuginfo.Host
+	if err := json.Unmarshal([]byte(out), &agent); err != nil {
+		return nil, err
+	}
+	rules, err := exec.Command("ip", "netns", "exec", h.Netns, "nft", "list", "ruleset").Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the nftables of %s: %w", h.Name, err)
+	}
+	u := usage{
+		{"count", "goroutines"}:  agent.Goroutines,
+		{"count", "nftables"}:    strings.Count(string(rules), "\n"),
+		{"memory", "agent-heap"}: int(agent.HeapBytes / 1024),
+	}
+	if out, err = e.scriptOn(h, "sh sample.sh 2>/dev/null"); err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(out) {
+		var g gauge
+		var n int
+		if _, err := fmt.Sscan(line, &g.unit, &g.name, &n); err == nil { // otherwise the process or the file is gone
+			u[g] += n
+		}
+	}
+	for _, g := range []gauge{{"memory", "agent"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
+		if u[g] == 0 {
+			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
+		}
+	}
+	return u, nil
+}
+
+// judgeSamples prints each gauge of a host over the run, and fails for those that do not level off.
+func (e *endurance) judgeSamples(h *host) {
+	if n := len(e.samples[h]); n < fewestSamples {
+		e.Errorf("%s has %d samples, and a verdict needs %d", h.Name, n, fewestSamples)
+		return
+	}
+	all := usage{}
+	for _, u := range e.samples[h] {
+		maps.Copy(all, u)
+	}
+	for _, g := range all.gauges() {
+		var series []int
+		for _, u := range e.samples[h] {
+			series = append(series, u[g])
+		}
+		e.Log(h.Name, g, series)
+		if err := levelsOff(series, g.bound()); err != nil {
+			e.Errorf("FAILED: %v of %s does not level off: %v", g, h.Name, err)
+		}
+	}
+}
