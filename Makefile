@@ -12,6 +12,7 @@ FUZZTIME ?= 20s
 
 SEED     ?= 1
 SOAK     ?= 1h
+ENDURANCE ?= 2h
 HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
@@ -150,6 +151,12 @@ cuts:
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
 	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
+
+# One mesh with all features under deploys and faults for ENDURANCE, from a new seed. Each round leaves a bug report in bin/_artifacts.
+endurance: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
+endurance: deps
+	@mkdir -p bin
+	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -count=1 -v -run '^TestEndurance$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
 
 # The same requests through nginx and through the ingress, to Debian's application servers.
 servers:

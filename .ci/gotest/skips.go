@@ -42,6 +42,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestBesideTheProgramsOfAHost", "takes minutes: make neighbours runs it"},
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
+	{"integration/install", "TestEndurance", "takes hours: make endurance runs it"},
 	{"integration/https", "TestServersBesideNginx", "takes minutes: make servers runs it"},
 	{"integration/install", "TestShopOnReplicas", "takes minutes: make replicas runs it"},
 	{"integration/projects", "TestProjects", "takes minutes: make projects runs it"},
