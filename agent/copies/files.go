@@ -272,13 +272,20 @@ func (m *Manager) removeFiles(id workload.CopyID) {
 	}
 }
 
-// removeStrayFiles removes the files of copies that left this host while no agent ran. Only the
-// goroutine that launches runners may call it.
+// removeStrayFiles removes the files and the state of copies that left this host while no agent ran.
+// Only the goroutine that launches runners may call it.
 func (m *Manager) removeStrayFiles() {
 	entries, _ := os.ReadDir(filepath.Join(m.cfg.Dir, filesDir)) // there may be none
 	for _, e := range entries {
 		if id, err := workload.ParseCopyID(strings.Replace(e.Name(), ".", "/", 1)); err == nil && !m.has(id) {
 			m.removeFiles(id)
+		}
+	}
+	entries, _ = os.ReadDir(filepath.Join(m.cfg.Dir, memoryDir))
+	for _, e := range entries {
+		name, _, _ := strings.Cut(strings.Replace(e.Name(), ".", "/", 1), ".")
+		if id, err := workload.ParseCopyID(name); err == nil && !m.has(id) {
+			_ = os.Remove(filepath.Join(m.cfg.Dir, memoryDir, e.Name())) // the next agent tries again
 		}
 	}
 }

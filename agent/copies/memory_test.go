@@ -158,3 +158,19 @@ func TestJobWithoutRetriesStartsOnce(t *testing.T) {
 		check(9, 0, "allows no other try")
 	})
 }
+
+func TestStateOfACopyThatLeftWhileTheHostWasOffIsRemoved(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.set(assign("gone", 0, 7, once), assign("stays", 0, 7, once))
+		r.host.Exit(copyOf("gone", 0), 0)
+		r.host.Exit(copyOf("stays", 0), 0)
+		synctest.Wait()
+		r.kill()
+		r.bootID = "boot-2"
+		r.boot()
+		r.set(assign("stays", 0, 7, once))
+		if left, err := os.ReadDir(filepath.Join(r.cfg.Dir, memoryDir)); len(left) != 2 || left[0].Name() != "stays.0.done.json" {
+			t.Errorf("%v is left, %v", left, err)
+		}
+	})
+}
