@@ -106,7 +106,11 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 		}
 		st := &out[len(out)-1]
 		cs := s.localCopy(c)
-		cs.Done = specs[c.ID.App].Spec.Restart.On != "" && c.Completed(c.Generation)
+		spec := specs[c.ID.App].Spec
+		cs.Done = (spec.Restart.On != "" || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
+		if cs.Done && spec.Restart.On == "" { // the mesh stops a job after its run
+			cs.Why = ""
+		}
 		if st.Copies = append(st.Copies, cs); cs.Done {
 			continue
 		}
