@@ -3,7 +3,6 @@
 package standin_test
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -19,7 +18,7 @@ import (
 
 var (
 	wantedLabel   = regexp.MustCompile(`node\.labels\.(\S+?)\s*==\s*(\S+)`)
-	hostPathsLine = regexp.MustCompile(`restart its agent: host_paths = (\[.*?"\])\)`)
+	hostPathsLine = regexp.MustCompile(`apply host "h1" (\{ host_paths = \[.*?"\] \})`)
 )
 
 // start makes a mesh whose hosts have the labels that the project asks for.
@@ -38,7 +37,7 @@ func (d *deployment) start() {
 		}
 	}
 	for i, h := range d.hosts {
-		h.Flags = append(h.Flags, "--labels", strings.Join(labels, ","))
+		h.Flags = append(h.Flags, "--allow-host-blocks", "--labels", strings.Join(labels, ","))
 		if h.StartAgent(); i == 0 {
 			h.Must("init", "--name", "test")
 		} else {
@@ -59,24 +58,14 @@ func (d *deployment) applyAsAdvised() error {
 	if line == nil {
 		return err
 	}
-	var paths []string
-	d.must(json.Unmarshal([]byte(line[1]), &paths))
 	d.steps["host_paths"] = true
 	for _, name := range d.missing {
 		d.makeStandIn(name)
 		d.steps["missing paths"] = true
 	}
-	for _, h := range d.hosts {
-		h.StopAgent()
-		h.StartAgent("--host-paths", strings.Join(paths, ","))
+	if _, err := d.ganglion(nil, "apply", d.hosts[0].File("hosts.hcl", `host "*" `+line[1])); err != nil {
+		return err
 	}
-	d.rig.AwaitHosts(len(d.hosts))
-	rig.Await(d.t, func() error { // until the leader has a report with the new setting
-		if _, err := d.ganglion(nil, "plan", "."); strings.Contains(fmt.Sprint(err), line[0]) {
-			return err
-		}
-		return nil
-	})
 	_, err = d.apply()
 	return err
 }

@@ -36,7 +36,7 @@ func TestMountNeedsAHostThatAllowsAndHasIt(t *testing.T) {
 
 		mount(intent.Mount{Host: top + "/srv/music"})
 		err := m.TryApply(t.Context(), []intent.App{player})
-		for _, want := range []string{"no host allows", `of h1, and restart its agent: host_paths = ["@/srv/music"]`, `host_paths = ["@/srv:ro", "@/srv/music"]`} {
+		for _, want := range []string{"no host allows", `apply host "h1" { host_paths = ["@/srv/music"]`, `host_paths = ["@/srv:ro", "@/srv/music"]`} {
 			if want = strings.ReplaceAll(want, "@", top); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("apply: %v, want %q", err, want)
 			}
