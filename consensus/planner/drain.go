@@ -18,7 +18,8 @@ func (a *appPlan) startsFirst() bool {
 	return a.atRest() && a.replace && len(a.StillUnfit()) < topology.MaxTried && !usesNumber(a.Versions[a.Version])
 }
 
-// usesNumber reports whether an app passes the copy number to its copies.
+// usesNumber reports whether an app passes the copy number to its copies. A number in runtime_dir
+// only keeps the copies of a host apart.
 func usesNumber(spec intent.App) bool {
 	const number = "${" + intent.PlaceholderCopy + "}"
 	says := func(s string) bool { return strings.Contains(s, number) }
@@ -27,7 +28,12 @@ func usesNumber(spec intent.App) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
+	for _, file := range spec.Files { // order does not matter
+		if says(file.Content) {
+			return true
+		}
+	}
+	return says(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), says) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
 		return says(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), says) || slices.ContainsFunc(c.Command, says)
 	})
 }

@@ -143,3 +143,28 @@ func TestGateHoldsNoDrain(t *testing.T) {
 		}
 	}
 }
+
+// A rebalance leaves an app that uses its numbers alone, and a drain keeps them.
+func TestMovesKeepNumbersInUse(t *testing.T) {
+	for where, change := range map[string]func(*intent.App){
+		"nowhere":  func(*intent.App) {},
+		"env":      func(a *intent.App) { a.Run.Env = map[string]string{"SHARD": "${copy.n}"} },
+		"file":     func(a *intent.App) { a.Files = map[string]intent.File{"conf": {Content: "shard ${copy.n}"}} },
+		"hostname": func(a *intent.App) { a.Run.Hostname = "shard${copy.n}" },
+	} {
+		r := newReleaseSim(t)
+		for _, app := range []intent.App{NewApp("web", 2, change, func(a *intent.App) { a.Place.Host = "h1" }), NewApp("web", 2, change)} {
+			r.settle(r.suppose(WhatIf{Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}.Normalize()}}))
+		}
+		drained := Plan(r.state, r.obs, WhatIf{Drain: []string{"h1"}}).Moves
+		if len(drained) != 2 || (drained[0].As != nil) != (where == "nowhere") {
+			t.Errorf("number in %s: a drain moves %+v", where, drained)
+		}
+		if err := r.apply(Command{Rebalance: &SetRebalance{Rebalance: DefaultRebalance()}}); err != nil {
+			t.Fatal(err)
+		}
+		if d := Decide(r.state, r.obs); (d.Balance != "") != (where == "nowhere") {
+			t.Errorf("number in %s: rebalancing says %q", where, d.Balance)
+		}
+	}
+}

@@ -167,9 +167,9 @@ func (v *meshView) crowdedHost(a *appPlan) string {
 }
 
 // movable reports whether an app may be rebalanced: it is at rest, and its copies are healthy
-// and not bound to their hosts.
+// and not bound to their hosts or numbers.
 func (a *appPlan) movable() bool {
-	return !a.frozen && a.atRest() && a.replace && len(a.StillUnfit()) < topology.MaxTried && len(a.replacements) == 0 &&
+	return !a.frozen && a.startsFirst() && len(a.replacements) == 0 &&
 		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.settled || c.done || c.Leaving != "" })
 }
 
