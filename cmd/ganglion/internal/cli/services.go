@@ -158,7 +158,7 @@ func servicesNotes(have api.Services) (notes []string) {
 	case have.Mode == api.ServicesOff:
 		return append(notes, `These addresses do not work on `+have.Host+`, which has services = "off".`)
 	case len(have.Services) == 0:
-		return append(notes, "No app has a service address. Each app with a port gets one. In an upgraded mesh that begins with the first ${app.NAME.PORT}, or a day after the last voter's upgrade.")
+		return append(notes, "No app has a service address. Each app with a port gets one.")
 	case have.Mode == api.ServicesForward:
 		return append(notes, "These addresses and their names do not work on "+have.Host+", because "+have.Why+". References lead to a forwarder on loopback.")
 	case slices.Contains(have.Names, api.NamesResolved):

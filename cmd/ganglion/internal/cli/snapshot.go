@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
+	"github.com/ganglion-mesh/ganglion/internal/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
@@ -63,10 +64,11 @@ func (l snapshotLine) String() string {
 		keys = "with the mesh's keys"
 	}
 	if l.Secrets > 0 {
-		keys = fmt.Sprintf("%d secrets, %s", l.Secrets, keys)
+		keys = phrase.Count(l.Secrets, "secret", "secrets") + ", " + keys
 	}
-	return fmt.Sprintf("mesh %s (%s), era %d, revision %d, saved %s: %d apps, %d copies, %d hosts, %s",
-		l.Mesh, l.MeshID, l.Era, l.Revision, l.Saved.UTC().Format(time.RFC3339), l.Apps, l.Copies, l.Hosts, keys)
+	return fmt.Sprintf("mesh %s (%s), era %d, revision %d, saved %s: %s, %s, %s, %s",
+		l.Mesh, l.MeshID, l.Era, l.Revision, l.Saved.UTC().Format(time.RFC3339),
+		phrase.Count(l.Apps, "app", "apps"), phrase.Count(l.Copies, "copy", "copies"), phrase.Count(l.Hosts, "host", "hosts"), keys)
 }
 
 func saveCommand(c *cli) *cobra.Command {
@@ -318,7 +320,7 @@ func inspectCommand(c *cli) *cobra.Command {
 		}
 		fmt.Fprintf(c.out, "%s: %s\n", args[0], line)
 		for _, a := range b.State.Apps() {
-			fmt.Fprintf(c.out, "  %s  %s  version %s  %d copies\n", a.Spec.Name, a.Spec.Kind(), a.Version, len(b.State.PlacementsOf(a.Spec.Name)))
+			fmt.Fprintf(c.out, "  %s  %s  version %s  %s\n", a.Spec.Name, a.Spec.Kind(), a.Version, phrase.Count(len(b.State.PlacementsOf(a.Spec.Name)), "copy", "copies"))
 		}
 		return nil
 	}

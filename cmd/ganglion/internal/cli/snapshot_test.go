@@ -74,7 +74,7 @@ func TestSnapshotSave(t *testing.T) {
 	f.answers("GET /v1/snapshot/keys", api.Keys{Keys: b.State.Trust()}, api.Errorf(api.CodeRejected, "h4 is no voter"))
 
 	got := f.run("snapshot", "save", path)
-	if got.code != 0 || !strings.Contains(got.errs, "keep it like a root password") || !strings.Contains(got.out, "1 apps, 2 copies, 2 hosts, with the mesh's keys") {
+	if got.code != 0 || !strings.Contains(got.errs, "keep it like a root password") || !strings.Contains(got.out, "1 app, 2 copies, 2 hosts, with the mesh's keys") {
 		t.Errorf("%+v", got)
 	}
 	info, err := os.Stat(path)
@@ -223,5 +223,11 @@ func TestRestoreNamesThePackagesThatItLacks(t *testing.T) {
 		if strings.Contains(errs.String(), "image of web is not in the snapshot") != tc.named {
 			t.Errorf("%+v: %q", tc.run, &errs)
 		}
+	}
+}
+
+func TestSnapshotLineCountsOne(t *testing.T) {
+	if got := (snapshotLine{Apps: 1, Copies: 1, Hosts: 1, Secrets: 1}).String(); !strings.Contains(got, "1 app, 1 copy, 1 host, 1 secret,") {
+		t.Error(got)
 	}
 }
