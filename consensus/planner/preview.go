@@ -51,6 +51,9 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	if w.Put != nil && len(preview.Changes) > 0 {
 		preview.Groups = groupsOf(sim.state, w.Put.Intents.Apps)
 	}
+	if len(w.Lose) > 0 {
+		preview.RecoverOn = sim.recoveryHosts(w.Lose)
+	}
 	if preview.Held != "" && len(w.Lose) > 0 {
 		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
 			removed := sim.outcome(s)
@@ -135,6 +138,23 @@ func (sim *simulation) outcome(began *topology.State) topology.Rest {
 	out.Stops = sim.stops(began)
 	out.Capacity = sim.capacity(began)
 	return out
+}
+
+// recoveryHosts returns Preview.RecoverOn.
+func (sim *simulation) recoveryHosts(lost []string) map[string]string {
+	view, hosts := newMeshView(sim.state, sim.obs), map[string]string{}
+	sc := &scheduler{view, newFailureGate(view)}
+	for _, a := range view.apps {
+		for _, h := range a.Homes {
+			if !slices.Contains(lost, h.Host) {
+				continue
+			}
+			if r := sc.remedies(a, h); r.Mirror {
+				hosts[r.Copy.String()] = r.Host
+			}
+		}
+	}
+	return hosts
 }
 
 // stuck lists the copies that remain on a draining host because they wait for other copies,

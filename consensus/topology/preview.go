@@ -35,6 +35,9 @@ type Preview struct {
 	IfRemoved *Rest `json:"if_removed,omitempty"`
 	// Singletons is how long each singleton may be down when its host is lost.
 	Singletons []Failover `json:"singletons,omitempty"`
+	// RecoverOn names, by copy, a host that would take a copy whose home is lost, from its mirror. If
+	// none would, it names the holder.
+	RecoverOn map[string]string `json:"recover_on,omitempty"`
 	// Data is the stored data of the removed apps, as far as hosts reported it.
 	Data []AppData `json:"data,omitempty"`
 	// Left lists large data that moving copies leave behind because their apps have no volume.

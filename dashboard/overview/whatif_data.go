@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -40,7 +41,7 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 			left, gone := mirrorsAfter(d, lost, off)
 			switch {
 			case slices.Contains(lost, d.Host):
-				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, now))
+				homes = append(homes, lostHome(d, left, gone, planned[d.Copy].To, p, now))
 			case len(gone) > 0 && left.Host == "":
 				text := fmt.Sprintf("%s %s of %s.", phrase.Hosts(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
 				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
@@ -68,8 +69,18 @@ func mirrorsAfter(d topology.CopyData, lost, off []string) (newest topology.Hold
 	return newest, gone
 }
 
+// mirrorCommand returns the command that starts a copy from its mirror at the end of a plan.
+func mirrorCommand(p topology.Preview, id, holder string) string {
+	host := cmp.Or(p.RecoverOn[id], holder)
+	move := phrase.Command("move", id, host, "--from-mirror")
+	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
+		return phrase.Command("undrain", host) + " && " + move
+	}
+	return move
+}
+
 // lostHome describes a copy without its home. The plan starts it on the host to, unless that is empty.
-func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to string, now time.Time) DataLoss {
+func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
 	if left.Host != "" {
 		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(left.Taken).Milliseconds())
@@ -77,7 +88,7 @@ func lostHome(d topology.CopyData, left topology.HolderStatus, gone []string, to
 		if l.StartsOn = to; to != "" {
 			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
 		} else {
-			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", phrase.Command("move", d.Copy, left.Host, "--from-mirror")
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", mirrorCommand(p, d.Copy, left.Host)
 		}
 		return l
 	}

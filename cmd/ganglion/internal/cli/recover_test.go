@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,25 +31,7 @@ func TestParseInstant(t *testing.T) {
 // TestMoveFromMirror: the commands lead from a lost host to a running copy, and name the age of its data.
 func TestMoveFromMirror(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 12}, func(t *testing.T, m *virtual.Mesh) {
-		m.Form()
-		db := virtual.App("db", 1)
-		db.Volumes = map[string]intent.Volume{"data": {Mirror: &intent.Mirror{Every: 5 * intent.Second}}}
-		m.Apply(db)
-		m.AwaitReady(30*time.Second, "db", 1)
-		home := m.Host(m.History().Running("db")[0].Host)
-		dir := filepath.Join(home.CopyDir("db/0"), "state")
-		if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "row"), nil, 0o600)); err != nil {
-			t.Fatal(err)
-		}
-		holder, written := "", time.Now()
-		m.Await(time.Minute, "a mirror", func(ctx context.Context) error {
-			st, err := m.Status(ctx, "db")
-			if err != nil || !st.Data[0].Mirror.Taken.After(written) {
-				return errors.Join(err, errors.New("none yet"))
-			}
-			holder = st.Data[0].Mirror.Host
-			return nil
-		})
+		home, holder := mirroredDB(t, m)
 		move := "move db " + holder
 		expect(t, m, 0, "on "+holder+", ", "", "volume list")
 		expect(t, m, 0, "db/0: mirror: on "+holder, "", "status db")
@@ -60,5 +44,47 @@ func TestMoveFromMirror(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(m.Host(holder).CopyDir("db/0"), "state/row")); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// mirroredDB forms a mesh with the app db, whose mirror has the file row.
+func mirroredDB(t *testing.T, m *virtual.Mesh) (*virtual.Host, string) {
+	m.Form()
+	db := virtual.App("db", 1)
+	db.Volumes = map[string]intent.Volume{"data": {Mirror: &intent.Mirror{Every: 5 * intent.Second}}}
+	m.Apply(db)
+	m.AwaitReady(30*time.Second, "db", 1)
+	home := m.Host(m.History().Running("db")[0].Host)
+	dir := filepath.Join(home.CopyDir("db/0"), "state")
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "row"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	holder, written := "", time.Now()
+	m.Await(time.Minute, "a mirror", func(ctx context.Context) error {
+		st, err := m.Status(ctx, "db")
+		if err != nil || !st.Data[0].Mirror.Taken.After(written) {
+			return errors.Join(err, errors.New("none yet"))
+		}
+		holder = st.Data[0].Mirror.Host
+		return nil
+	})
+	return home, holder
+}
+
+func TestPlanAdvisesNoMoveToADrainedHolder(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 12}, func(t *testing.T, m *virtual.Mesh) {
+		home, holder := mirroredDB(t, m)
+		third := m.Hosts[slices.IndexFunc(m.Hosts, func(h *virtual.Host) bool { return h != home && h.Name != holder })].Name
+		plan, move := "plan --lose "+home.Name+" --drain "+holder, "move db/0 "+third+" --from-mirror"
+		for line, want := range map[string]string{plan: move, plan + " --drain " + third: "undrain " + holder + " && ganglion move db/0 " + holder} {
+			if got, _ := onMesh(t, m, "", strings.Fields(line)...); !strings.Contains(got.out, "To start it from its mirror: ganglion "+want) {
+				t.Errorf("%s: want %q in\n%s%s", line, want, got.out, got.errs)
+			}
+		}
+		home.Crash()
+		virtual.Sleep(30 * time.Second)
+		expect(t, m, 0, "", "", "drain "+holder)
+		virtual.Sleep(30 * time.Second)
+		expect(t, m, 0, "db/0: has its data on "+third, "", move+" --yes")
 	})
 }
