@@ -129,6 +129,11 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
+	if b := topology.BoundariesOf(s); b != topology.BoundariesOf(topology.New()) {
+		if _, err := c.SetMesh(ctx, api.MeshSettings{Boundaries: b}); err != nil {
+			return err
+		}
+	}
 	for _, k := range s.Signing().Keys {
 		if _, err := c.Trust(ctx, api.TrustRequest{Name: k.Name, Key: k.Key}); err != nil {
 			return err

@@ -117,7 +117,7 @@ func TestRecoverFromBackups(t *testing.T) {
 	if after, _ := os.ReadFile(emptyStarts); string(after) != string(before) {
 		t.Errorf("copies started empty: %s", after[len(before):])
 	}
-	says(0, []string{"mesh"}, "must be signed by release", "10.250.0.0/24")
+	says(0, []string{"mesh"}, "must be signed by release", "10.250.0.0/24", "workers=opt-in", "confined_reach=own")
 	says(0, []string{"artifact", "list"}, "release")
 	says(0, []string{"image", "list"}, "spare:1")
 }
@@ -146,6 +146,8 @@ func loseMesh(t *testing.T, repository string) (rows map[string]string, emptySta
 		t.Fatal(err)
 	}
 	h.Must("mesh", "set", "service_range=10.250.0.0/24")
+	h.Must("mesh", "set", "workers=opt-in")
+	h.Must("mesh", "set", "confined_reach=own")
 	h.Must("artifact", "trust", "release", h.File("release.pub", public.String()))
 	h.Must("artifact", "policy", "required")
 	h.File("program.minisig", string(minisign.Sign(secret, []byte(h.Must("artifact", "push", filepath.Join(h.Dir, "program"))))))

@@ -134,6 +134,7 @@ type Place struct {
 	Avoid   []string `json:"avoid,omitempty"`               // apps with which it shares no host; binds those apps too
 	With    []string `json:"with,omitempty"`                // apps with which it forms a group on one host
 	Holders []string `json:"holders,omitempty"`             // the only hosts for its mirrors
+	Workers bool     `json:"workers,omitempty"`             // allows workers, also in a mesh with workers=opt-in
 }
 
 // CheckType is the kind of a check.

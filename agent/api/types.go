@@ -59,6 +59,8 @@ type Mesh struct {
 	LinkPort  int    `json:"link_port,omitempty"`  // the setting: 7949
 	LinkMTU   int    `json:"link_mtu,omitempty"`   // the setting: 1420
 
+	topology.Boundaries
+
 	Live []LiveStatus `json:"live,omitempty"` // the live programs, without their reads and decisions
 
 	BackupChores []BackupChore `json:"backup_chores,omitempty"` // not for an operator of named apps
@@ -82,6 +84,8 @@ type MeshSettings struct {
 	Link      string `json:"link,omitempty"`       // "wireguard" or "vxlan"
 	LinkPort  int    `json:"link_port,omitempty"`  // a UDP port
 	LinkMTU   int    `json:"link_mtu,omitempty"`   // 576 to 1420
+
+	topology.Boundaries
 }
 
 // Network returns the settings of the network of copies.
@@ -251,6 +255,8 @@ type ApplyResponse struct {
 	EarlierData []string `json:"earlier_data,omitempty"`
 	// LinkWarnings say that traffic of the apps between hosts is not encrypted, or may not be.
 	LinkWarnings []string `json:"link_warnings,omitempty"`
+	// WorkerWarnings name the changed apps whose secrets may go to a worker unasked.
+	WorkerWarnings []string `json:"worker_warnings,omitempty"`
 	// Ready is as in topology.Preview.
 	Ready []topology.ReadyLeft `json:"ready,omitempty"`
 	// LostSecrets names the secrets of a restored snapshot that no known key opens.

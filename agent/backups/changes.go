@@ -82,7 +82,7 @@ func digest(state *topology.State) string {
 		v, _ := x.Value(x.Current)
 		add(x.Name, v.ID)
 	}
-	add(topology.ImagesOf(state), state.Signing(), state.Network(), state.Services().Range(), state.Rebalance(), state.ReflexStage())
+	add(topology.ImagesOf(state), state.Signing(), state.Network(), state.Services().Range(), state.Rebalance(), state.ReflexStage(), topology.BoundariesOf(state))
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 

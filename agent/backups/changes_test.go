@@ -50,6 +50,7 @@ func TestDigestLeavesOutTheOutputOfALiveProgram(t *testing.T) {
 		return topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: in, Live: &topology.LiveStep{After: p.Modified}}}
 	}
 	changes("a new value of a secret", true, topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")}))})
+	changes("a setting", true, topology.Command{Boundaries: &topology.Boundaries{Workers: topology.BoundaryOptIn}})
 	changes("a new program", true, topology.Command{PutProgram: &topology.PutProgram{Spec: topology.ProgramSpec{
 		Set: "shop", Binaries: map[string]string{"amd64": "sha256:" + strings.Repeat("a", 64)}, Limits: intent.LiveLimits{}.WithDefaults(),
 	}}})

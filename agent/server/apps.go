@@ -107,6 +107,7 @@ func (s *appsAPI) declare(r *http.Request, state *topology.State, req api.ApplyR
 	resp.EarlierData = planner.EarlierData(state, obs, in)
 	resp.Ready = planner.StayReady(state, obs, topology.WhatIf{Put: &put})
 	resp.LinkWarnings = api.LinkWarnings(in, state)
+	resp.WorkerWarnings = topology.WorkerWarnings(state, obs, in, changes)
 	if obs.Settled { // else some labels are not known yet
 		resp.UnknownLabels = api.UnknownLabels(in, obs)
 	}

@@ -76,7 +76,7 @@ func meshIn(state *topology.State) api.Mesh {
 	return api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
 		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
-		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()),
+		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()), Boundaries: topology.BoundariesOf(state),
 		CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
 	}
 }
@@ -112,6 +112,15 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 	cmds, set, err := meshCommands(req)
 	if err != nil {
 		return nil, err
+	}
+	if req.Workers == topology.BoundaryOptIn {
+		state, err := s.raft.Settled(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		if why := topology.CheckOptIn(state); why != nil {
+			return nil, mesh.Rejection(why)
+		}
 	}
 	out := api.MeshSet{MeshSettings: set}
 	for i, cmd := range cmds {
@@ -158,6 +167,12 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		}
 		cmds, set.ImageRoot = append(cmds, topology.Command{ImageRoot: &v}), req.ImageRoot
 	}
+	if b := req.Boundaries; b != (topology.Boundaries{}) {
+		if err := topology.CheckBoundaries(b); err != nil {
+			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
+		}
+		cmds, set.Boundaries = append(cmds, topology.Command{Boundaries: &b}), b
+	}
 	if n := req.Network(); n != (topology.NetworkSettings{}) {
 		if err := n.Check(); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
@@ -166,7 +181,7 @@ func meshCommands(req api.MeshSettings) (cmds []topology.Command, set api.MeshSe
 		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
 	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, copy_range, link, link_port and link_mtu")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, workers, confined_reach, copy_range, link, link_port and link_mtu")
 	}
 	return cmds, set, nil
 }

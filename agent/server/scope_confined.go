@@ -46,7 +46,30 @@ func permitVersion(op api.Operator, state *topology.State, app intent.App, besid
 	if stored, exists := state.App(app.Name); exists && topology.MixesKinds(stored.Spec, app) {
 		return confined(op, app, topology.HostRight{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
 	}
+	return permitReach(op, state, app)
+}
+
+// permitReach refuses a new dependency on an app of others in a mesh with confined_reach=own. A copy
+// reaches the apps that it refers to or starts after.
+func permitReach(op api.Operator, state *topology.State, app intent.App) error {
+	if topology.BoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
+		return nil
+	}
+	stored, _ := state.App(app.Name)
+	had := slices.Concat(stored.Spec.After, referredApps(stored.Spec), referredApps(stored.Versions[stored.Stable]))
+	for _, other := range slices.Concat(app.After, referredApps(app)) {
+		if !op.Covers(other) && !slices.Contains(had, other) {
+			return denied(op, "let app "+app.Name+" refer to or start after app "+clip.Text(other)+" (confined_reach=own)")
+		}
+	}
 	return nil
+}
+
+func referredApps(app intent.App) (names []string) {
+	for _, ref := range app.References() {
+		names = append(names, ref.App)
+	}
+	return names
 }
 
 // newName returns a field by which an app gets a bare name or joins a network, or "".

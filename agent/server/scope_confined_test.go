@@ -208,3 +208,37 @@ func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
 		wantRefusal(t, "another token in the set "+set, checkDeclaration(other, w.State, api.ApplyRequest{Set: set, Take: true}, in), "declare a backup target")
 	}
 }
+
+func TestConfinedReach(t *testing.T) {
+	app := func(name, refers string, after ...string) intent.App {
+		return topologytest.NewApp(name, 1, func(a *intent.App) {
+			a.Ports, a.After = map[string]intent.Port{"http": {}}, after
+			if refers != "" {
+				a.Files = map[string]intent.File{"conf": {Content: "${app." + refers + ".http}"}}
+			}
+		})
+	}
+	w := latestWorld(t)
+	putSet(w, "bank", app("pay", ""), app("mail", ""))
+	putSet(w, "shop", app("shop-db", ""), app("shop", "mail"))
+	ci, plain := asOperator(w, "ci", topology.Rights{Set: "shop", Confined: true}), asOperator(w, "ann", topology.Rights{Set: "shop"})
+	for _, reach := range []topology.Boundary{"", topology.BoundaryOwn, topology.BoundaryAny} {
+		w.Must(topology.Command{Boundaries: &topology.Boundaries{ConfinedReach: reach}})
+		check := func(what string, foreign bool, err error) {
+			if refused := foreign && reach == topology.BoundaryOwn; (err != nil) != refused || refused && !strings.Contains(err.Error(), "confined_reach") {
+				t.Errorf("confined_reach=%s, %s: %v", reach, what, err)
+			}
+		}
+		declare := func(r *http.Request, apps ...intent.App) error { // as an apply and a live program do
+			return Permit(operatorAt(r, w.State), w.State, intent.Intents{Apps: apps})
+		}
+		check("a reference", true, declare(ci, app("shop", "pay")))
+		check("after", true, declare(ci, app("shop", "", "pay")))
+		check("that of another app", true, declare(ci, app("shop-new", "mail")))
+		check("a kept one", false, declare(ci, app("shop", "mail", "mail")))
+		check("own apps", false, declare(ci, app("shop", "shop-new", "shop-db"), app("shop-new", "")))
+		check("not confined", false, declare(plain, app("shop", "pay")))
+		check("a rollback", true, checkTiesOf(ci, w.State, w.App("shop"), app("shop", "pay")))
+		check("a rollback restores no after", false, checkTiesOf(ci, w.State, w.App("shop"), app("shop", "", "pay")))
+	}
+}

@@ -43,7 +43,7 @@ var allowedFields = map[string]string{
 	"Apps.Volumes":        "OnLoss Shared Subdir ReadOnly Source KeepFirst File Owner Mode",
 	"Apps.Volumes.Mirror": "Every Hosts MaxPause LostAfter MaxAge",
 	"Apps.Resources":      "CPU Memory CPULimit MemoryLimit",
-	"Apps.Place":          "Require Prefer Spread Host Hosts Holders",
+	"Apps.Place":          "Require Prefer Spread Host Hosts Holders Workers",
 	"Apps.Checks":         "Type Path Port Command Every Timeout Grace Failures Live Scheme Headers Status Selects",
 	"Apps.Restart":        "Limit Window BackoffMax Never On",
 	"Apps.Update":         "Strategy Parallel Canary HealthyFor Deadline OnFailure MaxErrorRate Order MinReady",

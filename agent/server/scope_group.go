@@ -24,7 +24,7 @@ func permitGroup(op api.Operator, state *topology.State, next intent.App) error 
 		}
 	}
 	was, is := stored.Spec.Place, next.Place
-	if !slices.Equal(was.Require, is.Require) || !slices.Equal(was.NamedHosts(), is.NamedHosts()) {
+	if !slices.Equal(was.Require, is.Require) || !slices.Equal(was.NamedHosts(), is.NamedHosts()) || was.Workers != is.Workers {
 		if other := uncoveredMember(op.Rights, state, next.Name); other != "" {
 			return denied(op, "change the hosts of app "+next.Name+", which would move app "+other+" of its group")
 		}
@@ -79,6 +79,6 @@ func checkTiesOf(r *http.Request, state *topology.State, stored topology.App, ma
 	if !op.Scoped() {
 		return nil
 	}
-	made.Name, made.Place = stored.Spec.Name, stored.Spec.Place
+	made.Name, made.Place, made.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
 	return cmp.Or(permitGroup(op, state, made), permitVersion(op, state, made, nil), permitBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(made)))
 }

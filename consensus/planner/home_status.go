@@ -117,6 +117,9 @@ func MoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, 
 		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
 			return h.refuses(a.freeNeed(a.copies[i]))
 		}
+		if a.Spec.Name == key.App && !ok && topology.Barred(s, key.App, host) { // only its data would move
+			return "refused by " + optInRule
+		}
 	}
 	return ""
 }

@@ -240,7 +240,7 @@ func (sc *scheduler) awaitedHost(n *need) string {
 	for _, h := range sc.view.hosts {
 		switch {
 		case h.obs.Alive && h.Drain == topology.DrainNone, h.staticTaken(n) != "", !n.rivalsAllow(h):
-		case n.app.unnamed != nil && n.app.fit(h) == n.app.unnamed:
+		case n.app.unnamed != nil && n.app.fit(h) == n.app.unnamed, h.Worker && n.app.onWorker != nil:
 		case h.obs.Labels == nil, n.app.fit(h).refused == "" && h.hasRoomFor(n): // a host that never reported may fit
 			return h.Name
 		}

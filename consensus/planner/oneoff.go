@@ -34,6 +34,8 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 	}
 	for _, o := range known {
 		switch h := obs.Hosts[o.Host]; {
+		case topology.Barred(s, o.App, o.Host):
+			why = fmt.Sprintf("host %s is refused by %s", o.Host, optInRule)
 		case !h.Alive:
 			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
 		case topology.RetentionLevel+h.LevelsBehind > topology.Level:

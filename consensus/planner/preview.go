@@ -36,6 +36,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
 		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
+		preview.Warnings = append(preview.Warnings, topology.WorkerWarnings(s, obs, w.Put.Intents, preview.Changes)...)
 		preview.Staged, preview.Ready = wouldStage(s, *w.Put), StayReady(s, obs, w)
 	}
 	if why := leaderless(obs, w); why != "" {

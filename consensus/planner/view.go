@@ -93,6 +93,7 @@ type appPlan struct {
 	fits             []*fit         // by hostPlan.labels; see fit
 	lease            lease          // of a singleton
 	unnamed          *fit           // of a host that place.host leaves out; nil: the app names no host
+	onWorker         *fit           // of a worker; nil: as of any host
 	avoidance
 
 	group         *groupPlan // nil: it has none
@@ -101,6 +102,9 @@ type appPlan struct {
 	neighbours []*appPlan // see findNeighbours
 	bound      *hostPlan  // to which its data is about to move
 }
+
+// optInRule follows "refused by".
+const optInRule = "workers=opt-in (the app lacks place.workers = true)"
 
 // fit is the result of an app's placement expressions for a host's labels.
 type fit struct {
@@ -113,6 +117,9 @@ type fit struct {
 func (a *appPlan) fit(h *hostPlan) *fit {
 	if a.unnamed != nil && !slices.Contains(a.Spec.Place.NamedHosts(), h.Name) {
 		return a.unnamed
+	}
+	if h.Worker && a.onWorker != nil {
+		return a.onWorker
 	}
 	for len(a.fits) <= h.labels {
 		a.fits = append(a.fits, nil)
@@ -212,6 +219,9 @@ func (v *meshView) planApp(e *topology.AppEntry) *appPlan {
 	}
 	if rule := e.Spec.Place.HostRule(); rule != "" {
 		a.unnamed = &fit{refused: rule}
+	}
+	if e.BarredFromWorkers(v.state) {
+		a.onWorker = &fit{refused: optInRule}
 	}
 	if e.Spec.Singleton {
 		a.lease = v.lease(e.Spec.Name)

@@ -289,6 +289,8 @@ func (ed *editors) dispatch(c Command) *Rejected {
 		return ed.secrets.delete(*c.DeleteSecret)
 	case c.ShareSecrets != nil:
 		return ed.secrets.share(*c.ShareSecrets)
+	case c.Boundaries != nil:
+		return ed.settings.setBoundaries(*c.Boundaries)
 	case c.ImageRoot != nil:
 		return ed.settings.setImageRoot(*c.ImageRoot)
 	case c.NameImage != nil:

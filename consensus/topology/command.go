@@ -72,6 +72,7 @@ type Command struct {
 	RecordLabels     *RecordLabels     `json:"record_labels,omitempty"`
 	DeleteHostBlock  *DeleteHostBlock  `json:"delete_host_block,omitempty"`
 	GiveSettings     *GiveSettings     `json:"give_settings,omitempty"`
+	Boundaries       *Boundaries       `json:"set_boundaries,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

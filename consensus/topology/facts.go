@@ -17,6 +17,9 @@ const (
 
 	SettingAuthority = "authority" // a digest of the root of the mesh's authority
 
+	SettingWorkers       = "workers"
+	SettingConfinedReach = "confined_reach"
+
 	SettingCopyRange = "copy_range"
 	SettingLink      = "link"
 	SettingLinkPort  = "link_port"

@@ -290,6 +290,8 @@ var features = []Feature{
 		"intent.Intents.Hosts", "topology.Restore.HostBlocks", "topology.Command.DeleteHostBlock", "topology.Command.GiveSettings",
 		"topology.image.HostBlocks", "topology.image.SettingsTurn", "topology.Host.Settings",
 	}},
+	{Level: LineageLevel, Name: "place.workers", Fields: []string{"intent.Place.Workers"}},
+	{Level: LineageLevel, Name: "the setting workers or confined_reach", Fields: []string{"topology.Command.Boundaries", "topology.image.Boundaries"}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{

@@ -292,6 +292,9 @@ func (ed *restorer) restorePlacements(saved []Placement, back map[string]bool) {
 		if ed.state.images.Forbidden(app.Versions[p.Version].Run) != "" {
 			continue
 		}
+		if host.Worker && ed.state.boundaries.Workers == BoundaryOptIn {
+			continue // the next decision asks whether the app allows it
+		}
 		was := *ed.state
 		before := ed.state.copies
 		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})

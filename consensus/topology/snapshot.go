@@ -67,6 +67,7 @@ type image struct {
 	Notifies      []Notify       `json:"notifies,omitempty"`
 	HostBlocks    []HostBlock    `json:"host_blocks,omitempty"`
 	SettingsTurn  string         `json:"settings_turn,omitempty"`
+	Boundaries    Boundaries     `json:"boundaries,omitzero"`
 
 	Maintenance Maintenance `json:"maintenance,omitzero"`
 
@@ -127,7 +128,7 @@ func (s *State) image() image {
 		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listed(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.saved(),
-		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn,
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
 	for e := range values(s.hosts) {
@@ -248,7 +249,7 @@ func (im image) state() (*State, error) {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
 	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
-	s.settingsTurn = im.SettingsTurn
+	s.settingsTurn, s.boundaries = im.SettingsTurn, im.Boundaries
 	for _, b := range im.HostBlocks {
 		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
 	}

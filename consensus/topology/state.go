@@ -67,6 +67,7 @@ type State struct {
 
 	hostBlocks   *iradix.Tree[*HostBlock]
 	settingsTurn string
+	boundaries   Boundaries
 
 	keyring keyring
 	secrets Secrets

@@ -329,6 +329,7 @@ app "all" {
     prefer  = ["disk == 'ssd'"]
     hosts   = ["h1", "h2"]
     holders = ["h3"]
+    workers = true
     avoid   = ["db"]
   }
   check "tcp" {

@@ -177,6 +177,7 @@ app "web" {
     host    = "h1"
     avoid   = ["db", "cache"]
     holders = ["h2", "h3"]
+    workers = true
   }
   check "http" {
     path     = "/healthz"

@@ -167,6 +167,7 @@ func (a *applyCmd) printCommitted(ctx context.Context, in intent.Intents, resp a
 	printWarnings(a.cli, resp.EarlierData...)
 	printWarnings(a.cli, resp.BackupWarnings...)
 	printWarnings(a.cli, resp.LinkWarnings...)
+	printWarnings(a.cli, resp.WorkerWarnings...)
 	printChanges(a.cli, resp.Changes, markKept(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
 	printReady(a.cli, resp.Ready)
 	printData(a.cli.out, resp.Data)

@@ -210,6 +210,12 @@ func meshCommand(c *cli) *cobra.Command {
 		if m.ImageRoot == "off" {
 			fmt.Fprintln(c.out, "No copy of an image has the rights of root (image_root=off).")
 		}
+		if m.Workers == topology.BoundaryOptIn {
+			fmt.Fprintln(c.out, "Workers get only apps that allow it (workers=opt-in).")
+		}
+		if m.ConfinedReach == topology.BoundaryOwn {
+			fmt.Fprintln(c.out, "Confined tokens add references only to their own apps (confined_reach=own).")
+		}
 		if m.ReflexStage == "off" {
 			fmt.Fprintln(c.out, "Reflexes are in force on all hosts as soon as they are declared (reflex_stage=off).")
 		}

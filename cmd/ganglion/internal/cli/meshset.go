@@ -37,6 +37,11 @@ service_range=NET  the IPv4 network of the apps' service addresses, from /16 to 
 image_root=off     no copy of an image runs as root, gains privileges by a setuid
                    program, or gets capabilities or devices. on is the default.
 
+workers=opt-in     a worker gets only apps that allow it. any is the default.
+
+confined_reach=own a confined token adds no reference or after to an app of
+                   others. any is the default.
+
 copy_range=NET     the IPv4 network of copies with network = "own", from /10 to /24.
                    Each host gets a /24 of it. No host may use it otherwise. Stop
                    these apps before you change it, unless it only grows at its end.
@@ -75,7 +80,7 @@ link_mtu=1420      the highest MTU of the link, from 576. A host takes at most t
 		if set.ImageRoot != "" {
 			fmt.Fprintln(c.out, "image_root="+set.ImageRoot)
 		}
-		if set.Network() != (topology.NetworkSettings{}) {
+		if set.Network() != (topology.NetworkSettings{}) || set.Boundaries != (topology.Boundaries{}) {
 			fmt.Fprintln(c.out, args[0])
 		}
 		if set.Link == topology.LinkVXLAN {
@@ -106,6 +111,10 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "image_root":
 		_, err = topology.ParseImageRoot(value)
 		req.ImageRoot = value
+	case "workers":
+		req.Workers = topology.Boundary(value)
+	case "confined_reach":
+		req.ConfinedReach = topology.Boundary(value)
 	case "copy_range":
 		req.CopyRange = value
 	case "link":
@@ -115,9 +124,9 @@ func meshSetting(arg string) (req api.MeshSettings, err error) {
 	case "link_mtu":
 		req.LinkMTU, _ = strconv.Atoi(value)
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, copy_range, link, link_port and link_mtu", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
-	if err = cmp.Or(err, req.Network().Check()); err == nil && req == (api.MeshSettings{}) {
+	if err = cmp.Or(err, req.Network().Check(), topology.CheckBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}
 	if err != nil {

@@ -1,0 +1,89 @@
+package topology
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Boundary is a value of the settings workers and confined_reach.
+type Boundary string
+
+// Values of Boundary.
+const (
+	BoundaryAny   Boundary = "any"    // the default of both
+	BoundaryOptIn Boundary = "opt-in" // a worker gets only apps that allow it
+	BoundaryOwn   Boundary = "own"    // a confined token adds dependencies only on its own apps
+)
+
+// Boundaries are the settings that limit workers and confined tokens. In a command, an empty field
+// leaves its setting unchanged.
+type Boundaries struct {
+	Workers       Boundary `json:"workers,omitempty"`
+	ConfinedReach Boundary `json:"confined_reach,omitempty"`
+}
+
+// BoundariesOf returns the settings with their defaults.
+func BoundariesOf(s *State) Boundaries {
+	return s.boundaries.over(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
+}
+
+func (b Boundaries) over(base Boundaries) Boundaries {
+	return Boundaries{Workers: cmp.Or(b.Workers, base.Workers), ConfinedReach: cmp.Or(b.ConfinedReach, base.ConfinedReach)}
+}
+
+// CheckBoundaries validates the fields that are set.
+func CheckBoundaries(b Boundaries) error {
+	return cmp.Or(b.Workers.check(SettingWorkers, BoundaryOptIn), b.ConfinedReach.check(SettingConfinedReach, BoundaryOwn))
+}
+
+func (b Boundary) check(setting string, closed Boundary) error {
+	if b != "" && b != BoundaryAny && b != closed {
+		return fmt.Errorf("set %s: %.40q is neither %s nor %s", setting, b, BoundaryAny, closed)
+	}
+	return nil
+}
+
+func (ed *settingsEditor) setBoundaries(c Boundaries) *Rejected {
+	if err := CheckBoundaries(c); err != nil {
+		return reject(RejectInvalid, "%v", err)
+	}
+	before := BoundariesOf(ed.state)
+	next := c.over(before)
+	if next == before {
+		return nil
+	}
+	ed.state.boundaries, ed.tx.changed = next, true
+	ed.tx.noteSetting(SettingWorkers, string(before.Workers), string(next.Workers))
+	ed.tx.noteSetting(SettingConfinedReach, string(before.ConfinedReach), string(next.ConfinedReach))
+	return nil
+}
+
+// CheckOptIn refuses the change to workers=opt-in while a worker has a copy that it could not get: one
+// with data would stay there, and others would move or end without a plan. The proposer calls it,
+// because Apply compiles no expressions.
+func CheckOptIn(s *State) *Rejected {
+	next := *s
+	next.boundaries.Workers = BoundaryOptIn
+	if apps := barredApps(&next); len(apps) > 0 && s.boundaries != next.boundaries {
+		return reject(RejectConflict, "set workers=opt-in: these apps have copies on workers and do not allow that: %s; give them place.workers = true, or drain the workers first", strings.Join(apps, ", "))
+	}
+	return nil
+}
+
+// barredApps returns the apps with a copy on, or on its way to, a host from which they are Barred.
+func barredApps(s *State) (apps []string) {
+	for p := range values(s.copies) {
+		if Barred(s, p.App, p.Host) {
+			apps = append(apps, p.App)
+		}
+	}
+	for x := range values(s.transfers) {
+		if Barred(s, x.App, x.To) {
+			apps = append(apps, x.App)
+		}
+	}
+	slices.Sort(apps)
+	return slices.Compact(apps)
+}
