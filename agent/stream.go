@@ -31,7 +31,8 @@ func (m *member) replicaConfig() *natsserver.ReplicaConfig {
 // openStream builds the client of the stream if that is on. It deletes a replica that is no longer used.
 func (m *member) openStream() (err error) {
 	external := len(m.cfg.NATS) > 0
-	if !m.cfg.NATSStream || external {
+	unknown := m.cfg.AllowHostBlocks && m.assignments.Current().MeshID == "" // a damaged file may have had it on
+	if !m.cfg.NATSStream && !unknown || external {
 		if err := os.RemoveAll(m.store.path(dirStream)); err != nil {
 			m.log.Warn("delete the replica of the event stream", "error", err)
 		}

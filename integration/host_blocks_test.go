@@ -90,6 +90,17 @@ host "*" {
 		}
 		return serves(last)
 	})
+
+	last.StopAgent()
+	last.File("data/slice.json", "damaged")
+	if err := os.MkdirAll(last.DataDir()+"/stream", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	last.StartAgent("--allow-host-blocks")
+	last.Must("status", "--local")
+	if _, err := os.Stat(last.DataDir() + "/stream"); err != nil {
+		t.Errorf("a host that does not know its blocks has deleted the stream: %v", err)
+	}
 }
 
 func TestHostBlocksNeedAnAdministratorAndCutNoHostOff(t *testing.T) {
@@ -117,7 +128,7 @@ func TestHostBlocksNeedAnAdministratorAndCutNoHostOff(t *testing.T) {
 		out, err := commandOn(t.Context(), h, "sh", "-ec", enter+args, h.Dir, h.Addr, token).CombinedOutput()
 		return string(out), err
 	}
-	for _, args := range []string{`login "$1" --token "$2"`, "apply --set a same.hcl", "apply --set b same.hcl", "show 'host/*'"} {
+	for _, args := range []string{`login "$1" --token "$2"`, "apply --set a same.hcl", "show 'host/*'"} {
 		if out, err := operator(args); err != nil {
 			t.Errorf("%s: %s", args, out)
 		}
@@ -127,4 +138,7 @@ func TestHostBlocksNeedAnAdministratorAndCutNoHostOff(t *testing.T) {
 			t.Errorf("%s: %v, %s", args, err, out)
 		}
 	}
+	h.Must("apply", "--set", "b", h.Dir+"/same.hcl")
+	h.Must("apply", "--set", "a", "--prune", "--detach", h.Dir+"/app.hcl")
+	h.Must("show", "host/*") // b needs it
 }

@@ -14,7 +14,9 @@ type SettingsDecision struct {
 }
 
 // RollSettings decides which host gets its host blocks next. Its agent then restarts, so hosts take
-// turns, the leader last. A host that does not come back keeps the turn, so that no other follows it.
+// turns: the leader after the others, and workers last. A host that does not come back keeps the turn,
+// so that no other follows it. A worker is not trusted to hold up any but workers.
+//
 // voters returns Observations.Voters.
 func RollSettings(s *topology.State, obs topology.Observations, voters func() map[string]bool) (d SettingsDecision) {
 	turn := topology.SettingsTurn(s)
@@ -36,15 +38,21 @@ func RollSettings(s *topology.State, obs topology.Observations, voters func() ma
 		if obs.Settled && (why == "" || again && !h.fresh) { // a corrected block may bring it back
 			d.Give = &topology.GiveSettings{Host: turn, Done: why == ""}
 		}
-		d.Waits[turn], held = cmp.Or(why, "it is done"), "it is the turn of "+turn
+		d.Waits[turn] = cmp.Or(why, "it is done")
 	}
-	for _, name := range MaintenanceSequence(due, obs.Leader) {
-		why := cmp.Or(d.Waits[name], held)
-		if why == "" {
-			why = view.restartRisk(view.byName[name])
+	rank := func(name string) int { return 2*one(view.byName[name].Worker) + one(name == obs.Leader) }
+	slices.SortStableFunc(due, func(a, b string) int { return rank(a) - rank(b) })
+	for _, name := range due {
+		h, why := view.byName[name], cmp.Or(d.Waits[name], held)
+		switch {
+		case why != "":
+		case turn != "" && (h.Worker || !view.byName[turn].Worker):
+			why = "it is the turn of " + turn
+		default:
+			why = view.restartRisk(h)
 		}
 		if d.Waits[name] = cmp.Or(why, "it is next"); why == "" {
-			d.Give, held = &topology.GiveSettings{Host: name}, "it is the turn of "+name
+			d.Give, turn = &topology.GiveSettings{Host: name}, name
 		}
 	}
 	return d

@@ -171,7 +171,7 @@ func (p *maintenancePlanner) busy() string {
 	if why := p.view.movesData(p.m.Host); why != "" {
 		return why
 	}
-	if h := p.view.byName[topology.SettingsTurn(p.view.state)]; h != nil && h.fresh {
+	if h := p.view.byName[topology.SettingsTurn(p.view.state)]; h != nil && h.fresh && !h.Worker {
 		return "the agent of " + h.Name + " restarts for its host blocks"
 	}
 	for _, c := range p.view.copiesOn(p.host) {

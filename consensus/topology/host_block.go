@@ -23,8 +23,8 @@ func HostBlocksOf(s *State) []HostBlock { return append([]HostBlock(nil), listed
 
 func hostBlockOf(s *State, name string) (HostBlock, bool) { return found(s.hostBlocks, name) }
 
-// RepeatedHostBlocks returns the keys of the host blocks of in that are already declared so. They stay
-// in their set, so that several projects and their pipelines can apply one file.
+// RepeatedHostBlocks returns the keys of the host blocks of in that are already declared so. They need
+// no rights, so that several projects and their pipelines can apply one file.
 func RepeatedHostBlocks(s *State, in intent.Intents) (keys []string) {
 	for _, spec := range in.Hosts {
 		if b, ok := hostBlockOf(s, spec.Name); ok && sameStored(b.Spec, spec) {
@@ -61,6 +61,8 @@ func (ed hostBlockEditor) store(c PutIntents) *Rejected {
 		b, had := hostBlockOf(ed.state, spec.Name)
 		if !had || !sameStored(b.Spec, spec) {
 			b = HostBlock{Spec: spec, Set: cmp.Or(c.Set, b.Set)}
+		} else if c.Set != "" && c.Set != b.Set {
+			b.Set = "" // several sets need it, so none of them may prune it
 		}
 		list = append(list, b)
 	}

@@ -136,10 +136,11 @@ func SupposeSettings(s *State, obs Observations) Observations {
 
 func (ed *hostEditor) giveSettings(c GiveSettings) *Rejected {
 	e, ok := found(ed.state.hosts, c.Host)
-	switch turn := SettingsTurn(ed.state); {
+	turn := SettingsTurn(ed.state)
+	switch holder, _ := ed.state.Host(turn); {
 	case !ok:
 		return UnknownHost("configure", c.Host)
-	case turn != c.Host && (turn != "" || c.Done):
+	case turn != c.Host && (turn != "" && !holder.Worker || c.Done):
 		return reject(RejectConflict, "configure host %s: it is not its turn", c.Host)
 	case c.Done:
 		ed.state.settingsTurn = ""

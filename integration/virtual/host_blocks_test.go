@@ -99,6 +99,23 @@ func TestHostBlocksStopAtAHostThatDoesNotReturn(t *testing.T) {
 	})
 }
 
+func TestAWorkerHoldsUpNoHostBlocksOfOthers(t *testing.T) {
+	Run(t, Config{Hosts: 2, HostBlocks: 2, Workers: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.declareHosts(intent.Host{Name: "h2", AllowRun: new(true)})
+		Sleep(time.Minute)
+		m.declareHosts(mayRun)
+		if Sleep(time.Minute); len(m.restarting()) != 2 {
+			t.Errorf("%d agents have ended, want the worker's and then the other", len(m.restarting()))
+		}
+		for _, h := range m.restarting() {
+			h.CloseIdle()
+			h.Start()
+		}
+		m.takeTurns()
+	})
+}
+
 func TestHostBlocksKeepTheQuorum(t *testing.T) {
 	Run(t, Config{Hosts: 3, HostBlocks: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -391,19 +391,6 @@ backup_target "nas" {
   }
 }
 
-host "*" {
-  labels           = { "a/b" = "c" }
-  allow_run        = false
-  allow_reboot     = true
-  allow_upgrade    = true
-  reflex_addresses = { "10.0.0.0/24" = "eth0" }
-  reflex_units     = ["nginx.service"]
-  host_paths       = ["/srv:ro"]
-  http             = ":7980"
-  nats_stream      = true
-  nats_stream_age  = "2d"
-  nats_stream_size = "1GiB"
-}
 notify "phone" {
   url   = "https://ntfy.example.org/ops"
   after = "30s"
@@ -444,6 +431,24 @@ ingress {
     }
     wait = "30s"
   }
+}
+
+host "*" {
+  labels = {
+    site = "lyon"
+  }
+  allow_run     = false
+  allow_reboot  = true
+  allow_upgrade = true
+  reflex_addresses = {
+    "10.0.0.0/24" = "eth0"
+  }
+  reflex_units     = ["nginx.service"]
+  host_paths       = ["/srv:ro"]
+  http             = ":7980"
+  nats_stream      = true
+  nats_stream_age  = "12h"
+  nats_stream_size = "1GiB"
 }
 `
 

@@ -268,6 +268,7 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 	for {
 		err := runOnce(ctx, cfg)
 		if (errors.Is(err, agent.ErrIdentity) || errors.Is(err, agent.ErrSettings)) && ctx.Err() == nil {
+			notify(cfg.Logger, daemon.SdNotifyWatchdog) // the next agent may end before it feeds the watchdog
 			continue
 		}
 		if !errors.Is(err, agent.ErrLeft) || ctx.Err() != nil {
