@@ -11,6 +11,7 @@ package client
 import (
 	"context"
 	"io"
+	"net/http"
 	"os"
 	"sync"
 
@@ -41,6 +42,9 @@ type Config struct {
 	Login string
 	// Agent is an existing connection to use in place of Addr.
 	Agent *api.Client
+	// Root leads to the socket of any host of the mesh. Over https, it gets the requests that no token
+	// allows. Nil: they are refused.
+	Root http.RoundTripper
 	// LookupEnv reads those variables and the variables of Compose files. Nil: os.LookupEnv.
 	LookupEnv func(string) (string, bool)
 	// Vars holds the values that Load gives to the variables of HCL files and Go programs, as --var does.

@@ -9,11 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-var (
-	// storageVariable matches the variables by which restic finds credentials and certificates.
-	storageVariable = regexp.MustCompile(`^((AWS|MINIO|B2|AZURE|GOOGLE|OS|ST|RCLONE|RESTIC_(AWS|REST|TLS))_\w+|RESTIC_CACERT|SSH_AUTH_SOCK|HOME)$`)
-	remoteStorage   = regexp.MustCompile(`^[a-z0-9]+:`)
-)
+var remoteStorage = regexp.MustCompile(`^[a-z0-9]+:`)
 
 type resticRepository struct{ restic.Repository }
 
@@ -24,7 +20,7 @@ func openRepository(req RebuildRequest) (_ repository, err error) {
 		return resticRepository{r}, err
 	}
 	for _, variable := range req.Environ {
-		if name, value, _ := strings.Cut(variable, "="); storageVariable.MatchString(name) {
+		if name, value, _ := strings.Cut(variable, "="); restic.IsStorageVariable(name) || name == "SSH_AUTH_SOCK" || name == "HOME" {
 			r.Env[name] = value
 		}
 	}

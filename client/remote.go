@@ -52,6 +52,9 @@ func (cfg Config) dial() (connection, error) {
 		return connection{}, api.Invalid(err)
 	}
 	t := failover.New(remote)
+	if cfg.Root != nil {
+		return connection{api.New("https://mesh", failover.OrRoot{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
+	}
 	return connection{api.New("https://mesh", t, target.Addr), t}, nil
 }
 
@@ -83,6 +86,11 @@ func hostsOf(l credentials.Login) []failover.Host {
 			hosts[0] = named
 		} else {
 			hosts = append(hosts, named)
+		}
+	}
+	for _, s := range l.SSH {
+		if s.Addr != "" && !slices.ContainsFunc(hosts, func(h failover.Host) bool { return h.Addr == s.Addr }) {
+			hosts = append(hosts, failover.Host{Name: textfile.Escaped(s.Name), Addr: s.Addr})
 		}
 	}
 	return hosts

@@ -51,6 +51,9 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
+// NoTokenAllows is in the message of each denial that root of a host would not get. Clients rely on it.
+const NoTokenAllows = "no token allows this request"
+
 // Errorf makes an Error.
 func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}

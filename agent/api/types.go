@@ -422,6 +422,8 @@ type Version struct {
 	Mesh    string `json:"mesh,omitempty"` // empty: the agent has no mesh yet
 	Driver  string `json:"driver"`
 	Pid     int    `json:"pid"`
+	// MeshID is empty without a mesh, on a copy of another host, and from an earlier release.
+	MeshID string `json:"mesh_id,omitempty"`
 }
 
 // Report is the body of POST /v1/report: a host's status, for the leader. Ages are by the

@@ -32,7 +32,9 @@ type localAPI struct {
 
 // getVersion describes this agent.
 func (s *localAPI) getVersion(*http.Request, []byte) (any, error) {
-	return s.host.Version(), nil
+	v := s.host.Version()
+	v.MeshID = s.self.MeshID()
+	return v, nil
 }
 
 // refuseMesh answers init and join on a host that has a mesh.

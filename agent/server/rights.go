@@ -93,7 +93,7 @@ func appIn(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathVal
 // remedy says how an operator who lacks the right gets the request done.
 func (need right) remedy() string {
 	if need.can() == "" {
-		return "no token allows this request, so run it as root on a host"
+		return api.NoTokenAllows + ", so run it as root on a host"
 	}
 	return "ask for a token with more rights"
 }

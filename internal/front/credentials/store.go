@@ -49,6 +49,7 @@ type Login struct {
 	Last     string    `json:"last,omitempty"` // the address that worked last
 	Hosts    []Host    `json:"hosts"`
 	Listed   time.Time `json:"listed,omitzero"` // when Hosts was stored
+	SSH      []SSHHost `json:"ssh,omitempty"`
 
 	Dir    string `json:"-"`
 	Damage error  `json:"-"` // why loginFile cannot be read
@@ -266,7 +267,9 @@ func (l Login) Remember(last string, hosts []Host) error {
 	} else if now.Last == last {
 		return nil
 	}
-	now.Last = last
+	if now.Last = last; listed {
+		now.forgetRemoved()
+	}
 	return now.Save()
 }
 

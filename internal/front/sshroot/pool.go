@@ -1,0 +1,101 @@
+// Package sshroot runs scripts as root on other machines, through the user's own ssh and sudo, and
+// reaches their agents that way.
+//
+// The remote command line is a constant. A script and its arguments travel on standard input, so no
+// login shell reads them and no list of processes shows them. Nothing is forwarded.
+package sshroot
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+	"unicode"
+)
+
+// Pool keeps one authenticated connection to each destination until Close. It is safe for
+// concurrent use.
+type Pool struct {
+	// Ask asks the user for a password. Nil: there is no terminal.
+	Ask func(ctx context.Context, prompt string) (string, error)
+	// Notify gets what ssh prints while a login takes long, and the change to another host.
+	Notify func(text string)
+
+	mu    sync.Mutex
+	dir   string   // of the control sockets
+	dests []string // the index names the socket
+
+	starting  sync.Mutex        // one login at a time may use the terminal; guards the passwords
+	passwords map[string]string // by destination
+	latest    string
+}
+
+// CheckDestination refuses text that ssh would take for an option, or that a ProxyCommand would
+// hand to a shell as more than a word.
+func CheckDestination(dest string) error {
+	odd := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("@._-:/[]%+", r)
+	}
+	if dest == "" || dest[0] == '-' || strings.Contains(dest, "@-") || strings.ContainsFunc(dest, odd) {
+		return fmt.Errorf("destination %.80q: want HOST, USER@HOST or ssh://USER@HOST:PORT", dest)
+	}
+	return nil
+}
+
+// command returns the ssh that runs remoteCommand. It overrides the options of a user's
+// configuration that would disturb the streams. ControlPersist ends a connection that Close has missed.
+func (p *Pool) command(ctx context.Context, dest string) (*exec.Cmd, error) {
+	if err := CheckDestination(dest); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.dir == "" {
+		dir, err := os.MkdirTemp("/tmp", "ganglion-ssh-") // TMPDIR may be too long for a socket
+		if err != nil {
+			return nil, err
+		}
+		p.dir = dir
+	}
+	if !slices.Contains(p.dests, dest) {
+		p.dests = append(p.dests, dest)
+	}
+	cmd := exec.CommandContext(ctx, "ssh", "-T", "-a", "-x", "-S", p.socket(dest), "-o", "ControlMaster=auto", "-o", "ControlPersist=15m",
+		"-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=15", "-o", "ServerAliveInterval=5", "--", dest, remoteCommand)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // ssh then restores the terminal
+	cmd.WaitDelay = time.Second
+	return cmd, nil
+}
+
+func (p *Pool) socket(dest string) string {
+	return filepath.Join(p.dir, strconv.Itoa(slices.Index(p.dests, dest)))
+}
+
+// Close ends all connections.
+func (p *Pool) Close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, dest := range p.dests {
+		_ = exec.Command("ssh", "-F", os.DevNull, "-S", p.socket(dest), "-O", "exit", "--", dest).Run() // fails if the connection has ended
+	}
+	_ = os.RemoveAll(p.dir) // it holds only sockets
+	p.dir, p.dests = "", nil
+}
+
+// Hostname returns the name or address that the user's configuration gives a destination, or "".
+func Hostname(ctx context.Context, dest string) string {
+	out, _ := exec.CommandContext(ctx, "ssh", "-G", "--", dest).Output()
+	for line := range strings.Lines(string(out)) {
+		if name, ok := strings.CutPrefix(line, "hostname "); ok {
+			return strings.TrimSpace(name)
+		}
+	}
+	return ""
+}
