@@ -107,7 +107,7 @@ func (p program) commands(t *testing.T) (out []string) {
 func (p program) flags(t *testing.T, command ...string) (out []string) {
 	t.Helper()
 	for _, m := range flag.FindAllStringSubmatch(p.help(t, command...), -1) {
-		if m[1] != "help" && m[1] != "login" { // every command has these
+		if m[1] != "help" && m[1] != "login" && m[1] != "ssh" { // every command has these
 			out = append(out, m[1])
 		}
 	}
@@ -176,7 +176,7 @@ func (p program) checkShown(t *testing.T, commands []string) {
 				continue
 			}
 			if flags[name] == nil {
-				flags[name] = append(p.flags(t, strings.Fields(name)...), "help", "json", "login")
+				flags[name] = append(p.flags(t, strings.Fields(name)...), "help", "json", "login", "ssh")
 			}
 			for _, f := range flagsOf(words) {
 				if !slices.Contains(flags[name], f) {

@@ -20,6 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
 )
 
 // The exit codes. `plan` and `diff` differ: 1 is any error and 2 says that there are
@@ -55,7 +56,10 @@ type cli struct {
 	vars  map[string]string // of --var and --var-file
 	login string            // of --login
 
-	agent    *api.Client   // of tests; nil: GANGLION_ADDR picks the agent
+	sshDest string        // of --ssh
+	sshPool *sshroot.Pool // nil until ssh is called
+
+	agent    *api.Client   // of --ssh and of tests; nil: GANGLION_ADDR picks the agent
 	patience time.Duration // of tests; 0: a completion waits for completionWait
 }
 
@@ -117,6 +121,9 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	if c.client != nil {
 		c.client.Close()
 	}
+	if c.sshPool != nil {
+		c.sshPool.Close()
+	}
 	if err == nil {
 		return 0
 	}
@@ -133,6 +140,9 @@ func plainError(err error) string {
 	if _, field, ok := strings.Cut(text, `read request: json: unknown field "`); ok && isCode(err, api.CodeInvalid) {
 		field, _, _ = strings.Cut(field, `"`)
 		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
+	}
+	if strings.Contains(text, api.NoTokenAllows) {
+		return text + ", or from here with --ssh USER@HOST"
 	}
 	missing := ""
 	if e, ok := errors.AsType[*api.Error](err); ok {

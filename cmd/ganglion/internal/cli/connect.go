@@ -14,7 +14,7 @@ import (
 // that needs an agent.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{Agent: c.agent, Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
+		c.client = client.New(client.Config{Agent: c.agent, Root: c.asRoot(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
 	}
 	return c.client
 }
@@ -22,6 +22,9 @@ func (c *cli) mesh() *client.Client {
 // target returns the agent of this command. Its Files are the certificate, the key and the
 // authority in use; they are empty at a socket.
 func (c *cli) target() (credentials.Target, error) {
+	if c.sshDest != "" {
+		return credentials.Target{}, nil
+	}
 	t, err := credentials.Choose(c.getenv, "", c.login, credentials.IsHost())
 	return t, usage(err)
 }

@@ -11,6 +11,7 @@ import (
 
 func agentCommand(c *cli) *cobra.Command   { return c.agentProcess(agentcmd.Agent) }
 func releaseCommand(c *cli) *cobra.Command { return c.agentProcess(agentcmd.Release) }
+func relayCommand(c *cli) *cobra.Command   { return c.agentProcess(agentcmd.Relay) }
 
 func (c *cli) agentProcess(command func(agentcmd.Process) *cobra.Command) *cobra.Command {
 	cmd := command(agentcmd.Process{Getenv: c.getenv, Log: c.errs, Version: c.version})

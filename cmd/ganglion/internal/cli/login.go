@@ -261,7 +261,7 @@ func (l *login) remember(res *loginResult) error {
 		return nil
 	}
 	res.Login = cmp.Or(l.entry.Name, l.store.FreeName(res.Mesh))
-	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
+	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
 }
 
 // shellWord quotes s for a shell, unless that is not needed.

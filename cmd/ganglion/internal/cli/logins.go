@@ -144,15 +144,16 @@ func (c *cli) completeLogins(*cobra.Command, []string, string) (names []string, 
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// addLoginFlag lets every command name a login.
+// addLoginFlag lets every command name a login, or a host to reach through ssh.
 func addLoginFlag(c *cli, root *cobra.Command) {
 	root.PersistentFlags().StringVar(&c.login, "login", "", "the login to use, or local for the agent of this machine (ganglion logins)")
 	_ = root.RegisterFlagCompletionFunc("login", c.completeLogins) // the error is for an unknown flag
+	root.PersistentFlags().StringVar(&c.sshDest, "ssh", "", "use the agent of this [USER@]HOST as root, through ssh and sudo")
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("login") && c.login == "" { // as from a variable that is not set
 			return usagef("--login: the name is empty; ganglion logins lists the names")
 		}
-		return nil
+		return c.useSSHFlag(cmd)
 	}
 }
 

@@ -14,6 +14,11 @@ func releaseCommand(c *cli) *cobra.Command {
 	cmd.Hidden = true
 	return cmd
 }
+func relayCommand(c *cli) *cobra.Command {
+	cmd := onLinux("relay", "Connect to the socket of the agent")
+	cmd.Hidden = true
+	return cmd
+}
 func demoCommand(c *cli) *cobra.Command {
 	return onLinux("demo", "A 3-host mesh that is put to the test")
 }

@@ -78,14 +78,20 @@ func missingApps(plan *client.Rebuild) error {
 		plan.Mesh, textfile.Escaped(strings.Join(plan.Missing, ", ")))
 }
 
-// plan asks for what the flags leave open, and reads the repository.
-func (f *recoverFrom) plan(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
+// complete gives the request its time and its password.
+func (f *recoverFrom) complete(ctx context.Context, c *cli) (err error) {
 	if f.at != "" {
 		if f.At, err = parseInstant(f.at, time.Now()); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if f.Password, err = f.password(ctx, c); err != nil {
+	f.Password, err = f.password(ctx, c)
+	return err
+}
+
+// plan asks for what the flags leave open, and reads the repository.
+func (f *recoverFrom) plan(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
+	if err := f.complete(ctx, c); err != nil {
 		return nil, err
 	}
 	f.Environ = os.Environ()

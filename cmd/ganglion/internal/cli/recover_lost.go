@@ -21,6 +21,9 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 			return err
 		}
 	}
+	if root := c.asRoot(lost...); root != nil { // without a leader, no host can confirm a token
+		c.agent = api.New("http://agent", root, "through ssh")
+	}
 	plan, err := c.mesh().RecoverQuorum(ctx, api.QuorumRequest{Lost: lost, Plan: true})
 	if err != nil {
 		return err

@@ -27,12 +27,19 @@ func recoverCommand(c *cli) *cobra.Command {
 	cmd.Flags().StringSliceVar(&lost, "lost", nil, "the hosts that are gone for good, such as h2,h3")
 	from.addTo(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&c.asks, "ask", c.asks, "standard input comes from a terminal, through ssh")
+	cmd.Flags().Lookup("ask").Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch named := cmd.Flags().Changed("lost"); {
 		case named == (from.Repository != ""):
 			return usagef("recover: give either --lost HOST,… if some hosts are left, or --from REPOSITORY if none is")
 		case named:
 			return recoverLost(cmd.Context(), c, lost, yes)
+		}
+		if dest, err := recoveryHost(cmd.Context(), c); err != nil {
+			return err
+		} else if dest != "" {
+			return from.runAt(cmd.Context(), c, dest, yes)
 		}
 		return from.run(cmd.Context(), c, yes)
 	}

@@ -1,0 +1,42 @@
+//go:build linux
+
+package agentcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/client"
+)
+
+// Relay returns the command that connects its standard streams to the socket of this host's agent.
+// Clients run it through ssh.
+func Relay(Process) *cobra.Command {
+	return &cobra.Command{
+		Use: "relay", Hidden: true, Short: "Connect standard input and output to the socket of the agent",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			inFile, _ := fromFile(defaultConfig, false) // the agent may run although its file was damaged since
+			conn, err := net.Dial("unix", cmp.Or(inFile["socket"].text, client.DefaultSocket))
+			if err != nil {
+				return fmt.Errorf("its agent does not run (%w); see systemctl status ganglion", err)
+			}
+			defer conn.Close()
+			ended := make(chan error, 2)
+			pass := func(to io.Writer, from io.Reader) { // not joined: the process ends with the first
+				_, err := io.Copy(to, from)
+				ended <- err
+			}
+			go pass(conn, cmd.InOrStdin())
+			go pass(cmd.OutOrStdout(), conn)
+			select {
+			case err = <-ended:
+			case <-cmd.Context().Done():
+			}
+			return err
+		},
+	}
+}

@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// logIn leaves this machine with a login that works and knows the hosts.
+func (a *addCmd) logIn(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) error {
+	if a.login == nil && a.Mesh != nil { // a socket or an address is in use
+		return nil
+	}
+	name := a.MeshName
+	if a.login != nil {
+		if _, err := a.Mesh.Version(ctx); !isCode(err, api.CodeDenied) && !isCode(err, api.CodeInvalid) {
+			return a.login.LearnSSH(hosts)
+		}
+		name = a.login.Name
+	}
+	a.Progress("logging in")
+	addr, err := openMeshPort(ctx, admin, hosts)
+	if err != nil {
+		return err
+	}
+	l := &login{addr: addr, store: credentials.Open(a.cli.getenv)}
+	operator := strings.ToLower(a.cli.getenv("USER"))
+	if intent.CheckName(operator) != nil {
+		operator = ""
+	}
+	token, err := admin.CreateToken(ctx, api.TokenRequest{Role: trust.RoleOperator, Can: topology.CanWrite, Name: operator})
+	if err != nil {
+		return err
+	}
+	var res loginResult
+	if err = l.prepare(token.Token, name, "", credentials.Dir(a.cli.getenv)); err == nil {
+		res, err = l.trade(ctx)
+	}
+	if err != nil {
+		_, _ = admin.RevokeToken(ctx, token.ID) // nobody else has it
+		return err
+	}
+	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() { // whose agent has no mesh
+		err = l.store.SetDefault(res.Login)
+	}
+	a.Progress("")
+	printLogin(a.cli, res)
+	return err
+}
+
+// openMeshPort returns an address at which this machine reaches the mesh port of one of the hosts.
+func openMeshPort(ctx context.Context, admin *client.Client, hosts []credentials.SSHHost) (string, error) {
+	listed, err := admin.Hosts(ctx)
+	if err != nil {
+		return "", err
+	}
+	var addrs []string
+	for _, h := range hosts[:min(len(hosts), 3)] {
+		addrs = append(addrs, h.Addr)
+		if i := slices.IndexFunc(listed, func(l api.Host) bool { return l.Name == h.Name }); i >= 0 {
+			addrs = append(addrs, listed[i].MeshAddr)
+		}
+	}
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" })
+	for _, addr := range addrs {
+		if conn, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", addr); err == nil {
+			return addr, conn.Close()
+		}
+	}
+	return "", fmt.Errorf("it reaches none of %s; open that TCP port to it and run the command again, or give each command --ssh %s", strings.Join(addrs, ", "), hosts[0].Destination)
+}

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// withVariables exports its arguments up to --, and runs the rest.
+const withVariables = `while [ "$1" != -- ]; do export "$1"; shift; done; shift; exec "$@"`
+
+// recoveryHost returns the destination of ssh at which recover --from runs, or "" for this machine.
+func recoveryHost(ctx context.Context, c *cli) (string, error) {
+	meshID, dests := c.sshHosts()
+	if dests == nil {
+		return c.sshDest, nil
+	}
+	dest, err := c.ssh().Find(ctx, meshID, dests)
+	if err != nil {
+		return "", fmt.Errorf("recover: %w; if these hosts are gone, run ganglion logout NAME and ganglion add NEW-HOST first", err)
+	}
+	return dest, nil
+}
+
+// runAt runs the command on a host. This machine then needs no restic, and never holds the keys of the
+// lost mesh. The password and the variables of the storage come from here.
+func (f *recoverFrom) runAt(ctx context.Context, c *cli, dest string, yes bool) error {
+	if err := f.complete(ctx, c); err != nil {
+		return err
+	}
+	s := sshroot.Script{Text: withVariables, Args: []string{"RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD=" + f.Password}, Stdout: c.out, Stderr: c.errs}
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); restic.IsStorageVariable(name) && strings.Contains(f.Repository, ":") {
+			s.Args = append(s.Args, variable)
+		}
+	}
+	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+f.Repository, "--mesh="+f.Mesh, "--timeout="+f.timeout.String(), fmt.Sprint("--yes=", yes))
+	if !f.At.IsZero() {
+		s.Args = append(s.Args, "--at="+f.At.Format(time.RFC3339))
+	}
+	if c.asks {
+		s.Args, s.Stdin = append(s.Args, "--ask"), c.in
+	}
+	err := c.ssh().Run(ctx, dest, s)
+	if exit, ok := errors.AsType[*sshroot.ExitError](err); ok { // it has printed why
+		return &exitError{code: exit.Code}
+	} else if err != nil {
+		return fmt.Errorf("recover at %s: %w; run the command again to go on", dest, err)
+	}
+	return nil
+}

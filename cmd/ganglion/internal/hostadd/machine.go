@@ -1,0 +1,113 @@
+package hostadd
+
+import (
+	"bytes"
+	"context"
+	_ "embed" // the scripts
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/hostadd/plan"
+	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
+)
+
+var (
+	//go:embed check.sh
+	checkScript string
+	//go:embed install.sh
+	installScript string
+	//go:embed restic.sh
+	resticScript string
+	//go:embed configure.sh
+	configureScript string
+)
+
+// inspect fills in the facts of a machine, and changes nothing.
+func (a *adder) inspect(ctx context.Context, m *plan.Machine) (err error) {
+	var out bytes.Buffer
+	if err := a.SSH.Run(ctx, m.Destination, sshroot.Script{Text: checkScript, Args: []string{plan.ConfigFile}, Stdout: &out}); err != nil {
+		return err
+	}
+	head, config, _ := strings.Cut(out.String(), "\n\n")
+	facts := map[string]string{}
+	for line := range strings.SplitSeq(head, "\n") {
+		key, value, _ := strings.Cut(line, "=")
+		facts[key] = value
+	}
+	m.Hostname, m.BootID, m.Format, m.Arch = facts["hostname"], facts["boot"], facts["format"], facts["arch"]
+	m.Systemd, m.Restic, m.Current = facts["systemd"] != "", facts["restic"] != "", facts["current"] != ""
+	if m.Config, err = plan.ParseConfig([]byte(config)); err != nil {
+		return err
+	}
+	out.Reset()
+	err = a.SSH.Run(ctx, m.Destination, sshroot.Script{Text: `[ ! -e "$1/identity/identity.json" ] || echo yes`, Args: []string{m.Config.DataDir}, Stdout: &out})
+	if m.Enrolled = out.Len() > 0; err == nil && m.Current {
+		m.Agent, _ = a.agent(m.Destination).Version(ctx) // the plan handles an agent that does not answer
+	}
+	return err
+}
+
+// prepare leaves a machine with a configured agent that runs.
+func (a *adder) prepare(ctx context.Context, s plan.Step) error {
+	if p := s.Install; p != nil {
+		if err := a.install(ctx, s); err != nil {
+			return fmt.Errorf("install %s: %w", textfile.AsTyped(p.Path), err)
+		}
+		a.Done(s.Name + ": installed ganglion " + p.Release)
+		if release := a.mesh.Release(); release != "" && release != p.Release {
+			a.Warn(fmt.Sprintf("%s has %s, and the leader has %s; ganglion upgrade brings all hosts to one release", s.Name, p.Release, release))
+		}
+	}
+	if s.Join && !s.Restic {
+		a.Progress(s.Name + ": installing restic")
+		if s.Restic = a.SSH.Run(ctx, s.Destination, sshroot.Script{Text: resticScript, Args: []string{s.Format}}) == nil; s.Restic {
+			a.Done(s.Name + ": installed restic")
+		}
+	}
+	if !s.Restic && ctx.Err() == nil {
+		a.Warn(s.Name + " has no restic, which backups need; install restic 0.14 or later there")
+	}
+	if s.Config.HostBlocks == "false" {
+		a.Warn(s.Name + " takes no host blocks, because its " + plan.ConfigFile + " says so")
+	}
+	if !s.Restart {
+		return nil
+	}
+	a.Progress(s.Name + ": starting the agent")
+	a.agent(s.Destination).Close() // its connections end with the agent
+	if err := a.SSH.Run(ctx, s.Destination, sshroot.Script{Text: configureScript, Args: []string{plan.ConfigFile, s.Append}}); err != nil {
+		return fmt.Errorf("start the agent: %w", err)
+	}
+	return nil
+}
+
+func (a *adder) install(ctx context.Context, s plan.Step) error {
+	file, err := os.Open(s.Install.Path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	var sent, shown int64
+	sending := observer(func(b []byte) {
+		if sent += int64(len(b)); sent*100/s.Install.Size > shown {
+			shown = sent * 100 / s.Install.Size
+			a.Progress(fmt.Sprintf("%s: sending the package, %d%%", s.Name, shown))
+		}
+	})
+	return a.SSH.Run(ctx, s.Destination, sshroot.Script{
+		Text: installScript, Args: []string{s.Format, fmt.Sprint(s.Install.Size), fmt.Sprint(int(a.Timeout.Seconds()))},
+		Stdin:  io.TeeReader(file, sending),
+		Stdout: observer(func(b []byte) { a.Progress(s.Name + ": " + textfile.OneLine(string(b))) }),
+	})
+}
+
+// observer is a writer that only looks.
+type observer func([]byte)
+
+func (see observer) Write(b []byte) (int, error) {
+	see(b)
+	return len(b), nil
+}
