@@ -1,0 +1,181 @@
+//go:build linux
+
+package install
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/waittest"
+)
+
+var guideTrial = flag.Bool("guide", false, "type docs/guide.md on fresh hosts")
+
+const backupPassword = `a 'pass' $word\n`
+
+func needGuide(t *testing.T) {
+	if !*guideTrial {
+		t.Skip("takes minutes: make guide runs it")
+	}
+}
+
+// TestGuide types the guide on a laptop. It enters a host only to prepare the bare machine, and to judge.
+func TestGuide(t *testing.T) {
+	needGuide(t)
+	w := openWorld(openOffice(t))
+	for _, name := range []string{"box1", "box2", "box3"} {
+		w.point(w.rent(name))
+	}
+	w.deploy()
+
+	w.shows(w.typeSection("guide", "A restore drill"), "hello")
+	w.serves(w.hosts...)
+	w.typeSection("guide", "A notification")
+	w.notified("test")
+	w.rebootAndUpgrade()
+	alive := w.replaceDeadHost()
+
+	w.destroy(alive[:2]...)
+	w.works("ganglion recover --lost "+boxName(alive[0])+","+boxName(alive[1]), "is recovered")
+	w.works("ganglion token create")
+
+	w.destroy(alive[2])
+	last := w.rent("box5")
+	w.point(last)
+	w.answers["Password of the repository"] = backupPassword + "\r"
+	for name, value := range w.s3.Env {
+		w.laptop.must("sh", "-c", `echo "export $0" >>/root/.profile`, name+"="+value)
+	}
+	w.typeSection("laptop", "When all hosts are gone")
+	w.serves(last)
+}
+
+func boxName(h *host) string { return h.Name[strings.Index(h.Name, "box"):] }
+
+// section returns the text and the commands below a heading.
+func (w *world) section(page, heading string) (text string, commands []string) {
+	b, err := os.ReadFile(repo + "/docs/" + page + ".md")
+	_, text, _ = strings.Cut(string(b), "\n## "+heading+"\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	for line := range strings.Lines(regexp.MustCompile("(?s)```.*?```").ReplaceAllString(text, "")) {
+		if strings.HasPrefix(line, "    ") {
+			commands = append(commands, strings.TrimSpace(line))
+		}
+	}
+	if len(commands) == 0 {
+		w.Fatalf("%s has no command under %q: %v", page, heading, err)
+	}
+	return text, commands
+}
+
+// typeSection returns the output of the last command. names has pairs of a host in the page and the real one.
+func (w *world) typeSection(page, heading string, names ...string) (shown string) {
+	_, commands := w.section(page, heading)
+	for _, line := range commands {
+		shown = w.works(strings.NewReplacer(names...).Replace(line))
+	}
+	return shown
+}
+
+func (w *world) deploy() {
+	_, commands := w.section("guide", "Three hosts")
+	text, more := w.section("guide", "A project")
+	files := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(text, -1)
+	if commands = append(commands, more...); len(commands) > 4 || len(files) != 1 {
+		w.Fatalf("the guide needs %d commands and %d files", len(commands), len(files))
+	}
+	w.laptop.write("/root/compose.yaml", strings.Replace(files[0][1], "your-key-id", w.s3.Env["AWS_ACCESS_KEY_ID"], 1), 0o644)
+	w.answers["Value of restic-password"] = strings.Repeat(backupPassword+"\r", 2)
+	w.answers["Value of s3-key"] = strings.Repeat(w.s3.Env["AWS_SECRET_ACCESS_KEY"]+"\r", 2)
+	for _, line := range commands {
+		w.works(line)
+	}
+}
+
+// serves waits until each host gives the page of the drill to curl, with the authority's certificate.
+func (w *world) serves(hosts ...*host) {
+	for _, h := range hosts {
+		w.laptop.await(func() error {
+			page, err := w.laptop.try("curl", "-sS", "--max-time", "10", "--resolve", "shop.example.com:443:"+h.addr, "https://shop.example.com/hello.txt")
+			if page != "hello" {
+				return fmt.Errorf("%s answers %q: %v", h.Name, page, err)
+			}
+			return nil
+		})
+	}
+}
+
+func (w *world) notified(text string) {
+	got := ""
+	waittest.Within(w.T, 5*time.Minute, "a message", func() error {
+		if got += strings.Join(w.hook.Take(), "\n"); !strings.Contains(strings.ToLower(got), text) {
+			return fmt.Errorf("%q lacks %q", got, text)
+		}
+		return nil
+	})
+	w.Log("the webhook got: ", got)
+}
+
+func (w *world) rebootAndUpgrade() {
+	_, commands := w.section("guide", "Reboot and upgrade")
+	ended := make(chan error, 1)
+	go func() {
+		_, err := w.terminal(commands[0])
+		ended <- err
+	}()
+	booted := map[*host]bool{}
+	waittest.Within(w.T, 16*time.Minute, "the reboots", func() error {
+		for _, h := range w.hosts {
+			if h.Off() { // systemd-nspawn ends at a reboot
+				h.PowerOn(w)
+				booted[h] = true
+			}
+		}
+		if len(ended) == 0 {
+			return fmt.Errorf("%d hosts have rebooted", len(booted))
+		}
+		return nil
+	})
+	if err := <-ended; err != nil || len(booted) != len(w.hosts) {
+		w.Fatalf("%d hosts have rebooted: %v", len(booted), err)
+	}
+	w.serves(w.hosts...)
+
+	for _, path := range []string{strings.Fields(commands[1])[2], "dist/new.deb"} {
+		w.laptop.CopyIn(w, build(w.T, newVersion, "deb"), "/root/"+path, 0o644)
+	}
+	w.works(commands[1])
+	for _, h := range w.hosts {
+		w.shows(h.must(fmt.Sprintf("/proc/%d/exe", h.agent()), "version"), newVersion)
+	}
+}
+
+// replaceDeadHost destroys the host with the data, and returns the hosts of the mended mesh.
+func (w *world) replaceDeadHost() (alive []*host) {
+	var st topology.AppStatus
+	w.laptop.await(func() error {
+		out, err := w.laptop.try("ganglion", "status", "shop/web", "-o", "json")
+		if json.Unmarshal([]byte(out), &st) != nil || len(st.Data) != 1 || st.Data[0].Mirror == nil || st.Data[0].Mirror.Taken.IsZero() {
+			return fmt.Errorf("no mirror: %v: %s", err, out)
+		}
+		return nil
+	})
+	home := st.Data[0].Host
+	w.hook.Take()
+	w.destroy(w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return boxName(h) == home })])
+	fresh := w.rent("box4")
+	w.notified("host " + home + " is lost")
+	w.typeSection("guide", "Replace a dead host", "box1", home, "box2", st.Data[0].Mirror.Host)
+	w.shows(fresh.must("ganglion", "version"), newVersion)
+	alive = slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h.Off() })
+	w.serves(alive...)
+	return alive
+}
