@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
 		if h.Role == "leader" || h.Role == "voter" {
 			voters++
 		}
-		if !h.NeverVoter && h.Status == "alive" && h.Drain != topology.DrainDraining && h.Drain != topology.DrainDrained {
+		if !h.NeverVoter && h.Status == "alive" && cmp.Or(h.Drain, topology.DrainNone) == topology.DrainNone {
 			able++
 		}
 	}
