@@ -66,9 +66,10 @@ func TestAdd(t *testing.T) {
 	one.must("systemctl", "stop", "ssh")
 	o.works("ganglion token list", "going on with root@box2")
 	o.works("ganglion leave --ssh root@box2 && ganglion add root@box2 --mesh other", "two: created mesh other")
-	o.fails("ganglion token list", "root@box1")
 	one.must("systemctl", "start", "ssh")
 	o.fails("ganglion add root@box2", "it is a host of another mesh, named other")
+	o.laptop.must("sed", "-i", "s/"+one.addr+"/"+two.addr+"/", "/root/.ssh/config")
+	o.fails("ganglion keys rotate", "root@box1: it is no longer a host of this mesh")
 	o.untouched()
 }
 
