@@ -79,7 +79,7 @@ func TestAddWithRPMAndFirewall(t *testing.T) {
 	o := openOffice(t)
 	one, two := o.box("box1"), o.box("box2")
 	two.must("rm", "/usr/bin/dpkg-query")
-	two.write("/usr/local/bin/rpm", debianRPM, 0o755)
+	two.write("/usr/local/bin/rpm", strings.Replace(debianRPM, "--force-debian", "", 1), 0o755) // Debian 13 lacks that option
 	const add = "ganglion add root@box1 root@box2"
 	o.fails(add, "root@box2: it needs the rpm")
 	o.untouched(one, two)
