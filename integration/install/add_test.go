@@ -85,12 +85,30 @@ func TestAddWithRPMAndFirewall(t *testing.T) {
 	o.untouched(one, two)
 	o.laptop.CopyIn(t, build(t, oldVersion, "rpm"), "/root/dist/ganglion.rpm", 0o644)
 
+	// ssh and sudo both ask, and sudo gets a wrong answer.
+	o.laptop.must("sh", "-c", `printf 'Match user admin\nPubkeyAuthentication no\n' >>/root/.ssh/config`)
+	usual := o.answers
+	o.answers = map[string]string{"'s password:": sudoPassword + "\n", "Password for sudo": "wrong\r"}
+	if shown := o.fails("ganglion add admin@box1", "incorrect password"); strings.Count(shown, "'s password:") != 1 {
+		t.Error("ssh did not ask once")
+	}
+	o.answers = usual
+	const mistaken = "lables = {}"
+	one.write(configFile, mistaken+"\n", 0o600)
+	o.answers["box1: installing"] = "\x03"
+	o.fails(add, "interrupted")
+	delete(o.answers, "box1: installing")
+	o.fails(add, "start the agent", "lables")
+	if got := one.must("sh", "-c", "dpkg --audit ganglion; cat $0; rm $0", configFile); got != mistaken {
+		t.Errorf("left is %q", got)
+	}
+
 	closed := func(h *host, ports string, do func()) {
 		o.sh(`ip netns exec $0 nft "table inet wall { chain in { type filter hook input priority 0; iifname eth0 $1 drop; }; }"`, h.Netns, ports)
 		do()
 		o.sh("ip netns exec $0 nft delete table inet wall", h.Netns)
 	}
-	closed(one, "tcp dport 7947", func() { o.fails(add, one.addr+":7947", "open that TCP port") })
+	closed(one, "tcp dport 7947", func() { o.shows(o.fails(add, one.addr+":7947", "open that TCP port"), "port to box2") })
 	closed(two, "udp dport 7946", func() { o.fails(add, "not well", "7946") })
 	o.works(add, "Well: box1, box2")
 	o.shows(two.must("sh", "-c", "rpm --query ganglion; cat $0", configFile), "ganglion-"+oldVersion, "# The agent's configuration", "\nallow_host_blocks = true")

@@ -38,6 +38,9 @@ func TestGuide(t *testing.T) {
 
 	w.shows(w.typeSection("guide", "A restore drill"), "hello")
 	w.serves(w.hosts...)
+	w.works("ganglion apply compose.yaml --ssh admin@box2", "nothing to change")
+	w.works("ganglion backup init shop-offsite", "is ready")
+	w.works("echo through | ganglion exec --ssh root@box3 -i shop/web -- cat", "through")
 	w.typeSection("guide", "A notification")
 	w.notified("test")
 	w.rebootAndUpgrade()

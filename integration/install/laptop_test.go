@@ -131,13 +131,14 @@ func (o *office) works(line string, wants ...string) string {
 }
 
 // fails types a line that must fail, and end with one line that has some texts.
-func (o *office) fails(line string, wants ...string) {
+func (o *office) fails(line string, wants ...string) string {
 	o.Helper()
 	shown, err := o.terminal(line)
 	if err == nil {
 		o.Fatalf("%s has succeeded", line)
 	}
 	o.shows(shown[strings.LastIndex(shown, "\n")+1:], wants...)
+	return shown
 }
 
 func (o *office) shows(shown string, wants ...string) {

@@ -44,7 +44,7 @@ func recoverLost(ctx context.Context, c *cli, lost []string, yes bool) error {
 	if _, err := c.mesh().Mesh(ctx); err != nil { // waits until this host knows the leader
 		return fmt.Errorf("mesh %s is recovered on host %s, but: %w", plan.Mesh, plan.Host, err)
 	}
-	fmt.Fprintf(c.out, "Mesh %s is recovered. Join new hosts with a token from: ganglion token create\n", plan.Mesh)
+	fmt.Fprintf(c.out, "Mesh %s is recovered. Join new hosts with ganglion add, or with a token from: ganglion token create\n", plan.Mesh)
 	return nil
 }
 

@@ -52,7 +52,7 @@ func quorumText(hosts []api.Host, gone string, singletons []string) string {
 	}
 	voters := topology.TargetVoters(left)
 	spare := min(voters, left-len(failed)) - (voters/2 + 1)
-	const join = "ganglion token create, then ganglion join there.\n"
+	const join = "ganglion add USER@HOST, or ganglion token create, then ganglion join there.\n"
 	switch {
 	case spare > 0 && voters == topology.TargetVoters(before):
 		return ""

@@ -82,7 +82,10 @@ func (a *adder) join(ctx context.Context, s plan.Step) error {
 	}
 	joined, err := a.agent(s.Destination).Join(ctx, api.JoinRequest{Seeds: a.seeds, Token: token.Token})
 	if err != nil {
-		_, _ = a.admin.RevokeToken(ctx, token.ID) // or else it expires
+		_, _ = a.admin.RevokeToken(ctx, token.ID)      // or else it expires
+		if strings.Contains(err.Error(), "dial tcp") { // the agent's answer has no code for that
+			err = fmt.Errorf("%w; open that TCP port to %s", err, s.Name)
+		}
 		return err
 	}
 	a.watch.Changed = time.Now()

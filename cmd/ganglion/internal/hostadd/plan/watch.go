@@ -57,7 +57,7 @@ func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
 	}
 	for _, h := range hosts {
 		for _, n := range h.Notes {
-			switch line, added := h.Name+": "+n.Text, slices.Contains(w.Names, h.Name); {
+			switch line, added := h.Name+": "+strings.TrimPrefix(n.Text, h.Name+" "), slices.Contains(w.Names, h.Name); {
 			case added && n.Kind == health.HostNetwork:
 				v.Faults = append(v.Faults, line)
 			case added && n.Kind == health.HostSilent:
