@@ -177,6 +177,7 @@ func (w *world) replaceDeadHost() (alive []*host) {
 	fresh := w.rent("box4")
 	w.notified("host " + home + " is lost")
 	w.typeSection("guide", "Replace a dead host", "box1", home, "box2", st.Data[0].Mirror.Host)
+	w.works("ganglion reboot box4 --dry-run") // it has its consent from the host block
 	w.shows(fresh.must("ganglion", "version"), newVersion)
 	alive = slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h.Off() })
 	w.serves(alive...)

@@ -99,4 +99,6 @@ func TestWatch(t *testing.T) {
 	look("{ [c: closed] []}")
 	hosts[2].Notes = []api.Note{{Kind: health.HostDiskLow, Text: "low"}}
 	look("{ [] [c: low]}")
+	hosts[1].Settings = &api.HostSettings{Waits: "frozen"}
+	look("{b has yet to take its host blocks: frozen [] [c: low]}")
 }

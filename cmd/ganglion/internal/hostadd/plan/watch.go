@@ -51,8 +51,10 @@ func (w *Watch) Look(hosts []api.Host, now time.Time) (v Verdict) {
 		v.Waits = "the hosts try each other's ports"
 	}
 	for _, name := range w.Names {
-		if !slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == name && h.Status == "alive" }) {
+		if i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == name && h.Status == "alive" }); i < 0 {
 			v.Waits = name + " is not alive yet"
+		} else if s := hosts[i].Settings; s != nil && s.Waits != "" {
+			v.Waits = name + " has yet to take its host blocks: " + s.Waits
 		}
 	}
 	for _, h := range hosts {
