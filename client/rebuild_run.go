@@ -47,6 +47,11 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 			return done, err
 		}
 	}
+	if ChangesHosts(r.Changes) { // agents restart for them, and copies may need their paths
+		if err := r.client.AwaitHostBlocks(ctx, timeout); err != nil {
+			return done, err
+		}
+	}
 	// One at a time, because the choice of a host counts only the copies that are placed.
 	var taken []api.Backup
 	for _, cp := range r.Copies {
