@@ -84,6 +84,9 @@ func enrol(ctx context.Context, cfg *Config, key joinKey, seeds []string, token 
 	var failures []error
 	for _, seed := range seeds {
 		resp, err := trust.JoinVia(ctx, cfg.network().Dial, withPort(seed, DefaultPorts().Mesh), t, req)
+		if errors.Is(err, context.DeadlineExceeded) { // mesh.APIError would blame the quorum
+			err = errors.New(err.Error())
+		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w%s", seed, err, ownSeedHint(seed, req.Addrs, err)))
 			var refused *trust.JoinRefused

@@ -1,0 +1,22 @@
+package agent
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+// A seed behind a firewall is no lost quorum.
+func TestJoinNamesASilentSeed(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 0) // so nothing is sent
+	defer cancel()
+	csr, key, _ := trust.NewCSR("h2")
+	token := "mesh1." + strings.Repeat("a", 64) + ".agent.aaaaaaaa." + strings.Repeat("a", 32)
+	_, _, err := enrol(ctx, &Config{Name: "h2", Bind: "127.0.0.1"}, joinKey{CSR: csr, Key: key}, []string{"127.0.0.1:0"}, token)
+	if err = mesh.APIError(err); err == nil || !strings.Contains(err.Error(), "dial tcp 127.0.0.1:0") {
+		t.Errorf("join: %v", err)
+	}
+}
