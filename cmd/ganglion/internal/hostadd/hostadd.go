@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 	"github.com/ganglion-mesh/ganglion/internal/front/sshroot"
+	"github.com/ganglion-mesh/ganglion/internal/textfile"
 )
 
 // Config describes one run.
@@ -64,7 +65,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	for i, s := range steps {
 		if err := a.add(ctx, s); err != nil {
-			return errors.Join(fmt.Errorf("add %s: %w; the same command goes on from here", s.Destination, err), a.announce(ctx, steps[:i]))
+			why := textfile.Escaped(strings.ReplaceAll(err.Error(), "\n", "; ")) // a join has a line for each seed
+			return errors.Join(fmt.Errorf("add %s: %s; the same command goes on from here", s.Destination, why), a.announce(ctx, steps[:i]))
 		}
 	}
 	return errors.Join(a.announce(ctx, steps), a.awaitWell(ctx))

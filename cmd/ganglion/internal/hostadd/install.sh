@@ -25,5 +25,5 @@ until said=$($manager "$file" 2>&1 </dev/null); do
 	sleep 1
 	echo "waiting for another program to release the lock of ${manager%% *}"
 done
-sync --file-system /usr/bin/ganglion /var/lib
+[ "$1" = deb ] || sync --file-system /usr/bin/ganglion /var/lib # dpkg flushes by itself
 ganglion relay --help | grep -q 'ganglion relay' || fail "the package is of a release without ganglion add; name a newer one with --package"
