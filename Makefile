@@ -127,6 +127,10 @@ address: deps
 firewalls: deps
 	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
 
+# docs/guide.md, typed on a laptop against fresh hosts with sshd; and ganglion add with the rpm and closed ports.
+guide: deps
+	$(GO) test -count=1 -v -run '^(TestGuide|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
+
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
 sites: deps
 	@packaging/test-deps.sh sites

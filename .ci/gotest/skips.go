@@ -41,6 +41,8 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestOwnNetworksBesideFirewalls", "takes minutes: make firewalls runs it"},
 	{"integration/install", "TestBesideTheProgramsOfAHost", "takes minutes: make neighbours runs it"},
 	{"integration/install", "TestAddressOverShutdownsAndBoots", "takes minutes: make address runs it"},
+	{"integration/install", "TestGuide", "takes minutes: make guide runs it"},
+	{"integration/install", "TestAddWithRPMAndFirewall", "takes minutes: make guide runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
 	{"integration/install", "TestEndurance", "takes hours: make endurance runs it"},
 	{"integration/https", "TestServersBesideNginx", "takes minutes: make servers runs it"},
