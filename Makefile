@@ -17,12 +17,12 @@ HISTORY  ?= 3m
 PAIRS    ?= 20
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release
+TRIALS   ?= guide ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide endurance qemu package packages macos release deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 export CGO_ENABLED := 0
