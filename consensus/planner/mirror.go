@@ -58,6 +58,10 @@ func (p *mirrorPlanner) holders(a *appPlan, h topology.Home, m intent.Mirror) []
 	case len(sound) == 0 && a.savesMirror() && !p.view.byName[h.Host].Worker: // restic needs a mirror, so the home holds one
 		sound, spare = []string{h.Host}, slices.DeleteFunc(spare, isHome)
 	case slices.ContainsFunc(sound, func(host string) bool { return p.view.mirrorOn(host, a, h).Taken == 0 }):
+		spare = slices.DeleteFunc(spare, func(host string) bool { // a copy that has never run gets no whole mirror
+			held := p.view.mirrorOn(host, a, h)
+			return h.Checkpoint.Filled == "" && held.ID != 0 && held.Taken == 0
+		})
 	case len(sound) >= m.Hosts:
 		spare = nil
 	default:

@@ -52,6 +52,17 @@ func TestLostHolderStaysUntilItsSuccessorIsWhole(t *testing.T) {
 	}
 }
 
+func TestReplacedHolderOfACopyWithoutFilesGoes(t *testing.T) {
+	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
+	first, key := w.holders()[0], CopyKey{App: "db"}
+	w.mirror(first, 1, 0)
+	held := w.obs.Hosts[first].Mirrors
+	held[key] = MirrorObs{Copy: key, ID: held[key].ID, Full: true}
+	if w.settle(); len(w.holders()) != 1 || w.holders()[0] == first {
+		t.Errorf("after %s was replaced, the holders are %v", first, w.holders())
+	}
+}
+
 // The home's clock may have been set back, so the lineages decide which mirror is newer.
 func TestRecoveryTakesTheLatestState(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
