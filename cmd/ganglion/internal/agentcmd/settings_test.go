@@ -66,6 +66,7 @@ driver      = "process"
 services = "forward"
 dns = "off"
 firewall = "off"
+allow_host_blocks = true
 allow_run   = true
 allow_reboot = true
 allow_upgrade = true
@@ -92,7 +93,7 @@ func TestEveryKeyParses(t *testing.T) {
 		ArtifactCache:   2 << 30, ArtifactRate: 20 << 20, HTTP: "[::1]:7980", NATSStream: true,
 	}
 	wanted.NATSStreamBounds.Age, wanted.NATSStreamBounds.Bytes = 48*time.Hour, 1<<30
-	if !reflect.DeepEqual(cfg, wanted) {
+	if wanted.AllowHostBlocks, wanted.OwnKeys = true, cfg.OwnKeys; len(cfg.OwnKeys) != len(settings) || !reflect.DeepEqual(cfg, wanted) {
 		t.Errorf("got  %+v\nwant %+v", cfg, wanted)
 	}
 	for _, s := range settings {
