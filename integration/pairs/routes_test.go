@@ -20,7 +20,8 @@ var excused = map[string][]string{
 	"virtual hosts run no command of a user": {
 		"POST /v1/exec/{app}", "POST /v1/local/exec/{app}/{n}", "POST /v1/one-offs/{app}", "POST /v1/one-offs/{app}/{host}/{id}", "POST /v1/local/one-offs/{app}/{id}",
 	},
-	"a drawn operation, or the start of a history, calls them": {"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread"},
+	"a drawn operation, or the start of a history, calls them":                                     {"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread"},
+	"it only restarts agents, as a fault does, and no app of a history asks for a label or a path": {"DELETE /v1/host-blocks/{name}"},
 	"they concern packages, and no volume": {
 		"POST /v1/artifacts/prune", "POST /v1/local/artifacts/prune", "DELETE /v1/artifacts/{digest}", "DELETE /v1/local/artifacts/{digest}", "POST /v1/images", "DELETE /v1/images/{name}",
 		"POST /v1/artifacts/{digest}/signatures", "POST /v1/signing", "POST /v1/signing/keys", "DELETE /v1/signing/keys/{name}",
