@@ -32,6 +32,8 @@ func (s *Server) options() (*server.Options, error) {
 		MaxPending:      maxPending,
 		PingInterval:    serverPing,
 		WriteDeadline:   writeDeadline,
+		// By default it keeps the last 10,000, for a monitoring page that is off.
+		MaxClosedClients: 1,
 
 		CustomClientAuthentication: &clientAuth{cfg: c, keeper: s.keeper},
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
@@ -387,4 +388,23 @@ func TestFatalIsAnError(t *testing.T) {
 			t.Errorf("%s: %s", level, lines.b.String())
 		}
 	}
+}
+
+func TestClosedConnectionsAreForgotten(t *testing.T) {
+	s, _ := startServer(t, serverConfig(t, newTestCA(t), "h1"))
+	for range 5 {
+		conn, err := s.nats.InProcessConn()
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.Read(make([]byte, 4096)) // the greeting
+		conn.Close()
+	}
+	waittest.For(t, "one closed connection is kept", func() error {
+		closed, err := s.nats.Connz(&server.ConnzOptions{State: server.ConnClosed})
+		if err == nil && (closed.NumConns != 1 || s.nats.NumClients() > 0) {
+			return fmt.Errorf("%d are kept", closed.NumConns)
+		}
+		return err
+	})
 }
