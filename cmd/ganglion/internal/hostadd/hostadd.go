@@ -1,6 +1,6 @@
 // Package hostadd makes machines hosts of a mesh, through ssh. It checks all machines, lets package
 // plan decide, and then completes one machine after the other. It keeps no state: a second run finds
-// what is left to do.
+// the remaining steps.
 package hostadd
 
 import (
