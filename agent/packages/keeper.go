@@ -137,6 +137,7 @@ type Keeper struct {
 	jobs  sync.WaitGroup
 
 	freeing chan struct{} // cap 1: held while space is freed
+	saving  sync.Mutex    // held while ages are saved; taken before mu
 
 	mu       sync.Mutex
 	informed bool // Want has been called
@@ -173,7 +174,7 @@ func New(cfg Config) (*Keeper, error) {
 	return &Keeper{
 		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), slots: make(chan struct{}, atOnce),
 		wanted: map[Ref]bool{}, pinned: map[artifact.Digest]bool{}, asked: map[Ref]ask{}, running: map[Ref]*job{},
-		idle: map[artifact.Digest]time.Time{}, changed: make(chan struct{}), freeing: make(chan struct{}, 1),
+		idle: idleSince(cfg.Store.LoadAges()), changed: make(chan struct{}), freeing: make(chan struct{}, 1),
 		spare: map[Ref]bool{}, givenUp: map[artifact.Digest]time.Time{}, offered: map[artifact.Digest]time.Time{},
 	}, nil
 }

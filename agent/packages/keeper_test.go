@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -152,6 +153,36 @@ func TestWantedAndCollected(t *testing.T) {
 	}
 	r.k.Want(Wanted{})
 	waittest.Until(t, "all is gone", func() bool { return len(r.store.List()) == 0 })
+}
+
+func TestUnusedPackagesAgeOverRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := open(t, artifact.Config{})
+		unused, pushedAgain := put(t, store, "unused"), put(t, store, "pushed again")
+		live := func(length time.Duration, bound int64) *Keeper {
+			k, err := New(Config{Store: store, Fetcher: &artifact.Fetcher{}, Sources: func(string) []artifact.Source { return nil }, Bound: bound})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), length+time.Second)
+			defer cancel()
+			k.Want(Wanted{})
+			k.Run(ctx)
+			return k
+		}
+		if live(25*time.Minute, 1<<20); len(store.LoadAges()) > 0 {
+			t.Error("a store within its bound wrote ages")
+		}
+		live(25*time.Minute, 1)
+		time.Sleep(24 * time.Hour) // the host is off
+		live(25*time.Minute, 1).Offer(pushedAgain)
+		if !store.Has(unused) {
+			t.Fatal("removed after 50 minutes")
+		}
+		if live(25*time.Minute, 1); store.Has(unused) || !store.Has(pushedAgain) {
+			t.Errorf("after 75 minutes the store has %v, want only %s", store.List(), pushedAgain)
+		}
+	})
 }
 
 func TestSpaceIsMade(t *testing.T) {

@@ -30,10 +30,14 @@ type jobKey struct{}
 // names it is committed.
 func (k *Keeper) Offer(d artifact.Digest) {
 	k.mu.Lock()
-	defer k.mu.Unlock()
+	_, aged := k.idle[d]
 	delete(k.idle, d)
 	if k.pinned[d] {
 		k.offered[d] = time.Now()
+	}
+	k.mu.Unlock()
+	if aged {
+		k.saveAges()
 	}
 }
 

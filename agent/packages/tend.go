@@ -18,10 +18,41 @@ func (k *Keeper) tend(ctx context.Context) {
 		k.log.Warn("flush unpacked packages", "error", err)
 	}
 	k.collect(k.cfg.Bound, k.cfg.Grace)
+	k.saveAges()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.offered, func(_ artifact.Digest, at time.Time) bool { return time.Since(at) >= settling })
 	k.reviewShortage()
+}
+
+// saveAges lets the next agent continue the ages, so that restarts do not put removal off for ever.
+func (k *Keeper) saveAges() {
+	k.saving.Lock()
+	defer k.saving.Unlock()
+	k.warn(k.cfg.Store.SaveAges(k.ages()))
+}
+
+// ages returns the ages to save, or none for a store within its bound, which then writes nothing.
+func (k *Keeper) ages() artifact.Ages {
+	if k.cfg.Store.Size() <= k.cfg.Bound {
+		return nil
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	ages := artifact.Ages{}
+	for d, since := range k.idle {
+		ages[d] = min(time.Since(since), k.cfg.Grace)
+	}
+	return ages
+}
+
+// idleSince continues saved ages. The time without an agent does not count.
+func idleSince(ages artifact.Ages) map[artifact.Digest]time.Time {
+	idle := map[artifact.Digest]time.Time{}
+	for d, age := range ages {
+		idle[d] = time.Now().Add(-age)
+	}
+	return idle
 }
 
 func (k *Keeper) collect(bound int64, grace time.Duration) {
@@ -36,12 +67,14 @@ func (k *Keeper) collect(bound int64, grace time.Duration) {
 	k.warn(err)
 }
 
-// needed returns the pinned packages, and the unused ones within their grace. Ages restart with
-// the agent, which then keeps too much for a while.
+// needed returns the pinned packages, and the unused ones within their grace.
 func (k *Keeper) needed(grace time.Duration) (pinned, fresh map[artifact.Digest]bool, ok bool) {
 	list := k.cfg.Store.List()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	if !k.informed {
+		return nil, nil, false
+	}
 	pinned, fresh = maps.Clone(k.pinned), map[artifact.Digest]bool{}
 	for ref := range k.asked {
 		pinned[ref.Digest] = true
@@ -65,5 +98,5 @@ func (k *Keeper) needed(grace time.Duration) (pinned, fresh map[artifact.Digest]
 		}
 	}
 	k.idle = idle
-	return pinned, fresh, k.informed
+	return pinned, fresh, true
 }

@@ -24,6 +24,7 @@ const (
 	dirTrees    = "trees"    // <hex>: an unpacked package; <hex>.meta: its size
 	dirTemp     = "tmp"      // unfinished work; emptied by Open
 	fileOrder   = "order.json"
+	fileAges    = "ages.json"
 
 	metaSuffix = ".meta"
 )

@@ -1,0 +1,30 @@
+package artifact
+
+import (
+	"maps"
+	"time"
+)
+
+// Ages says for how long packages have been unused.
+type Ages map[Digest]time.Duration
+
+type agesFile struct {
+	Unused Ages `json:"unused"`
+}
+
+// LoadAges returns the saved ages. They are a hint, so an unreadable file has none.
+func (s *Store) LoadAges() Ages {
+	var f agesFile
+	if readJSON(s.disk.path(fileAges), &f) != nil {
+		return nil
+	}
+	return f.Unused
+}
+
+// SaveAges replaces the saved ages. It writes only if they differ.
+func (s *Store) SaveAges(ages Ages) error {
+	if maps.Equal(ages, s.LoadAges()) {
+		return nil
+	}
+	return s.disk.writeJSON(s.disk.path(fileAges), agesFile{ages})
+}
