@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"runtime/pprof"
 	"strings"
 	"time"
@@ -31,6 +32,7 @@ type Host struct {
 	CPUs       int       `json:"cpus"`
 	Goroutines int       `json:"goroutines"`
 	HeapBytes  uint64    `json:"heap_bytes"`
+	LiveBytes  uint64    `json:"live_bytes"` // HeapBytes without garbage and pooled buffers
 	Notes      []string  `json:"notes"`
 }
 
@@ -42,8 +44,16 @@ func Describe(v api.Version, notes []string) Host {
 	runtime.ReadMemStats(&memory)
 	return Host{
 		Version: v, Time: time.Now(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Kernel: unix.ByteSliceToString(name.Release[:]),
-		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, Notes: notes,
+		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, LiveBytes: liveHeap(), Notes: notes,
 	}
+}
+
+func liveHeap() uint64 {
+	runtime.GC()
+	runtime.GC() // a sync.Pool keeps its buffers over one collection
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return live[0].Value.Uint64()
 }
 
 // Goroutines returns the stacks of this process as text, without the arguments of calls.
