@@ -38,6 +38,11 @@ func (u usage) String() string {
 
 // sample measures all hosts. It keeps the round's bug report, whose profiles show where an agent leaks.
 func (e *endurance) sample() error {
+	for _, h := range e.hosts { // before the report, which collects the agent's garbage
+		if _, err := e.scriptOn(h, "sh sample.sh >sample 2>/dev/null"); err != nil {
+			return err
+		}
+	}
 	if err := e.script("ganglion debug --cpu 0 --file debug.tar.gz"); err != nil {
 		return err
 	}
@@ -73,9 +78,9 @@ func (e *endurance) measure(h *host) (usage, error) {
 	u := usage{
 		{"count", "goroutines"}:  agent.Goroutines,
 		{"count", "nftables"}:    strings.Count(string(rules), "\n"),
-		{"memory", "agent-heap"}: int(agent.HeapBytes / 1024),
+		{"memory", "agent-heap"}: int(agent.LiveBytes / 1024),
 	}
-	if out, err = e.scriptOn(h, "sh sample.sh 2>/dev/null"); err != nil {
+	if out, err = e.scriptOn(h, "cat sample"); err != nil {
 		return nil, err
 	}
 	for line := range strings.Lines(out) {
@@ -85,7 +90,7 @@ func (e *endurance) measure(h *host) (usage, error) {
 			u[g] += n
 		}
 	}
-	for _, g := range []gauge{{"memory", "agent"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
+	for _, g := range []gauge{{"memory", "agent"}, {"memory", "agent-heap"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
 		if u[g] == 0 {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
 		}

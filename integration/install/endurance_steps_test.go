@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/images"
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
@@ -39,6 +41,8 @@ func (e *endurance) steps() []enduranceStep {
 			ganglion secret delete $name --yes`)},
 		{"scale", e.scripted("ganglion scale web 5 --timeout 5m; ganglion scale web 3 --timeout 5m")},
 		{"new secret", e.scripted("ganglion secret generate db-password --yes")},
+		{"host block", e.scripted(`printf 'host "%s" {\nlabels = { round = "%s" }\nhost_paths = ["/srv/%s"]\n}\n' ` + e.hosts[2].Name + ` $ROUND $ROUND >last.hcl
+			ganglion apply last.hcl --set last --timeout 5m`)},
 		{"move", e.moveOn},
 		{"backup", e.scripted("ganglion backup " + []string{"now db", "mesh", "check"}[e.round%3])},
 		{"clients", e.clients},
@@ -46,6 +50,24 @@ func (e *endurance) steps() []enduranceStep {
 		{"cut", e.cutOne},
 		[]enduranceStep{{"agent restart", e.restartAgent}, {"power cut", e.cutPower}}[e.round%2],
 	}
+}
+
+// manyWrites fills the bounded stores early in the run: the remembered requests, the Raft log, and the
+// blocks of the stream, which NATS holds in memory. Deploys alone would take days, and look like a leak.
+func (e *endurance) manyWrites() error {
+	c := client.New(client.Config{Addr: "unix:" + e.admin.Path(client.DefaultSocket)})
+	defer c.Close()
+	errs := make([]error, 8)
+	var writers sync.WaitGroup
+	for w := range errs {
+		writers.Go(func() {
+			for i := 0; i < 400 && errs[w] == nil; i++ {
+				_, errs[w] = c.SetSecret(e.Context(), fmt.Sprint("busy", w), api.SetSecretRequest{Generate: true})
+			}
+		})
+	}
+	writers.Wait()
+	return errors.Join(errs...)
 }
 
 func (e *endurance) newImage() error {

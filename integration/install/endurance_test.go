@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -30,11 +31,8 @@ const (
 	stepPatience  = 10 * time.Minute // restic may get no CPU for five
 
 	enduranceDir    = "/root/endurance"
-	enduranceConfig = `allow_run = true
+	enduranceConfig = `allow_host_blocks = true
 artifact_cache = "1MiB"
-http = "0.0.0.0:7980"
-nats_stream = true
-nats_stream_size = "1MiB"
 `
 	// enduringShop adds a backup, and spares a busy machine.
 	enduringShop = `s/every = "5s"/every = "30s"/
@@ -107,6 +105,7 @@ func openEndurance(t *testing.T) *endurance {
 	e.hook = e.webhook()
 	err := e.script("echo " + restictest.Password + ` | ganglion secret set restic-password
 		ganglion secret generate db-password
+		ganglion apply hosts.hcl --set hosts --timeout 5m
 		cp beside.hcl $SHOP
 		ganglion apply $SHOP
 		ganglion apply --live ./tide`)
@@ -123,13 +122,13 @@ func (e *endurance) playRound(ctx context.Context) {
 	e.round++
 	steps := e.steps()
 	e.random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
-	for _, step := range append(steps, []enduranceStep{
+	for _, step := range slices.Concat([]enduranceStep{{"many writes", e.manyWrites}}, steps, []enduranceStep{
 		{"followers", e.startFollowers()},
 		{"first host leads", e.electFirst},
 		{"clear kept data", e.scripted("for app in db guest$ROUND; do ganglion volume clear $app --yes; done")},
 		{"event stream", e.consume},
 		{"sample", e.sample},
-	}...) {
+	}) {
 		if ctx.Err() != nil {
 			return
 		}

@@ -31,8 +31,10 @@ func (g gauge) bound() bound {
 		return bound{limit: 14 * mib}
 	case gauge{"disk", "restic"}: // its cache slowly gets 768 directories; this limit is the trial's own
 		return bound{limit: 8 * mib}
-	case gauge{"disk", "raft"}: // the log keeps six hours; this limit is the trial's own
-		return bound{limit: 64 * mib}
+	case gauge{"disk", "raft"}: // one more snapshot
+		return bound{slack: mib}
+	case gauge{"memory", "agent-heap"}: // it has no garbage
+		return bound{slack: mib / 2}
 	case gauge{"disk", "artifacts"}: // unused packages stay for an hour: those of three rounds
 		return bound{slack: 7 * mib}
 	case gauge{"disk", "apps"}: // the orders, and a segment of PostgreSQL's log
