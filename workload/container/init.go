@@ -43,24 +43,26 @@ func (i *Init) End() {
 	}
 	i.once.Do(func() {
 		_ = unix.PidfdSendSignal(i.pidfd, unix.SIGKILL, nil, 0) // it may have ended
-		reap := func() {
-			for errors.Is(unix.Waitid(unix.P_PIDFD, i.pidfd, nil, unix.WEXITED, nil), unix.EINTR) {
-				continue
-			}
-			unix.Close(i.pidfd)
-		}
 		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(i.pidfd), Events: unix.POLLIN}}, int(endWait.Milliseconds())); n > 0 {
-			reap()
+			i.reap()
 		} else {
-			go reap() // the kernel ends it in any case
+			go i.reap() // the kernel ends it in any case
 		}
 	})
 }
 
-// Release leaves the init running, for the next agent. It may be called on nil, and after End.
+func (i *Init) reap() {
+	for errors.Is(unix.Waitid(unix.P_PIDFD, i.pidfd, nil, unix.WEXITED, nil), unix.EINTR) {
+		continue
+	}
+	unix.Close(i.pidfd)
+}
+
+// Release leaves the init running, for the next agent. That one may start in this process, so the
+// init is still reaped at its end. Release may be called on nil, and after End.
 func (i *Init) Release() {
 	if i != nil {
-		i.once.Do(func() { unix.Close(i.pidfd) })
+		i.once.Do(func() { go i.reap() })
 	}
 }
 

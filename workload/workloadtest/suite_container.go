@@ -172,7 +172,7 @@ func testImageInit(t *testing.T, b *bench) {
 		waittest.Until(t, "the end of the init", func() bool {
 			return !slices.ContainsFunc(members, func(pid string) bool {
 				now, _ := os.Readlink("/proc/" + pid + "/ns/pid")
-				return now == namespace && !zombie(pid)
+				return now == namespace && !foreignZombie(pid)
 			})
 		})
 	}
@@ -188,9 +188,10 @@ func inNamespace(namespace string) (pids []string) {
 	return pids
 }
 
-func zombie(pid string) bool {
+// foreignZombie reports whether a process has ended, and another process than this one has to reap it.
+func foreignZombie(pid string) bool {
 	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
-	return strings.Contains(string(stat), ") Z ")
+	return strings.Contains(string(stat), ") Z ") && !strings.Contains(string(stat), fmt.Sprintf(") Z %d ", os.Getpid()))
 }
 
 // testImageOneLife: IPC objects and the files in /run, /dev and a tmpfs end with a start. Volumes and
