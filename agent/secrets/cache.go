@@ -107,6 +107,7 @@ func (c *Cache) Want(s topology.HostAssignments) {
 	had := len(c.values)
 	c.wanted, c.specs = refs, specs
 	if !maps.EqualFunc(byApp, c.byApp, slices.Equal) {
+		c.dropMasks(byApp)
 		c.byApp = byApp
 		c.updateMasks()
 	}

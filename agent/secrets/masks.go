@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/durable"
 )
@@ -43,6 +44,17 @@ func (c *Cache) loadMasks() error {
 	}
 	c.unsaved = c.unsaved || len(c.masks) < len(file.Apps)
 	return err
+}
+
+// dropMasks forgets the apps that have no output, and use secrets neither now nor next. It is called
+// with mu held.
+func (c *Cache) dropMasks(next map[string][]topology.SecretRef) {
+	for app := range c.masks {
+		if c.byApp[app] == nil && next[app] == nil && !c.cfg.HasOutput(app) {
+			delete(c.masks, app)
+			c.unsaved = true
+		}
+	}
 }
 
 // updateMasks adds the present values to the masks of their apps. It is called with mu held.

@@ -133,6 +133,29 @@ func TestCache(t *testing.T) {
 	}
 }
 
+func TestMaskEndsWithTheOutputOfItsApp(t *testing.T) {
+	path, hasOutput := filepath.Join(t.TempDir(), "secrets.json"), true
+	c, err := OpenCache(CacheConfig{Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput }, Fetch: voters{"a": "first value"}.fetch, Logger: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := webWith("a")
+	other.Assignments[0].Placement.App = "other"
+	for i, step := range []struct {
+		assigned       topology.HostAssignments
+		output, masked bool
+	}{{webWith("a"), false, true}, {topology.HostAssignments{}, false, true}, {other, true, true}, {topology.HostAssignments{}, false, false}} {
+		hasOutput = step.output
+		c.Want(step.assigned)
+		if err := c.update(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Redact("web", "first value"); (got == "[secret db]") != step.masked {
+			t.Errorf("step %d: %q", i, got)
+		}
+	}
+}
+
 // webWith returns the assignments of a copy of web, whose secret db has the value id.
 func webWith(id string) topology.HostAssignments {
 	web := topology.Assignment{Placement: topology.Placement{App: "web"}, Spec: intent.App{Secrets: map[string]intent.Secret{"db": {Version: 1}}}}
