@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -154,8 +153,8 @@ func (w *worker) run(ctx context.Context) {
 			w.wait(ctx, w.node.Changed(state.Revision()), min(next.Next.Sub(now), clockCheck))
 			continue
 		}
-		err := w.do(ctx, t, kind, requested)
-		if e, ok := errors.AsType[*restic.Error](err); !ok || e.Kind != restic.KindLocked {
+		err := restic.AwaitLock(ctx, requested != unrequested, func() error { return w.do(ctx, t, kind, requested) })
+		if !restic.Locked(err) {
 			lockedSince = time.Time{}
 		} else if lockedSince.IsZero() {
 			lockedSince = now

@@ -116,7 +116,7 @@ func (b series) run(ctx context.Context, last backupRecord) {
 		case due > 0 && failed.attempt == "":
 			wait(ctx, b.wake, due)
 		case b.source.awaitData(ctx, requested):
-			err := b.attempt(ctx, o, target, &last)
+			err := restic.AwaitLock(ctx, requested, func() error { return b.attempt(ctx, o, target, &last) })
 			if ctx.Err() != nil {
 				return
 			}
@@ -148,7 +148,7 @@ func (f *backupFailure) record(attempt string, err error, requested bool) (why s
 		f.attempt, f.since = attempt, now
 	}
 	f.retryAt = now.Add(min(max(now.Sub(f.since), backupRetry), backupRetryMost))
-	if e, ok := errors.AsType[*restic.Error](err); ok && e.Kind == restic.KindLocked && !requested && now.Sub(f.since) < lockPatience {
+	if restic.Locked(err) && !requested && now.Sub(f.since) < lockPatience {
 		return ""
 	}
 	return err.Error()

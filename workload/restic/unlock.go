@@ -4,15 +4,40 @@ package restic
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/pause"
 )
 
 // lockExpiry is the age at which restic takes a lock for dead. It renews its own every 5 minutes.
 const lockExpiry = 30 * time.Minute
+
+// AwaitLock tries again every lockPoll, for lockWait.
+const (
+	lockPoll = 10 * time.Second
+	lockWait = 2 * time.Minute
+)
+
+// Locked reports whether err is of KindLocked.
+func Locked(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Kind == KindLocked
+}
+
+// AwaitLock does work. If a user has requested it, it repeats it while the repository is locked, as by
+// a scheduled backup or check. restic has --retry-lock only from 0.16 on.
+func AwaitLock(ctx context.Context, requested bool, work func() error) error {
+	for end := time.Now().Add(lockWait); ; {
+		if err := work(); !requested || !Locked(err) || !time.Now().Before(end) || !pause.For(ctx, lockPoll) {
+			return err
+		}
+	}
+}
 
 // unlock removes the expired locks.
 func (r Repository) unlock(ctx context.Context, urgent bool) *Error {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
@@ -54,4 +56,25 @@ func TestLockOfADeadHostExpires(t *testing.T) {
 	r := quick(t)
 	must(t, os.CopyFS(filepath.Join(r.Location, "locks"), os.DirFS("testdata/expired")))
 	must(t, r.Prune(t.Context()))
+}
+
+func TestOnlyARequestWaitsForALock(t *testing.T) {
+	for _, c := range []struct {
+		requested  bool
+		kind       Kind
+		held, want time.Duration
+	}{{true, KindLocked, time.Minute, time.Minute}, {true, KindLocked, time.Hour, lockWait}, {false, KindLocked, time.Minute, 0}, {true, 0, time.Minute, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			begun := time.Now()
+			err := AwaitLock(t.Context(), c.requested, func() error {
+				if time.Since(begun) < c.held {
+					return &Error{Kind: c.kind}
+				}
+				return nil
+			})
+			if took := time.Since(begun); took != c.want || (err == nil) != (c.held == c.want) {
+				t.Errorf("%+v: %v after %v", c, err, took)
+			}
+		})
+	}
 }
