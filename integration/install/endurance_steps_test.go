@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -44,7 +45,7 @@ func (e *endurance) steps() []enduranceStep {
 		{"host block", e.scripted(`printf 'host "%s" {\nlabels = { round = "%s" }\nhost_paths = ["/srv/%s"]\n}\n' ` + e.hosts[2].Name + ` $ROUND $ROUND >last.hcl
 			ganglion apply last.hcl --set last --timeout 5m`)},
 		{"move", e.moveOn},
-		{"backup", e.scripted("ganglion backup " + []string{"now db", "mesh", "check"}[e.round%3])},
+		{"backup", e.backUp},
 		{"clients", e.clients},
 		{"killed copies", e.killCopies},
 		{"cut", e.cutOne},
@@ -76,6 +77,16 @@ func (e *endurance) newImage() error {
 	return e.script(`ganglion image push site:latest <site.tar
 		echo $ROUND >site/page.txt
 		ganglion apply site/compose.yaml --yes`)
+}
+
+func (e *endurance) backUp() error {
+	verb := []string{"now db", "mesh", "check"}[e.round%3]
+	err := e.script("ganglion backup " + verb)
+	if verb == "check" && err != nil && strings.Contains(err.Error(), e.hosts[2].Name+" has held a lock") {
+		e.Logf("a power cut during a backup has left a lock for 30 minutes: %v", err)
+		return nil
+	}
+	return err
 }
 
 // moveOn moves the database to the next host.

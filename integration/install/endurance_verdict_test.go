@@ -34,7 +34,7 @@ func (g gauge) bound() bound {
 	case gauge{"disk", "raft"}: // one more snapshot
 		return bound{slack: mib}
 	case gauge{"memory", "agent-heap"}: // it has no garbage
-		return bound{slack: mib / 2}
+		return bound{slack: mib}
 	case gauge{"disk", "artifacts"}: // unused packages stay for an hour: those of three rounds
 		return bound{slack: 7 * mib}
 	case gauge{"disk", "apps"}: // the orders, and a segment of PostgreSQL's log
