@@ -71,6 +71,26 @@ func BenchmarkDecideSteady(b *testing.B) {
 	}
 }
 
+// BenchmarkRollSettingsSteady is what a host block adds to each step of BenchmarkDecideSteady.
+func BenchmarkRollSettingsSteady(b *testing.B) {
+	w := NewWorld(b)
+	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
+	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Hosts: []intent.Host{{Name: intent.AllHosts, Labels: map[string]string{"site": "lyon"}, HostPaths: []string{"/srv"}}}}}})
+	for i := range 1000 {
+		name := fmt.Sprintf("h%04d", i)
+		w.Enrol(name)
+		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Settings: &SettingsReport{}}
+		w.Must(Command{GiveSettings: &GiveSettings{Host: name}})
+		w.Must(Command{GiveSettings: &GiveSettings{Host: name, Done: true}})
+	}
+	for b.Loop() {
+		if d := RollSettings(w.State, obs, nil); d.Give != nil {
+			b.Fatal("not steady")
+		}
+	}
+}
+
 func BenchmarkDecidePlaceMany(b *testing.B) {
 	s, obs := bigMesh(b, 1000, 0, 0)
 	for i := range 100 {

@@ -52,11 +52,16 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 		return false
 	}
 	n.goal = c.Goal
+	_, avoid := a.whyMove(c)
 	to := p.scheduler.choose(n)
+	if to == nil { // a move that stops first could take these hosts too
+		n.tried = append(a.closedHosts(), avoid...)
+		to = p.scheduler.choose(n)
+	}
 	if to == nil {
 		return false
 	}
-	p.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason})
+	p.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
 	return true
 }
 

@@ -3,8 +3,10 @@ package planner
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 	. "github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
@@ -58,6 +60,49 @@ func TestEvictStartsFirst(t *testing.T) {
 	t.Logf("%d copies were evicted, %d taken over from", evicted, relieved)
 	if evicted < 120 {
 		tiertest.TooFew(t, "too few: nothing is proved")
+	}
+}
+
+func TestEvictedCopyStaysAwayForTenMinutes(t *testing.T) {
+	for _, drained := range []bool{false, true} {
+		w := NewWorld(t)
+		obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
+		for _, name := range []string{"h1", "h2"} {
+			w.Enrol(name)
+			obs.Hosts[name] = HostObs{Alive: true, Reported: true, Slice: UpToDate, WellFor: time.Hour, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
+		}
+		expect := func(age time.Duration, onFirst int) {
+			t.Helper()
+			for range 10 {
+				well(w.State, obs)
+				for key, c := range obs.Hosts["h2"].Copies {
+					c.Age, c.ReadyFor = age, age
+					obs.Hosts["h2"].Copies[key] = c
+				}
+				for _, c := range Decide(w.State, obs).Commands {
+					w.Must(c)
+				}
+				if slices.ContainsFunc(w.State.Placements(), func(p Placement) bool { return p.Leaving != "" }) {
+					t.Fatal("a copy stops before its replacement has started")
+				}
+			}
+			if got := len(w.State.PlacementsOn("h1")); got != onFirst {
+				t.Fatalf("after %v, h1 has %d copies, want %d", age, got, onFirst)
+			}
+		}
+		w.Put(NewApp("web", 2))
+		w.Must(Command{Rebalance: &SetRebalance{Rebalance: tenIn10m}})
+		expect(time.Hour, 1)
+		if r := w.Evict("h1", "web", nil); r.Err != nil {
+			t.Fatal(r.Err)
+		}
+		expect(9*time.Minute, 0)
+		if drained { // a user's order counts more
+			w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining}})
+			expect(9*time.Minute, 2)
+		} else {
+			expect(10*time.Minute, 1)
+		}
 	}
 }
 

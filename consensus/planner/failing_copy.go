@@ -38,9 +38,9 @@ func (c *copyPlan) stuck() bool {
 
 func failsOn(host string) string { return "it keeps failing on host " + host }
 
-// failedHosts returns the hosts on which a copy recently kept failing.
+// failedHosts returns the hosts on which a copy recently kept failing, or from which it was evicted.
 func (c *copyPlan) failedHosts() []string {
-	if c.seen && c.obs.Age-c.unready() >= stableAgain {
+	if c.seen && max(c.obs.ReadyFor, c.obs.Age-c.unready()) >= stableAgain {
 		return nil
 	}
 	return c.Tried

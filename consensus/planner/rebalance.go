@@ -76,7 +76,7 @@ func (p *balancePlanner) plan() {
 	}
 	why := s.why()
 	p.draft.out.Balance = fmt.Sprintf("%s moves off %s: %s", s.copy.Key(), s.copy.Host, why)
-	p.replacements.start(s.app, s.need, s.to, topology.Relief{N: s.copy.N, From: s.copy.Host, Why: "moved to balance: " + why, Balance: true})
+	p.replacements.start(s.app, s.need, s.to, topology.Relief{N: s.copy.N, From: s.copy.Host, Why: "moved to balance: " + why, Balance: true}, s.copy.failedHosts())
 }
 
 // underWay says which move is under way, or "".

@@ -130,11 +130,11 @@ func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 	p.draft.ops[len(p.draft.ops)-1].move = move
 }
 
-// start places a replacement on a host that accepts it.
-func (p *replacementPlanner) start(a *appPlan, n *need, to *hostPlan, r topology.Relief) {
+// start places a replacement on a host that accepts it. It stays off the hosts in avoid for a while.
+func (p *replacementPlanner) start(a *appPlan, n *need, to *hostPlan, r topology.Relief, avoid []string) {
 	next := n.placeOn(to, a.Version)
 	r.Why = topology.Clip(r.Why)
-	next.Surge, next.Relief, next.Tried = true, &r, nil
+	next.Surge, next.Relief, next.Tried = true, &r, avoid
 	p.draft.add(a, next)
 }
 
@@ -149,15 +149,23 @@ func (p *replacementPlanner) freeNumber(a *appPlan) (int, bool) {
 	return 0, false
 }
 
-// excludedHosts returns the hosts that get no replacement, because copies of the version
-// failed there or are evicted from there.
+// excludedHosts returns closedHosts, and those that copies have recently left after failures or an eviction.
 func (a *appPlan) excludedHosts() []string {
+	hosts := a.closedHosts()
+	for _, c := range a.copies {
+		hosts = append(hosts, c.failedHosts()...)
+	}
+	return hosts
+}
+
+// closedHosts returns the hosts that get no replacement, because replacements of the version
+// failed there or copies are being evicted from there.
+func (a *appPlan) closedHosts() []string {
 	var hosts []string
 	for _, u := range a.StillUnfit() {
 		hosts = append(hosts, u.Host)
 	}
 	for _, c := range a.copies {
-		hosts = append(hosts, c.Tried...)
 		if c.Evicted != "" {
 			hosts = append(hosts, c.Host)
 		}
