@@ -16,7 +16,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/waittest"
-	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
 // A copy's data is removed only if it is known to belong to a deleted app. It stays if another
@@ -93,7 +92,7 @@ func TestDataEndsWithItsApp(t *testing.T) {
 	})
 	there("declared again", false)
 	moved := m.driver.removed.List()
-	if len(moved) != 1 || moved[0].App != "db" || moved[0].Until.Before(time.Now().Add(removed.Keep-time.Minute)) {
+	if len(moved) != 1 || moved[0].App != "db" || moved[0].Until.Before(time.Now().Add(7*24*time.Hour-time.Minute)) {
 		t.Fatalf("kept of the one before: %+v", moved)
 	}
 	if told := eventsOf(t, h, "app.db.0.data_removed"); !strings.Contains(told, moved[0].Path) {

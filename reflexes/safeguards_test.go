@@ -85,6 +85,14 @@ func TestRailsOfTheMesh(t *testing.T) {
 	}
 }
 
+func TestSelfDoubtLastsAMinute(t *testing.T) {
+	h := newHost(t, "1", compile(t, railRules))
+	h.e.Step(0, []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
+	if until := h.e.Doubts(); until != time.Minute {
+		t.Errorf("it lasts for %v", until)
+	}
+}
+
 // A mute covers its target and the target's parts, and expires.
 func TestMutes(t *testing.T) {
 	web := Target{ScopeApp, "web"}

@@ -464,6 +464,26 @@ func TestHookWaitsForTheDisk(t *testing.T) {
 	}
 }
 
+// A restart does not wait for the flush of its record, which still begins at once.
+func TestRecordIsFlushedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, err := openJournal(t.TempDir(), slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer j.close()
+		flushes := 0
+		j.flush = func(*os.File) error { flushes++; return nil }
+		defer close(newFlusher(j).jobs)
+		synctest.Wait()
+		before := flushes
+		_, err = j.append([]reflexes.Record{{}})
+		if synctest.Wait(); err != nil || flushes == before {
+			t.Errorf("no flush: %v", err)
+		}
+	})
+}
+
 // TestRecordOfAFileThatWasEnded: a record in a rotated file is still flushed, until a snapshot
 // that includes it is on disk.
 func TestRecordOfAFileThatWasEnded(t *testing.T) {
