@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,19 +23,39 @@ func TestRequestsWaitForALockedRepository(t *testing.T) {
 	for _, args := range commands[:2] { // so that no first backup runs later
 		h.Must(args...)
 	}
-	h.File("restic", "#!/bin/sh\n"+h.File("real-restic", restictest.Prompt(exec.Command("restic").Path))+` "$@" && exit
-case $* in *--no-lock*) ;; *) rm `+m.repository+`/locks/* ;; esac
-exit 1
-`)
+	m.onRefusal("rm " + m.repository + "/locks/*")
 	for _, args := range commands {
-		m.leaveLock()
+		m.leaveLock("key", "passwd") // an exclusive one
 		h.Must(args...)
 	}
 }
 
-// leaveLock kills a restic that has the repository for itself.
-func (m savingMesh) leaveLock() {
-	holder := exec.Command("restic", "--no-cache", "--repo", m.repository, "key", "passwd")
+func TestMeshIsBackedUpWhileACheckWaitsForALock(t *testing.T) {
+	t.Parallel()
+	m := newSavingMesh(t, 1)
+	h := m.start()
+	h.Must("backup", "mesh")
+	m.leaveLock("backup", "--stdin")
+	m.onRefusal("touch " + h.Dir + "/refused")
+	h.Must("apply", h.File("target.hcl", strings.Replace(fmt.Sprintf(lostTarget, m.repository), "@yearly", "@every 1s", 1)))
+	rig.Await(t, func() error { _, err := os.Stat(h.Dir + "/refused"); return err })
+	snapshots := func() int { list, _ := os.ReadDir(m.repository + "/snapshots"); return len(list) }
+	before := snapshots()
+	if h.Must("backup", "mesh"); snapshots() == before {
+		t.Error("the repository has no new backup")
+	}
+}
+
+// onRefusal runs a script whenever a restic of the agent fails that needs a lock.
+func (m savingMesh) onRefusal(script string) {
+	h := m.Hosts[0]
+	restic := h.File("real-restic", restictest.Prompt(exec.Command("restic").Path))
+	h.File("restic", fmt.Sprintf("#!/bin/sh\n%s \"$@\" && exit\ncase $* in *--no-lock*) ;; *) %s ;; esac\nexit 1\n", restic, script))
+}
+
+// leaveLock kills a restic that waits for its input.
+func (m savingMesh) leaveLock(args ...string) {
+	holder := exec.Command("restic", append([]string{"--no-cache", "--repo", m.repository}, args...)...)
 	holder.Env = []string{"RESTIC_PASSWORD=" + restictest.Password}
 	_, err := holder.StdinPipe()
 	if err := errors.Join(err, holder.Start()); err != nil {

@@ -108,7 +108,7 @@ func (k *Keeper) SaveMesh(state *topology.State, target string) (api.BackupChore
 
 // next is nextChore with the backups of the mesh that a change or a request asks for.
 func (w *worker) next(state *topology.State, t topology.BackupTarget, now time.Time) api.BackupChore {
-	next, at := nextChore(t, now), w.changes.due(state, t, now)
+	next, at := nextChore(t, w.locked, now), w.locked.delay(topology.ChoreMesh, w.changes.due(state, t, now))
 	w.k.mu.Lock()
 	defer w.k.mu.Unlock()
 	if t.Spec.Mesh == nil {

@@ -58,7 +58,7 @@ func (k *Keeper) follow(ctx context.Context, node *consensus.Node, state *topolo
 	for _, t := range state.BackupTargets() {
 		if k.workers[t.Spec.Name] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			w := &worker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1)}
+			w := &worker{k: k, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: lockWaits{}}
 			k.workers[w.target] = w
 			running.Go(func() { w.run(ctx) })
 		}
@@ -127,12 +127,12 @@ type worker struct {
 	cancel             context.CancelFunc
 	wake               chan struct{} // cap 1: a chore was requested
 	changes            meshChanges
+	locked             lockWaits
 
 	running topology.ChoreKind // guarded by k.mu
 }
 
 func (w *worker) run(ctx context.Context) {
-	var lockedSince time.Time
 	for ctx.Err() == nil {
 		state := w.node.State()
 		t, _ := state.BackupTarget(w.target)
@@ -154,16 +154,10 @@ func (w *worker) run(ctx context.Context) {
 			continue
 		}
 		err := restic.AwaitLock(ctx, requested != unrequested, func() error { return w.do(ctx, t, kind, requested) })
-		if !restic.Locked(err) {
-			lockedSince = time.Time{}
-		} else if lockedSince.IsZero() {
-			lockedSince = now
-		}
-		if requested == unrequested && !lockedSince.IsZero() && time.Since(lockedSince) < lockPatience {
-			w.wait(ctx, nil, lockRetry)
+		if requested == unrequested && restic.Locked(err) && w.locked.postpone(kind, time.Now()) {
 			continue
 		}
-		lockedSince = time.Time{}
+		delete(w.locked, kind)
 		w.record(ctx, kind, err)
 	}
 }

@@ -59,9 +59,36 @@ func due(c topology.Chore, schedule string, now time.Time) time.Time {
 	return slices.MinFunc([]time.Time{retry, nextOn(schedule, tried)}, time.Time.Compare)
 }
 
+// lockWaits has the chores that have met a lock. Each waits by itself: the lock of a backup stops a
+// check, but no backup of the mesh.
+type lockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
+
+// postpone plans another try of a chore, and reports whether it may still wait.
+func (l lockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
+	wait := l[kind]
+	if now.Sub(wait.retry) > lockPatience { // not the same lock
+		wait.since = now
+	}
+	wait.retry = now.Add(lockRetry)
+	l[kind] = wait
+	return now.Sub(wait.since) < lockPatience
+}
+
+// delay returns at, or the chore's next try if that is later. Zero stays zero.
+func (l lockWaits) delay(kind topology.ChoreKind, at time.Time) time.Time {
+	if retry := l[kind].retry; !at.IsZero() && retry.After(at) {
+		return retry
+	}
+	return at
+}
+
 // nextChore returns the chore of a target that is due first.
-func nextChore(t topology.BackupTarget, now time.Time) api.BackupChore {
-	return slices.MinFunc(choresOf(t, now), func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
+func nextChore(t topology.BackupTarget, locked lockWaits, now time.Time) api.BackupChore {
+	list := choresOf(t, now)
+	for i, c := range list {
+		list[i].Next = locked.delay(c.Kind, c.Next)
+	}
+	return slices.MinFunc(list, func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
 }
 
 func nextOn(schedule string, after time.Time) time.Time {

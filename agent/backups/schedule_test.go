@@ -30,7 +30,7 @@ func TestWhenAChoreIsDueAndLate(t *testing.T) {
 		"schedule is sooner": {topology.Chore{Done: at(0), Tried: at(23 * h), Why: "x", Failures: 99}, 23 * h, 24 * h, false},
 		"target was changed": {topology.Chore{Done: at(0), Tried: at(h), Why: "x"}, h, h, false},
 	} {
-		got := nextChore(topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily"}, Check: c.chore}, midnight.Add(c.now))
+		got := nextChore(topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily"}, Check: c.chore}, nil, midnight.Add(c.now))
 		if !got.Next.Equal(midnight.Add(c.next)) || got.Late != c.late {
 			t.Errorf("%s: next after %v, late %v; want %v, %v", name, got.Next.Sub(midnight), got.Late, c.next, c.late)
 		}
@@ -40,9 +40,26 @@ func TestWhenAChoreIsDueAndLate(t *testing.T) {
 func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	target := topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily", Mesh: &intent.MeshBackup{Schedule: "@daily"}}}
-	first := nextChore(target, now).Kind
+	first := nextChore(target, nil, now).Kind
 	target.Check = topology.Chore{Done: now.Unix(), Tried: now.Unix()}
-	if got := fmt.Sprint(first, " ", nextChore(target, now).Kind); got != "check mesh" {
+	if got := fmt.Sprint(first, " ", nextChore(target, nil, now).Kind); got != "check mesh" {
 		t.Errorf("the order is %s", got)
+	}
+}
+
+func TestChoreWaitsAnHourForEachLock(t *testing.T) {
+	locked, now := lockWaits{}, time.Now()
+	for range 2 {
+		now = now.Add(24 * time.Hour)
+		begun := now
+		for locked.postpone(topology.ChoreCheck, now) {
+			if at := locked.delay(topology.ChoreMesh, begun); !at.Equal(begun) {
+				t.Fatal("the backup of the mesh waits too")
+			}
+			now = locked.delay(topology.ChoreCheck, begun)
+		}
+		if waited := now.Sub(begun); waited != time.Hour {
+			t.Errorf("it gave up after %v", waited)
+		}
 	}
 }
