@@ -40,7 +40,6 @@ type campaign struct {
 	least  int // pairs that have to be reached
 	most   int
 	end    time.Time // no pair begins later
-	soak   bool
 
 	forming sync.Mutex
 
@@ -76,14 +75,14 @@ func TestSingletonsUnderFaults(t *testing.T) {
 	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
 		timers: shortLease, least: *faultPairs, most: *faultPairs, end: time.Now().Add(patience),
-		rnd: rand.New(rand.NewPCG(4, 4)), worst: map[string]time.Duration{},
+		rnd: rand.New(rand.NewPCG(4, 3+tiertest.Seeds(t, 1)[0])), worst: map[string]time.Duration{},
 	}
 	if soak := os.Getenv("GANGLION_TEST_SOAK"); soak != "" {
 		d, err := time.ParseDuration(soak)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.soak, c.timers, c.least, c.most, c.end = true, topology.DefaultTimers(), meshes, 1<<30, time.Now().Add(d)
+		c.timers, c.least, c.most, c.end = topology.DefaultTimers(), meshes, 1<<30, time.Now().Add(d)
 	}
 	// No t.Parallel: it runs only as many tests as there are cores, and the meshes mostly wait.
 	var all sync.WaitGroup
@@ -118,7 +117,7 @@ func (c *campaign) form(t *testing.T, seed uint64) (*nemesis, witness) {
 	h := r.Hosts[0]
 	h.Must("apply", "--detach", h.File("one.hcl", w.singletons(singletons)))
 	awaitReady(t, h, w.appName(singletons-1), 1)
-	return &nemesis{t: t, rig: r, rnd: rand.New(rand.NewPCG(seed, 1)), unit: c.timers.Hold}, w
+	return &nemesis{t: t, rig: r, rnd: rand.New(rand.NewPCG(seed, tiertest.Seeds(t, 1)[0])), unit: c.timers.Hold}, w
 }
 
 // torment injects pairs of faults into a mesh of its own until none is left.
@@ -128,16 +127,13 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 	defer o.stop()
 	for {
 		rig.Await(t, o.owned)
-		shut := c.awaitWhole(t, n.rig)
+		c.awaitWhole(t, n.rig)
 		pair, number := c.next()
 		if number == 0 {
 			break
 		}
 		before, begun := queued(n.rig), time.Now()
 		b := n.strike(pair, w.holder(t, n.rig, w.appName(n.rnd.IntN(singletons))))
-		if shut { // the failure gate (S9) stops moves: singletons return with their host
-			b.whole, b.since = false, time.Now()
-		}
 		if w.check(t); t.Failed() {
 			t.Fatalf("pair %d: %s", number, b.what)
 		}
@@ -152,10 +148,9 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 	}
 }
 
-// awaitWhole waits until a mesh is healthy, so that only the next faults are judged, and
-// reports whether the failure gate is still closed. That happens only in a soak run, whose
-// faults are as long as real leases: waiting for the gate would take most of the run.
-func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) (shut bool) {
+// awaitWhole waits until a mesh is healthy, so that only the next faults are judged. The failure
+// gate (S9) has to open too: under further faults it never would, and no singleton would move.
+func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) {
 	waittest.Within(t, 4*time.Minute, "the mesh is whole", func() error {
 		var hosts []api.Host
 		var m api.Mesh
@@ -170,12 +165,11 @@ func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) (shut bool) {
 		if err := r.Hosts[0].Get("/v1/mesh", &m); err != nil {
 			return err
 		}
-		if shut = m.Held != ""; shut && !c.soak {
+		if m.Held != "" {
 			return fmt.Errorf("nothing is moved: %s", m.Held)
 		}
 		return nil
 	})
-	return shut
 }
 
 // judge checks that no singleton was without an owner for longer than its timers allow.

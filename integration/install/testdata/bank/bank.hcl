@@ -26,6 +26,7 @@ app "postgresql" {
     command = ["pg_isready"]
     every   = "2s"
     grace   = "5m"
+    live    = false # on a busy machine it times out
   }
   stop { signal = "SIGINT" }
   update { healthy_for = "1s" }
