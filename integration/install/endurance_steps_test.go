@@ -62,8 +62,10 @@ func (e *endurance) manyWrites() error {
 	var writers sync.WaitGroup
 	for w := range errs {
 		writers.Go(func() {
-			for i := 0; i < 400 && errs[w] == nil; i++ {
-				_, errs[w] = c.SetSecret(e.Context(), fmt.Sprint("busy", w), api.SetSecretRequest{Generate: true})
+			for i := 0; i < 200 && errs[w] == nil; i++ {
+				name := fmt.Sprint("busy", w)
+				_, err := c.SetSecret(e.Context(), name, api.SetSecretRequest{Generate: true})
+				errs[w] = errors.Join(err, c.DeleteSecret(e.Context(), name)) // a replaced value would stay for a week
 			}
 		})
 	}
