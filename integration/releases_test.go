@@ -300,7 +300,10 @@ func (m *mix) checkCommandsOn(h *rig.Host) {
 		m.t.Errorf("%s: status prints %s", h.Name, out)
 	}
 	var hosts []api.Host
-	if err := json.Unmarshal([]byte(h.Must("hosts", "-o", "json")), &hosts); err != nil || api.Alive(hosts) != 3 {
+	unwell := func(x api.Host) bool { // other tests may fill the machine
+		return x.Status != "alive" || x.Note != "" && !strings.HasPrefix(x.Note, "its agent lacks CPU time")
+	}
+	if err := json.Unmarshal([]byte(h.Must("hosts", "-o", "json")), &hosts); err != nil || len(hosts) != 3 || slices.ContainsFunc(hosts, unwell) {
 		m.t.Errorf("%s: hosts are %+v, %v", h.Name, hosts, err)
 	}
 	if out, errs, code := h.CLI("plan", m.file); code != 0 {
