@@ -46,8 +46,8 @@ func (c *Cache) loadMasks() error {
 	return err
 }
 
-// dropMasks forgets the apps that have no output, and use secrets neither now nor next. It is called
-// with mu held.
+// dropMasks deletes the mask of each app that has no output and is absent from both byApp and next.
+// It is called with mu held.
 func (c *Cache) dropMasks(next map[string][]topology.SecretRef) {
 	for app := range c.masks {
 		if c.byApp[app] == nil && next[app] == nil && !c.cfg.HasOutput(app) {

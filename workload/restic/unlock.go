@@ -29,8 +29,8 @@ func Locked(err error) bool {
 	return ok && e.Kind == KindLocked
 }
 
-// AwaitLock does work. If a user has requested it, it repeats it while the repository is locked, as by
-// a scheduled backup or check. restic has --retry-lock only from 0.16 on.
+// AwaitLock calls work. For a user's request, it retries while another restic locks the repository.
+// restic has --retry-lock only from 0.16 on.
 func AwaitLock(ctx context.Context, requested bool, work func() error) error {
 	for end := time.Now().Add(lockWait); ; {
 		if err := work(); !requested || !Locked(err) || !time.Now().Before(end) || !pause.For(ctx, lockPoll) {
