@@ -86,7 +86,7 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	}
 }
 
-// incompleteError holds a refusal that the answer of another host could lift.
+// incompleteError holds a refusal that a later survey could lift.
 type incompleteError struct{ error }
 
 // recoverWith is Recover with the answers of one survey.
@@ -99,18 +99,22 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
 	}
+	st := node.Status()
+	if best.Term == 0 || st.Term == 0 { // it lists no voters yet, which would look like a lost quorum
+		return api.QuorumPlan{}, incompleteError{refuse("the Raft server of host %s is still starting; try again", m.Self.Name)}
+	}
 	logged, err := node.Logged()
 	if err != nil {
 		return api.QuorumPlan{}, fmt.Errorf("recover on host %s: %w", m.Self.Name, err)
 	}
-	if recoveredWithout(logged, req.Lost) && hasQuorum(node.Status(), answers) {
+	if recoveredWithout(logged, req.Lost) && hasQuorum(st, answers) {
 		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
 	}
 	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: by, At: time.Now().UnixMilli()}
-	if c.Lost, err = r.confirmLost(ctx, node.Status(), logged, req.Lost); err != nil {
+	if c.Lost, err = r.confirmLost(ctx, st, logged, req.Lost); err != nil {
 		return api.QuorumPlan{}, err
 	}
-	if hasQuorum(node.Status(), answers) {
+	if hasQuorum(st, answers) {
 		return r.removeOnly(ctx, node, c, req.Plan)
 	}
 	return r.replaceLog(ctx, logged, c, answers, req.Plan)
@@ -119,9 +123,12 @@ func (r *Recoverer) recoverWith(ctx context.Context, req api.QuorumRequest, by s
 // removeOnly serves the only voter of a mesh, as when the second host of two is lost. The log is whole,
 // so the hosts are removed by ordinary entries.
 func (r *Recoverer) removeOnly(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
-	before := node.State()
 	if len(c.Lost) == 0 || node.Status().OtherVoters() {
 		return api.QuorumPlan{}, refuse("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
+	}
+	before, err := r.cfg.Mesh.Raft.Settled(ctx)
+	if err != nil {
+		return api.QuorumPlan{}, incompleteError{refuse("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
 	}
 	after := before
 	for _, h := range c.Lost {

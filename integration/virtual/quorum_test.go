@@ -248,6 +248,29 @@ func TestRecoveryRightAfterTheLoss(t *testing.T) {
 	}
 }
 
+// The request reaches an agent that has just started. Its Raft server may not run yet, and does not lead.
+func TestRecoveryRightAfterARestart(t *testing.T) {
+	for gone := range 2 {
+		t.Run(hostName(gone+1), func(t *testing.T) {
+			Run(t, Config{Hosts: 2}, func(t *testing.T, m *Mesh) {
+				m.Form()
+				Sleep(20 * time.Second) // the level rises, and the second host starts its server
+				lost, left := m.Hosts[gone], m.Hosts[1-gone]
+				lost.Kill() // its port refuses at once
+				for round := range 3 {
+					left.Kill()
+					left.Start()
+					if plan := m.recoverAt(left, lost); plan.Earlier != (round > 0) {
+						t.Fatalf("the plan of round %d is %+v", round, plan)
+					}
+				}
+				m.Apply(App("web", 1))
+				m.AwaitReady(time.Minute, "web", 1)
+			})
+		})
+	}
+}
+
 // The survivors were cut off from each other. No advice gives up a host that runs, and the first
 // request succeeds although gossip has not found the other survivor again.
 func TestRecoveryFindsTheSurvivors(t *testing.T) {
