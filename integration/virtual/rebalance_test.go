@@ -52,7 +52,7 @@ func TestRebalanceOnJoin(t *testing.T) {
 						}
 						return
 					}
-					if seed == 1 { // a change of leader must not refill the budget
+					if seed%2 == 1 { // a change of leader must not refill the budget
 						m.Await(time.Minute, "a first copy", func(context.Context) error {
 							if len(begunFor(m.History(), "web", joined)) == 0 {
 								return errors.New("none has begun")

@@ -59,7 +59,7 @@ func TestSingletonFailsOver(t *testing.T) {
 			m.Form()
 			m.Apply(singleton("db"))
 			m.AwaitReady(20*time.Second, "db", 1)
-			if on := m.Host(m.History().Running("db")[0].Host); seed > 2 && on == m.Leader() {
+			if on := m.Host(m.History().Running("db")[0].Host); (seed-1)%4 > 1 && on == m.Leader() {
 				on.Stop() // which hands leadership over
 				on.Start()
 				m.AwaitMembers(60*time.Second, 5)
