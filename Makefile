@@ -230,7 +230,7 @@ qemu:
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # of the lineage of data, and of what holds reflexes back, each of which tests must catch.
 mutants:
-	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./reflexes ./integration/virtual -mutants
+	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./agent/reflexer ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:

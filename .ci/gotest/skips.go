@@ -24,6 +24,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/leases", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
+	{"agent/reflexer", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"reflexes", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"integration/virtual", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/data", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},

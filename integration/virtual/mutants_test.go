@@ -17,7 +17,6 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "nobody is listened for", File: "agent/reflexer/disruption.go", Old: "now.Sub(w.since) < budgetListen", New: "false"},
 	{Name: "all come first", File: "agent/reflexer/disruption.go", Old: "return down+before >= most, listening", New: "return down >= most && before >= 0, listening"},
 	{Name: "copies that are down elsewhere do not count", File: "agent/reflexer/disruption.go", Old: "		down += there\n", New: "		_ = there\n"},
-	{Name: "copies that an act is ending count as ready", File: "agent/reflexer/disruption.go", Old: "(!r.Ready || t.isTaken(r.ID))", New: "!r.Ready"},
 	{Name: "copies that are not ready do not come first", File: "agent/reflexer/action_copies.go", Old: "		case ready[a]:\n			return 1\n", New: "		case ready[b]:\n			return 1\n"},
 }
 
