@@ -156,6 +156,9 @@ func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) erro
 	}
 	meta := metaOf(info)
 	if !meta.holds(fed.at, info.State.LastSeq) {
+		if !fromLeader(info.Cluster) {
+			return server.NewJSClusterNotAvailError()
+		}
 		fed = feedCursor{}
 		if age := info.Config.MaxAge; age > 0 {
 			first, err := s.cfg.Recorder.Since(time.Now().Add(-age))
@@ -174,6 +177,12 @@ func (s *Stream) locate(ctx context.Context, nc *nats.Conn, fed feedCursor) erro
 		}
 	}
 	return nil
+}
+
+// fromLeader reports whether the leader of a stream has described it. A replica that knows no leader,
+// or has just started, answers too, and may lag. A follower lists the leader among the replicas.
+func fromLeader(c *server.ClusterInfo) bool {
+	return c == nil || c.Leader != "" && !slices.ContainsFunc(c.Replicas, func(p *server.PeerInfo) bool { return p.Name == c.Leader })
 }
 
 // info describes the stream. On the user's servers it creates a missing stream, and never changes
