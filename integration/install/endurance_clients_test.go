@@ -36,7 +36,10 @@ func (e *endurance) startTraffic() {
 		client := e.browser(addr, n%2 == 0)
 		running.Go(func() {
 			for i := 0; pause.For(ctx, 4*time.Second); i++ {
-				e.visits.record(visit{method: http.MethodPost, addr: addr, item: fmt.Sprintf("item-%d-%d", n, i)}.send(ctx, client))
+				done := visit{method: http.MethodPost, addr: addr, item: fmt.Sprintf("item-%d-%d", n, i)}.send(ctx, client)
+				if e.visits.record(done); done.err != nil {
+					e.Logf("%s order at %s: %.200v", time.Now().Format(time.TimeOnly), addr, done.err)
+				}
 			}
 		})
 	}
