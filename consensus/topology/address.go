@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxAddresses bounds the addresses that are leased at a time, and those that one
@@ -28,7 +29,7 @@ type HeldAddress struct {
 
 // HeldAddresses lists the addresses whose leases are not over.
 func (s *State) HeldAddresses() (list []HeldAddress) {
-	for l := range values(s.leases) {
+	for l := range radix.Values(s.leases) {
 		if IsAddress(l.App) && !l.Over {
 			list = append(list, HeldAddress{l.App, l.Host, l.Token})
 		}
@@ -69,7 +70,7 @@ func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
 // ClaimsOf lists the claims of all rules.
 func ClaimsOf(s *State) []Claim {
 	list := ClaimsIn("", reflexSpecs(s.reflexes))
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		list = append(list, ClaimsIn(e.Spec.Name, e.Spec.Reflexes)...)
 	}
 	return list

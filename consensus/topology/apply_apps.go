@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // appEditor declares, deletes, stops, starts and restarts apps.
@@ -89,7 +90,7 @@ func (ed *appEditor) store(c PutIntents) *Rejected {
 		ed.put(spec, c)
 	}
 	if c.Prune {
-		for e := range values(ed.state.apps) {
+		for e := range radix.Values(ed.state.apps) {
 			if c.Prunes(e.Set, e.Spec.Name) && !named[e.Spec.Name] {
 				ed.drop(e.Spec.Name)
 			}

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // hostEditor changes the roster and drains.
@@ -32,7 +33,7 @@ func (ed *hostEditor) enrol(c EnrolHost) *Rejected {
 	if _, gone := ed.state.revoked.Get([]byte(c.ID)); gone {
 		return reject(RejectConflict, "enrol host %s: the host with id %s was removed from the mesh; run ganglion leave on it, then join again", c.Name, c.ID)
 	}
-	for e := range values(ed.state.hosts) {
+	for e := range radix.Values(ed.state.hosts) {
 		if e.ID == c.ID {
 			return reject(RejectConflict, "enrol host %s: the host with id %s is enrolled as %s; remove that first", c.Name, c.ID, e.Name)
 		}
@@ -129,14 +130,14 @@ func (ed *hostEditor) revoke(r Revocation) {
 	ed.state.revoked = insert(ed.state.revoked, r.ID, r)
 	if ed.state.revoked.Len() > MaxRevoked {
 		oldest := r
-		for o := range values(ed.state.revoked) {
+		for o := range radix.Values(ed.state.revoked) {
 			if o.Index < oldest.Index {
 				oldest = o
 			}
 		}
 		ed.state.revoked = remove(ed.state.revoked, oldest.ID)
 	}
-	for e := range values(ed.state.hosts) {
+	for e := range radix.Values(ed.state.hosts) {
 		ed.tx.touched[e.Name] = true
 	}
 }

@@ -4,9 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // placementEditor checks and applies Place commands.
@@ -125,7 +124,7 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 
 // checkPlaced enforces two invariants independently of the planner: no port is assigned twice
 // on a host, and no app exceeds its count.
-func (ed *placementEditor) checkPlaced(before *iradix.Tree[*Placement], put []Placement) *Rejected {
+func (ed *placementEditor) checkPlaced(before radix.Tree[*Placement], put []Placement) *Rejected {
 	hosts, apps := map[string]bool{}, map[string]bool{}
 	for _, p := range put {
 		if !apps[p.App] {
@@ -147,7 +146,7 @@ func (ed *placementEditor) checkPlaced(before *iradix.Tree[*Placement], put []Pl
 // checkCount allows an app that has too many copies, after its count went down,
 // to keep them until they are removed, but not to gain one. The same goes for
 // its surge copies.
-func (ed *placementEditor) checkCount(before *iradix.Tree[*Placement], name string) *Rejected {
+func (ed *placementEditor) checkCount(before radix.Tree[*Placement], name string) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(name))
 	limit := app.most()
 	if app.Spec.PerHost {
@@ -165,7 +164,7 @@ func (ed *placementEditor) checkCount(before *iradix.Tree[*Placement], name stri
 }
 
 // count returns the numbers of regular and surge copies of an app.
-func count(copies *iradix.Tree[*Placement], app string) (asked, surge int) {
+func count(copies radix.Tree[*Placement], app string) (asked, surge int) {
 	for p := range prefixed(copies, app) {
 		if p.Surge {
 			surge++

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // signingEditor changes the signing policy and stores signatures.
@@ -30,7 +31,7 @@ func (ed *signingEditor) setPolicy(c SetSigning) *Rejected {
 	}
 	ed.notePolicy(ed.state.keyring.policy, next)
 	if next.Required != ed.state.keyring.policy.Required {
-		for e := range values(ed.state.hosts) {
+		for e := range radix.Values(ed.state.hosts) {
 			ed.tx.touched[e.Name] = true // assignments include this setting
 		}
 	}
@@ -70,7 +71,7 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 		return reject(RejectLimit, "sign package %s: apps name %d signed packages, the most that can be kept", shortDigest(c.Digest), MaxSignatures)
 	}
 	s := &Signature{Digest: c.Digest, Key: c.Key, Text: c.Text, Index: ed.tx.index}
-	ed.state.keyring.signatures, _, _ = ed.state.keyring.signatures.Insert(signatureKey(c.Digest, c.Key), s)
+	ed.state.keyring.signatures = ed.state.keyring.signatures.Insert(signatureKey(c.Digest, c.Key), s)
 	ed.tx.changed = true
 	return nil
 }
@@ -79,7 +80,7 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 // kept version of an app.
 func (ed *signingEditor) forgetSignature() bool {
 	named := map[string]bool{}
-	for e := range values(ed.state.apps) {
+	for e := range radix.Values(ed.state.apps) {
 		for _, spec := range e.Versions { // order does not matter
 			for _, digest := range namedPackages(spec) {
 				named[digest] = true
@@ -90,7 +91,7 @@ func (ed *signingEditor) forgetSignature() bool {
 		named[packageOf(p.Run())] = true
 	}
 	var oldest *Signature
-	for s := range values(ed.state.keyring.signatures) {
+	for s := range radix.Values(ed.state.keyring.signatures) {
 		if !named[s.Digest] && (oldest == nil || s.Index < oldest.Index) {
 			oldest = s
 		}
@@ -98,7 +99,7 @@ func (ed *signingEditor) forgetSignature() bool {
 	if oldest == nil {
 		return false
 	}
-	ed.state.keyring.signatures, _, _ = ed.state.keyring.signatures.Delete(signatureKey(oldest.Digest, oldest.Key))
+	ed.state.keyring.signatures = ed.state.keyring.signatures.Delete(signatureKey(oldest.Digest, oldest.Key))
 	return true
 }
 

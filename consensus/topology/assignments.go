@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Assignment is a copy that a host should run: its placement with the
@@ -132,7 +133,7 @@ type hostShare struct {
 
 // leases returns the leases of a host by app.
 func (h hostShare) leases() (list []HeldLease) {
-	for l := range values(h.state.leases) {
+	for l := range radix.Values(h.state.leases) {
 		if l.Host == h.host && !l.Over {
 			list = append(list, HeldLease{App: l.App, Token: l.Token, Boot: l.Boot, Hold: l.Timers.Hold, Fence: l.Timers.Fence()})
 		}
@@ -158,7 +159,7 @@ func (h hostShare) packages() []Package {
 
 // transfers lists the transfers that a host takes part in.
 func (h hostShare) transfers() (list []TransferOrder) {
-	for x := range values(h.state.transfers) {
+	for x := range radix.Values(h.state.transfers) {
 		if x.Empty || x.From != h.host && x.To != h.host && x.Source.Holder.Host != h.host {
 			continue
 		}
@@ -189,10 +190,10 @@ func (h hostShare) targets() (list []TargetOrder) {
 	for _, o := range h.backups() {
 		used[o.Backup.To] = true
 	}
-	for x := range values(h.state.transfers) {
+	for x := range radix.Values(h.state.transfers) {
 		used[x.Source.Target] = used[x.Source.Target] || x.To == h.host
 	}
-	for t := range values(h.state.targets) {
+	for t := range radix.Values(h.state.targets) {
 		if used[t.Spec.Name] {
 			o, _ := h.state.targetOrder(t.Spec.Name)
 			list = append(list, o)
@@ -213,7 +214,7 @@ func (s HostAssignments) Target(name string) (TargetOrder, bool) {
 
 // stages returns the stages of the mesh's reflexes, and of the reflexes of the host's apps.
 func (h hostShare) stages() (list []RuleStage) {
-	for st := range values(h.state.stages) {
+	for st := range radix.Values(h.state.stages) {
 		if app, _, of := strings.Cut(st.Rule, "/"); of && !h.hasApp(app) {
 			continue
 		}

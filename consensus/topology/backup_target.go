@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxBackupTargets limits the backup targets of a mesh.
@@ -105,7 +106,7 @@ func BackupTargetKey(name string) string { return KeyOf(intent.ChangeBackupTarge
 
 // BackupTargets returns all backup targets, by name; nil if there are none.
 func (s *State) BackupTargets() (list []BackupTarget) {
-	for t := range values(s.targets) {
+	for t := range radix.Values(s.targets) {
 		list = append(list, *t)
 	}
 	return list
@@ -131,7 +132,7 @@ func (s *State) targetOrder(name string) (TargetOrder, bool) {
 
 // TargetsUsing returns the names of the backup targets that use a secret.
 func TargetsUsing(s *State, secret string) (names []string) {
-	for t := range values(s.targets) {
+	for t := range radix.Values(s.targets) {
 		if slices.Contains(t.Spec.SecretNames(), secret) {
 			names = append(names, t.Spec.Name)
 		}
@@ -244,7 +245,7 @@ func (ed *targetEditor) delete(c DeleteTarget) *Rejected {
 		return UnknownBackupTarget("delete", c.Name)
 	}
 	var apps []string
-	for e := range values(ed.state.apps) {
+	for e := range radix.Values(ed.state.apps) {
 		if b, ok := e.Spec.Backup(); ok && b.To == c.Name {
 			apps = append(apps, e.Spec.Name)
 		}
@@ -273,7 +274,7 @@ func (ed *targetEditor) followSecret(secret string) {
 
 // checkSecret rejects the current value of a secret if a target cannot have it as its password.
 func (ed *targetEditor) checkSecret(secret string) *Rejected {
-	for t := range values(ed.state.targets) {
+	for t := range radix.Values(ed.state.targets) {
 		if t.Spec.Password == secret {
 			return checkPassword(ed.state, t.Spec)
 		}

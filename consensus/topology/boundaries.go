@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Boundary is a value of the settings workers and confined_reach.
@@ -74,12 +76,12 @@ func CheckOptIn(s *State) *Rejected {
 
 // barredApps returns the apps with a copy on, or on its way to, a host from which they are Barred.
 func barredApps(s *State) (apps []string) {
-	for p := range values(s.copies) {
+	for p := range radix.Values(s.copies) {
 		if Barred(s, p.App, p.Host) {
 			apps = append(apps, p.App)
 		}
 	}
-	for x := range values(s.transfers) {
+	for x := range radix.Values(s.transfers) {
 		if Barred(s, x.App, x.To) {
 			apps = append(apps, x.App)
 		}

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // The names of the secrets that the mesh keeps for itself. No name that a user can give has a slash.
@@ -78,7 +77,7 @@ type Certificates struct {
 
 // certificateSet is Certificates within a State.
 type certificateSet struct {
-	tree               *iradix.Tree[*Certificate] // by name
+	tree               radix.Tree[*Certificate] // by name
 	account, authority CertificateKey
 }
 
@@ -101,7 +100,7 @@ func (x certificateSet) saved() *Certificates {
 }
 
 func loadCertificates(saved *Certificates) certificateSet {
-	x := certificateSet{tree: iradix.New[*Certificate]()}
+	x := certificateSet{}
 	if saved != nil {
 		x.account, x.authority = saved.Account, saved.Authority
 		for _, c := range saved.List {
@@ -113,7 +112,7 @@ func loadCertificates(saved *Certificates) certificateSet {
 
 // byName returns the pairs that ingress hosts need, by name; nil if there are none.
 func (x certificateSet) byName() (pairs map[string]SecretRef) {
-	for c := range values(x.tree) {
+	for c := range radix.Values(x.tree) {
 		if c.served() {
 			if pairs == nil {
 				pairs = map[string]SecretRef{}
@@ -152,7 +151,7 @@ func HookUses(s *State, secret string) bool {
 // pairs returns the distinct values of IngressOrder.Certificates that come from users' secrets, and
 // those that the mesh got.
 func (x certificateSet) pairs() (users, own []SecretRef) {
-	for c := range values(x.tree) {
+	for c := range radix.Values(x.tree) {
 		switch {
 		case !c.served():
 		case OwnSecret(c.Pair.Name):

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // PutCertificates stores records and keys, all or none.
@@ -42,7 +43,7 @@ func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Re
 			return put, reject(RejectUnknown, "renew the certificate of %q: no route with TLS has this name (ganglion routes)", Clip(name))
 		}
 	}
-	for c := range values(s.certificates.tree) {
+	for c := range radix.Values(s.certificates.tree) {
 		if len(names) == 0 || slices.Contains(names, c.Name) {
 			next := *c
 			next.Renew, next.Failure.Retry = 0, 0
@@ -170,7 +171,7 @@ func (ed *certificateEditor) follow(c Command) {
 		return
 	}
 	now := ed.tx.at / 1000
-	for c := range values(set.tree) {
+	for c := range radix.Values(set.tree) {
 		next, routes := *c, RoutesNamed(ed.state, c.Name)
 		if next.Forget = 0; len(routes) == 0 || routes[0].TLS == intent.TLSOff {
 			next.Forget = cmp.Or(c.Forget, now+retiredFor)
@@ -188,7 +189,7 @@ func (ed *certificateEditor) follow(c Command) {
 // sweepPairs deletes the issued pairs that neither a record nor an app has.
 func (ed *certificateEditor) sweepPairs() {
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
-	ed.state.secrets.tree.Root().WalkPrefix([]byte(PairSecrets), func(_ []byte, x *Secret) bool {
+	for x := range radix.WithPrefix(ed.state.secrets.tree, []byte(PairSecrets)) {
 		switch c, _ := CertificateOf(ed.state, strings.TrimPrefix(x.Name, PairSecrets)); {
 		case c.Pair.Name != x.Name && len(uses()[x.Name]) == 0:
 			ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
@@ -199,8 +200,7 @@ func (ed *certificateEditor) sweepPairs() {
 			})
 			ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &next)
 		}
-		return false
-	})
+	}
 }
 
 // wakeCopies notifies the hosts of the copies that were placed before their pair was issued.
@@ -228,12 +228,12 @@ func (ed *certificateEditor) restore(saved *Certificates) {
 	}
 	restoreKey(&set.account, old.account)
 	restoreKey(&set.authority, old.authority)
-	for c := range values(set.tree) {
+	for c := range radix.Values(set.tree) {
 		if !keeps(c.Pair) {
 			set.tree = remove(set.tree, c.Name)
 		}
 	}
-	for c := range values(old.tree) {
+	for c := range radix.Values(old.tree) {
 		if _, has := CertificateOf(ed.state, c.Name); !has && keeps(c.Pair) {
 			next := *c
 			next.Modified, next.Failure = ed.tx.index, CertificateFailure{}

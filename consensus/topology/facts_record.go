@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 const (
@@ -183,7 +184,7 @@ type named struct {
 
 func allNamed(s *State) []named {
 	list := make([]named, 0, s.apps.Len()+s.reflexes.Len()+s.senses.Len())
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		list = append(list, named{intent.ChangeApp, e.Spec.Name, e.Modified})
 	}
 	for _, k := range kinds[1:] {

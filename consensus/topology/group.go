@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Group is the apps that run on one host, because they share volumes or a network namespace, or
@@ -68,7 +69,7 @@ func (a *App) lingering() (list []intent.App) {
 // findGroups returns the group of each app that has one, or nil if none has.
 func (s *State) findGroups() (groups map[string]*Group) {
 	partners := map[string][]string{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if !e.grouped() || e.Spec.PerHost {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // HostBlock is a declared host block. The host that it names need not exist.
@@ -90,7 +91,7 @@ func (ed hostBlockEditor) replace(list []HostBlock, goes func(*HostBlock) bool) 
 			ed.state.hostBlocks = insert(ed.state.hostBlocks, name, &b)
 		}
 	}
-	for b := range values(ed.state.hostBlocks) {
+	for b := range radix.Values(ed.state.hostBlocks) {
 		if !named[b.Spec.Name] && goes(b) {
 			_ = ed.delete(b.Spec.Name) // it exists
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/hostconfig"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // HostPaths is host_paths of a host's agent: the paths at and below which copies may mount. An entry
@@ -180,7 +181,7 @@ func PathsOf(app intent.App) (paths []string) {
 
 // MountedPaths returns PathsOf for the kept versions of all apps, sorted.
 func MountedPaths(s *State) (paths []string) {
-	for app := range values(s.apps) {
+	for app := range radix.Values(s.apps) {
 		for version := range app.Versions { // order does not matter
 			paths = append(paths, PathsOf(app.Versions[version])...)
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxRoutes limits the routes of a mesh.
@@ -84,7 +85,7 @@ func IngressHosts(s *State) (names []string) {
 	if len(s.routes) == 0 {
 		return nil
 	}
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		if s.ingress.runsOn(&e.Host) {
 			names = append(names, e.Name)
 		}
@@ -151,7 +152,7 @@ func (in *Ingress) spec() *intent.Ingress {
 
 // findRoutes returns the value of State.routes.
 func (s *State) findRoutes() (list []AppRoute) {
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		for _, r := range e.Spec.Routes {
 			route := AppRoute{App: e.Spec.Name, Route: r}
 			if r.Clients != "" {

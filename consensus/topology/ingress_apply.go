@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // ingressEditor stores the ingress, and keeps the routes of all apps consistent with it.
@@ -133,7 +134,7 @@ func checkIngressPorts(s, before *State) *Rejected {
 		return nil
 	}
 	spec, fresh := IngressOf(s), len(before.routes) == 0 || s.ingress != before.ingress
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if !fresh && e.Modified == before.ModifiedOf(e.Spec.Name) {
 			continue
 		}

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Holder is a host that keeps a mirror of a copy's data. The first holder of a copy also makes the
@@ -121,7 +120,7 @@ func (a App) mirrorOrders() (list []MirrorOrder) {
 
 // mirrorIndex finds the orders of a host's mirrors and backups. It follows from the apps, and is not stored.
 type mirrorIndex struct {
-	tree *iradix.Tree[*MirrorOrder]
+	tree radix.Tree[*MirrorOrder]
 }
 
 // keys returns the keys of an order: one for its home, and one for its holder.
@@ -132,12 +131,12 @@ func (o MirrorOrder) keys() [2][]byte {
 func (x *mirrorIndex) replace(old, now []MirrorOrder) {
 	for _, o := range old {
 		for _, key := range o.keys() {
-			x.tree, _, _ = x.tree.Delete(key)
+			x.tree = x.tree.Delete(key)
 		}
 	}
 	for _, o := range now {
 		for _, key := range o.keys() {
-			x.tree, _, _ = x.tree.Insert(key, &o)
+			x.tree = x.tree.Insert(key, &o)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxHistory is the number of versions of an app that are kept for rollbacks.
@@ -122,7 +123,7 @@ func (a App) MayMigrate(p Placement) bool {
 
 // Waits returns the indexes at which rollouts began to wait for room.
 func (s *State) Waits() (list []uint64) {
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if r := e.Rollout; r.Waits != 0 && r.Outcome == "" {
 			list = append(list, r.Waits)
 		}

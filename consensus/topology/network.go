@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // The links that carry the traffic of copies between hosts.
@@ -63,7 +65,7 @@ func (s *State) NetworkInUse() bool {
 	if s.lastBlock == 0 {
 		return false
 	}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if e.hasOwnNetwork() {
 			return true
 		}
@@ -168,7 +170,7 @@ func (ed *networkEditor) mayChangeRange(old, next NetworkSettings) *Rejected {
 		return nil
 	}
 	var users []string
-	for p := range values(ed.state.copies) {
+	for p := range radix.Values(ed.state.copies) {
 		if a, _ := ed.state.App(p.App); !p.Stopped && a.Versions[p.Version].Run.OwnNetwork() {
 			users = append(users, p.App)
 		}
@@ -194,7 +196,7 @@ func (ed *networkEditor) follow(before *State) *Rejected {
 	}
 	blocks, taken := s.Network().Blocks(), map[int]bool{}
 	s.lastBlock = cmp.Or(s.lastBlock, blocks)
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		if e.Block > 0 && e.Block <= blocks {
 			taken[e.Block] = true
 		}
@@ -230,7 +232,7 @@ func (im image) checkNetwork(s *State) error {
 		return errors.New("the settings of the network are invalid")
 	}
 	taken := map[int]bool{}
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		if e.Block < 0 || e.Block > s.Network().Blocks() || taken[e.Block] || e.LinkKey != "" && !ValidLinkKey(e.LinkKey) {
 			return fmt.Errorf("host %s: its block %d or its WireGuard key is invalid", e.Name, e.Block)
 		}
@@ -261,7 +263,7 @@ func (ad *adopter) network(survivors []Survivor) {
 	for number := 1; number <= settings.Blocks(); number++ {
 		free[settings.Block(number)] = number
 	}
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		if e.Block != 0 {
 			delete(free, settings.Block(e.Block))
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // OneOff lets a host run one command of a user in the setting of a copy, which need not be placed.
@@ -71,7 +72,7 @@ func (s *State) checkOneOff(o OneOff) *Rejected {
 	case has && app.KeepsData() && !home.IsOn(host):
 		return reject(RejectConflict, "the data of %s is on host %s", o.key(), home.Host)
 	}
-	for x := range values(s.transfers) {
+	for x := range radix.Values(s.transfers) {
 		if x.Key() == o.key() || x.From == o.Host && (x.App == o.App && x.N == 0 && app.Spec.Grouped() || slices.Contains(app.Spec.Partners(), x.App)) {
 			return reject(RejectConflict, "the data of %s is being moved; try again after that", x.Key())
 		}

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 const (
@@ -45,17 +44,17 @@ func orphanKey(k CopyKey, host string) []byte { return append(copyKey(k), host..
 
 // orphanSet holds the orphans of a state.
 type orphanSet struct {
-	tree *iradix.Tree[*Orphan] // by orphanKey
+	tree radix.Tree[*Orphan] // by orphanKey
 }
 
 func (o *orphanSet) add(m Orphan) {
-	o.tree, _, _ = o.tree.Insert(orphanKey(m.Key(), m.Host), &m)
+	o.tree = o.tree.Insert(orphanKey(m.Key(), m.Host), &m)
 }
 
 // resume deletes the orphan of a copy that returns to the same host. A host runs only one
 // process per copy.
 func (o *orphanSet) resume(p Placement) {
-	o.tree, _, _ = o.tree.Delete(orphanKey(p.Key(), p.Host))
+	o.tree = o.tree.Delete(orphanKey(p.Key(), p.Host))
 }
 
 func (o *orphanSet) sweep(c Sweep) {
@@ -71,7 +70,7 @@ func (o *orphanSet) forget(m Orphan) {
 	}
 	key := orphanKey(m.Key(), m.Host)
 	if now, ok := o.tree.Get(key); ok && now.Index == m.Index {
-		o.tree, _, _ = o.tree.Delete(key)
+		o.tree = o.tree.Delete(key)
 	}
 }
 

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"fmt"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // outbox holds the facts that no leader is known to have published.
 type outbox struct {
-	batches *iradix.Tree[[]Fact] // by indexKey of the command
-	size    int                  // number of facts in batches
+	batches radix.Tree[[]Fact] // by indexKey of the command
+	size    int                // number of facts in batches
 	missed  droppedFacts
 }
 
@@ -34,9 +34,7 @@ func (s *State) Outbox(from uint64) []Fact {
 	if s.outbox.missed.Facts > 0 && s.outbox.missed.Index >= from {
 		list = append(list, Fact{Ref: Ref{Era: s.era, Index: s.outbox.missed.Index}, Missed: s.outbox.missed.Facts})
 	}
-	it := s.outbox.batches.Root().Iterator()
-	it.SeekLowerBound(indexKey(from))
-	for _, batch, ok := it.Next(); ok; _, batch, ok = it.Next() {
+	for batch := range radix.From(s.outbox.batches, indexKey(from)) {
 		list = append(list, batch...)
 	}
 	return list
@@ -51,7 +49,7 @@ func (s *State) OutboxFilling() bool { return s.outbox.size > maxOutbox/4 || s.o
 
 // all returns the facts in order.
 func (o *outbox) all() (list []Fact) {
-	for batch := range values(o.batches) {
+	for batch := range radix.Values(o.batches) {
 		list = append(list, batch...)
 	}
 	return list
@@ -66,10 +64,10 @@ func (o *outbox) add(facts []Fact, index uint64) {
 		facts = facts[excess:]
 		o.miss(excess, index)
 	}
-	o.batches, _, _ = o.batches.Insert(indexKey(index), facts)
+	o.batches = o.batches.Insert(indexKey(index), facts)
 	for o.size += len(facts); o.size > maxOutbox; {
-		key, oldest, _ := o.batches.Root().Minimum()
-		o.batches, _, _ = o.batches.Delete(key)
+		key, oldest := radix.First(o.batches)
+		o.batches = o.batches.Delete(key)
 		o.size -= len(oldest)
 		o.miss(len(oldest), oldest[0].Index)
 	}
@@ -86,11 +84,11 @@ func (o *outbox) acknowledge(c Told) {
 		o.missed = droppedFacts{}
 	}
 	for o.batches.Len() > 0 {
-		key, oldest, _ := o.batches.Root().Minimum()
+		key, oldest := radix.First(o.batches)
 		if oldest[0].Index > c.Index {
 			return
 		}
-		o.batches, _, _ = o.batches.Delete(key)
+		o.batches = o.batches.Delete(key)
 		o.size -= len(oldest)
 	}
 }
@@ -104,7 +102,7 @@ func (o *outbox) load(list []Fact, missed droppedFacts, revision uint64) error {
 			return fmt.Errorf("the fact of index %d is invalid", f.Index)
 		}
 		if last = f; !again {
-			o.batches, _, _ = o.batches.Insert(indexKey(f.Index), batchOf(list[i:]))
+			o.batches = o.batches.Insert(indexKey(f.Index), batchOf(list[i:]))
 		}
 	}
 	if o.size, o.missed = len(list), missed; len(list) > maxOutbox || missed.Index > revision {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // WhatIf is the input of a preview: intents to declare (nil: none), hosts to lose and hosts to
@@ -273,7 +274,7 @@ func (s *State) WithoutPolicies() *State {
 // for previews, and is never stored.
 func (s *State) Unpaced() *State {
 	unpaced := *s
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		next := *e
 		next.Spec.Update.Parallel = max(e.Spec.Copies(), s.hosts.Len(), 1)
 		unpaced.apps = insert(unpaced.apps, e.Spec.Name, &next)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // The limits of live programs.
@@ -106,7 +107,7 @@ func (s *State) Program(set string) (Program, bool) { return found(s.programs, s
 
 // SpentChanges returns the indexes of the changes that count against the limits of programs.
 func (s *State) SpentChanges() (list []uint64) {
-	for p := range values(s.programs) {
+	for p := range radix.Values(s.programs) {
 		for _, c := range p.Spent {
 			list = append(list, c.Index)
 		}
@@ -166,7 +167,7 @@ func (s *State) StandingPackages() (list []Package) {
 	for _, n := range s.images.Named {
 		list = append(list, n.Packages()...)
 	}
-	for p := range values(s.programs) {
+	for p := range radix.Values(s.programs) {
 		list = append(list, p.Packages()...)
 	}
 	return list

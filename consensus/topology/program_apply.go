@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // PutProgram declares the live program of a set, or replaces it. The program then runs, with no
@@ -221,7 +222,7 @@ func (ed *programEditor) restore(saved []Program) *Rejected {
 // programChanges returns the programs that a restore adds, changes or removes, by set.
 func programChanges(s *State, saved []Program) (list []intent.Change) {
 	ops := map[string]string{}
-	for p := range values(s.programs) {
+	for p := range radix.Values(s.programs) {
 		ops[p.Set] = intent.OpRemove
 	}
 	for _, p := range saved {
@@ -242,7 +243,7 @@ func programChanges(s *State, saved []Program) (list []intent.Change) {
 
 // savedPrograms returns the programs as a Restore needs them.
 func (s *State) savedPrograms() (list []Program) {
-	for p := range values(s.programs) {
+	for p := range radix.Values(s.programs) {
 		list = append(list, Program{ProgramSpec: p.ProgramSpec, By: p.By, Paused: p.Paused})
 	}
 	return list

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // PublishedPorts returns the ports of the hosts that apps publish, and those of the ingress; nil if
@@ -15,7 +16,7 @@ func (s *State) PublishedPorts() (ports map[int]bool) {
 		spec := IngressOf(s)
 		ports = map[int]bool{spec.HTTPPort: true, spec.HTTPSPort: true}
 	}
-	for x := range values(s.services) {
+	for x := range radix.Values(s.services) {
 		for _, p := range x.Ports {
 			if !p.Publish.IsValid() {
 				continue
@@ -86,7 +87,7 @@ func listening(a *App, p intent.Port, number int, only *Placement) portClaim {
 func portClaims(s *State) (claims []portClaim) {
 	var listeners []portClaim
 	published := map[int]bool{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		for _, c := range declaredClaims(&e.App) {
 			if !c.published {
 				listeners = append(listeners, c)
@@ -102,7 +103,7 @@ func portClaims(s *State) (claims []portClaim) {
 		return nil
 	}
 	claims = append(claims, slices.DeleteFunc(listeners, func(c portClaim) bool { return !published[c.first] })...)
-	for p := range values(s.copies) {
+	for p := range radix.Values(s.copies) {
 		e, _ := s.apps.Get([]byte(p.App))
 		for _, name := range sortedKeys(e.HostPorts(*p)) {
 			if published[p.Ports[name]] {

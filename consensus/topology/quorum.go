@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 const (
@@ -129,7 +131,7 @@ func (ed *editors) removeLost(c QuorumRecovery) *Rejected {
 	for _, h := range c.Survivors {
 		answered[h.ID] = true
 	}
-	for e := range values(ed.state.hosts) {
+	for e := range radix.Values(ed.state.hosts) {
 		if !answered[e.ID] {
 			silent = append(silent, e.Name)
 		}
@@ -155,13 +157,13 @@ func (r Revocation) Lost() bool { return r.Left && len(r.Unproved) > 0 }
 // its lease: its host has renewed in time, so no other host can have got it.
 func (ed *leaseEditor) presumeGranted(c QuorumRecovery) {
 	timers, leased := c.Timers.OrDefault(), ed.state.ClaimedAddresses()
-	for l := range values(ed.state.leases) {
+	for l := range radix.Values(ed.state.leases) {
 		leased[l.App] = true
 		if l.Timers.Grace > timers.Grace {
 			timers = l.Timers
 		}
 	}
-	for e := range values(ed.state.apps) {
+	for e := range radix.Values(ed.state.apps) {
 		if e.Spec.Singleton {
 			leased[e.Spec.Name] = true
 		}

@@ -1,9 +1,8 @@
 package topology
 
 import (
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxReflexes is how many reflexes a mesh may have outside of apps: every host
@@ -36,9 +35,9 @@ func (s *State) Reflex(name string) (Reflex, bool) { return found(s.reflexes, na
 
 // reflexSpecs returns the specifications of the reflexes outside of apps. Every host runs all
 // of them.
-func reflexSpecs(reflexes *iradix.Tree[*Reflex]) []intent.Reflex {
+func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 	var list []intent.Reflex
-	for r := range values(reflexes) {
+	for r := range radix.Values(reflexes) {
 		list = append(list, r.Spec)
 	}
 	return list

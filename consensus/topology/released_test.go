@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-var recordHistories = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0715f4f")
+var recordHistories = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
 
 // TestHistoriesOfDeclarationsAreAsReleased replays seeded histories of all kinds of declarations. Each
-// result, rejection, preview and snapshot must be that of release 0715f4f: voters of both releases agree.
+// result, rejection, preview and snapshot must be that of release 0.3: voters of both releases agree.
 func TestHistoriesOfDeclarationsAreAsReleased(t *testing.T) {
 	var got []string
 	for seed := range uint64(100) {

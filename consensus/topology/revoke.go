@@ -1,6 +1,6 @@
 package topology
 
-import iradix "github.com/hashicorp/go-immutable-radix/v2"
+import "github.com/ganglion-mesh/ganglion/internal/radix"
 
 // MaxRevoked is how many removed hosts are remembered, the latest ones.
 const MaxRevoked = 1000
@@ -27,7 +27,7 @@ func (s *State) Revoked(id string) (Revocation, bool) { return s.revoked.Get([]b
 
 // RevokedName returns the latest revocation of a host of that name.
 func (s *State) RevokedName(name string) (latest Revocation, ok bool) {
-	for r := range values(s.revoked) {
+	for r := range radix.Values(s.revoked) {
 		if r.Name == name && r.Index > latest.Index {
 			latest, ok = r, true
 		}
@@ -35,9 +35,9 @@ func (s *State) RevokedName(name string) (latest Revocation, ok bool) {
 	return latest, ok
 }
 
-func revokedIDs(revoked *iradix.Tree[Revocation]) []string {
+func revokedIDs(revoked radix.Tree[Revocation]) []string {
 	var ids []string
-	for r := range values(revoked) {
+	for r := range radix.Values(revoked) {
 		ids = append(ids, r.ID)
 	}
 	return ids

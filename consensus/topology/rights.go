@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Can is the extent of an operator's rights.
@@ -51,7 +53,7 @@ func (r Rights) In(s *State) Rights {
 func (r Rights) named(s *State) []string {
 	apps := slices.Clone(r.Apps)
 	if r.Set != "" {
-		for a := range values(s.apps) {
+		for a := range radix.Values(s.apps) {
 			if a.Set == r.Set {
 				apps = append(apps, a.Spec.Name)
 			}

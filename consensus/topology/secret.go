@@ -8,9 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Limits of secrets.
@@ -125,7 +124,7 @@ func (x Secret) check() error {
 
 // Secrets holds the secrets of a state.
 type Secrets struct {
-	tree *iradix.Tree[*Secret] // by name
+	tree radix.Tree[*Secret] // by name
 }
 
 // SecretsOf returns the secrets of a state.
@@ -153,7 +152,7 @@ func (x Secrets) Value(name string, version int) (SecretValue, bool) {
 
 // Keys returns the ids of the wrapping keys that the live values need, sorted.
 func (x Secrets) Keys() (ids []string) {
-	for secret := range values(x.tree) {
+	for secret := range radix.Values(x.tree) {
 		for _, v := range secret.Values {
 			if v.Key != "" && !v.retired() && !slices.Contains(ids, v.Key) {
 				ids = append(ids, v.Key)
@@ -194,7 +193,7 @@ func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejecte
 		}
 		current[name] = x.Current
 	}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if spec := bound(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
 			in.Apps = append(in.Apps, spec)
 		}
@@ -232,7 +231,7 @@ func (x Secrets) checkBound(spec intent.App) *Rejected {
 
 // seenBy returns the secrets with a live value that a host could read.
 func (x Secrets) seenBy(h Host) (names []string) {
-	for secret := range values(x.tree) {
+	for secret := range radix.Values(x.tree) {
 		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool { return r.Name == secret.Name && x.keeps(r) && x.live(r.Name, r.Version) })
 		if strings.HasPrefix(secret.Name, PairSecrets) {
 			if (seen || h.HadPairs) && !slices.Contains(names, PairSecrets) {
@@ -317,7 +316,7 @@ type SecretUse struct {
 // those of its routes.
 func SecretUses(s *State) map[string][]SecretUse {
 	uses := map[string][]SecretUse{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		for _, version := range liveVersions(s, e.App) {
 			for name, use := range e.Versions[version].Secrets {
 				name = StoredSecret(name, use)

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // PutSecret makes a version of a secret the current one, and begins its rollout in Apps.
@@ -24,7 +25,7 @@ type PutSecret struct {
 // NewPutSecret returns the command that rolls a value out to all apps that declare the secret.
 func NewPutSecret(s *State, name string, value SecretValue) PutSecret {
 	c := PutSecret{Name: name, Value: value, Apps: map[string]string{}, Expect: map[string]uint64{}}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if version, ok := BoundSecret(e.Spec, name); ok && version != value.Version {
 			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.rebound(e.Spec)), e.Modified
 		}
@@ -197,7 +198,7 @@ func (ed *secretEditor) sweep() {
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
 	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.size() > maxAllSealed
 	ed.expire(now, uses)
-	for x := range values(ed.state.secrets.tree) {
+	for x := range radix.Values(ed.state.secrets.tree) {
 		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.retired() || v.Until <= now) })
 		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
 			continue
@@ -221,7 +222,7 @@ func (ed *secretEditor) sweep() {
 
 // size returns the bytes of the ciphertext of users' secrets.
 func (x Secrets) size() (n int) {
-	for secret := range values(x.tree) {
+	for secret := range radix.Values(x.tree) {
 		for _, v := range secret.Values {
 			if !OwnSecret(secret.Name) {
 				n += len(v.Sealed)

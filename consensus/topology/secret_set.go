@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // This file holds the secrets that travel with an apply. They belong to its set.
@@ -78,7 +79,7 @@ func MeshUses(s *State, secret string) bool {
 // expire deletes the secrets of sets that nothing has used for as long as an earlier value is kept.
 // Until then, the data of a deleted app may need them.
 func (ed *secretEditor) expire(now int64, uses func() map[string][]SecretUse) {
-	for x := range values(ed.state.secrets.tree) {
+	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x
 		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {
 			next.Until = cmp.Or(x.Until, now+retiredFor)

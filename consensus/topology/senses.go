@@ -1,9 +1,8 @@
 package topology
 
 import (
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // MaxSenses limits the user-defined senses of a mesh. Every host holds them all.
@@ -32,9 +31,9 @@ func (s *State) Senses() []Sense { return listed(s.senses) }
 func (s *State) Sense(name string) (Sense, bool) { return found(s.senses, name) }
 
 // senseSpecs returns the specifications of the senses. Every host gets all of them.
-func senseSpecs(senses *iradix.Tree[*Sense]) []intent.Sense {
+func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
 	var list []intent.Sense
-	for x := range values(senses) {
+	for x := range radix.Values(senses) {
 		list = append(list, x.Spec)
 	}
 	return list

@@ -9,9 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // ServiceLevel is the level of the mesh from which apps have service addresses.
@@ -53,7 +52,7 @@ func (p ServicePort) collides(o ServicePort) bool {
 
 // Services is the part of a State that holds the service addresses.
 type Services struct {
-	byApp  *iradix.Tree[*Service]
+	byApp  radix.Tree[*Service]
 	ranged string // the setting service_range; empty: DefaultServiceRange
 	meshID string
 }
@@ -82,7 +81,7 @@ func (ed *serviceEditor) follow(before *State) *Rejected {
 	names := slices.Sorted(maps.Keys(ed.tx.dirty))
 	if before.level < ServiceLevel {
 		names = nil
-		for e := range values(ed.state.apps) {
+		for e := range radix.Values(ed.state.apps) {
 			names = append(names, e.Spec.Name)
 		}
 	}
@@ -148,7 +147,7 @@ func (ed *serviceEditor) takeSlot() int {
 		return n + 1 // slots have no gaps
 	}
 	needed := ed.neededServices()
-	for x := range values(ed.state.services) {
+	for x := range radix.Values(ed.state.services) {
 		if !needed[x.App] {
 			ed.state.services = remove(ed.state.services, x.App)
 			return x.Slot
@@ -160,7 +159,7 @@ func (ed *serviceEditor) takeSlot() int {
 // neededServices returns the services of the declared apps and of their copies, and those that they refer to.
 func (ed *serviceEditor) neededServices() map[string]bool {
 	needed := map[string]bool{}
-	for e := range values(ed.state.apps) {
+	for e := range radix.Values(ed.state.apps) {
 		needed[e.Spec.Name] = true
 		for _, ref := range e.Spec.References() {
 			needed[ServiceOf(ref)] = true

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // CheckDependencies rejects an apply whose apps refer to, or start after, an app or a port that
@@ -18,7 +19,7 @@ func CheckDependencies(s *State, put PutIntents) *Rejected {
 		return nil
 	}
 	declared := map[string]intent.App{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if !put.Prunes(e.Set, e.Spec.Name) {
 			declared[e.Spec.Name] = e.Spec
 		}
@@ -55,12 +56,12 @@ func Dangling(s *State, spec intent.App) (out []string) {
 // runningReferrers returns the apps that are not stopped and have a version with references.
 func runningReferrers(s *State) []string {
 	refers := map[string]bool{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if !e.Stopped && len(e.Spec.References()) > 0 {
 			refers[e.Spec.Name] = true
 		}
 	}
-	for p := range values(s.copies) {
+	for p := range radix.Values(s.copies) {
 		if e, _ := s.apps.Get([]byte(p.App)); !p.Stopped && p.Version != e.Version && len(e.Versions[p.Version].References()) > 0 {
 			refers[p.App] = true
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Prunes reports whether the command removes an app of a set unless it declares that app.
@@ -45,7 +46,7 @@ func checkServices(s *State, put PutIntents) *Rejected {
 		declared[spec.Name] = true
 	}
 	apps := map[name]string{}
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		if !declared[e.Spec.Name] && !put.Prunes(e.Set, e.Spec.Name) {
 			apps[name{e.Set, cmp.Or(e.Spec.Service, e.Spec.Name)}] = e.Spec.Name
 		}

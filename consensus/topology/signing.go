@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Limits of stored keys and signatures.
@@ -104,7 +103,7 @@ func SignaturesOf(s *State, digest string) (texts []string) {
 // keyring holds the signing policy and the signatures, and decides which packages are admitted.
 type keyring struct {
 	policy     Signing
-	signatures *iradix.Tree[*Signature] // by signatureKey
+	signatures radix.Tree[*Signature] // by signatureKey
 }
 
 // admittingKey returns the first trusted key, by name, that has signed all of the packages, or "".
@@ -239,7 +238,7 @@ func (kr *keyring) known(a App) map[string]string {
 // all lists all signatures by package and key.
 func (kr *keyring) all() []Signature {
 	var list []Signature
-	for sig := range values(kr.signatures) {
+	for sig := range radix.Values(kr.signatures) {
 		list = append(list, *sig)
 	}
 	return list

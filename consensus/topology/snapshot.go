@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // A snapshot is magic, format version, length of the body, body, SHA-256 of all
@@ -121,7 +123,7 @@ func (f frame) write(w io.Writer, content any) error {
 func (s *State) image() image {
 	im := image{
 		Revision: s.revision, Era: s.era, Level: s.level, MeshID: s.meshID, MeshName: s.meshName, Trust: s.trust,
-		Apps: s.Apps(), Placements: s.Placements(), Tokens: s.Tokens(), Leases: s.Leases(), Revoked: slices.Collect(values(s.revoked)),
+		Apps: s.Apps(), Placements: s.Placements(), Tokens: s.Tokens(), Leases: s.Leases(), Revoked: slices.Collect(radix.Values(s.revoked)),
 		Reflexes: s.Reflexes(), Senses: s.Senses(),
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.moved, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.thawed, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
@@ -131,10 +133,10 @@ func (s *State) image() image {
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries,
 		Requests: make(map[string]remembered, s.requests.Len()),
 	}
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		im.Hosts = append(im.Hosts, hostImage{e.Host, e.assignmentsIndex})
 	}
-	for id := range values(s.replay) {
+	for id := range radix.Values(s.replay) {
 		im.Requests[id], _ = s.requests.Get([]byte(id))
 	}
 	return im
@@ -255,21 +257,21 @@ func (im image) state() (*State, error) {
 	}
 	s.keyring.policy = im.Signing
 	for _, sig := range im.Signatures {
-		s.keyring.signatures, _, _ = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)
+		s.keyring.signatures = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)
 	}
 	for id, r := range im.Requests {
 		s.requests = insert(s.requests, id, r)
-		s.replay, _, _ = s.replay.Insert(indexKey(r.Index), id)
+		s.replay = s.replay.Insert(indexKey(r.Index), id)
 	}
 	for _, p := range im.Placements {
-		s.copies, _, _ = s.copies.Insert(copyKey(p.Key()), &p)
-		s.onHost, _, _ = s.onHost.Insert(hostKey(p.Host, p.Key()), &p)
+		s.copies = s.copies.Insert(copyKey(p.Key()), &p)
+		s.onHost = s.onHost.Insert(hostKey(p.Host, p.Key()), &p)
 	}
 	for _, m := range im.Orphans {
 		s.orphans.add(m)
 	}
 	for _, x := range im.Transfers {
-		s.transfers, _, _ = s.transfers.Insert(copyKey(x.Key()), &x)
+		s.transfers = s.transfers.Insert(copyKey(x.Key()), &x)
 	}
 	return s, errors.Join(s.outbox.load(im.Untold, im.Missed, s.revision), im.check(s), s.notifies.check())
 }

@@ -92,7 +92,7 @@ func TestEmptiedListsAreComplete(t *testing.T) {
 	})
 }
 
-// A voter of release eba3b67 writes "images": {} after the last named image is removed.
+// A voter of release 0.2 writes "images": {} after the last named image is removed.
 func TestSnapshotWithEmptyImagesOpens(t *testing.T) {
 	s := newWorld(t).State
 	im := s.Image()

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Reach is the set of hosts on which a staged rule is in force.
@@ -97,7 +96,7 @@ func (s *State) Stage(rule string) (Stage, bool) { return found(s.stages, rule) 
 // StageSteps returns the indexes whose ages decide about staged reflexes: see
 // Observations.Staged.
 func (s *State) StageSteps() (list []uint64) {
-	for st := range values(s.stages) {
+	for st := range radix.Values(s.stages) {
 		list = append(list, st.Step)
 		for _, a := range st.Acts {
 			list = append(list, a.Index)
@@ -191,7 +190,7 @@ type stageEditor struct {
 
 // restage begins a stage for each reflex that c adds or changes. before and rules hold the
 // earlier declarations.
-func (ed *stageEditor) restage(before *iradix.Tree[*AppEntry], rules *iradix.Tree[*Reflex], c PutIntents) {
+func (ed *stageEditor) restage(before radix.Tree[*AppEntry], rules radix.Tree[*Reflex], c PutIntents) {
 	old := &State{apps: before, reflexes: rules}
 	for _, key := range rulesOf(c.Intents) {
 		spec, ok := ed.state.rule(key)
@@ -283,7 +282,7 @@ func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
 // restore replaces the stages with those of a backup. Unfinished stages start over, because
 // their results since the backup are unknown.
 func (ed *stageEditor) restore(saved []Stage) {
-	ed.state.stages = iradix.New[*Stage]()
+	ed.state.stages = radix.Tree[*Stage]{}
 	for _, st := range saved {
 		if _, ok := ed.state.rule(st.Rule); !ok {
 			continue

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // State is the replicated topology at one revision. It is immutable: Apply returns a new State
@@ -27,37 +27,37 @@ type State struct {
 	thawed    Thaw
 
 	reflexStage ReflexStage
-	stages      *iradix.Tree[*Stage] // by RuleKey
+	stages      radix.Tree[*Stage] // by RuleKey
 
 	loans ledger
 
 	maintenance Maintenance
 	oneOffs     []OneOff // by ID
 
-	serviceRange string                 // empty: DefaultServiceRange
-	services     *iradix.Tree[*Service] // by app
+	serviceRange string               // empty: DefaultServiceRange
+	services     radix.Tree[*Service] // by app
 
 	network   NetworkSettings
 	lastBlock int // the last Host.Block that was given; 0: no app has needed one yet
 
-	apps      *iradix.Tree[*AppEntry]
-	hosts     *iradix.Tree[*hostEntry]
-	copies    *iradix.Tree[*Placement] // by copyKey
-	onHost    *iradix.Tree[*Placement] // the same, by host and copyKey
+	apps      radix.Tree[*AppEntry]
+	hosts     radix.Tree[*hostEntry]
+	copies    radix.Tree[*Placement] // by copyKey
+	onHost    radix.Tree[*Placement] // the same, by host and copyKey
 	orphans   orphanSet
-	transfers *iradix.Tree[*AppTransfer] // by copyKey
+	transfers radix.Tree[*AppTransfer] // by copyKey
 	mirrors   mirrorIndex
 	groups    map[string]*Group // by member; replaced, never changed
-	tokens    *iradix.Tree[PutToken]
-	leases    *iradix.Tree[*Lease]     // by app
-	revoked   *iradix.Tree[Revocation] // by host id
+	tokens    radix.Tree[PutToken]
+	leases    radix.Tree[*Lease]     // by app
+	revoked   radix.Tree[Revocation] // by host id
 
 	outbox   outbox
-	reflexes *iradix.Tree[*Reflex] // outside of apps, by name
-	senses   *iradix.Tree[*Sense]  // by name
+	reflexes radix.Tree[*Reflex] // outside of apps, by name
+	senses   radix.Tree[*Sense]  // by name
 
-	programs *iradix.Tree[*Program]      // by set
-	targets  *iradix.Tree[*BackupTarget] // by name
+	programs radix.Tree[*Program]      // by set
+	targets  radix.Tree[*BackupTarget] // by name
 
 	ingress *Ingress   // nil if none is declared; replaced, never changed
 	routes  []AppRoute // of all apps, by name and path; replaced, never changed
@@ -65,7 +65,7 @@ type State struct {
 	certificates certificateSet
 	notifies     notifySet
 
-	hostBlocks   *iradix.Tree[*HostBlock]
+	hostBlocks   radix.Tree[*HostBlock]
 	settingsTurn string
 	boundaries   Boundaries
 
@@ -73,8 +73,8 @@ type State struct {
 	secrets Secrets
 	images  Images
 
-	requests *iradix.Tree[remembered]
-	replay   *iradix.Tree[string] // request ids by the index they were accepted at
+	requests radix.Tree[remembered]
+	replay   radix.Tree[string] // request ids by the index they were accepted at
 }
 
 // AppEntry is an App with its compiled expressions, which entries of one text
@@ -98,34 +98,7 @@ type remembered struct {
 }
 
 // New returns the empty state before any command.
-func New() *State {
-	return &State{
-		apps:       iradix.New[*AppEntry](),
-		hosts:      iradix.New[*hostEntry](),
-		copies:     iradix.New[*Placement](),
-		onHost:     iradix.New[*Placement](),
-		orphans:    orphanSet{iradix.New[*Orphan]()},
-		transfers:  iradix.New[*AppTransfer](),
-		mirrors:    mirrorIndex{iradix.New[*MirrorOrder]()},
-		tokens:     iradix.New[PutToken](),
-		leases:     iradix.New[*Lease](),
-		revoked:    iradix.New[Revocation](),
-		reflexes:   iradix.New[*Reflex](),
-		senses:     iradix.New[*Sense](),
-		programs:   iradix.New[*Program](),
-		targets:    iradix.New[*BackupTarget](),
-		hostBlocks: iradix.New[*HostBlock](),
-		stages:     iradix.New[*Stage](),
-		services:   iradix.New[*Service](),
-		keyring:    keyring{signatures: iradix.New[*Signature]()},
-		secrets:    Secrets{iradix.New[*Secret]()},
-		requests:   iradix.New[remembered](),
-		replay:     iradix.New[string](),
-		outbox:     outbox{batches: iradix.New[[]Fact]()},
-
-		certificates: loadCertificates(nil),
-	}
-}
+func New() *State { return &State{certificates: loadCertificates(nil)} }
 
 // Revision is the index of the last command that changed intents, placements,
 // hosts or settings.
@@ -157,7 +130,7 @@ func (s *State) Trust() Trust { return s.trust }
 // Apps returns all apps by name.
 func (s *State) Apps() []App {
 	list := make([]App, 0, s.apps.Len())
-	for e := range values(s.apps) {
+	for e := range radix.Values(s.apps) {
 		list = append(list, e.App)
 	}
 	return list
@@ -175,7 +148,7 @@ func (s *State) App(name string) (App, bool) {
 // Hosts returns the roster by name.
 func (s *State) Hosts() []Host {
 	list := make([]Host, 0, s.hosts.Len())
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		list = append(list, e.Host)
 	}
 	return list
@@ -196,14 +169,14 @@ func (s *State) Token(id string) (PutToken, bool) { return s.tokens.Get([]byte(i
 // Tokens returns all join tokens by id.
 func (s *State) Tokens() []PutToken {
 	list := make([]PutToken, 0, s.tokens.Len())
-	for t := range values(s.tokens) {
+	for t := range radix.Values(s.tokens) {
 		list = append(list, t)
 	}
 	return list
 }
 
 // Placements returns all placements by app and number.
-func (s *State) Placements() []Placement { return collect(values(s.copies)) }
+func (s *State) Placements() []Placement { return collect(radix.Values(s.copies)) }
 
 // Placement returns where a copy is placed.
 func (s *State) Placement(key CopyKey) (Placement, bool) {
@@ -231,23 +204,17 @@ func hostKey(host string, k CopyKey) []byte {
 
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 
-func values[T any](t *iradix.Tree[T]) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		t.Root().Walk(func(_ []byte, v T) bool { return !yield(v) })
-	}
-}
-
 // listed returns copies of a tree's values, in key order.
-func listed[T any](t *iradix.Tree[*T]) []T {
+func listed[T any](t radix.Tree[*T]) []T {
 	list := make([]T, 0, t.Len())
-	for v := range values(t) {
+	for v := range radix.Values(t) {
 		list = append(list, *v)
 	}
 	return list
 }
 
 // found returns a copy of the value under a key.
-func found[T any](t *iradix.Tree[*T], key string) (v T, ok bool) {
+func found[T any](t radix.Tree[*T], key string) (v T, ok bool) {
 	p, ok := t.Get([]byte(key))
 	if !ok {
 		return v, false
@@ -257,10 +224,8 @@ func found[T any](t *iradix.Tree[*T], key string) (v T, ok bool) {
 
 // prefixed walks the entries of one app or host, whose keys begin with its name
 // and a NUL.
-func prefixed[T any](t *iradix.Tree[T], name string) iter.Seq[T] {
-	return func(yield func(T) bool) {
-		t.Root().WalkPrefix(append([]byte(name), 0), func(_ []byte, v T) bool { return !yield(v) })
-	}
+func prefixed[T any](t radix.Tree[T], name string) iter.Seq[T] {
+	return radix.WithPrefix(t, append([]byte(name), 0))
 }
 
 func collect(seq iter.Seq[*Placement]) []Placement {

@@ -1,12 +1,16 @@
 package topology
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
+)
 
 // The planner reads the whole state for each decision, so these accessors copy nothing. Their
 // results point into the State and must not be modified.
 
 // AppEntries yields all apps by name.
-func (s *State) AppEntries() iter.Seq[*AppEntry] { return values(s.apps) }
+func (s *State) AppEntries() iter.Seq[*AppEntry] { return radix.Values(s.apps) }
 
 // AppEntry returns an app by name.
 func (s *State) AppEntry(name string) (*AppEntry, bool) { return s.apps.Get([]byte(name)) }
@@ -14,7 +18,7 @@ func (s *State) AppEntry(name string) (*AppEntry, bool) { return s.apps.Get([]by
 // EachHost yields the roster by name, each host with the index of its assignments.
 func (s *State) EachHost() iter.Seq2[*Host, uint64] {
 	return func(yield func(*Host, uint64) bool) {
-		for e := range values(s.hosts) {
+		for e := range radix.Values(s.hosts) {
 			if !yield(&e.Host, e.assignmentsIndex) {
 				return
 			}
@@ -29,7 +33,7 @@ func (s *State) EachPlacementOf(app string) iter.Seq[*Placement] { return prefix
 func (s *State) EachPlacementOn(host string) iter.Seq[*Placement] { return prefixed(s.onHost, host) }
 
 // EachOrphan yields all orphans by copy and host.
-func (s *State) EachOrphan() iter.Seq[*Orphan] { return values(s.orphans.tree) }
+func (s *State) EachOrphan() iter.Seq[*Orphan] { return radix.Values(s.orphans.tree) }
 
 // EachOrphanOf yields the orphans of an app by number and host.
 func (s *State) EachOrphanOf(app string) iter.Seq[*Orphan] { return prefixed(s.orphans.tree, app) }

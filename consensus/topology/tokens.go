@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // Limits of one token.
@@ -117,7 +118,7 @@ func (t PutToken) describe() string {
 // used up a while ago. In a full mesh every used-up join token counts.
 func EndedTokens(s *State, now time.Time) (ids []string) {
 	full := s.tokens.Len() >= MaxTokens
-	for t := range values(s.tokens) {
+	for t := range radix.Values(s.tokens) {
 		old := now.Sub(time.UnixMilli(t.terms().LastUsed)) >= usedUpKept
 		if t.Expired(now) || t.UsedUp() && !t.OfOperator() && (old || full) {
 			ids = append(ids, t.ID)

@@ -291,7 +291,7 @@ func (ed *transferEditor) noteStay(key CopyKey, why string) {
 }
 
 func (ed *transferEditor) put(x AppTransfer) {
-	ed.state.transfers, _, _ = ed.state.transfers.Insert(copyKey(x.Key()), &x)
+	ed.state.transfers = ed.state.transfers.Insert(copyKey(x.Key()), &x)
 	ed.touch(x.Transfer)
 }
 
@@ -301,7 +301,7 @@ func (ed *transferEditor) touch(x Transfer) {
 
 func (ed *transferEditor) end(key CopyKey) {
 	if x, ok := ed.state.Transfer(key); ok {
-		ed.state.transfers, _, _ = ed.state.transfers.Delete(copyKey(key))
+		ed.state.transfers = ed.state.transfers.Delete(copyKey(key))
 		ed.touch(x)
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // txn builds the next state and tracks its changes. It has the writes that several editors
@@ -62,11 +61,11 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 
 func (t *txn) remember(kind, id string) {
 	t.state.requests = insert(t.state.requests, id, remembered{Kind: kind, Index: t.index, Revision: t.state.revision})
-	t.state.replay, _, _ = t.state.replay.Insert(indexKey(t.index), id)
+	t.state.replay = t.state.replay.Insert(indexKey(t.index), id)
 	for t.state.replay.Len() > MaxRequests {
-		key, oldest, _ := t.state.replay.Root().Minimum()
-		t.state.replay, _, _ = t.state.replay.Delete(key)
-		t.state.requests, _, _ = t.state.requests.Delete([]byte(oldest))
+		key, oldest := radix.First(t.state.replay)
+		t.state.replay = t.state.replay.Delete(key)
+		t.state.requests = t.state.requests.Delete([]byte(oldest))
 	}
 }
 
@@ -111,8 +110,8 @@ func (t *txn) putPlacement(p Placement) {
 
 // storePlacement stores p as it is. It must not change the copy's host.
 func (t *txn) storePlacement(p Placement) {
-	t.state.copies, _, _ = t.state.copies.Insert(copyKey(p.Key()), &p)
-	t.state.onHost, _, _ = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
+	t.state.copies = t.state.copies.Insert(copyKey(p.Key()), &p)
+	t.state.onHost = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
 	t.state.orphans.resume(p)
 	t.mark(p)
 }
@@ -127,8 +126,8 @@ func (t *txn) toggleSurge(p Placement) {
 // annotate stores fields of a placement that only the leader uses. The copy does not restart,
 // and its host is not notified.
 func (t *txn) annotate(p Placement) {
-	t.state.copies, _, _ = t.state.copies.Insert(copyKey(p.Key()), &p)
-	t.state.onHost, _, _ = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
+	t.state.copies = t.state.copies.Insert(copyKey(p.Key()), &p)
+	t.state.onHost = t.state.onHost.Insert(hostKey(p.Host, p.Key()), &p)
 	t.dirty[p.App], t.changed = true, true
 }
 
@@ -137,8 +136,8 @@ func (t *txn) unplace(k CopyKey) {
 	if !ok {
 		return
 	}
-	t.state.copies, _, _ = t.state.copies.Delete(copyKey(k))
-	t.state.onHost, _, _ = t.state.onHost.Delete(hostKey(p.Host, k))
+	t.state.copies = t.state.copies.Delete(copyKey(k))
+	t.state.onHost = t.state.onHost.Delete(hostKey(p.Host, k))
 	t.recordOrphan(*p)
 	t.mark(*p)
 }
@@ -179,7 +178,7 @@ func (t *txn) recordOrphan(p Placement) {
 
 // touchAll marks the assignments of every host as changed.
 func (t *txn) touchAll() {
-	for e := range values(t.state.hosts) {
+	for e := range radix.Values(t.state.hosts) {
 		t.touched[e.Name] = true
 	}
 	t.changed = true
@@ -255,12 +254,10 @@ func (t *txn) touchPackages(before *State, name string) {
 	}
 }
 
-func insert[T any](tree *iradix.Tree[T], name string, v T) *iradix.Tree[T] {
-	next, _, _ := tree.Insert([]byte(name), v)
-	return next
+func insert[T any](tree radix.Tree[T], name string, v T) radix.Tree[T] {
+	return tree.Insert([]byte(name), v)
 }
 
-func remove[T any](tree *iradix.Tree[T], name string) *iradix.Tree[T] {
-	next, _, _ := tree.Delete([]byte(name))
-	return next
+func remove[T any](tree radix.Tree[T], name string) radix.Tree[T] {
+	return tree.Delete([]byte(name))
 }

@@ -3,6 +3,8 @@ package topology
 import (
 	"maps"
 	"slices"
+
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // LabelWorker is "true" in the labels of every worker, whatever the worker reports.
@@ -37,7 +39,7 @@ func checkKind(s *State, c EnrolHost) *Rejected {
 // ConfineWorkers removes from obs what workers report of copies, addresses and an ingress that are
 // not theirs. It changes no map or list of a HostObs, which reports share.
 func ConfineWorkers(s *State, obs Observations) {
-	for e := range values(s.hosts) {
+	for e := range radix.Values(s.hosts) {
 		if !e.Worker {
 			continue
 		}

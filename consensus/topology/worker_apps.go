@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/radix"
 )
 
 // decidesOnWorkers reports whether the app says where it stands on workers: it allows them, names its
@@ -37,7 +38,7 @@ func WorkerWarnings(s *State, obs Observations, in intent.Intents, changes []int
 			continue
 		}
 		e := newAppEntry(App{Spec: spec}, nil)
-		for h := range values(s.hosts) {
+		for h := range radix.Values(s.hosts) {
 			if h.Worker && !e.decidesOnWorkers() && e.RefusedBy(obs.Hosts[h.Name].Labels) == "" {
 				out = append(out, fmt.Sprintf(`app %s may be placed on worker %s, whose root can then read its secrets; in its place block, allow that with workers = true, `+
 					`or forbid it with require = ["worker != 'true'"]; for all apps: ganglion mesh set workers=opt-in`, spec.Name, h.Name))

@@ -63,7 +63,7 @@ var rules = []rule{
 var pure = []string{
 	"agent/alerts", "agent/leases", "agent/names", "agent/reach", "consensus/live", "consensus/planner", "consensus/topology", "dashboard/overview",
 	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/clip", "internal/fields", "internal/front/eventtext",
-	"internal/front/statustext", "internal/health", "internal/linediff", "internal/pathtree", "internal/phrase", "internal/textfile", "reflexes",
+	"internal/front/statustext", "internal/health", "internal/linediff", "internal/pathtree", "internal/phrase", "internal/radix", "internal/textfile", "reflexes",
 	"workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
 }
 
