@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -72,7 +72,7 @@ func (g *guard) forward(ctx context.Context) error {
 	if err := g.enter(Installing, ""); err != nil {
 		return err
 	}
-	before := g.invocation(ctx)
+	before := g.lastStart(ctx).invocation
 	err := g.install(ctx, g.Format, g.packageFile(g.Format))
 	switch {
 	case errors.Is(err, errLocked):
@@ -89,7 +89,7 @@ func (g *guard) forward(ctx context.Context) error {
 // back returns to the earlier release. If its agent cannot start any more, the new agent has
 // raised a format or the level of the log, and only the new release can run here.
 func (g *guard) back(ctx context.Context) error {
-	before := g.invocation(ctx)
+	before := g.lastStart(ctx).invocation
 	recorded, err := g.restoreEarlier(ctx, g.Format)
 	if err != nil {
 		return fmt.Errorf("restore the earlier release: %w", err) // systemd runs the guard again
@@ -111,13 +111,24 @@ func (g *guard) back(ctx context.Context) error {
 	return g.enter(Failed, g.Reason+"; "+now)
 }
 
-// invocation returns the id of the agent's present or last start.
-func (g *guard) invocation(ctx context.Context) string {
-	id, err := g.run(ctx, "systemctl", "show", "--property=InvocationID", "--value", agentUnit)
+// agentStart is one start of the agent by systemd.
+type agentStart struct {
+	invocation string // empty if systemd does not answer, or has never started the agent
+	pid        string
+}
+
+// lastStart returns the agent's present or last start.
+func (g *guard) lastStart(ctx context.Context) agentStart {
+	out, err := g.run(ctx, "systemctl", "show", "--property=InvocationID,ExecMainPID", agentUnit)
 	if err != nil {
-		return ""
+		return agentStart{}
 	}
-	return id
+	properties := map[string]string{}
+	for line := range strings.Lines(out) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		properties[name] = value
+	}
+	return agentStart{invocation: properties["InvocationID"], pid: properties["ExecMainPID"]}
 }
 
 var errCrashes = errors.New("keeps ending")
@@ -126,40 +137,54 @@ var errCrashes = errors.New("keeps ending")
 // returns whether such an agent has answered at all. The error continues "the agent …".
 func (g *guard) await(ctx context.Context, before string) (answered bool, _ error) {
 	begun := time.Now()
-	if g.invocation(ctx) == before { // the host's policy, or a copy of files, restarts nothing
+	if g.lastStart(ctx).invocation == before { // the host's policy, or a copy of files, restarts nothing
 		_, _ = g.run(ctx, "systemctl", "daemon-reload")
 		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // a failure shows below
 	}
-	var starts []string
+
+	var starts []agentStart
 	for well := begun; ; pause.For(ctx, askEvery) {
-		id := g.invocation(ctx)
+		latest := g.lastStart(ctx)
 		answers, err := g.ask(ctx, g.Socket)
-		if id == before || id == "" {
+		if latest.invocation == before || latest.invocation == "" {
 			answers, err = false, errors.New("systemd has not started it")
-		} else if !slices.Contains(starts, id) {
-			starts, well = append(starts, id), time.Now()
+		} else if len(starts) == 0 || starts[len(starts)-1].invocation != latest.invocation {
+			starts, well = append(starts, latest), time.Now()
 		}
 		if answered = answered || answers; err != nil {
 			well = time.Now()
 		}
 		switch {
 		case len(starts) >= mostStart:
-			return answered, fmt.Errorf("%w%s", errCrashes, g.lastWords(ctx, begun))
+			// The latest process may still be starting, so its last line is not the cause.
+			return answered, fmt.Errorf("%w%s", errCrashes, g.lastLogLine(ctx, starts[:len(starts)-1]))
 		case time.Since(well) >= wellFor:
 			return true, nil
 		case err == nil || time.Since(begun) < upTime && ctx.Err() == nil:
 		case answers:
 			return answered, fmt.Errorf("did not reach the mesh within %s: %s", upTime, tail(err.Error()))
 		default:
-			return answered, fmt.Errorf("did not answer within %s%s", upTime, g.lastWords(ctx, begun))
+			return answered, fmt.Errorf("did not answer within %s%s", upTime, g.lastLogLine(ctx, starts))
 		}
 	}
 }
 
-// lastWords returns the last line of the agent's log, for the end of a reason.
-func (g *guard) lastWords(ctx context.Context, since time.Time) string {
-	out, err := g.run(ctx, "journalctl", "--quiet", "--unit="+agentUnit, "--identifier=ganglion", "--lines=1", "--output=cat",
-		"--since=@"+strconv.FormatInt(since.Unix(), 10))
+// lastLogLine returns the last line that these processes have logged, for the end of a reason.
+//
+// It selects lines by the process id, which the kernel gives to journald with each line. journald
+// looks the unit up later, and may not find it for a process that has exited. A span of time would
+// also hold the last lines of the earlier agent.
+func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
+	if len(starts) == 0 {
+		return ""
+	}
+	read := []string{"journalctl", "--quiet", "--boot", "--identifier=ganglion", "--lines=1", "--output=cat"}
+	for _, start := range starts {
+		read = append(read, "_PID="+start.pid)
+	}
+
+	_, _ = g.run(ctx, "journalctl", "--sync") // if it fails, the line may still be there
+	out, err := g.run(ctx, read...)
 	if err != nil || out == "" {
 		return ""
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -91,11 +92,11 @@ func (m *machine) command(_ context.Context, argv ...string) (string, error) {
 		if m.ends() {
 			m.restart()
 		}
-		return fmt.Sprint("start-", m.starts), nil
+		return fmt.Sprintf("ExecMainPID=%d\nInvocationID=start-%[1]d\n", m.starts), nil
 	case strings.HasPrefix(line, "systemctl restart"):
 		m.restart()
 	case argv[0] == "journalctl":
-		return "panic: out of luck\n", nil
+		return m.journal(argv), nil
 	case strings.Contains(line, "--list"):
 		return "/.\n/usr\n" + program + "\n/usr/share/doc/excluded\n" + config + "\n", nil
 	case strings.Contains(line, "--status"):
@@ -112,6 +113,21 @@ func (m *machine) command(_ context.Context, argv ...string) (string, error) {
 		return m.installFile(argv[len(argv)-1])
 	}
 	return "", nil
+}
+
+// journal plays a journald that has found the unit only of the first agent, whose process id is 1.
+// An agent that is going to crash has not logged the cause before it has ended.
+func (m *machine) journal(argv []string) string {
+	selects := func(pid int) bool { return slices.Contains(argv, fmt.Sprint("_PID=", pid)) }
+	switch {
+	case slices.Contains(argv, "--unit="+agentUnit), selects(1):
+		return "the earlier agent stops\n"
+	case selects(m.starts) && m.running != "hangs":
+		return "the agent starts\n"
+	case selects(m.starts), selects(m.starts - 1):
+		return "panic: out of luck\n"
+	}
+	return ""
 }
 
 func (m *machine) installFile(file string) (string, error) {

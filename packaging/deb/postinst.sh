@@ -24,7 +24,7 @@ if [ -d /run/systemd/system ]; then
 	[ "$1" != configure ] || [ -n "$2" ] || /usr/lib/ganglion/reload-managers || true
 	systemctl --system daemon-reload >/dev/null || true
 	deb-systemd-invoke restart ganglion.service >/dev/null ||
-		echo "ganglion: the agent does not run; see journalctl -u ganglion" >&2
+		echo "ganglion: the agent does not run; see journalctl -t ganglion" >&2
 fi
 if [ "$1" = configure ] && [ -z "$2" ]; then
 	echo "ganglion init                             # next, on the first host: prints the join command"

@@ -14,7 +14,7 @@ if [ "$1" -eq 1 ]; then
 	systemctl enable ganglion.service >/dev/null 2>&1 || :
 	! running || /usr/lib/ganglion/reload-managers || :
 	! running || systemctl start ganglion.service ||
-		echo "ganglion: the agent does not run; see journalctl -u ganglion" >&2
+		echo "ganglion: the agent does not run; see journalctl -t ganglion" >&2
 	echo "ganglion init                             # next, on the first host: prints the join command"
 	echo "ganglion join FIRST-HOST --token TOKEN    # then, on each of the others"
 elif running; then

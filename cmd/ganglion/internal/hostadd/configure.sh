@@ -13,7 +13,10 @@ if [ -n "$2" ]; then
 	sync "$1"
 fi
 said=$(systemctl restart ganglion.service 2>&1) && exit
-logged=$(journalctl --quiet --output=cat --lines=1 --since=-2min --identifier=ganglion)
+# The process id selects the lines of the agent that failed, and none of the agent before it.
+pid=$(systemctl show --property=ExecMainPID --value ganglion.service)
+journalctl --sync 2>/dev/null
+logged=$(journalctl --quiet --boot --output=cat --lines=1 --identifier=ganglion "_PID=$pid")
 if [ -n "$2" ]; then
 	truncate --size="$size" "$1"
 	systemctl restart --no-block ganglion.service 2>/dev/null
