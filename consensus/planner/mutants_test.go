@@ -38,7 +38,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "a move of data ignores min_ready", File: "consensus/planner/home.go", Old: "p.draft.keeps(c, \"waits to leave \"+c.Host) || ", New: ""},
 	{Name: "min_ready holds a repair", File: "consensus/planner/min_ready.go", Old: "return c.ready && !c.done", New: "return !c.done"},
 	{Name: "the selected copy stops with the others", File: "consensus/planner/selected.go", Old: "return c.rank > 0 &&", New: "return false &&"},
-	{Name: "a withdrawal costs capacity", File: "consensus/planner/withdraw.go", Old: "healthy+soon-a.want,", New: "healthy+soon-a.want+1,"},
+	{Name: "a withdrawal costs capacity", File: "consensus/planner/withdraw.go", Old: "healthy+soon-serving,", New: "healthy+soon-serving+1,"},
 	{Name: "no canary", File: "consensus/planner/rollout.go", Old: "case a.canaries() > 0:", New: "case false:"},
 	{Name: "the canary is not waited for", File: "consensus/planner/rollout.go", Old: "		if a.canariesProved() {", New: "		if true {"},
 	{Name: "a rollback goes through the canary", File: "consensus/planner/rollout.go", Old: "a.Rollout.Back || a.Spec.Singleton || a.IsJob()", New: "a.Spec.Singleton || a.IsJob()"},

@@ -10,12 +10,14 @@ import (
 
 // withdraw lists the old copies that the rollout will change within stop.delay, unless a new copy
 // fails. They get no new connections from now on, so that their delay runs during the new copy's
-// healthy_for. The full count goes on serving, with at least one healthy copy.
+// healthy_for. As many copies go on serving as the order of the update promises, and at least one
+// of them is healthy.
 func (p *rolloutPlanner) withdraw(a *appPlan) {
 	delay := a.Spec.StopDelay().Std()
 	if delay == 0 || !a.mayWithdraw() {
 		return
 	}
+
 	healthy, soon, late := 0, 0, 0
 	for _, c := range a.all() {
 		switch {
@@ -29,7 +31,15 @@ func (p *rolloutPlanner) withdraw(a *appPlan) {
 			}
 		}
 	}
-	spare := min(healthy+soon-a.want, a.parallel-late, healthy-1)
+
+	serving := a.want
+	if a.stopsFirst() {
+		if soon == 0 {
+			return // the next copy is changed now, or not within the delay
+		}
+		serving -= a.parallel
+	}
+	spare := min(healthy+soon-serving, a.parallel-late, healthy-1)
 	for _, c := range a.copies {
 		if spare > 0 && c.ready && c.Version != a.Version && c.canChange() {
 			if spare--; c.servedByOthers() && c.refits(a.Version) {
@@ -39,11 +49,14 @@ func (p *rolloutPlanner) withdraw(a *appPlan) {
 	}
 }
 
-// mayWithdraw reports whether healthy_for alone sets the pace of a rolling update with surge copies.
+// mayWithdraw reports whether healthy_for alone sets the pace of a rolling update, which has surge
+// copies or is declared to stop first.
 func (a *appPlan) mayWithdraw() bool {
 	return a.trialActive() && a.Rollout.Phase == topology.PhaseRolling && a.Rollout.Reason == "" &&
-		len(a.surge) > 0 && !a.Spec.PerHost && a.traffic == nil && a.minReady == 0 && !a.ranked
+		(len(a.surge) > 0 || a.stopsFirst()) && !a.Spec.PerHost && a.traffic == nil && a.minReady == 0 && !a.ranked
 }
+
+func (a *appPlan) stopsFirst() bool { return a.Spec.Update.Order == intent.OrderStopFirst }
 
 // settlesWithin reports whether a copy is about to become healthy at its first attempt.
 func (c *copyPlan) settlesWithin(d time.Duration) bool {

@@ -44,7 +44,33 @@ func TestWhichCopiesAreWithdrawn(t *testing.T) {
 	}
 }
 
-// checkWithdrawn: the full count serves without the withdrawn copies, and these are old and few.
+func TestStopFirstWithdrawsTheNextCopyWhileTheLastIsProved(t *testing.T) {
+	for name, c := range map[string]struct {
+		count    int
+		readyFor time.Duration // of the first new copy
+		want     string
+	}{
+		"the next":             {3, 4500 * time.Millisecond, "[web/1]"},
+		"too early":            {3, 3 * time.Second, "[]"},
+		"the only proved copy": {2, 4500 * time.Millisecond, "[]"},
+	} {
+		w, ports := newJobWorld(t, "h1", "h2", "h3"), Declaring(map[string]intent.Port{"http": {}})
+		w.Put(NewApp("web", c.count, ports))
+		converge(w.World, w.observations())
+		w.Put(NewApp("web", c.count, ports, func(a *intent.App) {
+			a.Run.Env, a.Update.Order = map[string]string{"V": "2"}, intent.OrderStopFirst
+		}))
+		w.settle()
+		first := w.State.PlacementsOf("web")[0]
+		w.obs[first.Host].Copies[first.Key()] = CopyObs{Generation: first.Generation, State: CopyRunning, Ready: true, ReadyFor: c.readyFor}
+		if d := Decide(w.State, w.observations()); fmt.Sprint(d.Withdrawn) != c.want || len(acts(d)) > 0 {
+			t.Errorf("%s: %+v; want %s withdrawn", name, d, c.want)
+		}
+	}
+}
+
+// checkWithdrawn: the withdrawn copies are old and few. The full count serves without them, or with
+// stop-first as many as during the change of a copy.
 func (s *sim) checkWithdrawn(d Decision, obs Observations) {
 	withdrawn := map[string]int{}
 	for _, key := range d.Withdrawn {
@@ -59,8 +85,12 @@ func (s *sim) checkWithdrawn(d Decision, obs Observations) {
 			h := obs.Hosts[p.Host]
 			ready += one(h.Alive && h.Copies[p.Key()].Ready && h.Copies[p.Key()].Generation == p.Generation)
 		}
-		if ready-n < spec.Copies() || n > spec.Update.Parallel {
-			s.mistake("%s: %d of %d ready copies are withdrawn, and %d are wanted", name, n, ready, spec.Copies())
+		serving := spec.Copies()
+		if spec.Update.Order == intent.OrderStopFirst {
+			serving = max(serving-spec.Update.Parallel, 1)
+		}
+		if ready-n < serving || n > spec.Update.Parallel {
+			s.mistake("%s: %d of %d ready copies are withdrawn, and %d are wanted", name, n, ready, serving)
 		}
 	}
 }
