@@ -83,7 +83,11 @@ func (g ganglion) startRelays() {
 	g.via.sh("ganglion apply --detach /root/relay.hcl")
 }
 
-func (g ganglion) deploy(version tag) []string {
+func (g ganglion) deploy(version tag, o order) []string {
+	var update string
+	if o == stopFirst {
+		update = `update { order = "stop-first" }`
+	}
 	g.via.write("/root/web.hcl", fmt.Sprintf(`app "web" {
   count = %d
   run {
@@ -91,7 +95,8 @@ func (g ganglion) deploy(version tag) []string {
     network = "own"
   }
   port "http" { static = 8080 }
-}`, hostCount, g.image(version)))
+  %s
+}`, hostCount, g.image(version), update))
 	return []string{"ganglion", "apply", "/root/web.hcl"}
 }
 

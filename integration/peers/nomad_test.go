@@ -120,7 +120,7 @@ func (n nomad) startRelays() {
 	n.via.sh("nomad job run -detach /root/relay.hcl")
 }
 
-func (n nomad) deploy(version tag) []string {
+func (n nomad) deploy(version tag, _ order) []string {
 	for _, h := range n.hosts { // any of them may scale it
 		h.write("/root/web.hcl", fmt.Sprintf(nomadWeb, hostCount, n.image(version)))
 	}

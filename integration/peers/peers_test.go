@@ -21,7 +21,15 @@ var (
 
 // baseline is the release that no row may fall behind. It does not move with rig.LastRelease,
 // so that small losses cannot add up.
-const baseline rig.Release = "0715f4f"
+const baseline = rig.Level7Release
+
+// order is the policy of an update. Swarm and Nomad stop first by default, so they ignore it.
+type order int
+
+const (
+	defaultOrder order = iota
+	stopFirst          // an old copy stops before its successor starts
+)
 
 // system is an orchestrator on a cluster, as its user drives it.
 type system interface {
@@ -35,7 +43,7 @@ type system interface {
 	// startRelays publishes the relay on each host.
 	startRelays()
 	// deploy returns a command that runs three copies of web in a version, and waits for them.
-	deploy(version tag) []string
+	deploy(version tag, o order) []string
 	// scale sets the count of web, and does not wait.
 	scale(count int)
 	// status returns the command that shows the copies of web.
@@ -56,7 +64,7 @@ func BenchmarkPeers(b *testing.B) {
 			}
 			results[s] = column{}
 			c := bootCluster(b, registry)
-			scenario{c, s.on(c), results[s]}.play()
+			scenario{c, s.on(c), results[s]}.play(s)
 		})
 	}
 	fmt.Printf("\n%s\n", results)

@@ -33,9 +33,10 @@ import (
 type tag string
 
 const (
-	relay  tag = "relay"
-	oldWeb tag = "web-1"
-	newWeb tag = "web-2"
+	relay     tag = "relay"
+	firstWeb  tag = "web-1"
+	secondWeb tag = "web-2"
+	thirdWeb  tag = "web-3"
 )
 
 // fillRegistry returns a registry that has all images in memory. The versions of web share two
@@ -61,7 +62,7 @@ func fillRegistry(b *testing.B) http.Handler {
 	push(relay, app)
 	left := *imageMB * 1e6
 	programs, text := layer(b, goFiles(b, "pkg", &left)), layer(b, goFiles(b, "src", &left))
-	for _, t := range []tag{oldWeb, newWeb} {
+	for _, t := range []tag{firstWeb, secondWeb, thirdWeb} {
 		code := make([]byte, 1e6)
 		rand.Read(code)
 		push(t, app, programs, text, layer(b, fstest.MapFS{"code": {Data: code, Mode: 0o644}}))

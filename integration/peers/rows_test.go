@@ -38,27 +38,29 @@ type (
 )
 
 var (
-	joined         = row{"start: s until all have joined", 1, 1}
-	voting         = row{"start: s until all vote", 1, 2}
-	deployRows     = rowsOfShipping("deploy")
-	updateRows     = rowsOfShipping("update")
-	updateRequests = rowsOfRequests("update", 0)
-	idleLeader     = row{"idle: % of a core, leader", 2, 0.2}
-	idleFollower   = row{"idle: % of a core, follower", 2, 0.2}
-	idleWrites     = row{"idle: MB written a day", 0, 0}
-	idleMemory     = rowsOfMemory("idle")
-	statusWall     = row{"status: ms", 0, 5}
-	statusCPU      = row{"status: CPU ms of the command", 0, 5}
-	killRunning    = row{"`kill -9`: s to the new process", 3, 0.02}
-	killServing    = row{"`kill -9`: s to its answer", 2, 0.1}
-	killRequests   = rowsOfRequests("`kill -9`", 3)
-	followerRows   = rowsOfLoss("follower lost")
-	returned       = row{"power back: s until the host serves", 1, 2}
-	grown          = row{"3 to 30 copies: s until all answer", 1, 0.5}
-	growthCPU      = row{"3 to 30 copies: CPU s", 1, 0.5}
-	grownMemory    = rowsOfMemory("30 copies")
-	crowded        = row{"30 to 3 copies: most on one host", 0, 0}
-	leaderRows     = rowsOfLoss("leader lost")
+	joined            = row{"start: s until all have joined", 1, 1}
+	voting            = row{"start: s until all vote", 1, 2}
+	deployRows        = rowsOfShipping("deploy")
+	updateRows        = rowsOfShipping("update")
+	updateRequests    = rowsOfRequests("update", 0)
+	stopFirstRows     = rowsOfShipping("stop-first update")
+	stopFirstRequests = rowsOfRequests("stop-first update", 0)
+	idleLeader        = row{"idle: % of a core, leader", 2, 0.2}
+	idleFollower      = row{"idle: % of a core, follower", 2, 0.2}
+	idleWrites        = row{"idle: MB written a day", 0, 0}
+	idleMemory        = rowsOfMemory("idle")
+	statusWall        = row{"status: ms", 0, 5}
+	statusCPU         = row{"status: CPU ms of the command", 0, 5}
+	killRunning       = row{"`kill -9`: s to the new process", 3, 0.02}
+	killServing       = row{"`kill -9`: s to its answer", 2, 0.1}
+	killRequests      = rowsOfRequests("`kill -9`", 3)
+	followerRows      = rowsOfLoss("follower lost")
+	returned          = row{"power back: s until the host serves", 1, 2}
+	grown             = row{"3 to 30 copies: s until all answer", 1, 0.5}
+	growthCPU         = row{"3 to 30 copies: CPU s", 1, 0.5}
+	grownMemory       = rowsOfMemory("30 copies")
+	crowded           = row{"30 to 3 copies: most on one host", 0, 0}
+	leaderRows        = rowsOfLoss("leader lost")
 )
 
 // allRows is the order of the table.
@@ -66,6 +68,7 @@ var allRows = []row{
 	joined, voting,
 	deployRows.first, deployRows.all, deployRows.command, deployRows.cpu, deployRows.received,
 	updateRows.first, updateRows.all, updateRows.command, updateRows.cpu, updateRows.received, updateRequests.failed, updateRequests.slow,
+	stopFirstRows.all, stopFirstRows.command, stopFirstRequests.failed, stopFirstRequests.slow,
 	killRunning, killServing, killRequests.failed, killRequests.slow,
 	followerRows.replaced, followerRows.badSeconds, followerRows.requests.failed, followerRows.requests.slow, returned,
 	leaderRows.replaced, leaderRows.badSeconds, leaderRows.requests.failed, leaderRows.requests.slow,

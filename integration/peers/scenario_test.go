@@ -19,10 +19,13 @@ type scenario struct {
 	figures column
 }
 
-func (s scenario) play() {
+func (s scenario) play(on side) {
 	s.form()
-	s.ship(deployRows, oldWeb)
-	s.underLoad(updateRequests, s.hosts, func(*load) { s.ship(updateRows, newWeb) })
+	s.ship(deployRows, firstWeb, defaultOrder)
+	if on != releaseSide { // the baseline has no update.order
+		s.underLoad(stopFirstRequests, s.hosts, func(*load) { s.ship(stopFirstRows, secondWeb, stopFirst) })
+	}
+	s.underLoad(updateRequests, s.hosts, func(*load) { s.ship(updateRows, thirdWeb, defaultOrder) })
 	s.idle()
 	s.askStatus()
 	s.underLoad(killRequests, s.hosts, func(*load) { s.killCopies() })
@@ -103,8 +106,8 @@ func (s scenario) form() {
 	}
 }
 
-func (s scenario) ship(rows shipRows, version tag) {
-	command := s.deploy(version)
+func (s scenario) ship(rows shipRows, version tag, policy order) {
+	command := s.deploy(version, policy)
 	cpu, received := meter(s.hosts, (*host).cpuSeconds), meter(s.hosts, (*host).receivedMB)
 	begun, ended := time.Now(), make(chan outcome, 1)
 	go func() { ended <- s.via.try(command...) }()

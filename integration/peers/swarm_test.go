@@ -42,8 +42,8 @@ func (s swarm) startRelays() {
 	s.via.sh(createService+" --detach --name relay --mode global --env ALL_COPIES=tasks.web. --publish mode=host,published=%d,target=8080 %s", relayPort, s.image(relay))
 }
 
-func (s swarm) deploy(version tag) []string {
-	if version == oldWeb {
+func (s swarm) deploy(version tag, _ order) []string {
+	if version == firstWeb {
 		return strings.Fields(fmt.Sprintf(createService+" --name web --replicas %d %s", hostCount, s.image(version)))
 	}
 	return []string{"docker", "service", "update", "--quiet", "--image", s.image(version), "web"}

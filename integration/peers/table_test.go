@@ -38,8 +38,11 @@ func (t table) losses() (losses []string) {
 		}
 	}
 	for _, ours := range []side{systemdSide, processSide} {
-		hold(ours, swarmSide, updateRows.all, 0)
-		hold(ours, swarmSide, updateRows.command, 0)
+		hold(ours, swarmSide, stopFirstRows.all, 0)
+		hold(ours, swarmSide, stopFirstRows.command, 0)
+		if failed := t[ours][stopFirstRequests.failed]; failed > 0 {
+			losses = append(losses, fmt.Sprintf("%s: %s has %.0f; the bound is 0", stopFirstRequests.failed.label, ours, failed))
+		}
 	}
 	for _, r := range allRows {
 		hold(processSide, releaseSide, r, drift)
@@ -92,9 +95,12 @@ func TestBounds(t *testing.T) {
 		our, their   float64
 		lost         bool
 	}{
-		{updateRows.all, systemdSide, swarmSide, 19, 18, false},
-		{updateRows.all, systemdSide, swarmSide, 19.1, 18, true},
-		{updateRows.command, processSide, swarmSide, 19.1, 18, true},
+		{stopFirstRows.all, systemdSide, swarmSide, 19, 18, false},
+		{stopFirstRows.all, systemdSide, swarmSide, 19.1, 18, true},
+		{stopFirstRows.command, processSide, swarmSide, 19.1, 18, true},
+		{stopFirstRequests.failed, systemdSide, swarmSide, 1, 5, true},
+		{updateRows.command, processSide, swarmSide, 23, 18, false},
+		{updateRows.command, processSide, releaseSide, 33, 26, true},
 		{voting, processSide, swarmSide, 20, 5, false},
 		{voting, processSide, releaseSide, 7.9, 5, false},
 		{voting, processSide, releaseSide, 8.1, 5, true},

@@ -11,13 +11,16 @@ import (
 // Release is the commit of an earlier release.
 type Release string
 
+// docs/reference.md has the numbers of these commits.
 const (
-	// LastRelease is the release before this one. Tests of mixed releases use it.
-	LastRelease Release = "0715f4f"
-	// Level6Release has no projects, no event stream and no other feature of level 7. It is for
-	// tests of an upgrade that brings them.
+	// LastRelease is 0.4, the release before this one. Tests of mixed releases use it.
+	LastRelease Release = "27c567b"
+	// Level7Release is 0.3. It is for tests of what level 8 changes in data and projects.
+	Level7Release Release = "0715f4f"
+	// Level6Release is 0.2. It has no projects, no event stream and no other feature of level 7, and
+	// is for tests of an upgrade that brings them.
 	Level6Release Release = "eba3b67"
-	// FirstRelease is at level 0 and has other routes for permits. It is for tests that
+	// FirstRelease is 0.1. It is at level 0 and has other routes for permits, and is for tests that
 	// LastRelease cannot serve.
 	FirstRelease Release = "d73614f"
 )
@@ -41,4 +44,15 @@ func Released(t testing.TB, release Release) string {
 		}
 		return tiertest.Run(dir, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-w", "-o", path, "./cmd/ganglion")
 	}))
+}
+
+// EachRecentRelease runs parallel subtests with the binaries of the releases that have projects,
+// mirrors and routes.
+func EachRecentRelease(t *testing.T, test func(t *testing.T, binary string)) {
+	for _, release := range []Release{Level7Release, LastRelease} {
+		t.Run(string(release), func(t *testing.T) {
+			t.Parallel()
+			test(t, Released(t, release))
+		})
+	}
 }
